@@ -14,16 +14,16 @@ use http::HeaderMap;
 use serde_json::{Value, json};
 use tollgate_api::edit::BodyEdits;
 use tollgate_api::endpoint::{Endpoint, Schema};
-use tollgate_api::exchange::{Additions, Has, Project, Replies, Target, prepare};
-use tollgate_api::peek::{Named, peek, peek_named};
+use tollgate_api::exchange::{Additions, ApiSupport, Project, ResponseContext, Target, prepare};
+use tollgate_api::peek::{PathParams, peek, peek_gemini};
 
 const ROUNDS: usize = 20;
 const RUNS: usize = 20;
 const REQUESTS: u32 = 50;
 const CHUNKS: u32 = 500;
 const YARDSTICK: &str = "serde_json::Value and back";
-const MOST_A_REQUEST_US: f64 = 30.0;
-const MOST_A_CHUNK_US: f64 = 2.0;
+const MAX_A_REQUEST_US: f64 = 30.0;
+const MAX_A_CHUNK_US: f64 = 2.0;
 
 const ENDPOINTS: [Endpoint; 4] =
     [Endpoint::ChatCompletions, Endpoint::Messages, Endpoint::GenerateContent, Endpoint::Responses];
@@ -64,13 +64,12 @@ fn main() {
         let passes = |pair: &&Pair| pair.endpoint == *endpoint && pair.schema == own(*endpoint);
         let passing_us = pairs.iter().find(passes).map_or(0.0, |pair| pair.request_us);
         let above_us = request_us - passing_us;
-        let missed =
-            if above_us > MOST_A_REQUEST_US || *chunk_us > MOST_A_CHUNK_US { "   MISSED" } else { "" };
+        let missed = if above_us > MAX_A_REQUEST_US || *chunk_us > MAX_A_CHUNK_US { "   MISSED" } else { "" };
         let (from, to) = (endpoint.path(), schema.name());
         println!("{from:<18} to {to:<14} {request_us:8.1} µs {above_us:11.1} µs {chunk_us:8.2} µs{missed}");
     }
     println!(
-        "goals: a translated request costs less than {MOST_A_REQUEST_US} µs above one that passes, a chunk less than {MOST_A_CHUNK_US} µs"
+        "goals: a translated request costs less than {MAX_A_REQUEST_US} µs above one that passes, a chunk less than {MAX_A_CHUNK_US} µs"
     );
 }
 
@@ -120,9 +119,9 @@ fn best(count: u32, mut work: impl FnMut()) -> f64 {
 }
 
 /// All that the gateway does with a request's body: it is read, and written for the upstream.
-fn sent(endpoint: Endpoint, schema: Schema, body: &Bytes) -> Option<Replies> {
+fn sent(endpoint: Endpoint, schema: Schema, body: &Bytes) -> Option<ResponseContext> {
     let peeked = if endpoint == Endpoint::GenerateContent {
-        peek_named(&Named { model: "gemini-2.5-flash".to_owned(), stream: true }, body)
+        peek_gemini(&PathParams { model: "gemini-2.5-flash".to_owned(), stream: true }, body)
     } else {
         peek(endpoint, body)
     };
@@ -136,13 +135,13 @@ fn sent(endpoint: Endpoint, schema: Schema, body: &Bytes) -> Option<Replies> {
         model: "a-model",
         edits: &edits,
         output_cap: None,
-        has: Has::Responses,
-        refuses: Additions::default(),
+        api_support: ApiSupport::Responses,
+        rejected_fields: Additions::default(),
         gathers: false,
     };
     let request = prepare(endpoint, &HeaderMap::new(), body, &peeked, &target).ok()?;
     black_box(request.body);
-    Some(request.replies)
+    Some(request.response_context)
 }
 
 const TEXT: &str = "The river begins as a spring below the pass, gathers what the meadows give, and after a day's walk it is \

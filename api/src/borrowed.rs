@@ -38,19 +38,19 @@ pub(crate) struct Present(pub(crate) bool);
 
 impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Loose(Self::default(), |read| match read {
-            Read::Borrowed(text) => Self(Cow::Borrowed(text)),
-            Read::Passing(text) => Self(Cow::Owned(text.to_owned())),
-            Read::Number(_) | Read::Other => Self::default(),
+        deserializer.deserialize_any(LenientVisitor(Self::default(), |value| match value {
+            Visited::Borrowed(text) => Self(Cow::Borrowed(text)),
+            Visited::Transient(text) => Self(Cow::Owned(text.to_owned())),
+            Visited::Number(_) | Visited::Other => Self::default(),
         }))
     }
 }
 
 impl<'de> Deserialize<'de> for Count {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Loose(Self::default(), |read| match read {
-            Read::Number(number) => Self(Some(number)),
-            Read::Borrowed(_) | Read::Passing(_) | Read::Other => Self::default(),
+        deserializer.deserialize_any(LenientVisitor(Self::default(), |value| match value {
+            Visited::Number(number) => Self(Some(number)),
+            Visited::Borrowed(_) | Visited::Transient(_) | Visited::Other => Self::default(),
         }))
     }
 }
@@ -58,22 +58,22 @@ impl<'de> Deserialize<'de> for Count {
 impl<'de> Deserialize<'de> for Present {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // `null` deserializes to the first argument.
-        deserializer.deserialize_any(Loose(Self(false), |_| Self(true)))
+        deserializer.deserialize_any(LenientVisitor(Self(false), |_| Self(true)))
     }
 }
 
 /// The value that `LenientVisitor` found. Booleans, arrays and objects are `Other`.
-enum Read<'de, 'p> {
+enum Visited<'de, 'p> {
     Borrowed(&'de str),
-    Passing(&'p str),
+    Transient(&'p str),
     Number(u64),
     Other,
 }
 
 /// Accepts any JSON value: returns the given default for `null`, and calls the given function otherwise.
-struct Loose<'de, T>(T, fn(Read<'de, '_>) -> T);
+struct LenientVisitor<'de, T>(T, fn(Visited<'de, '_>) -> T);
 
-impl<'de, T> Visitor<'de> for Loose<'de, T> {
+impl<'de, T> Visitor<'de> for LenientVisitor<'de, T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -85,19 +85,19 @@ impl<'de, T> Visitor<'de> for Loose<'de, T> {
     }
 
     fn visit_borrowed_str<E>(self, text: &'de str) -> Result<T, E> {
-        Ok((self.1)(Read::Borrowed(text)))
+        Ok((self.1)(Visited::Borrowed(text)))
     }
 
     fn visit_str<E>(self, text: &str) -> Result<T, E> {
-        Ok((self.1)(Read::Passing(text)))
+        Ok((self.1)(Visited::Transient(text)))
     }
 
     fn visit_u64<E>(self, number: u64) -> Result<T, E> {
-        Ok((self.1)(Read::Number(number)))
+        Ok((self.1)(Visited::Number(number)))
     }
 
     fn visit_i64<E>(self, number: i64) -> Result<T, E> {
-        Ok((self.1)(Read::Number(u64::try_from(number).unwrap_or(0))))
+        Ok((self.1)(Visited::Number(u64::try_from(number).unwrap_or(0))))
     }
 
     #[expect(
@@ -106,34 +106,34 @@ impl<'de, T> Visitor<'de> for Loose<'de, T> {
         reason = "saturating is acceptable for an invalid count"
     )]
     fn visit_f64<E>(self, number: f64) -> Result<T, E> {
-        Ok((self.1)(Read::Number(number as u64)))
+        Ok((self.1)(Visited::Number(number as u64)))
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<T, E> {
-        Ok((self.1)(Read::Other))
+        Ok((self.1)(Visited::Other))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<T, A::Error> {
         while seq.next_element::<IgnoredAny>()?.is_some() {}
-        Ok((self.1)(Read::Other))
+        Ok((self.1)(Visited::Other))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<T, A::Error> {
         while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
-        Ok((self.1)(Read::Other))
+        Ok((self.1)(Visited::Other))
     }
 }
 
 impl<'de> Deserialize<'de> for TextBytes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Weigh)
+        deserializer.deserialize_any(TextBytesVisitor)
     }
 }
 
 /// Sums the lengths of all string values at any depth. Keys are not counted.
-struct Weigh;
+struct TextBytesVisitor;
 
-impl<'de> Visitor<'de> for Weigh {
+impl<'de> Visitor<'de> for TextBytesVisitor {
     type Value = TextBytes;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -46,7 +46,7 @@ fn texts_are_bounded_by_their_bytes_and_not_by_what_stands_around_them() {
     for (endpoint, body, input, answers, why) in rows {
         assert_eq!(
             bound(endpoint, body.as_bytes()),
-            Bound { answers, ..Bound::of_input(input) },
+            Bound { choices: answers, ..Bound::from_input(input) },
             "{why}: {body}"
         );
     }
@@ -71,7 +71,7 @@ fn nothing_hides() {
         (Endpoint::GenerateContent, format!(r#"{{"generationConfig":{{{junk}"candidateCount":100}}}}"#)),
     ];
     for (endpoint, body) in bodies {
-        let Bound { input, answers, .. } = bound(endpoint, body.as_bytes());
+        let Bound { input, choices: answers, .. } = bound(endpoint, body.as_bytes());
         assert!(answers == 100 || input >= 20_000 + IMAGE_TOKENS, "{body:.60}: {input}, {answers}");
     }
 }
@@ -95,7 +95,7 @@ fn what_is_kept_elsewhere_is_told() {
         (Gemini, r#"{"contents":[{"parts":[{"fileData":{"fileUri":"gs://a","mimeType":"image/png"}}]}]}"#, false, "an image of Google's"),
     ];
     for (endpoint, body, refers, why) in rows {
-        assert_eq!(bound(endpoint, body.as_bytes()).refers, refers, "{why}: {body}");
+        assert_eq!(bound(endpoint, body.as_bytes()).has_references, refers, "{why}: {body}");
     }
 }
 
@@ -134,7 +134,7 @@ fn an_earlier_answer_is_named() {
         (r#"{"input":{"previous_response_id":"resp_1"}}"#, None),
     ];
     for (body, previous) in rows {
-        let continues = bound(Endpoint::Responses, body.as_bytes()).continues;
+        let continues = bound(Endpoint::Responses, body.as_bytes()).is_continuation;
         let named = previous_response(body.as_bytes());
         assert_eq!((continues, named.as_deref()), (previous.is_some(), previous), "{body}");
     }

@@ -169,7 +169,7 @@ impl Draft {
         if let Some(appended) = self.appended() {
             return appended;
         }
-        self.settle_addition();
+        self.flush_addition();
         match self.object() {
             Some(object) => Writer::new(&self, object).write(),
             None => Segments::from(self.body),
@@ -190,13 +190,13 @@ impl Draft {
     }
 
     fn change(&mut self, field: &str, value: Option<Bytes>) {
-        self.settle_addition();
+        self.flush_addition();
         self.changes.retain(|(name, _)| name != field);
         self.changes.push((field.to_owned(), value));
     }
 
     /// Converts the fast-path addition to a regular edit.
-    fn settle_addition(&mut self) {
+    fn flush_addition(&mut self) {
         if let Some((field, number)) = self.addition.take() {
             self.changes.push((field.to_owned(), Some(Bytes::from(number.to_string()))));
         }
@@ -229,23 +229,23 @@ impl<'a> Writer<'a> {
 
     fn write(mut self) -> Segments {
         let changes = &self.draft.changes;
-        let mut placed = vec![false; changes.len()];
+        let mut applied = vec![false; changes.len()];
         for (index, member) in self.object.members.iter().enumerate() {
             let change = changes.iter().position(|(field, _)| self.draft.is_named(member, field));
             match change.map(|change| (change, &changes[change].1)) {
                 None => self.kept_end = Some(member.value.end),
-                Some((change, Some(value))) if !placed[change] => {
-                    placed[change] = true;
+                Some((change, Some(value))) if !applied[change] => {
+                    applied[change] = true;
                     self.replace(member.value.clone(), value.clone());
                     self.kept_end = Some(member.value.end);
                 }
                 // A removed field, or a duplicate of a replaced one.
-                Some(_) => self.cut(index),
+                Some(_) => self.remove_member(index),
             }
         }
 
-        for ((field, value), placed) in changes.iter().zip(placed) {
-            if let (Some(value), false) = (value, placed) {
+        for ((field, value), applied) in changes.iter().zip(applied) {
+            if let (Some(value), false) = (value, applied) {
                 self.append(field, value.clone());
             }
         }
@@ -262,7 +262,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Removes a member with the preceding comma, or with the following comma if no earlier member is retained.
-    fn cut(&mut self, index: usize) {
+    fn remove_member(&mut self, index: usize) {
         let members = &self.object.members;
         let member = &members[index];
         let range = match (self.kept_end, members.get(index + 1)) {

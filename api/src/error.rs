@@ -100,8 +100,8 @@ impl ErrorKind {
     }
 
     /// Maps Anthropic's `type`, OpenAI's `code` or `type`, or a numeric status to a kind.
-    fn of_word(word: &str) -> Option<Self> {
-        Some(match word {
+    fn from_code(code: &str) -> Option<Self> {
+        Some(match code {
             "invalid_request_error" | "context_length_exceeded" | "invalid_prompt" => Self::InvalidRequest,
             "authentication_error" | "invalid_api_key" => Self::Authentication,
             "permission_error" => Self::Permission,
@@ -117,17 +117,17 @@ impl ErrorKind {
             }
             image if image.starts_with("invalid_") || image.starts_with("image_") => Self::InvalidRequest,
             _ => {
-                return word
+                return code
                     .parse()
                     .ok()
                     .and_then(|status| StatusCode::from_u16(status).ok())
-                    .map(Self::of_status);
+                    .map(Self::from_status);
             }
         })
     }
 
     /// Maps an upstream's HTTP status to a kind, for use when the body is not more specific.
-    pub fn of_status(status: StatusCode) -> Self {
+    pub fn from_status(status: StatusCode) -> Self {
         match status.as_u16() {
             401 => Self::Authentication,
             402 => Self::QuotaExhausted,
@@ -164,23 +164,23 @@ pub struct ApiError {
 impl ApiError {
     /// Parses an error event of a stream. The type, code and message can be in `error`, in `response.error`, or at the
     /// top level.
-    pub fn of_event(data: &[u8]) -> Self {
+    pub fn from_event(data: &[u8]) -> Self {
         let event: Value = serde_json::from_slice(data).unwrap_or_default();
         let error = [&event["error"], &event["response"]["error"]].into_iter().find(|error| !error.is_null());
         let error = error.unwrap_or(&event);
         let message = error["message"].as_str().or(error.as_str()).unwrap_or("the upstream failed");
-        let word = |field: &str| match &error[field] {
-            Value::String(word) => ErrorKind::of_word(word),
-            Value::Number(number) => ErrorKind::of_word(&number.to_string()),
+        let kind_of = |field: &str| match &error[field] {
+            Value::String(kind_of) => ErrorKind::from_code(kind_of),
+            Value::Number(number) => ErrorKind::from_code(&number.to_string()),
             Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => None,
         };
-        let kind = word("code").or_else(|| word("type")).unwrap_or(ErrorKind::Upstream);
+        let kind = kind_of("code").or_else(|| kind_of("type")).unwrap_or(ErrorKind::Upstream);
         let code = error["code"].as_str().map(str::to_owned);
-        Self { code, ..Self::of_kind(kind, message.to_owned()) }
+        Self { code, ..Self::from_kind(kind, message.to_owned()) }
     }
 
     /// An error with the kind's default status and code.
-    pub(crate) fn of_kind(kind: ErrorKind, message: String) -> Self {
+    pub(crate) fn from_kind(kind: ErrorKind, message: String) -> Self {
         Self { status: kind.status(), kind, message, code: None, param: None }
     }
 
@@ -229,7 +229,7 @@ pub(crate) struct OpenAiError<'a> {
 
 impl<'a> OpenAiError<'a> {
     pub(crate) fn of(error: &'a ApiError) -> Self {
-        let (r#type, code) = openai_words(error.kind);
+        let (r#type, code) = openai_type_and_code(error.kind);
         Self {
             message: &error.message,
             r#type,
@@ -279,7 +279,7 @@ const fn google_status(kind: ErrorKind) -> &'static str {
 }
 
 /// OpenAI's `type` and default `code`.
-const fn openai_words(kind: ErrorKind) -> (&'static str, Option<&'static str>) {
+const fn openai_type_and_code(kind: ErrorKind) -> (&'static str, Option<&'static str>) {
     match kind {
         ErrorKind::InvalidRequest | ErrorKind::NotFound => ("invalid_request_error", None),
         ErrorKind::Authentication => ("authentication_error", Some("invalid_api_key")),
@@ -333,7 +333,7 @@ mod tests {
             ("no JSON",                                                                                  Upstream,       "the upstream failed"),
         ];
         for (event, kind, message) in cases {
-            let error = ApiError::of_event(event.as_bytes());
+            let error = ApiError::from_event(event.as_bytes());
             assert_eq!(
                 (error.kind, error.message.as_str(), error.status),
                 (kind, message, kind.status()),
@@ -398,7 +398,7 @@ mod tests {
             (502, Upstream), (503, Overloaded), (504, Timeout), (529, Overloaded), (302, Upstream),
         ];
         for (status, kind) in cases {
-            assert_eq!(ErrorKind::of_status(StatusCode::from_u16(status).unwrap()), kind, "{status}");
+            assert_eq!(ErrorKind::from_status(StatusCode::from_u16(status).unwrap()), kind, "{status}");
         }
     }
 }

@@ -21,11 +21,11 @@ mod draft;
 pub(crate) use draft::FormDraft;
 
 /// More fields than any endpoint needs, including array fields.
-const MOST_PARTS: usize = 1_000;
+const MAX_PARTS: usize = 1_000;
 /// The max size of a field's headers, which contain its name, file name and content type.
-const MOST_HEAD_BYTES: usize = 16 * 1024;
+const MAX_HEADER_BYTES: usize = 16 * 1024;
 /// RFC 2046, section 5.1.1.
-const LONGEST_BOUNDARY: usize = 70;
+const MAX_BOUNDARY_BYTES: usize = 70;
 
 /// The layout of a multipart body.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(crate) struct Part {
     pub(crate) name: String,
     pub(crate) kind: PartKind,
     /// The range from the field's leading boundary to the next boundary.
-    whole: Range<usize>,
+    range: Range<usize>,
     pub(crate) value: Range<usize>,
 }
 
@@ -81,10 +81,10 @@ impl Form {
                 }
                 return Err(Malformed::new("the form has data after its closing boundary"));
             }
-            if parts.len() == MOST_PARTS {
-                return Err(Malformed::new(format!("the form has more than {MOST_PARTS} fields")));
+            if parts.len() == MAX_PARTS {
+                return Err(Malformed::new(format!("the form has more than {MAX_PARTS} fields")));
             }
-            let (disposition, value) = head(body, after, parts.len() + 1)?;
+            let (disposition, value) = parse_headers(body, after, parts.len() + 1)?;
             let disposition::Disposition { name, kind } = disposition;
             let Some(end) = value_end(body, value, &next)? else {
                 let message = format!(
@@ -92,7 +92,7 @@ impl Form {
                 );
                 return Err(Malformed::new(message));
             };
-            parts.push(Part { name, kind, whole: start..end + 2, value: value..end });
+            parts.push(Part { name, kind, range: start..end + 2, value: value..end });
             start = end + 2;
         }
     }
@@ -123,28 +123,32 @@ impl Form {
 }
 
 /// Parses a field's headers. Returns its disposition and the offset of its value.
-fn head(body: &[u8], after: usize, number: usize) -> Result<(disposition::Disposition, usize), Malformed> {
+fn parse_headers(
+    body: &[u8],
+    after: usize,
+    number: usize,
+) -> Result<(disposition::Disposition, usize), Malformed> {
     let padding = body[after..].iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
-    let head = after + padding;
-    let most = body.len().min(head + MOST_HEAD_BYTES);
-    if !body[head..].starts_with(b"\r\n") {
-        return Err(if body.len() < head + 2 {
+    let start = after + padding;
+    let limit = body.len().min(start + MAX_HEADER_BYTES);
+    if !body[start..].starts_with(b"\r\n") {
+        return Err(if body.len() < start + 2 {
             Malformed::new("the form is truncated after a boundary")
         } else {
             Malformed::new(format!("the boundary before form field {number} must be on its own line"))
         });
     }
-    let Some(length) = memmem::find(&body[head..most], b"\r\n\r\n") else {
-        return Err(if most == body.len() {
+    let Some(length) = memmem::find(&body[start..limit], b"\r\n\r\n") else {
+        return Err(if limit == body.len() {
             Malformed::new(format!("the form is truncated in the headers of field {number}"))
         } else {
-            Malformed::new(format!("the headers of field {number} exceed {MOST_HEAD_BYTES} bytes"))
+            Malformed::new(format!("the headers of field {number} exceed {MAX_HEADER_BYTES} bytes"))
         });
     };
-    let lines = body.get(head + 2..head + length).unwrap_or_default();
+    let lines = body.get(start + 2..start + length).unwrap_or_default();
     let disposition = disposition::read(lines)
         .map_err(|expected| Malformed::new(format!("field {number} of the form: {expected}")))?;
-    Ok((disposition, head + length + 4))
+    Ok((disposition, start + length + 4))
 }
 
 /// Finds the end of the value that starts at `from`, which is the CRLF before the next boundary. A boundary after a
@@ -163,19 +167,20 @@ fn value_end(body: &[u8], from: usize, next: &memmem::Finder<'_>) -> Result<Opti
 
 /// Extracts the boundary from the content type.
 fn boundary(content_type: &str) -> Result<String, Malformed> {
-    let expected = |what: &str| {
-        Malformed::new(format!("the content type must be `multipart/form-data; boundary=…`: {what}"))
+    let invalid = |reason: &str| {
+        Malformed::new(format!("the content type must be `multipart/form-data; boundary=…`: {reason}"))
     };
-    let (_, parameters) = content_type.split_once(';').ok_or_else(|| expected("the boundary is missing"))?;
-    let parameters = disposition::parameters(parameters).map_err(|fault| expected(&fault))?;
-    let mut named = parameters.into_iter().filter(|(name, _)| name == "boundary").map(|(_, value)| value);
-    match (named.next(), named.next()) {
-        (Some(boundary), None) if boundary.is_empty() || boundary.len() > LONGEST_BOUNDARY => {
-            Err(expected("the boundary must have 1 to 70 characters"))
+    let (_, parameters) = content_type.split_once(';').ok_or_else(|| invalid("the boundary is missing"))?;
+    let parameters = disposition::parameters(parameters).map_err(|error| invalid(&error))?;
+    let mut boundaries =
+        parameters.into_iter().filter(|(name, _)| name == "boundary").map(|(_, value)| value);
+    match (boundaries.next(), boundaries.next()) {
+        (Some(boundary), None) if boundary.is_empty() || boundary.len() > MAX_BOUNDARY_BYTES => {
+            Err(invalid("the boundary must have 1 to 70 characters"))
         }
         (Some(boundary), None) => Ok(boundary),
-        (None, _) => Err(expected("the boundary is missing")),
-        (Some(_), Some(_)) => Err(expected("the boundary is given twice")),
+        (None, _) => Err(invalid("the boundary is missing")),
+        (Some(_), Some(_)) => Err(invalid("the boundary is given twice")),
     }
 }
 

@@ -27,14 +27,14 @@ pub mod searches;
 pub mod terms;
 
 mod borrowed;
+mod cursor;
 mod dialects;
 mod form;
 mod framing;
 mod gather;
 mod passthrough;
 mod scan;
-mod seen;
 mod slice;
+mod stats;
 mod tokenizer;
-mod walk;
 mod wire;

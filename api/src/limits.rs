@@ -8,11 +8,11 @@ use crate::endpoint::Endpoint;
 /// A model's limits in tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Limits {
-    writes: u64,
-    reads: u64,
+    max_output: u64,
+    context_window: u64,
 }
 
-const UNKNOWN: Limits = Limits { writes: 131_072, reads: 1_048_576 };
+const UNKNOWN: Limits = Limits { max_output: 131_072, context_window: 1_048_576 };
 
 /// The default `max_tokens` of legacy completions, according to OpenAI's API description.
 const COMPLETION_DEFAULT: u64 = 16;
@@ -60,36 +60,36 @@ const MODELS: [(&str, u64, u64); 37] = [
     ("mistral-",       131_072,    262_144),
 ];
 
-fn of(model: &str) -> Limits {
+fn lookup(model: &str) -> Limits {
     // Cloud providers prefix the name with a region or vendor: `us.anthropic.claude-…`, `openai/gpt-…`.
     let name = model.rsplit(['/', '.', ':']).find(|part| part.starts_with("claude-")).unwrap_or(model);
     let name = name.rsplit('/').next().unwrap_or(name);
     let known = MODELS.iter().find(|(start, _, _)| name.starts_with(start));
-    known.map_or(UNKNOWN, |(_, writes, reads)| Limits { writes: *writes, reads: *reads })
+    known.map_or(UNKNOWN, |(_, output, context)| Limits { max_output: *output, context_window: *context })
 }
 
 /// The max output tokens of `model` for a request that sets no cap.
-pub fn longest_answer(endpoint: Endpoint, model: &str) -> u64 {
-    if endpoint == Endpoint::Completions { COMPLETION_DEFAULT } else { of(model).writes }
+pub fn default_max_output(endpoint: Endpoint, model: &str) -> u64 {
+    if endpoint == Endpoint::Completions { COMPLETION_DEFAULT } else { lookup(model).max_output }
 }
 
 /// The max output tokens of `model`, regardless of the client's cap.
-pub fn most_written(model: &str) -> u64 {
-    of(model).writes
+pub fn max_output(model: &str) -> u64 {
+    lookup(model).max_output
 }
 
 /// Whether `model` can generate many reasoning tokens that are not streamed and appear only in the final usage.
-pub fn thinks_in_silence(model: &str) -> bool {
-    const SILENT: [&str; 5] = ["o1", "o3", "o4", "gpt-5", "gemini-"];
-    const SPEAKING: [&str; 3] = ["gpt-5-chat", "gemini-1", "gemini-2.0"];
+pub fn has_hidden_reasoning(model: &str) -> bool {
+    const HIDDEN_REASONING: [&str; 5] = ["o1", "o3", "o4", "gpt-5", "gemini-"];
+    const EXCEPTIONS: [&str; 3] = ["gpt-5-chat", "gemini-1", "gemini-2.0"];
     let name = model.rsplit('/').next().unwrap_or(model);
-    let is_of = |names: &[&str]| names.iter().any(|start| name.starts_with(start));
-    is_of(&SILENT) && !is_of(&SPEAKING)
+    let has_prefix = |names: &[&str]| names.iter().any(|start| name.starts_with(start));
+    has_prefix(&HIDDEN_REASONING) && !has_prefix(&EXCEPTIONS)
 }
 
 /// The context window of `model`, in tokens.
-pub fn context(model: &str) -> u64 {
-    of(model).reads
+pub fn context_window(model: &str) -> u64 {
+    lookup(model).context_window
 }
 
 #[cfg(test)]
@@ -110,12 +110,16 @@ mod tests {
             ("gemini-2.5-flash",                          65_536, "all since 2.5"),
             ("our-own",                                  131_072, "nobody knows"),
         ];
-        for (model, writes, why) in rows {
-            assert_eq!(longest_answer(Endpoint::ChatCompletions, model), writes, "{why}");
+        for (model, output, why) in rows {
+            assert_eq!(default_max_output(Endpoint::ChatCompletions, model), output, "{why}");
         }
         let silent =
             ["gpt-5-mini", "openai/o3", "gemini-2.5-pro", "gpt-4o", "gpt-5-chat-latest", "claude-opus-4-5"];
-        assert_eq!(silent.map(thinks_in_silence), [true, true, true, false, false, false]);
-        assert_eq!(longest_answer(Endpoint::Completions, "gpt-3.5-turbo-instruct"), 16, "as OpenAI has it");
+        assert_eq!(silent.map(has_hidden_reasoning), [true, true, true, false, false, false]);
+        assert_eq!(
+            default_max_output(Endpoint::Completions, "gpt-3.5-turbo-instruct"),
+            16,
+            "as OpenAI has it"
+        );
     }
 }

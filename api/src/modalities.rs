@@ -13,7 +13,7 @@ use memchr::memmem::Finder;
 use serde::Deserialize;
 
 use crate::borrowed::{Count, Text};
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// Token usage by modality.
@@ -37,32 +37,32 @@ pub struct Tokens {
 }
 
 /// These patterns cannot match inside a JSON string, where the quotes would be escaped.
-static OPENAIS: LazyLock<[Finder<'_>; 2]> =
+static OPENAI_KEYS: LazyLock<[Finder<'_>; 2]> =
     LazyLock::new(|| [Finder::new("\"audio_tokens\""), Finder::new("\"image_tokens\"")]);
-static GEMINIS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"modality\""));
+static GEMINI_KEY: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"modality\""));
 
 /// Records the modality counts in an event or complete response in format `wire`.
-pub(crate) fn note(wire: Wire, data: &[u8], seen: &mut Seen) {
+pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
     let found = if wire == Wire::GenerateContent {
-        GEMINIS
+        GEMINI_KEY
             .find(data)
-            .and_then(|_| serde_json::from_slice::<Generated<'_>>(data).ok())
+            .and_then(|_| serde_json::from_slice::<GeminiResponse<'_>>(data).ok())
             .map(Modalities::from)
-    } else if OPENAIS.iter().any(|name| has_some(data, name)) {
-        serde_json::from_slice::<Answer>(data).ok().map(|answer| answer.usage.into())
+    } else if OPENAI_KEYS.iter().any(|name| has_nonzero_count(data, name)) {
+        serde_json::from_slice::<OpenAiResponse>(data).ok().map(|response| response.usage.into())
     } else {
         None
     };
-    seen.modalities = found.unwrap_or(seen.modalities);
+    stats.modalities = found.unwrap_or(stats.modalities);
 }
 
 /// Parses the modality counts in an OpenAI `usage` object.
-pub(crate) fn of_usage(usage: &[u8]) -> Modalities {
-    serde_json::from_slice::<OpenAis>(usage).map(Modalities::from).unwrap_or_default()
+pub(crate) fn from_openai_usage(usage: &[u8]) -> Modalities {
+    serde_json::from_slice::<OpenAiUsage>(usage).map(Modalities::from).unwrap_or_default()
 }
 
 /// Whether any `name` key has a nonzero count. OpenAI sends these keys even if they are zero.
-fn has_some(data: &[u8], name: &Finder<'_>) -> bool {
+fn has_nonzero_count(data: &[u8], name: &Finder<'_>) -> bool {
     name.find_iter(data).any(|at| {
         let value = data[at + name.needle().len()..].iter().find(|byte| !b": \t\r\n".contains(byte));
         value.is_some_and(|first| (b'1'..=b'9').contains(first))
@@ -83,15 +83,15 @@ impl Modalities {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Answer {
-    usage: OpenAis,
+struct OpenAiResponse {
+    usage: OpenAiUsage,
 }
 
 /// Chat uses the `prompt_` and `completion_` prefixes, transcription uses `input_token_details`, and other endpoints
 /// use `input_tokens_details`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct OpenAis {
+struct OpenAiUsage {
     #[serde(alias = "input_tokens_details", alias = "input_token_details")]
     prompt_tokens_details: Option<Details>,
     #[serde(alias = "output_tokens_details", alias = "output_token_details")]
@@ -114,10 +114,10 @@ struct Cached {
     image_tokens: Count,
 }
 
-impl From<OpenAis> for Modalities {
-    fn from(read: OpenAis) -> Self {
-        let input = read.prompt_tokens_details.unwrap_or_default();
-        let output = read.completion_tokens_details.unwrap_or_default();
+impl From<OpenAiUsage> for Modalities {
+    fn from(parsed: OpenAiUsage) -> Self {
+        let input = parsed.prompt_tokens_details.unwrap_or_default();
+        let output = parsed.completion_tokens_details.unwrap_or_default();
         let cached = input.cached_tokens_details.unwrap_or_default();
         let tokens = |input: Count, cached: Count, output: Count| Tokens {
             input: input.0.unwrap_or(0),
@@ -133,40 +133,40 @@ impl From<OpenAis> for Modalities {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Generated<'a> {
+struct GeminiResponse<'a> {
     #[serde(borrow)]
-    usage_metadata: Option<Geminis<'a>>,
+    usage_metadata: Option<GeminiUsage<'a>>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[expect(clippy::struct_field_names, reason = "the names are Google's")]
-struct Geminis<'a> {
+struct GeminiUsage<'a> {
     #[serde(borrow)]
-    prompt_tokens_details: Vec<OfModality<'a>>,
+    prompt_tokens_details: Vec<ModalityCount<'a>>,
     #[serde(borrow)]
-    tool_use_prompt_tokens_details: Vec<OfModality<'a>>,
+    tool_use_prompt_tokens_details: Vec<ModalityCount<'a>>,
     #[serde(borrow)]
-    cache_tokens_details: Vec<OfModality<'a>>,
+    cache_tokens_details: Vec<ModalityCount<'a>>,
     #[serde(borrow)]
-    candidates_tokens_details: Vec<OfModality<'a>>,
+    candidates_tokens_details: Vec<ModalityCount<'a>>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct OfModality<'a> {
+struct ModalityCount<'a> {
     #[serde(borrow, default)]
     modality: Text<'a>,
     #[serde(default)]
     token_count: Count,
 }
 
-impl From<Generated<'_>> for Modalities {
-    fn from(read: Generated<'_>) -> Self {
-        let usage = read.usage_metadata.unwrap_or_default();
-        let sum = |details: &[OfModality<'_>], names: &[&str]| {
-            let of = details.iter().filter(|one| names.contains(&&*one.modality));
-            of.fold(0_u64, |sum, one| sum.saturating_add(one.token_count.0.unwrap_or(0)))
+impl From<GeminiResponse<'_>> for Modalities {
+    fn from(parsed: GeminiResponse<'_>) -> Self {
+        let usage = parsed.usage_metadata.unwrap_or_default();
+        let sum = |details: &[ModalityCount<'_>], names: &[&str]| {
+            let matching = details.iter().filter(|one| names.contains(&&*one.modality));
+            matching.fold(0_u64, |sum, one| sum.saturating_add(one.token_count.0.unwrap_or(0)))
         };
         let tokens = |names: &[&str]| Tokens {
             input: sum(&usage.prompt_tokens_details, names)
@@ -195,23 +195,27 @@ mod tests {
             (Wire::GenerateContent, r#"{"candidates":[{"content":{"parts":[{"text":"\"modality\""}]}}]}"#, [0; 3], [0; 3], "a text about them"),
         ];
         let tokens = |[input, cached_input, output]: [u64; 3]| Tokens { input, cached_input, output };
-        for (wire, answer, audio, images, why) in rows {
-            let mut seen = Seen::default();
-            note(wire, answer.as_bytes(), &mut seen);
-            assert_eq!(seen.modalities, Modalities { audio: tokens(audio), images: tokens(images) }, "{why}");
+        for (wire, response, audio, images, why) in rows {
+            let mut stats = ResponseStats::default();
+            record(wire, response.as_bytes(), &mut stats);
+            assert_eq!(
+                stats.modalities,
+                Modalities { audio: tokens(audio), images: tokens(images) },
+                "{why}"
+            );
         }
     }
 
     #[test]
     fn what_was_told_stays_until_there_is_more() {
-        let mut seen = Seen::default();
+        let mut stats = ResponseStats::default();
         let events = [
             r#"{"usageMetadata":{"promptTokensDetails":[{"modality":"AUDIO","tokenCount":20}]}}"#,
             r#"{"candidates":[]}"#,
         ];
         for event in events {
-            note(Wire::GenerateContent, event.as_bytes(), &mut seen);
+            record(Wire::GenerateContent, event.as_bytes(), &mut stats);
         }
-        assert_eq!(seen.modalities.audio.input, 20);
+        assert_eq!(stats.modalities.audio.input, 20);
     }
 }

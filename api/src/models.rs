@@ -22,7 +22,7 @@ pub struct ListedModel {
 /// Builds the response to `GET /v1/models` or Gemini's `GET /v1beta/models`. Only Anthropic's list is paginated, by
 /// `limit`, `before_id` and `after_id` in `query`.
 pub fn list(dialect: Dialect, models: &[ListedModel], query: &str) -> Result<Bytes, ApiError> {
-    let answer = match dialect {
+    let response = match dialect {
         // The gateway serves no model list in Cohere's format.
         Dialect::OpenAi | Dialect::Cohere => {
             json!({"object": "list", "data": models.iter().map(openai).collect::<Vec<_>>()})
@@ -38,18 +38,18 @@ pub fn list(dialect: Dialect, models: &[ListedModel], query: &str) -> Result<Byt
         }
         Dialect::Gemini => json!({"models": models.iter().map(gemini).collect::<Vec<_>>()}),
     };
-    Ok(Bytes::from(answer.to_string()))
+    Ok(Bytes::from(response.to_string()))
 }
 
 /// Builds the response to `GET /v1/models/{id}`. On `None`, the caller responds with 404.
 pub fn one(dialect: Dialect, models: &[ListedModel], id: &str) -> Option<Bytes> {
     let model = models.iter().find(|model| model.id == id)?;
-    let answer = match dialect {
+    let response = match dialect {
         Dialect::OpenAi | Dialect::Cohere => openai(model),
         Dialect::Anthropic => anthropic(model),
         Dialect::Gemini => gemini(model),
     };
-    Some(Bytes::from(answer.to_string()))
+    Some(Bytes::from(response.to_string()))
 }
 
 fn openai(model: &ListedModel) -> Value {
@@ -76,10 +76,10 @@ fn gemini(model: &ListedModel) -> Value {
 /// Pagination parameters.
 struct PageQuery {
     limit: usize,
-    from: From,
+    from: PageStart,
 }
 
-enum From {
+enum PageStart {
     Start,
     After(String),
     Before(String),
@@ -97,45 +97,48 @@ impl PageQuery {
     const LIMITS: std::ops::RangeInclusive<usize> = 1..=1000;
 
     fn read(query: &str) -> Result<Self, ApiError> {
-        let mut read = Self { limit: Self::DEFAULT_LIMIT, from: From::Start };
+        let mut parsed = Self { limit: Self::DEFAULT_LIMIT, from: PageStart::Start };
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
-            match (&*name, &read.from) {
-                ("limit", _) => read.limit = limit(&value)?,
-                ("after_id", From::Start) => read.from = From::After(value.into_owned()),
-                ("before_id", From::Start) => read.from = From::Before(value.into_owned()),
-                ("after_id" | "before_id", From::After(_) | From::Before(_)) => {
-                    return Err(refused(&name, "set only one of `after_id` and `before_id`".to_owned()));
+            match (&*name, &parsed.from) {
+                ("limit", _) => parsed.limit = limit(&value)?,
+                ("after_id", PageStart::Start) => parsed.from = PageStart::After(value.into_owned()),
+                ("before_id", PageStart::Start) => parsed.from = PageStart::Before(value.into_owned()),
+                ("after_id" | "before_id", PageStart::After(_) | PageStart::Before(_)) => {
+                    return Err(invalid_param(
+                        &name,
+                        "set only one of `after_id` and `before_id`".to_owned(),
+                    ));
                 }
                 _ => {}
             }
         }
-        Ok(read)
+        Ok(parsed)
     }
 
     fn page<'a>(&self, models: &'a [ListedModel]) -> Result<Page<'a>, ApiError> {
         let find = |param: &str, id: &str| {
-            let place = models.iter().position(|model| model.id == id);
-            place.ok_or_else(|| refused(param, format!("`{param}` is not the id of a model: `{id}`")))
+            let index = models.iter().position(|model| model.id == id);
+            index.ok_or_else(|| invalid_param(param, format!("`{param}` is not the id of a model: `{id}`")))
         };
         let (candidates, backwards) = match &self.from {
-            From::Start => (models, false),
-            From::After(id) => (&models[find("after_id", id)? + 1..], false),
-            From::Before(id) => (&models[..find("before_id", id)?], true),
+            PageStart::Start => (models, false),
+            PageStart::After(id) => (&models[find("after_id", id)? + 1..], false),
+            PageStart::Before(id) => (&models[..find("before_id", id)?], true),
         };
-        let over = candidates.len().saturating_sub(self.limit);
-        let page = if backwards { &candidates[over..] } else { &candidates[..candidates.len() - over] };
-        Ok(Page { models: page, has_more: over > 0 })
+        let excess = candidates.len().saturating_sub(self.limit);
+        let page = if backwards { &candidates[excess..] } else { &candidates[..candidates.len() - excess] };
+        Ok(Page { models: page, has_more: excess > 0 })
     }
 }
 
 fn limit(value: &str) -> Result<usize, ApiError> {
     value.parse().ok().filter(|limit| PageQuery::LIMITS.contains(limit)).ok_or_else(|| {
         let (low, high) = PageQuery::LIMITS.into_inner();
-        refused("limit", format!("`limit` must be an integer from {low} to {high}, not `{value}`"))
+        invalid_param("limit", format!("`limit` must be an integer from {low} to {high}, not `{value}`"))
     })
 }
 
-fn refused(param: &str, message: String) -> ApiError {
+fn invalid_param(param: &str, message: String) -> ApiError {
     ApiError {
         status: StatusCode::BAD_REQUEST,
         kind: ErrorKind::InvalidRequest,

@@ -19,7 +19,7 @@ use crate::borrowed::Text;
 use crate::endpoint::Endpoint;
 use crate::error::Malformed;
 use crate::form::{self, Form};
-use crate::terms::{Terms, Word};
+use crate::terms::{BillingTerms, TermValue};
 
 /// The request fields that routing and admission need, read in one pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,17 +32,17 @@ pub struct Peek {
     /// The client's output token cap: `max_output_tokens`, or the larger of `max_tokens` and `max_completion_tokens`.
     pub output_cap: Option<u64>,
     /// The body has an output cap field, even if its value is `null`.
-    pub names_output_cap: bool,
+    pub has_output_cap_field: bool,
     /// A chat request sets its cap only in `max_completion_tokens`, which some servers ignore.
-    pub caps_in_newer_word: bool,
+    pub only_max_completion_tokens: bool,
     /// The Responses API's `background`: the provider responds immediately and continues to generate.
     pub background: bool,
     /// `stream_options.include_usage` was true: the client wants to see the usage chunk.
-    pub asks_usage: bool,
+    pub wants_usage: bool,
     /// The client wants the stream as one JSON array, in Google's format.
     pub as_list: bool,
     /// The requested billing terms, such as the service tier.
-    pub terms: Terms,
+    pub terms: BillingTerms,
     /// The byte range of the end-user field, which [`Peek::end_user`] reads.
     pub end_user: Option<Range<usize>>,
     /// The layout of the body, if it is a multipart form.
@@ -51,7 +51,7 @@ pub struct Peek {
 
 /// Request parameters that come from the URL path instead of the body.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Named {
+pub struct PathParams {
     /// The requested model.
     pub model: String,
     /// The client requests a streamed response.
@@ -59,12 +59,12 @@ pub struct Named {
 }
 
 /// Like [`peek`], for a Gemini request, whose model and stream flag are in the path.
-pub fn peek_named(named: &Named, body: &[u8]) -> Result<Peek, Malformed> {
-    gemini::peek(named, utf8(body)?)
+pub fn peek_gemini(params: &PathParams, body: &[u8]) -> Result<Peek, Malformed> {
+    gemini::peek(params, utf8(body)?)
 }
 
 /// Like [`peek`], but also accepts a multipart form if the endpoint supports one.
-pub fn peek_sent(endpoint: Endpoint, content_type: &str, body: &[u8]) -> Result<Peek, Malformed> {
+pub fn peek_by_content_type(endpoint: Endpoint, content_type: &str, body: &[u8]) -> Result<Peek, Malformed> {
     let only_forms =
         matches!(endpoint, Endpoint::Transcriptions | Endpoint::Translations | Endpoint::ImageVariations);
     if form::is_form(content_type) && (only_forms || endpoint == Endpoint::ImageEdits) {
@@ -96,7 +96,7 @@ fn peek_form(endpoint: Endpoint, form: Form, body: &[u8]) -> Result<Peek, Malfor
             return Err(Malformed::at("stream", message));
         }
     };
-    let stream = stream && streams(endpoint);
+    let stream = stream && supports_stream(endpoint);
     Ok(Peek { model, stream, form: Some(form), ..Peek::default() })
 }
 
@@ -114,19 +114,19 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     let stream = if endpoint == Endpoint::Speech {
         fields.read::<String>("stream_format", "a string")?.as_deref() == Some("sse")
     } else {
-        streams(endpoint) && fields.read("stream", "a boolean")?.unwrap_or(false)
+        supports_stream(endpoint) && fields.read("stream", "a boolean")?.unwrap_or(false)
     };
-    let (mut output_cap, mut names_output_cap) = (None, false);
+    let (mut output_cap, mut has_output_cap_field) = (None, false);
     for field in output_cap_fields(endpoint) {
-        names_output_cap |= fields.value(field).is_some();
+        has_output_cap_field |= fields.value(field).is_some();
         output_cap = output_cap.max(fields.read(field, "a non-negative integer")?);
     }
-    let caps_in_newer_word = endpoint == Endpoint::ChatCompletions
+    let only_max_completion_tokens = endpoint == Endpoint::ChatCompletions
         && output_cap.is_some()
         && fields.value("max_tokens").is_none_or(|value| value.get() == "null");
     let background =
         endpoint == Endpoint::Responses && fields.read("background", "a boolean")?.unwrap_or(false);
-    let asks_usage = fields.asks_usage(endpoint)?;
+    let wants_usage = fields.wants_usage(endpoint)?;
     let model = match fields.model() {
         Err(missing) => {
             stored_prompt(endpoint, text).filter(|_| fields.value("model").is_none()).ok_or(missing)?
@@ -139,10 +139,10 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         model,
         stream,
         output_cap,
-        names_output_cap,
-        caps_in_newer_word,
+        has_output_cap_field,
+        only_max_completion_tokens,
         background,
-        asks_usage,
+        wants_usage,
         terms,
         end_user,
         ..Peek::default()
@@ -152,7 +152,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
 /// The ID of a prompt stored at OpenAI. A request that has one does not need a model.
 fn stored_prompt(endpoint: Endpoint, body: &str) -> Option<String> {
     #[derive(Deserialize)]
-    struct Asked {
+    struct PromptRequest {
         prompt: Prompt,
     }
     #[derive(Deserialize)]
@@ -160,12 +160,12 @@ fn stored_prompt(endpoint: Endpoint, body: &str) -> Option<String> {
         id: String,
     }
     let takes_prompts = matches!(endpoint, Endpoint::Responses | Endpoint::InputTokens);
-    let asked: Asked = serde_json::from_str(body).ok().filter(|_| takes_prompts)?;
-    Some(asked.prompt.id).filter(|id| !id.is_empty())
+    let request: PromptRequest = serde_json::from_str(body).ok().filter(|_| takes_prompts)?;
+    Some(request.prompt.id).filter(|id| !id.is_empty())
 }
 
 /// Whether the endpoint supports the `stream` field. Other endpoints ignore it.
-const fn streams(endpoint: Endpoint) -> bool {
+const fn supports_stream(endpoint: Endpoint) -> bool {
     match endpoint {
         Endpoint::ChatCompletions
         | Endpoint::Completions
@@ -259,7 +259,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    fn asks_usage(&self, endpoint: Endpoint) -> Result<bool, Malformed> {
+    fn wants_usage(&self, endpoint: Endpoint) -> Result<bool, Malformed> {
         match endpoint {
             Endpoint::ChatCompletions | Endpoint::Completions => {
                 let options: Option<StreamOptions> =
@@ -287,16 +287,16 @@ impl<'a> Fields<'a> {
     }
 
     /// Values are not validated here, because the provider rejects unknown ones.
-    fn terms(&self, endpoint: Endpoint) -> Terms {
-        let word = |field| {
-            let value: Option<Word> =
+    fn terms(&self, endpoint: Endpoint) -> BillingTerms {
+        let term = |field| {
+            let value: Option<TermValue> =
                 self.value(field).and_then(|value| serde_json::from_str(value.get()).ok());
             value.unwrap_or_default()
         };
         if endpoint == Endpoint::Messages {
-            return Terms { tier: word("speed").or(word("service_tier")), geo: word("inference_geo") };
+            return BillingTerms { tier: term("speed").or(term("service_tier")), geo: term("inference_geo") };
         }
-        Terms { tier: word("service_tier"), ..Terms::default() }
+        BillingTerms { tier: term("service_tier"), ..BillingTerms::default() }
     }
 
     /// The raw value of `field`.
@@ -312,17 +312,17 @@ impl<'a> Fields<'a> {
         })
     }
 
-    fn keep(&mut self, key: &str, index: usize, value: &'a RawValue) {
+    fn insert(&mut self, key: &str, index: usize, value: &'a RawValue) {
         let field = FIELDS[index];
-        let fault = if key != field {
+        let problem = if key != field {
             Some(format!("`{key}` differs from the field `{field}` in letter case only"))
         } else if self.values[index].is_some() {
             Some(format!("`{field}` is given twice"))
         } else {
             None
         };
-        match fault {
-            Some(fault) => self.ambiguous = self.ambiguous.take().or(Some((field, fault))),
+        match problem {
+            Some(problem) => self.ambiguous = self.ambiguous.take().or(Some((field, problem))),
             None => self.values[index] = Some(value),
         }
     }
@@ -347,7 +347,7 @@ impl<'de> Visitor<'de> for FieldsVisitor {
         let mut fields = Fields::default();
         while let Some(key) = map.next_key::<Text<'de>>()? {
             match FIELDS.iter().position(|field| key.eq_ignore_ascii_case(field)) {
-                Some(index) => fields.keep(&key, index, map.next_value()?),
+                Some(index) => fields.insert(&key, index, map.next_value()?),
                 None => drop(map.next_value::<IgnoredAny>()?),
             }
         }

@@ -1,6 +1,6 @@
 //! What a body must look like before it is routed, as tables.
 
-use super::{Named, Peek, peek, peek_named, peek_sent};
+use super::{PathParams, Peek, peek, peek_by_content_type, peek_gemini};
 use crate::endpoint::Endpoint::{
     self, ChatCompletions, CohereChat, Completions, CountTokens, Embeddings, ImageEdits, ImageGenerations,
     Messages, Responses, Speech, Transcriptions, Translations,
@@ -8,7 +8,14 @@ use crate::endpoint::Endpoint::{
 
 fn peeked(stream: bool, output_cap: Option<u64>, asks_usage: bool) -> Peek {
     let names_output_cap = output_cap.is_some();
-    Peek { model: "m".to_owned(), stream, output_cap, names_output_cap, asks_usage, ..Peek::default() }
+    Peek {
+        model: "m".to_owned(),
+        stream,
+        output_cap,
+        has_output_cap_field: names_output_cap,
+        wants_usage: asks_usage,
+        ..Peek::default()
+    }
 }
 
 #[test]
@@ -22,7 +29,7 @@ fn picks_what_routing_and_admission_need() {
         (ChatCompletions, r#"{"model":"m","max_tokens":5,"max_completion_tokens":9}"#,          peeked(false, Some(9), false)), // the larger wins
         (ChatCompletions, r#"{"model":"m","max_tokens":5}"#,                                    peeked(false, Some(5), false)),
         (ChatCompletions, r#"{"model":"m","max_output_tokens":5}"#,                             peeked(false, None, false)),    // not a field here
-        (ChatCompletions, r#"{"model":"m","stream":null,"max_tokens":null,"stream_options":null}"#, Peek { names_output_cap: true, ..peeked(false, None, false) }), // null is absent
+        (ChatCompletions, r#"{"model":"m","stream":null,"max_tokens":null,"stream_options":null}"#, Peek { has_output_cap_field: true, ..peeked(false, None, false) }), // null is absent
         (ChatCompletions, r#"{"model":"m","stream":true,"stream_options":{"x":1,"include_usage":true}}"#, peeked(true, None, true)),
         (Completions,     r#"{"model":"m","stream":true,"stream_options":{"include_usage":false}}"#, peeked(true, None, false)),
         (Embeddings,      r#"{"model":"m","stream":true,"max_tokens":"x"}"#,                    peeked(false, None, false)),    // fields of others
@@ -83,8 +90,8 @@ fn depth_costs_no_stack() {
 
 #[test]
 fn of_gemini_clients_the_path_says_the_rest() {
-    let named = Named { model: "m".to_owned(), stream: true };
-    let cap = |body: &str| peek_named(&named, body.as_bytes());
+    let named = PathParams { model: "m".to_owned(), stream: true };
+    let cap = |body: &str| peek_gemini(&named, body.as_bytes());
     #[rustfmt::skip]
     let rows = [
         (r#"{"contents":[]}"#,                                             Ok(None)),
@@ -110,9 +117,9 @@ fn of_gemini_clients_the_path_says_the_rest() {
             (peeked, _) => panic!("{body}: {peeked:?}"),
         }
     }
-    let unnamed = Named { model: String::new(), stream: false };
-    assert_eq!(peek_named(&unnamed, b"{}").unwrap_err().param.as_deref(), Some("model"));
-    assert!(peek_named(&named, b"{\"a\":\"\xff\"}").is_err(), "not UTF-8");
+    let unnamed = PathParams { model: String::new(), stream: false };
+    assert_eq!(peek_gemini(&unnamed, b"{}").unwrap_err().param.as_deref(), Some("model"));
+    assert!(peek_gemini(&named, b"{\"a\":\"\xff\"}").is_err(), "not UTF-8");
 }
 
 /// Fields of a form.
@@ -140,7 +147,7 @@ fn of_forms_the_fields_are_read() {
         (ImageEdits,     "application/json", &[("model", "m")],                      Err("valid JSON")), // which it takes too
     ];
     for (endpoint, content_type, fields, expected) in rows {
-        match (peek_sent(endpoint, content_type, body(fields).as_bytes()), expected) {
+        match (peek_by_content_type(endpoint, content_type, body(fields).as_bytes()), expected) {
             (Ok(peek), Ok(stream)) => {
                 assert_eq!(
                     (peek.stream, &*peek.model, peek.form.is_some()),

@@ -20,7 +20,7 @@ use serde_json::value::RawValue;
 
 use crate::borrowed::{Count, Text};
 use crate::dialects::gemini;
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// Search counts by source.
@@ -34,7 +34,7 @@ pub struct Searches {
 
 /// The searches of a response so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Searched {
+pub struct SearchStats {
     /// The billable searches.
     pub billed: Searches,
     /// Gemini's distinct queries, which it may repeat in later chunks.
@@ -47,18 +47,18 @@ static CALLS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("_search_call\
 static QUERIES: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"webSearchQueries\""));
 
 /// Records the searches in an event or complete response in format `wire`.
-pub(crate) fn note(wire: Wire, data: &[u8], seen: &mut Seen) {
+pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
     if wire == Wire::Messages && REQUESTS.find(data).is_some() {
-        read(data, |step: Message| step.note(seen));
+        read(data, |event: Message| event.record(stats));
     } else if wire == Wire::Responses && CALLS.find(data).is_some() {
-        read(data, |step: Event<'_>| step.note(&mut seen.searched.billed));
+        read(data, |event: Event<'_>| event.record(&mut stats.searches.billed));
     } else if wire == Wire::GenerateContent && QUERIES.find(data).is_some() {
-        read(data, |chunk: Generated<'_>| chunk.note(seen));
+        read(data, |chunk: GeminiResponse<'_>| chunk.record(stats));
     }
 }
 
 /// Whether this is an OpenAI model that searches for every response without reporting it.
-pub fn always(model: &str) -> bool {
+pub fn always_searches(model: &str) -> bool {
     model.starts_with("gpt-") && (model.contains("-search-api") || model.contains("-search-preview"))
 }
 
@@ -66,15 +66,15 @@ impl Searches {
     /// Applies the billing rules of `model` to these counts.
     #[must_use]
     pub fn billed_by(self, model: &str) -> Self {
-        let web = if gemini::searches_by_request(model) { self.web.min(1) } else { self.web };
-        Self { web: web.max(u64::from(always(model))), ..self }
+        let web = if gemini::bills_searches_per_request(model) { self.web.min(1) } else { self.web };
+        Self { web: web.max(u64::from(always_searches(model))), ..self }
     }
 }
 
 /// Parses `data` and calls `record`. Unparsable data counts as no searches.
-fn read<'a, T: Deserialize<'a>>(data: &'a [u8], note: impl FnOnce(T)) {
-    if let Ok(read) = serde_json::from_slice(data) {
-        note(read);
+fn read<'a, T: Deserialize<'a>>(data: &'a [u8], record: impl FnOnce(T)) {
+    if let Ok(parsed) = serde_json::from_slice(data) {
+        record(parsed);
     }
 }
 
@@ -82,13 +82,13 @@ fn read<'a, T: Deserialize<'a>>(data: &'a [u8], note: impl FnOnce(T)) {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Message {
-    message: Option<Begun>,
+    message: Option<MessageStart>,
     usage: Option<Usage>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Begun {
+struct MessageStart {
     usage: Option<Usage>,
 }
 
@@ -105,10 +105,10 @@ struct ServerToolUse {
 }
 
 impl Message {
-    fn note(self, seen: &mut Seen) {
+    fn record(self, stats: &mut ResponseStats) {
         let usage = self.usage.or_else(|| self.message?.usage);
         if let Some(count) = usage.and_then(|usage| usage.server_tool_use?.web_search_requests.0) {
-            seen.searched.billed.web = count;
+            stats.searches.billed.web = count;
         }
     }
 }
@@ -148,7 +148,7 @@ struct Action<'a> {
 }
 
 impl Event<'_> {
-    fn note(self, billed: &mut Searches) {
+    fn record(self, billed: &mut Searches) {
         if let Some(item) = self.item.filter(|_| &*self.r#type == "response.output_item.done") {
             item.count(billed);
         }
@@ -163,14 +163,14 @@ impl Event<'_> {
 impl Item<'_> {
     fn count(&self, searches: &mut Searches) {
         match &*self.r#type {
-            "web_search_call" => searches.web += u64::from(self.searches()),
+            "web_search_call" => searches.web += u64::from(self.is_search()),
             "file_search_call" => searches.files += 1,
             _ => {}
         }
     }
 
     /// Whether the action is a search. Older tools can only search and report no action.
-    fn searches(&self) -> bool {
+    fn is_search(&self) -> bool {
         let action = self.action.and_then(|action| serde_json::from_str::<Action<'_>>(action.get()).ok());
         action.is_none_or(|action| matches!(&*action.r#type, "" | "search"))
     }
@@ -179,7 +179,7 @@ impl Item<'_> {
 /// A Gemini chunk or complete response.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Generated<'a> {
+struct GeminiResponse<'a> {
     #[serde(borrow, default)]
     model_version: Text<'a>,
     #[serde(borrow)]
@@ -200,10 +200,11 @@ struct Grounding<'a> {
     web_search_queries: Option<Vec<Text<'a>>>,
 }
 
-impl Generated<'_> {
-    fn note(self, seen: &mut Seen) {
-        let Searched { billed, queries } = &mut seen.searched;
-        let grounded = self.candidates.into_iter().flatten().filter_map(|one| one.grounding_metadata);
+impl GeminiResponse<'_> {
+    fn record(self, stats: &mut ResponseStats) {
+        let SearchStats { billed, queries } = &mut stats.searches;
+        let grounded =
+            self.candidates.into_iter().flatten().filter_map(|candidate| candidate.grounding_metadata);
         for query in grounded.filter_map(|metadata| metadata.web_search_queries).flatten() {
             // Empty queries are not billed.
             if !query.is_empty() && !queries.contains(&*query) {

@@ -3,11 +3,11 @@
 use super::*;
 
 fn counted(wire: Wire, parts: &[&str]) -> (u64, u64) {
-    let mut seen = Seen::default();
+    let mut seen = ResponseStats::default();
     for part in parts {
-        note(wire, part.as_bytes(), &mut seen);
+        record(wire, part.as_bytes(), &mut seen);
     }
-    let Searches { web, files } = seen.searched.billed;
+    let Searches { web, files } = seen.searches.billed;
     (web, files)
 }
 
@@ -99,8 +99,8 @@ fn some_models_search_for_each_answer() {
         ("my-search-api",               0),
     ];
     for (model, web) in rows {
-        let mut seen = Seen::default();
-        seen.answered_by(model);
-        assert_eq!(seen.searched.billed, Searches { web, files: 0 }, "{model}");
+        let mut seen = ResponseStats::default();
+        seen.record_model(model);
+        assert_eq!(seen.searches.billed, Searches { web, files: 0 }, "{model}");
     }
 }

@@ -8,30 +8,30 @@ use std::rc::Rc;
 use memchr::memchr;
 use smallvec::SmallVec;
 
-use crate::canonical::Place;
+use crate::canonical::JsonPath;
 use crate::scan::{after, skip_space, string_end, value_end};
 
 /// The max depth and size of one tree. The depth covers the fixed structure of requests. Values beyond the limits are
 /// indexed on demand in their own tree, so that no input can exhaust the stack or memory. Objects with more than
 /// `MAX_VALUES` members cannot be read.
-const DEPTH: usize = 6;
-const MOST_VALUES: usize = 10_000;
+const MAX_DEPTH: usize = 6;
+const MAX_VALUES: usize = 10_000;
 /// Used to size the node list: the typical bytes per value, and the typical max number of values.
-const BYTES_A_VALUE: usize = 16;
-const USUAL_VALUES: usize = 256;
+const BYTES_PER_VALUE: usize = 16;
+const TYPICAL_VALUES: usize = 256;
 /// Most objects have at most this many members.
-const USUAL_MEMBERS: usize = 8;
+const TYPICAL_MEMBERS: usize = 8;
 
 /// A raw JSON value.
 pub(crate) struct Slice<'a> {
     pub(crate) json: &'a str,
     /// The value's tree node, if it is an object or array.
-    inside: Option<Inside<'a>>,
+    container: Option<Container<'a>>,
 }
 
 /// A reference to an object or array in a tree.
 #[derive(Clone)]
-struct Inside<'a> {
+struct Container<'a> {
     tree: Rc<Tree<'a>>,
     at: usize,
 }
@@ -40,7 +40,7 @@ struct Inside<'a> {
 struct Tree<'a> {
     nodes: Vec<Node<'a>>,
     /// The origin of an on-demand tree: the same value in the parent tree, or the parent array and an element index.
-    from: Option<(Inside<'a>, Option<usize>)>,
+    origin: Option<(Container<'a>, Option<usize>)>,
 }
 
 struct Node<'a> {
@@ -60,24 +60,24 @@ enum Key<'a> {
 impl<'a> Slice<'a> {
     /// Parses `text`. Returns `None` unless it is exactly one value.
     pub(crate) fn of(text: &'a str) -> Option<Self> {
-        let (value, end) = Tree::read(text, skip_space(text.as_bytes(), 0), DEPTH, None)?;
+        let (value, end) = Tree::read(text, skip_space(text.as_bytes(), 0), MAX_DEPTH, None)?;
         (skip_space(text.as_bytes(), end) == text.len()).then_some(value)
     }
 
     /// The members, if this value is an object.
     pub(crate) fn members(self) -> Option<Members<'a>> {
-        let known = self.inside.filter(|_| self.json.starts_with('{'))?;
-        let object = match known.node().end {
-            Some(_) => known,
-            None => Tree::read(self.json, 0, 1, Some((known, None)))?.0.inside?,
+        let container = self.container.filter(|_| self.json.starts_with('{'))?;
+        let object = match container.node().end {
+            Some(_) => container,
+            None => Tree::read(self.json, 0, 1, Some((container, None)))?.0.container?,
         };
         object.node().end?;
-        Some(Members { left: object.children().collect(), object })
+        Some(Members { remaining: object.children().collect(), object })
     }
 
     /// The elements, if this value is an array.
     pub(crate) fn elements(self) -> Option<Elements<'a>> {
-        let list = self.inside.filter(|_| self.json.starts_with('['))?;
+        let list = self.container.filter(|_| self.json.starts_with('['))?;
         let first = skip_space(self.json.as_bytes(), 1);
         let next = match list.node().end {
             Some(_) => Next::Node(list.at + 1),
@@ -88,24 +88,24 @@ impl<'a> Slice<'a> {
     }
 }
 
-impl<'a> Inside<'a> {
+impl<'a> Container<'a> {
     fn node(&self) -> &Node<'a> {
         &self.tree.nodes[self.at]
     }
 
-    fn place(&self) -> Place {
-        self.tree.place(self.at)
+    fn path(&self) -> JsonPath {
+        self.tree.path(self.at)
     }
 
     /// The node indexes of the direct children.
     fn children(&self) -> impl Iterator<Item = usize> {
         let end = self.node().end.unwrap_or_default();
         let inside = move |at: usize| (at < end).then_some(at);
-        iter::successors(inside(self.at + 1), move |at| inside(self.tree.behind(*at)))
+        iter::successors(inside(self.at + 1), move |at| inside(self.tree.subtree_end(*at)))
     }
 
     /// The value at node index `at` in the same tree.
-    fn other(&self, at: usize) -> Slice<'a> {
+    fn value_at(&self, at: usize) -> Slice<'a> {
         Tree::value(&self.tree, at)
     }
 }
@@ -116,19 +116,19 @@ impl<'a> Tree<'a> {
         text: &'a str,
         start: usize,
         depth: usize,
-        from: Option<(Inside<'a>, Option<usize>)>,
+        origin: Option<(Container<'a>, Option<usize>)>,
     ) -> Option<(Slice<'a>, usize)> {
-        let room = (text.len() / BYTES_A_VALUE).min(USUAL_VALUES) + 1;
-        let mut reader = Reader { text, at: start, nodes: Vec::with_capacity(room) };
+        let capacity = (text.len() / BYTES_PER_VALUE).min(TYPICAL_VALUES) + 1;
+        let mut reader = Reader { text, at: start, nodes: Vec::with_capacity(capacity) };
         reader.value(Key::Index(0), 0, depth)?;
         let Reader { nodes, at, .. } = reader;
-        Some((Self::value(&Rc::new(Self { nodes, from }), 0), at))
+        Some((Self::value(&Rc::new(Self { nodes, origin }), 0), at))
     }
 
     fn value(tree: &Rc<Self>, at: usize) -> Slice<'a> {
         let json = tree.nodes[at].json;
-        let inside = || Inside { tree: Rc::clone(tree), at };
-        Slice { json, inside: json.starts_with(['{', '[']).then(inside) }
+        let inside = || Container { tree: Rc::clone(tree), at };
+        Slice { json, container: json.starts_with(['{', '[']).then(inside) }
     }
 
     fn name(&self, at: usize) -> &str {
@@ -139,60 +139,60 @@ impl<'a> Tree<'a> {
     }
 
     /// The node index after the value at `at` and its descendants.
-    fn behind(&self, at: usize) -> usize {
+    fn subtree_end(&self, at: usize) -> usize {
         self.nodes[at].end.unwrap_or(at + 1)
     }
 
-    fn place(&self, at: usize) -> Place {
+    fn path(&self, at: usize) -> JsonPath {
         let node = &self.nodes[at];
-        match (&node.key, &self.from) {
-            (_, Some((same, None))) if at == 0 => same.place(),
-            (_, Some((list, Some(index)))) if at == 0 => list.place().element(*index),
-            (_, None) if at == 0 => Place::default(),
-            (Key::Name(name), _) => self.place(node.parent).member(name),
-            (Key::Index(index), _) => self.place(node.parent).element(*index),
+        match (&node.key, &self.origin) {
+            (_, Some((same, None))) if at == 0 => same.path(),
+            (_, Some((list, Some(index)))) if at == 0 => list.path().element(*index),
+            (_, None) if at == 0 => JsonPath::default(),
+            (Key::Name(name), _) => self.path(node.parent).member(name),
+            (Key::Index(index), _) => self.path(node.parent).element(*index),
         }
     }
 }
 
 /// The remaining members of an object, in order.
 pub(crate) struct Members<'a> {
-    object: Inside<'a>,
-    left: SmallVec<[usize; USUAL_MEMBERS]>,
+    object: Container<'a>,
+    remaining: SmallVec<[usize; TYPICAL_MEMBERS]>,
 }
 
 impl<'a> Members<'a> {
     /// The object's path in the client's request.
-    pub(crate) fn place(&self) -> Place {
-        self.object.place()
+    pub(crate) fn path(&self) -> JsonPath {
+        self.object.path()
     }
 
     /// Iterates over names and raw values.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &'a str)> {
-        self.left.iter().map(|at| (self.object.tree.name(*at), self.object.tree.nodes[*at].json))
+        self.remaining.iter().map(|at| (self.object.tree.name(*at), self.object.tree.nodes[*at].json))
     }
 
     /// Removes and returns the first member whose name matches.
-    pub(crate) fn take(&mut self, is_meant: impl Fn(&str) -> bool) -> Option<Slice<'a>> {
-        let found = self.left.iter().position(|at| is_meant(self.object.tree.name(*at)))?;
-        Some(self.object.other(self.left.remove(found)))
+    pub(crate) fn take(&mut self, is_match: impl Fn(&str) -> bool) -> Option<Slice<'a>> {
+        let found = self.remaining.iter().position(|at| is_match(self.object.tree.name(*at)))?;
+        Some(self.object.value_at(self.remaining.remove(found)))
     }
 
     /// Discards all members whose names match.
-    pub(crate) fn forget(&mut self, is_meant: impl Fn(&str) -> bool) {
-        let Self { object, left } = self;
-        left.retain(|at| !is_meant(object.tree.name(*at)));
+    pub(crate) fn discard(&mut self, is_match: impl Fn(&str) -> bool) {
+        let Self { object, remaining } = self;
+        remaining.retain(|at| !is_match(object.tree.name(*at)));
     }
 
     /// Iterates over names and values.
     pub(crate) fn each(&self) -> impl Iterator<Item = (&str, Slice<'a>)> {
-        self.left.iter().map(|at| (self.object.tree.name(*at), self.object.other(*at)))
+        self.remaining.iter().map(|at| (self.object.tree.name(*at), self.object.value_at(*at)))
     }
 }
 
 /// An iterator over the elements of an array.
 pub(crate) struct Elements<'a> {
-    list: Inside<'a>,
+    list: Container<'a>,
     index: usize,
     next: Next,
 }
@@ -207,8 +207,8 @@ enum Next {
 
 impl Elements<'_> {
     /// The path of the most recently returned element in the client's request.
-    pub(crate) fn place(&self) -> Place {
-        self.list.place().element(self.index - 1)
+    pub(crate) fn path(&self) -> JsonPath {
+        self.list.path().element(self.index - 1)
     }
 }
 
@@ -220,8 +220,8 @@ impl<'a> Iterator for Elements<'a> {
             Next::Nothing => None,
             Next::Node(at) if self.list.node().end == Some(at) => None,
             Next::Node(at) => {
-                self.next = Next::Node(self.list.tree.behind(at));
-                Some(self.list.other(at))
+                self.next = Next::Node(self.list.tree.subtree_end(at));
+                Some(self.list.value_at(at))
             }
             Next::Text(start) => self.read(start),
         };
@@ -235,10 +235,10 @@ impl<'a> Elements<'a> {
         self.next = Next::Nothing;
         let text = self.list.node().json;
         let (element, end) = if text[start..].starts_with(['{', '[']) {
-            Tree::read(text, start, DEPTH, Some((self.list.clone(), Some(self.index))))?
+            Tree::read(text, start, MAX_DEPTH, Some((self.list.clone(), Some(self.index))))?
         } else {
             let end = value_end(text.as_bytes(), start)?;
-            (Slice { json: &text[start..end], inside: None }, end)
+            (Slice { json: &text[start..end], container: None }, end)
         };
         let comma = skip_space(text.as_bytes(), end);
         if text.as_bytes().get(comma) == Some(&b',') {
@@ -258,20 +258,20 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn value(&mut self, key: Key<'a>, parent: usize, depth: usize) -> Option<()> {
         let (start, node) = (self.at, self.nodes.len());
-        if node > MOST_VALUES {
+        if node > MAX_VALUES {
             return None;
         }
         self.nodes.push(Node { json: "", key, parent, end: None });
-        let is_seen = match self.text.as_bytes().get(start)? {
+        let is_indexed = match self.text.as_bytes().get(start)? {
             b'{' if depth > 0 => self.members(node, depth - 1).is_some(),
             b'[' if depth > 0 => self.elements(node, depth - 1).is_some(),
             _ => false,
         };
-        if !is_seen {
+        if !is_indexed {
             self.nodes.truncate(node + 1);
             self.at = value_end(self.text.as_bytes(), start)?;
         }
-        let end = is_seen.then_some(self.nodes.len());
+        let end = is_indexed.then_some(self.nodes.len());
         let node = &mut self.nodes[node];
         (node.json, node.end) = (&self.text[start..self.at], end);
         Some(())
@@ -279,7 +279,7 @@ impl<'a> Reader<'a> {
 
     fn members(&mut self, object: usize, depth: usize) -> Option<()> {
         self.skip(1);
-        if self.ends(b'}') {
+        if self.consume_close(b'}') {
             return Some(());
         }
         loop {
@@ -287,7 +287,7 @@ impl<'a> Reader<'a> {
             self.skip(0);
             self.at = skip_space(self.text.as_bytes(), after(self.text.as_bytes(), self.at, b':')?);
             self.value(Key::Name(name), object, depth)?;
-            if !self.goes_on(b'}')? {
+            if !self.consume_separator(b'}')? {
                 return Some(());
             }
         }
@@ -309,12 +309,12 @@ impl<'a> Reader<'a> {
 
     fn elements(&mut self, list: usize, depth: usize) -> Option<()> {
         self.skip(1);
-        if self.ends(b']') {
+        if self.consume_close(b']') {
             return Some(());
         }
         for index in 0.. {
             self.value(Key::Index(index), list, depth)?;
-            if !self.goes_on(b']')? {
+            if !self.consume_separator(b']')? {
                 break;
             }
         }
@@ -326,16 +326,16 @@ impl<'a> Reader<'a> {
         self.at = skip_space(self.text.as_bytes(), self.at + bytes);
     }
 
-    fn ends(&mut self, close: u8) -> bool {
+    fn consume_close(&mut self, close: u8) -> bool {
         let ends = self.text.as_bytes().get(self.at) == Some(&close);
         self.at += usize::from(ends);
         ends
     }
 
     /// Consumes a comma (true) or the closing bracket (false). Returns `None` if neither follows.
-    fn goes_on(&mut self, close: u8) -> Option<bool> {
+    fn consume_separator(&mut self, close: u8) -> Option<bool> {
         self.skip(0);
-        if self.ends(close) {
+        if self.consume_close(close) {
             return Some(false);
         }
         (self.text.as_bytes().get(self.at) == Some(&b',')).then(|| self.skip(1))?;
@@ -348,19 +348,19 @@ impl<'a> Reader<'a> {
 pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     let mut rest = json.strip_prefix('"')?.strip_suffix('"')?;
     let Some(mut escape) = memchr(b'\\', rest.as_bytes()) else { return Some(Cow::Borrowed(rest)) };
-    let mut said = String::with_capacity(rest.len());
+    let mut decoded = String::with_capacity(rest.len());
     loop {
-        said.push_str(&rest[..escape]);
+        decoded.push_str(&rest[..escape]);
         let (char, length) = escaped(&rest[escape..])?;
-        said.push(char);
+        decoded.push(char);
         rest = &rest[escape + length..];
         match memchr(b'\\', rest.as_bytes()) {
             Some(next) => escape = next,
             None => break,
         }
     }
-    said.push_str(rest);
-    Some(Cow::Owned(said))
+    decoded.push_str(rest);
+    Some(Cow::Owned(decoded))
 }
 
 /// The decoded length of a JSON string in bytes. Returns `None` in the same cases as [`string`].
@@ -387,8 +387,8 @@ fn escaped(text: &str) -> Option<(char, usize)> {
         b'b' => '\u{8}',
         b'f' => '\u{c}',
         b'u' => {
-            let first = unit(text)?;
-            let second = text.get(6..).and_then(unit);
+            let first = code_unit(text)?;
+            let second = text.get(6..).and_then(code_unit);
             let char = char::decode_utf16([Some(first), second].into_iter().flatten()).next()?.ok()?;
             return Some((char, 6 * char.len_utf16()));
         }
@@ -398,7 +398,7 @@ fn escaped(text: &str) -> Option<(char, usize)> {
 }
 
 /// Decodes the UTF-16 code unit in the `\u` escape at the start of `text`.
-fn unit(text: &str) -> Option<u16> {
+fn code_unit(text: &str) -> Option<u16> {
     let digits = text.strip_prefix(r"\u")?.get(..4)?;
     let is_hex = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     u16::from_str_radix(digits, 16).ok().filter(|_| is_hex)
@@ -460,9 +460,9 @@ mod tests {
     #[test]
     fn values_are_slices_of_their_text() {
         let deep = format!("{}7{}", "[".repeat(100), "]".repeat(100));
-        let long = format!(r#"{{"a":[{{"b":[{}1]}}]}}"#, "1,".repeat(2 * MOST_VALUES));
-        let wide = format!(r#"{{{}"b":[]}}"#, r#""a":{"b":1},"#.repeat(MOST_VALUES - 1));
-        let too_wide = format!(r#"{{{}"b":[]}}"#, r#""a":0,"#.repeat(MOST_VALUES));
+        let long = format!(r#"{{"a":[{{"b":[{}1]}}]}}"#, "1,".repeat(2 * MAX_VALUES));
+        let wide = format!(r#"{{{}"b":[]}}"#, r#""a":{"b":1},"#.repeat(MAX_VALUES - 1));
+        let too_wide = format!(r#"{{{}"b":[]}}"#, r#""a":0,"#.repeat(MAX_VALUES));
         #[rustfmt::skip]
         let cases = [
             ("{}",                                             Some("{}")),

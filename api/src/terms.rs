@@ -14,46 +14,46 @@ use serde::de::{Deserialize, Deserializer};
 use crate::borrowed::Text;
 
 /// The max length of a value. All providers' values are shorter.
-const LONGEST: usize = 15;
+const MAX_VALUE_BYTES: usize = 15;
 
 /// The values that mean the standard price.
-const USUAL: [&str; 7] =
+const DEFAULT_VALUES: [&str; 7] =
     ["auto", "default", "standard", "standard_only", "global", "not_available", "on_demand"];
 
 /// The value of a billing term. It is stored inline, because it is parsed from every stream event.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub struct Word {
-    bytes: [u8; LONGEST],
+pub struct TermValue {
+    bytes: [u8; MAX_VALUE_BYTES],
     length: u8,
 }
 
 /// The service tier and region of a request. The default is the standard price.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Terms {
+pub struct BillingTerms {
     /// The tier of service, such as `priority`, `flex`, `batch` or `fast`.
-    pub tier: Word,
+    pub tier: TermValue,
     /// Where the model runs, such as `us`, if that costs more.
-    pub geo: Word,
+    pub geo: TermValue,
 }
 
-impl Terms {
+impl BillingTerms {
     /// Whether the standard price applies.
-    pub fn is_usual(&self) -> bool {
+    pub fn is_standard(&self) -> bool {
         self.tier.is_empty() && self.geo.is_empty()
     }
 }
 
-impl Word {
+impl TermValue {
     /// Default values, and values too long to come from any provider, become empty.
     pub fn new(text: &str) -> Self {
-        let mut word = Self::default();
-        if !USUAL.contains(&text)
-            && let Some(bytes) = word.bytes.get_mut(..text.len())
+        let mut value = Self::default();
+        if !DEFAULT_VALUES.contains(&text)
+            && let Some(bytes) = value.bytes.get_mut(..text.len())
         {
             bytes.copy_from_slice(text.as_bytes());
-            word.length = u8::try_from(text.len()).unwrap_or_default();
+            value.length = u8::try_from(text.len()).unwrap_or_default();
         }
-        word
+        value
     }
 
     /// The provider's spelling of the value, or an empty string for the default.
@@ -73,13 +73,13 @@ impl Word {
     }
 }
 
-impl fmt::Debug for Word {
+impl fmt::Debug for TermValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self.as_str(), f)
     }
 }
 
-impl<'de> Deserialize<'de> for Word {
+impl<'de> Deserialize<'de> for TermValue {
     /// A value that is not a string becomes the default.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Text::deserialize(deserializer).map(|text| Self::new(&text))
@@ -88,7 +88,7 @@ impl<'de> Deserialize<'de> for Word {
 
 #[cfg(test)]
 mod tests {
-    use super::Word;
+    use super::TermValue;
 
     #[test]
     fn words_are_kept_in_place() {
@@ -103,7 +103,7 @@ mod tests {
             (r#""abcdefghijklmnop""#,    "",          "nobody's"),
         ];
         for (json, want, why) in rows {
-            assert_eq!(serde_json::from_str::<Word>(json).unwrap().as_str(), want, "{why}");
+            assert_eq!(serde_json::from_str::<TermValue>(json).unwrap().as_str(), want, "{why}");
         }
     }
 }

@@ -9,37 +9,37 @@ use tiktoken::CoreBpe;
 
 /// Name prefixes of models that use `cl100k_base`. Newer models and other vendors' models are counted with
 /// `o200k_base`.
-const OLDER: [&str; 4] = ["gpt-3.5", "gpt-4-", "text-embedding-3", "text-embedding-ada"];
+const CL100K_PREFIXES: [&str; 4] = ["gpt-3.5", "gpt-4-", "text-embedding-3", "text-embedding-ada"];
 
 /// Name prefixes of OpenAI's models.
-const OPENAIS: [&str; 9] =
+const OPENAI_PREFIXES: [&str; 9] =
     ["gpt-3", "gpt-4", "gpt-5", "gpt-6", "chatgpt-", "codex-", "computer-use", "o1", "text-embedding-"];
 
 /// Counts the tokens of `text`. The count is exact only for OpenAI's models.
 pub(crate) fn count(model: &str, text: &str) -> u64 {
-    of(model).count(text) as u64
+    encoding_for(model).count(text) as u64
 }
 
 /// Returns the token IDs of `text`.
 pub(crate) fn encode(model: &str, text: &str) -> Vec<u32> {
-    of(model).encode(text)
+    encoding_for(model).encode(text)
 }
 
 /// Whether `model` is one of OpenAI's models.
-pub(crate) fn is_openais(model: &str) -> bool {
+pub(crate) fn is_openai_model(model: &str) -> bool {
     let numbered = model.starts_with('o') && model[1..].starts_with(|next: char| next.is_ascii_digit());
-    numbered || OPENAIS.iter().any(|start| model.starts_with(start))
+    numbered || OPENAI_PREFIXES.iter().any(|start| model.starts_with(start))
 }
 
-fn of(model: &str) -> &'static CoreBpe {
-    let is_older = model == "gpt-4" || OLDER.iter().any(|start| model.starts_with(start));
+fn encoding_for(model: &str) -> &'static CoreBpe {
+    let is_older = model == "gpt-4" || CL100K_PREFIXES.iter().any(|start| model.starts_with(start));
     let name = if is_older { "cl100k_base" } else { "o200k_base" };
     tiktoken::get_encoding(name).expect("both encodings are built in")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{count, encode, is_openais};
+    use super::{count, encode, is_openai_model};
 
     #[test]
     fn texts_have_the_tokens_that_openai_gives_them() {
@@ -89,7 +89,7 @@ mod tests {
             ("o", false),
             ("", false),
         ] {
-            assert_eq!(is_openais(model), is, "{model}");
+            assert_eq!(is_openai_model(model), is, "{model}");
         }
     }
 }

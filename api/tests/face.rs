@@ -6,7 +6,9 @@ use tollgate_api::canonical::Usage;
 use tollgate_api::edit::BodyEdits;
 use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::error::{ApiError, ErrorKind, Malformed, Untranslatable};
-use tollgate_api::exchange::{Additions, Has, Mode, Reply, Seen, Target, UpstreamRequest, prepare};
+use tollgate_api::exchange::{
+    Additions, ApiSupport, Mode, ResponseProcessor, ResponseStats, Target, UpstreamRequest, prepare,
+};
 use tollgate_api::peek::peek;
 use tollgate_api::providers::provider;
 
@@ -24,8 +26,8 @@ fn a_stream_that_the_client_did_not_ask_usage_of() {
         model: "real",
         edits: &BodyEdits::default(),
         output_cap: Some(100),
-        has: Has::Responses,
-        refuses: Additions::default(),
+        api_support: ApiSupport::Responses,
+        rejected_fields: Additions::default(),
         gathers: false,
     };
     assert_eq!(provider(target.schema).name, "openai");
@@ -38,7 +40,7 @@ fn a_stream_that_the_client_did_not_ask_usage_of() {
         r#"{"model":"real","stream":true,"messages":[],"stream_options":{"include_usage":true},"max_tokens":100}"#
     );
 
-    let mut reply: Reply = request.replies.begin(true);
+    let mut reply: ResponseProcessor = request.response_context.begin(true);
     assert_eq!(reply.mode(), Mode::Stream);
     let said = "data: {\"model\":\"real-1\",\"choices\":[{\"index\":0,\"delta\":{\"content\":\"Hi\"}}]}\n\n";
     let usage = "data: {\"choices\":[],\"usage\":{\"prompt_tokens\":3,\"completion_tokens\":1}}\n\n";
@@ -47,17 +49,17 @@ fn a_stream_that_the_client_did_not_ask_usage_of() {
     let fed: Result<(), Malformed> = reply.feed(Bytes::from([said, usage, done].concat()), &mut out);
     fed.and_then(|()| reply.finish(&mut out)).unwrap();
     assert_eq!(out.concat(), [said, done].concat().into_bytes());
-    let expected = Seen {
+    let expected = ResponseStats {
         usage: Some(Usage { input: 3, output: 1, total: 4, ..Usage::default() }),
         response_model: Some("real-1".to_owned()),
         output_bytes: 2,
         output_events: 1,
         complete: true,
-        ..Seen::default()
+        ..ResponseStats::default()
     };
-    assert_eq!(*reply.seen(), expected);
+    assert_eq!(*reply.stats(), expected);
 
-    let refused = request.replies.error(StatusCode::BAD_GATEWAY, Bytes::from("oops"), "req-1");
+    let refused = request.response_context.error(StatusCode::BAD_GATEWAY, Bytes::from("oops"), "req-1");
     let same = ApiError {
         status: StatusCode::BAD_GATEWAY,
         kind: ErrorKind::Upstream,

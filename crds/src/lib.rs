@@ -21,8 +21,8 @@ mod schema;
 mod snapshot;
 
 pub use compile::{aws_keys, compile, google_account, read_amount};
-pub use load::{API_SERVER, Loaded, Written, parse, parse_as_is};
-pub use problem::{Place, Problem, Severity};
+pub use load::{API_SERVER, Loaded, ResourceSource, parse, parse_as_is};
+pub use problem::{Problem, Severity, SourceLocation};
 pub use resources::{
     AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec, BackendTlsPolicySpec,
     BackendTrafficPolicySpec, BudgetSpec, ClientTrafficPolicySpec, ConfigMapContent, ConsumerSpec,
@@ -33,14 +33,15 @@ pub use resources::{
 };
 pub use schema::yaml_of;
 pub use snapshot::{
-    Access, Actor, Allowed, ApiKey, ApiKeyAccess, Aws, AwsFederation, AwsKeys, AwsSource, AzureApp,
-    AzureProof, Backend, Barred, BetaFilter, BudgetTable, Candidate, ClaimHeader, Consumer, ConsumerTable,
-    Cors, Cost, CostFacts, Credential, CredentialKind, CredentialOverride, Distance, Door, DoorTable, Egress,
-    Endpoint, Entrance, Google, GoogleAccount, GoogleFederation, HeaderChanges, HeaderEdits, Holder, Holding,
-    HostPattern, HttpAsked, HttpChanges, HttpFound, HttpRule, HttpTable, Issuer, IssuerTable, Jwks,
-    JwtAccess, KeptBudget, KeyRefused, KeySource, Listener, Locality, Login, MODEL_HEADER, McpAsked,
-    McpCaller, McpKey, McpKeyPlace, McpPlace, McpRoute, McpServer, ModelOverride, NameFilter, OidcClient,
-    PathChange, Permissions, Picker, Picking, Price, PriceTable, Protocol, Proxy, Quota, Redirect, Referred,
-    RequestFacts, ResourceName, Roots, RouteTable, Rule, Sensitive, ServiceAccount, Snapshot, Tags,
-    TokenExchange, Trying, UpstreamTls, Verdict, WhenSilent,
+    Access, Actor, Allowlist, ApiKey, ApiKeyAccess, Aws, AwsFederation, AwsKeys, AwsSource, AzureApp,
+    AzureAppCredential, Backend, BetaFilter, BudgetRequest, BudgetTable, Candidate, ClaimHeader,
+    CompiledBudget, Consumer, ConsumerTable, Cors, Cost, CostInputs, Credential, CredentialKind,
+    CredentialOverride, Distance, Egress, Endpoint, Forbidden, Google, GoogleAccount, GoogleFederation,
+    HeaderChanges, HeaderEdits, HostPattern, HttpChanges, HttpMatchInput, HttpRule, HttpTable, InboundPort,
+    Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, Listener, ListenerId,
+    ListenerTable, LoadBalancing, Locality, MODEL_HEADER, MatchedHttpRule, McpCaller, McpEndpoint, McpKey,
+    McpKeyLocation, McpOperation, McpRoute, McpServer, ModelOverride, NameFilter, OidcClient, PathChange,
+    Permissions, Picker, PickerFailureMode, Price, PriceTable, Protocol, Proxy, ProxyCredentials, Quota,
+    Redirect, ReferenceSet, ReservationMode, ResourceName, RetryPolicy, Roots, RouteTable, Rule, Sensitive,
+    ServiceAccount, Snapshot, Tags, TokenExchange, UpstreamTls, Verdict,
 };

@@ -19,7 +19,7 @@ pub struct Problem {
     /// The effect on the resource.
     pub severity: Severity,
     /// The source location, if the resource came from text.
-    pub at: Option<Place>,
+    pub location: Option<SourceLocation>,
 }
 
 /// The effect of a problem on its resource.
@@ -33,7 +33,7 @@ pub enum Severity {
 
 /// A line in a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct SourceLocation {
     /// The file name that the caller passed in.
     pub file: String,
     /// The line number, starting at 1.
@@ -44,13 +44,13 @@ pub struct Place {
 pub(crate) type FieldError = (String, String, String);
 
 /// The maximum length of an offending value in a problem.
-const SHOWN_VALUE_CHARS: usize = 80;
+const MAX_VALUE_CHARS: usize = 80;
 
 /// Formats a value for a problem: truncated, with control characters replaced by spaces.
-pub(crate) fn shown(value: &str) -> String {
+pub(crate) fn excerpt(value: &str) -> String {
     let mut text: String =
-        value.chars().take(SHOWN_VALUE_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();
-    if value.chars().nth(SHOWN_VALUE_CHARS).is_some() {
+        value.chars().take(MAX_VALUE_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();
+    if value.chars().nth(MAX_VALUE_CHARS).is_some() {
         text.push('…');
     }
     text
@@ -65,7 +65,7 @@ impl fmt::Display for Severity {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SourceLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.file, self.line)
     }
@@ -73,8 +73,8 @@ impl fmt::Display for Place {
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(place) = &self.at {
-            write!(f, "{place}: ")?;
+        if let Some(location) = &self.location {
+            write!(f, "{location}: ")?;
         }
         write!(f, "{}: ", self.resource)?;
         if !self.field.is_empty() {
@@ -100,10 +100,10 @@ mod tests {
         let mut problem = Problem {
             resource: "AIGatewayRoute default/basic".into(),
             field: "spec.rules[0].backendRefs".into(),
-            value: shown("a\nb"),
+            value: excerpt("a\nb"),
             expected: "at most 128 entries".into(),
             severity: Severity::Rejected,
-            at: Some(Place { file: "in.yaml".into(), line: 12 }),
+            location: Some(SourceLocation { file: "in.yaml".into(), line: 12 }),
         };
         let text = "in.yaml:12: AIGatewayRoute default/basic: spec.rules[0].backendRefs: expected at most 128 entries, got a b";
         assert_eq!(problem.to_string(), text);
@@ -111,7 +111,7 @@ mod tests {
             field: String::new(),
             value: String::new(),
             severity: Severity::NotHonoured,
-            at: None,
+            location: None,
             ..problem
         };
         assert_eq!(
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn long_values_are_cut() {
-        let value = shown(&"Ä".repeat(500));
-        assert_eq!(value, format!("{}…", "Ä".repeat(SHOWN_VALUE_CHARS)));
+        let value = excerpt(&"Ä".repeat(500));
+        assert_eq!(value, format!("{}…", "Ä".repeat(MAX_VALUE_CHARS)));
     }
 }

@@ -2,13 +2,13 @@
 //! prove nothing.
 
 use tollgate_cluster::engine::memory::MemoryDisk;
-use tollgate_ratelimit::fault::Fault;
+use tollgate_ratelimit::fault::PlantedFault;
 
 /// The error for a build without planted faults.
 pub(crate) const NOT_BUILT: &str = "planted faults need a build with `--features planted-faults`";
 
 /// Plants a fault of the quota core on this thread, or removes it.
-pub(crate) fn plant(fault: Option<Fault>) {
+pub(crate) fn plant(fault: Option<PlantedFault>) {
     assert!(fault.is_none() || cfg!(feature = "planted-faults"), "{NOT_BUILT}");
     #[cfg(feature = "planted-faults")]
     tollgate_ratelimit::fault::plant(fault);

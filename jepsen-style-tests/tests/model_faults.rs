@@ -1,32 +1,34 @@
 //! Checks that the model check can fail: for each planted fault, it finds a shortest path to a violation.
 
-use tollgate_jepsen::model::search::{break_promise, break_with};
+use tollgate_jepsen::model::search::{find_violation, shortest_violation};
 use tollgate_jepsen::model::{LIMITS_HOLD, Scope, scopes};
-use tollgate_ratelimit::fault::{ALL, Fault};
+use tollgate_ratelimit::fault::{ALL, PlantedFault};
 
 /// The scope in which a fault causes a violation.
-const fn scope_of(fault: Fault) -> Scope {
+const fn scope_of(fault: PlantedFault) -> Scope {
     match fault {
-        Fault::SequenceUnchecked | Fault::ReturnedTwice | Fault::ReturnStillSpendable => scopes::RECALL,
-        Fault::ReclaimedByTimeout => scopes::FENCE,
-        Fault::JournalForgotten | Fault::RowsSentTwice => scopes::CRASH,
-        Fault::WindowOffByOne | Fault::TimeRunsBack => scopes::ROLL_OVER,
-        Fault::GrantUncounted | Fault::LimitByHearsay => scopes::SHARING,
-        Fault::ForfeitFreed => scopes::FORGOTTEN,
-        Fault::OverrunForgotten => scopes::OVERRUN,
-        Fault::RaiseGivesAll => scopes::LIMITS,
-        Fault::GrowthUntaken | Fault::EndedTooLate => scopes::GROWING,
-        Fault::GrowthForgotten => scopes::GROWING_CRASH,
+        PlantedFault::SequenceUnchecked
+        | PlantedFault::ReturnedTwice
+        | PlantedFault::ReturnStillSpendable => scopes::RECALL,
+        PlantedFault::ReclaimedByTimeout => scopes::FENCE,
+        PlantedFault::JournalForgotten | PlantedFault::RowsSentTwice => scopes::CRASH,
+        PlantedFault::WindowOffByOne | PlantedFault::TimeRunsBack => scopes::ROLL_OVER,
+        PlantedFault::GrantUncounted | PlantedFault::LimitByHearsay => scopes::SHARING,
+        PlantedFault::ForfeitFreed => scopes::FORGOTTEN,
+        PlantedFault::OverrunForgotten => scopes::OVERRUN,
+        PlantedFault::RaiseGivesAll => scopes::LIMITS,
+        PlantedFault::GrowthUntaken | PlantedFault::EndedTooLate => scopes::GROWING,
+        PlantedFault::GrowthForgotten => scopes::GROWING_CRASH,
     }
 }
 
 /// Longer than the shortest path to any fault's violation.
-const MOST_STEPS: usize = 12;
+const MAX_STEPS: usize = 12;
 
 /// Suppresses panic messages from the ledger's assertions, which the model reports as violations.
-fn hush() {
+fn silence_ledger_panics() {
     std::panic::set_hook(Box::new(|panic| {
-        let from_ledger = panic.location().is_some_and(|place| place.file().contains("ratelimit"));
+        let from_ledger = panic.location().is_some_and(|location| location.file().contains("ratelimit"));
         if !from_ledger {
             eprintln!("{panic}");
         }
@@ -38,15 +40,20 @@ fn every_planted_fault_violates_a_property() {
     if !crate::has_planted_faults("model_faults") {
         return;
     }
-    hush();
+    silence_ledger_panics();
     // These two faults need streaming rates or real wallets, which only the simulator has.
-    for fault in ALL.into_iter().filter(|fault| ![Fault::EndedTooLate, Fault::LimitByHearsay].contains(fault))
+    for fault in ALL
+        .into_iter()
+        .filter(|fault| ![PlantedFault::EndedTooLate, PlantedFault::LimitByHearsay].contains(fault))
     {
-        let search = break_with(fault, scope_of(fault), MOST_STEPS);
-        let search = search.unwrap_or_else(|| panic!("{fault:?} causes no violation in {MOST_STEPS} steps"));
-        let broken = &search.found[0];
-        println!("{fault:?}: {} states: violated: {}: {:?}", search.states, broken.promise, broken.steps);
-        println!("{fault:?}: {} steps, the last search took {:.1?}", broken.steps.len(), search.took);
+        let search = shortest_violation(fault, scope_of(fault), MAX_STEPS);
+        let search = search.unwrap_or_else(|| panic!("{fault:?} causes no violation in {MAX_STEPS} steps"));
+        let violation = &search.discoveries[0];
+        println!(
+            "{fault:?}: {} states: violated: {}: {:?}",
+            search.states, violation.property, violation.steps
+        );
+        println!("{fault:?}: {} steps, the last search took {:.1?}", violation.steps.len(), search.elapsed);
     }
 }
 
@@ -56,20 +63,20 @@ fn faults_that_overspend_violate_the_limit_property() {
     if !crate::has_planted_faults("model_faults") {
         return;
     }
-    hush();
+    silence_ledger_panics();
     for fault in [
-        Fault::ReturnedTwice,
-        Fault::ReclaimedByTimeout,
-        Fault::JournalForgotten,
-        Fault::ReturnStillSpendable,
-        Fault::ForfeitFreed,
-        Fault::RaiseGivesAll,
-        Fault::GrowthUntaken,
-        Fault::GrowthForgotten,
+        PlantedFault::ReturnedTwice,
+        PlantedFault::ReclaimedByTimeout,
+        PlantedFault::JournalForgotten,
+        PlantedFault::ReturnStillSpendable,
+        PlantedFault::ForfeitFreed,
+        PlantedFault::RaiseGivesAll,
+        PlantedFault::GrowthUntaken,
+        PlantedFault::GrowthForgotten,
     ] {
-        let search = break_promise(fault, scope_of(fault), LIMITS_HOLD);
-        let Some(broken) = search.found.first() else { panic!("{fault:?} does not overspend") };
-        println!("{fault:?}: {} states in {:.1?}: {:?}", search.states, search.took, broken.steps);
-        println!("{fault:?}: overspends in {} steps", broken.steps.len());
+        let search = find_violation(fault, scope_of(fault), LIMITS_HOLD);
+        let Some(violation) = search.discoveries.first() else { panic!("{fault:?} does not overspend") };
+        println!("{fault:?}: {} states in {:.1?}: {:?}", search.states, search.elapsed, violation.steps);
+        println!("{fault:?}: overspends in {} steps", violation.steps.len());
     }
 }

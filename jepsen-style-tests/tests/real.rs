@@ -10,7 +10,7 @@ const REAL: &str = env!("CARGO_BIN_EXE_real");
 /// The environment variable with the path of an older binary. If it is unset, nodes are upgraded to the same version.
 const OLDER: &str = "TOLLGATE_TEST_OLDER";
 
-const AT_ANY_SPEED: [&str; 6] = [
+const SAFETY_PROPERTIES: [&str; 6] = [
     "nothing is overspent",
     "the ledger is true",
     "acknowledged settings stay",
@@ -20,18 +20,18 @@ const AT_ANY_SPEED: [&str; 6] = [
 ];
 
 /// Runs `real` and returns its output, or `None` if this machine lacks a prerequisite.
-fn run(line: &str, more: &[&str]) -> Option<String> {
+fn run(line: &str, extra_args: &[&str]) -> Option<String> {
     let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("real{}", line.replace([' ', ','], "-")));
-    let _there_may_be_none = std::fs::remove_dir_all(&out);
-    let ended = Command::new(REAL).args(line.split(' ')).args(more).arg("--out").arg(out).output();
-    let ended = ended.expect("the command starts");
-    let [printed, problem] =
-        [ended.stdout, ended.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
-    println!("{printed}{problem}");
+    let _may_not_exist = std::fs::remove_dir_all(&out);
+    let finished = Command::new(REAL).args(line.split(' ')).args(extra_args).arg("--out").arg(out).output();
+    let finished = finished.expect("the command starts");
+    let [printed, stderr] =
+        [finished.stdout, finished.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
+    println!("{printed}{stderr}");
     if !printed.contains("logs in") {
         skip::skip(
             "real",
-            &problem,
+            &stderr,
             "Linux, root, iproute2, e2fsprogs, libfaketime, and cargo test --workspace",
         );
         return None;
@@ -39,10 +39,10 @@ fn run(line: &str, more: &[&str]) -> Option<String> {
     Some(printed)
 }
 
-fn holds(line: &str, more: &[&str], faults: &[&str]) {
-    let Some(printed) = run(line, more) else { return };
-    for promise in AT_ANY_SPEED {
-        assert!(printed.contains(&format!("holds  {promise}")), "{promise}");
+fn assert_holds(line: &str, extra_args: &[&str], faults: &[&str]) {
+    let Some(printed) = run(line, extra_args) else { return };
+    for property in SAFETY_PROPERTIES {
+        assert!(printed.contains(&format!("holds  {property}")), "{property}");
     }
     for fault in faults {
         assert!(printed.contains(fault), "fault was not injected: {fault}");
@@ -51,7 +51,7 @@ fn holds(line: &str, more: &[&str], faults: &[&str]) {
 
 #[test]
 fn network_clock_and_process_faults_violate_no_property() {
-    holds(
+    assert_holds(
         "--seconds 80 --seed 138 --faults partition,link,clock,kill,pause",
         &[],
         &["alone", "ms away", "s  clock", "killed", "paused"],
@@ -60,46 +60,56 @@ fn network_clock_and_process_faults_violate_no_property() {
 
 #[test]
 fn disk_faults_violate_no_property() {
-    holds("--seconds 75 --seed 3149 --faults disk,torn", &[], &["disk full", "disk failing", "lost its end"]);
+    assert_holds(
+        "--seconds 75 --seed 3149 --faults disk,torn",
+        &[],
+        &["disk full", "disk failing", "lost its end"],
+    );
 }
 
 #[test]
 fn operators_violate_no_property() {
     let own = Path::new(REAL).with_file_name("tollgate").display().to_string();
     let older = std::env::var(OLDER).unwrap_or(own);
-    holds(
+    assert_holds(
         "--seconds 65 --seed 9 --faults restart,members,upgrade",
         &["--older", &older],
         &["in turn", "left", "upgraded"],
     );
 }
 
-fn breaks(line: &str, promise: &str) {
+fn assert_violates(line: &str, property: &str) {
     if !crate::has_planted_faults("real") {
         return;
     }
     let Some(printed) = run(line, &[]) else { return };
-    assert!(printed.contains(&format!("BROKEN {promise}")), "{line}");
+    assert!(printed.contains(&format!("BROKEN {property}")), "{line}");
 }
 
 #[test]
 fn planted_early_acknowledgement_is_caught() {
-    breaks("--planted AcknowledgedEarly --seconds 40 --seed 3 --faults partition", "current means current");
+    assert_violates(
+        "--planted AcknowledgedEarly --seconds 40 --seed 3 --faults partition",
+        "current means current",
+    );
 }
 
 #[test]
 fn planted_stale_read_is_caught() {
-    breaks("--planted StaleRead --seconds 40 --seed 3 --faults partition", "current means current");
+    assert_violates("--planted StaleRead --seconds 40 --seed 3 --faults partition", "current means current");
 }
 
 #[test]
 fn planted_duplicate_batch_is_caught() {
-    breaks("--planted SequenceUnchecked --seconds 35 --faults none --distance 200", "the ledger is true");
+    assert_violates(
+        "--planted SequenceUnchecked --seconds 35 --faults none --distance 200",
+        "the ledger is true",
+    );
 }
 
 #[test]
 fn planted_spending_without_a_lease_is_caught() {
-    breaks("--planted LimitByHearsay --seconds 35 --faults none", "nothing is overspent");
+    assert_violates("--planted LimitByHearsay --seconds 35 --faults none", "nothing is overspent");
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Runs the quota simulator in CI. Many seeds and the regression seeds must satisfy every property, and each planted
 //! fault must be detected within a few seeds.
 
-use tollgate_jepsen::sim::campaign::{Campaign, story};
-use tollgate_jepsen::sim::world::Figures;
-use tollgate_ratelimit::fault::{ALL, Fault};
+use tollgate_jepsen::sim::campaign::{Campaign, minimised_trace};
+use tollgate_jepsen::sim::world::RunStats;
+use tollgate_ratelimit::fault::{ALL, PlantedFault};
 
 /// The number of events per run.
 const EVENTS: u64 = 10_000;
@@ -11,14 +11,14 @@ const THREADS: u64 = 2;
 
 #[test]
 fn five_hundred_seeds_satisfy_every_property() {
-    let found = Campaign { seeds: 0..500, events: EVENTS, fault: None, threads: THREADS }.run(1);
-    if let Some(first) = found.failed.first() {
-        panic!("seed {}: {}\n{}", first.seed, first.violated, story(first.seed, EVENTS, None));
+    let result = Campaign { seeds: 0..500, events: EVENTS, fault: None, threads: THREADS }.run(1);
+    if let Some(first) = result.failed.first() {
+        panic!("seed {}: {}\n{}", first.seed, first.violation, minimised_trace(first.seed, EVENTS, None));
     }
-    assert_eq!(found.seeds, 500);
-    let Figures { admitted, refused, waited, deaths, leaders, grown, cut, .. } = found.figures;
-    let was_tried = [admitted, refused, waited, deaths, leaders, grown, cut];
-    assert!(was_tried.iter().all(|count| *count > 500), "too few events: {:?}", found.figures);
+    assert_eq!(result.seeds, 500);
+    let RunStats { admitted, refused, waited, deaths, leaders, extensions, truncated, .. } = result.stats;
+    let counts = [admitted, refused, waited, deaths, leaders, extensions, truncated];
+    assert!(counts.iter().all(|count| *count > 500), "too few events: {:?}", result.stats);
 }
 
 #[test]
@@ -29,31 +29,31 @@ fn regression_seeds_pass() {
         ( 54, "a restart reported such spend both by bucket and by lease"),
         (817, "a node left after it had requested a session to replace a lost one"),
     ];
-    for (seed, why) in seeds {
-        let found = Campaign { seeds: seed..seed + 1, events: EVENTS, fault: None, threads: 1 }.run(1);
-        assert!(found.failed.is_empty(), "{why}: {:?}", found.failed);
+    for (seed, bug) in seeds {
+        let result = Campaign { seeds: seed..seed + 1, events: EVENTS, fault: None, threads: 1 }.run(1);
+        assert!(result.failed.is_empty(), "{bug}: {:?}", result.failed);
     }
 }
 
 /// Each planted fault, and the number of seeds within which it must be detected.
 #[rustfmt::skip]
-const NOTICED_WITHIN: [(Fault, u64); ALL.len()] = [
-    (Fault::SequenceUnchecked,     5),
-    (Fault::ReturnedTwice,         5),
-    (Fault::ReclaimedByTimeout,   10),
-    (Fault::JournalForgotten,     10),
-    (Fault::WindowOffByOne,        5),
-    (Fault::GrantUncounted,        2),
-    (Fault::ReturnStillSpendable,  2),
-    (Fault::ForfeitFreed,         40),
-    (Fault::TimeRunsBack,         15),
-    (Fault::OverrunForgotten,     10),
-    (Fault::RowsSentTwice,         5),
-    (Fault::RaiseGivesAll,         5),
-    (Fault::GrowthUntaken,        10),
-    (Fault::GrowthForgotten,      15),
-    (Fault::EndedTooLate,         10),
-    (Fault::LimitByHearsay,        5),
+const DETECTED_WITHIN: [(PlantedFault, u64); ALL.len()] = [
+    (PlantedFault::SequenceUnchecked,     5),
+    (PlantedFault::ReturnedTwice,         5),
+    (PlantedFault::ReclaimedByTimeout,   10),
+    (PlantedFault::JournalForgotten,     10),
+    (PlantedFault::WindowOffByOne,        5),
+    (PlantedFault::GrantUncounted,        2),
+    (PlantedFault::ReturnStillSpendable,  2),
+    (PlantedFault::ForfeitFreed,         40),
+    (PlantedFault::TimeRunsBack,         15),
+    (PlantedFault::OverrunForgotten,     10),
+    (PlantedFault::RowsSentTwice,         5),
+    (PlantedFault::RaiseGivesAll,         5),
+    (PlantedFault::GrowthUntaken,        10),
+    (PlantedFault::GrowthForgotten,      15),
+    (PlantedFault::EndedTooLate,         10),
+    (PlantedFault::LimitByHearsay,        5),
 ];
 
 #[test]
@@ -62,8 +62,10 @@ fn every_planted_fault_is_detected() {
         return;
     }
     for fault in ALL {
-        let (_, most) = NOTICED_WITHIN.iter().find(|(one, _)| *one == fault).expect("each fault has its row");
-        let found = Campaign { seeds: 0..*most, events: EVENTS, fault: Some(fault), threads: THREADS }.run(1);
-        assert!(!found.failed.is_empty(), "{fault:?} was not detected within {most} seeds");
+        let (_, max_seeds) =
+            DETECTED_WITHIN.iter().find(|(listed, _)| *listed == fault).expect("each fault has its row");
+        let result =
+            Campaign { seeds: 0..*max_seeds, events: EVENTS, fault: Some(fault), threads: THREADS }.run(1);
+        assert!(!result.failed.is_empty(), "{fault:?} was not detected within {max_seeds} seeds");
     }
 }

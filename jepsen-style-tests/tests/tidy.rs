@@ -13,7 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// A file that is longer hides something that wants a name of its own.
-const MOST_LINES: usize = 500;
+const MAX_LINES: usize = 500;
 /// Crates that decide and never act, and what they may not even name as a dependency.
 const PURE: [&str; 3] = ["ratelimit", "api", "crds"];
 const IMPURE: [&str; 12] = [
@@ -76,7 +76,7 @@ fn sources_were_found() {
 fn no_file_is_too_long() {
     let long = sources().into_iter().filter(|(path, _)| !is_test(path)).filter_map(|(path, text)| {
         let lines = text.lines().count();
-        (lines > MOST_LINES).then(|| format!("{} has {lines} lines", path.display()))
+        (lines > MAX_LINES).then(|| format!("{} has {lines} lines", path.display()))
     });
     check("at most 500 lines a file", &long.collect::<Vec<_>>());
 }

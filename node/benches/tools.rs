@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 const CALLS: usize = 20_000;
 /// Warm-up rounds, which are not counted.
-const WARM: usize = 500;
+const WARM_UP_CALLS: usize = 500;
 
 const ROUTE: &str = "
 apiVersion: gateway.envoyproxy.io/v1alpha1
@@ -31,7 +31,7 @@ fn main() {
     let direct = server.local_addr().expect("the listener is bound");
     std::thread::spawn(move || {
         for stream in server.incoming().flatten() {
-            std::thread::spawn(move || answer(stream));
+            std::thread::spawn(move || serve_connection(stream));
         }
     });
     let folder = tempfile::tempdir().expect("a temporary directory is created");
@@ -42,20 +42,20 @@ fn main() {
 
     let (mut direct, mut through) = (Client::new(direct, "echo"), Client::new(through, "tools__echo"));
     let mut times = [Vec::with_capacity(calls), Vec::with_capacity(calls)];
-    for round in 0..calls + WARM {
+    for round in 0..calls + WARM_UP_CALLS {
         let mut each = [(0, &mut direct), (1, &mut through)];
         if round % 2 == 1 {
             each.reverse();
         }
         for (which, client) in each {
-            let took = client.call();
-            if round >= WARM {
-                times[which].push(took);
+            let elapsed = client.call();
+            if round >= WARM_UP_CALLS {
+                times[which].push(elapsed);
             }
         }
     }
-    let _it_may_have_ended = gateway.kill();
-    let _its_end_is_not_looked_at = gateway.wait();
+    let _killed = gateway.kill();
+    let _reaped = gateway.wait();
     for times in &mut times {
         times.sort_unstable();
     }
@@ -76,8 +76,8 @@ fn start(file: &std::path::Path, folder: &std::path::Path) -> (Child, SocketAddr
         .stdout(Stdio::null())
         .spawn()
         .expect("tollgate starts");
-    let said = gateway.stderr.take().expect("stderr is piped");
-    let announced = BufReader::new(said).lines().map_while(Result::ok).find_map(|line| {
+    let stderr = gateway.stderr.take().expect("stderr is piped");
+    let announced = BufReader::new(stderr).lines().map_while(Result::ok).find_map(|line| {
         line.split_once("clients on http://").and_then(|(_, address)| address.trim().parse().ok())
     });
     (gateway, announced.expect("tollgate logs its listen address"))
@@ -104,17 +104,17 @@ impl Client {
     }
 
     fn call(&mut self) -> Duration {
-        let (call, begun) = (std::mem::take(&mut self.call), Instant::now());
+        let (call, start) = (std::mem::take(&mut self.call), Instant::now());
         self.ask(&call);
-        let took = begun.elapsed();
+        let elapsed = start.elapsed();
         self.call = call;
-        took
+        elapsed
     }
 
     /// Sends a request, reads the full response, and returns its session id.
     fn ask(&mut self, request: &[u8]) -> Option<String> {
         self.stream.get_mut().write_all(request).expect("the connection is open");
-        let (length, session) = head(&mut self.stream).expect("a response arrives");
+        let (length, session) = read_head(&mut self.stream).expect("a response arrives");
         let mut body = vec![0; length];
         self.stream.read_exact(&mut body).expect("the response is complete");
         assert!(body.windows(8).any(|part| part == b"\"result\""), "{}", String::from_utf8_lossy(&body));
@@ -129,7 +129,7 @@ fn request(body: &str, session: &str) -> Vec<u8> {
 }
 
 /// Reads a message's headers, and returns the content length and the session id.
-fn head(stream: &mut impl BufRead) -> Option<(usize, Option<String>)> {
+fn read_head(stream: &mut impl BufRead) -> Option<(usize, Option<String>)> {
     let (mut length, mut session, mut line) = (0, None, String::new());
     loop {
         line.clear();
@@ -151,10 +151,10 @@ fn head(stream: &mut impl BufRead) -> Option<(usize, Option<String>)> {
 }
 
 /// Serves one connection as the MCP server.
-fn answer(stream: TcpStream) {
-    let _it_is_tcp = stream.set_nodelay(true);
+fn serve_connection(stream: TcpStream) {
+    let _best_effort = stream.set_nodelay(true);
     let mut stream = BufReader::new(stream);
-    while let Some((length, _)) = head(&mut stream) {
+    while let Some((length, _)) = read_head(&mut stream) {
         let mut body = vec![0; length];
         if stream.read_exact(&mut body).is_err() {
             return;
@@ -170,8 +170,8 @@ fn answer(stream: TcpStream) {
         };
         let body = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{result}}}"#);
         let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nmcp-session-id: one";
-        let answer = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-        if stream.get_mut().write_all(answer.as_bytes()).is_err() {
+        let response = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        if stream.get_mut().write_all(response.as_bytes()).is_err() {
             return;
         }
     }

@@ -7,25 +7,25 @@ use http::HeaderMap;
 use serde_json::json;
 use tollgate_cluster::run::Node;
 use tollgate_cluster::state::State;
-use tollgate_ledger::archiver::{Archiver, Setup};
-use tollgate_ledger::cluster::{Cluster, Question};
+use tollgate_ledger::archiver::{Archiver, ArchiverSetup};
+use tollgate_ledger::cluster::{Cluster, LedgerRequest};
 use tollgate_ledger::export::Export;
 use tollgate_ledger::folder::Folder;
 use tollgate_ledger::incidents::Incidents;
-use tollgate_ledger::outbound::Receiver;
+use tollgate_ledger::outbound::JsonEndpoint;
 use tollgate_ledger::volume::Consumers;
-use tollgate_ledger::warn::{self, Exhausted};
+use tollgate_ledger::warn::{self, ExhaustedBuckets};
 
 use crate::config::Config;
 use crate::member::Member;
-use crate::settings::{Keeping, Run};
+use crate::settings::{HistoryArgs, Run};
 
 /// This node's ledger archive and incident records.
 pub(crate) struct History {
     pub(crate) cluster: Cluster,
     pub(crate) archiver: Arc<Archiver>,
     pub(crate) incidents: Arc<Incidents>,
-    pub(crate) exhausted: Arc<Exhausted>,
+    pub(crate) exhausted: Arc<ExhaustedBuckets>,
     /// The number of exported volumes, if this node exports them.
     pub(crate) exported: Option<Arc<AtomicUsize>>,
     /// Caches whether the cluster's data format allows all ledger columns, so that requests need not read the
@@ -41,17 +41,17 @@ impl AsRef<Node> for Member {
 
 impl History {
     pub(crate) fn start(settings: &Run, member: &Arc<Member>, config: Config) -> Result<Self, String> {
-        let Keeping { ledger_export, budget_webhook, keep_format: _ } = &settings.keeping;
-        let export = ledger_export.as_deref().filter(|place| !place.is_empty()).map(Export::to);
-        let export = export.transpose().map_err(|why| format!("--ledger-export: {why}"))?;
+        let HistoryArgs { ledger_export, budget_webhook, keep_format: _ } = &settings.keeping;
+        let export = ledger_export.as_deref().filter(|destination| !destination.is_empty()).map(Export::open);
+        let export = export.transpose().map_err(|error| format!("--ledger-export: {error}"))?;
         let webhook = budget_webhook
             .as_deref()
             .filter(|url| !url.is_empty())
-            .map(|url| Receiver::new(url, HeaderMap::new()));
-        let webhook = webhook.transpose().map_err(|why| format!("--budget-webhook: {why}"))?;
+            .map(|url| JsonEndpoint::new(url, HeaderMap::new()));
+        let webhook = webhook.transpose().map_err(|error| format!("--budget-webhook: {error}"))?;
         let (data, cluster) =
             (settings.data()?, Cluster { member: member.clone(), runtime: member.runtime().clone() });
-        let archiver = Archiver::start(Setup {
+        let archiver = Archiver::start(ArchiverSetup {
             cluster: cluster.clone(),
             folder: Folder::within(&data),
             is_lazy: settings.learner && export.is_none(),
@@ -76,25 +76,25 @@ impl History {
     }
 
     /// Responds to another node's ledger query.
-    pub(crate) fn respond(&self, query: Question) -> Vec<u8> {
+    pub(crate) fn respond(&self, query: LedgerRequest) -> Vec<u8> {
         let setup = &self.archiver.setup;
-        let answer = match query {
-            Question::Piece(digest, offset) => return self.archiver.piece(digest, offset),
-            Question::Has(digest) => json!(setup.folder.find(digest).is_some()),
-            Question::Holds => json!(self.archiver.holds()),
-            Question::Incidents(search) => json!(self.incidents.search(&search)),
+        let response = match query {
+            LedgerRequest::Piece(digest, offset) => return self.archiver.read_chunk(digest, offset),
+            LedgerRequest::Has(digest) => json!(setup.folder.find(digest).is_some()),
+            LedgerRequest::Holds => json!(self.archiver.local_volume_count()),
+            LedgerRequest::Incidents(search) => json!(self.incidents.search(&search)),
         };
-        answer.to_string().into_bytes()
+        response.to_string().into_bytes()
     }
 }
 
 fn follow_format(member: &Member) -> Arc<AtomicBool> {
     let (mut changes, replica) = (member.node.events().changes(), member.node.replica().clone());
-    let is_detailed = Arc::new(AtomicBool::new(replica.look(State::keeps_history)));
+    let is_detailed = Arc::new(AtomicBool::new(replica.with_state(State::keeps_history)));
     let own = Arc::clone(&is_detailed);
     member.runtime().spawn(async move {
         while !own.load(Ordering::Relaxed) && changes.changed().await.is_ok() {
-            own.store(replica.look(State::keeps_history), Ordering::Relaxed);
+            own.store(replica.with_state(State::keeps_history), Ordering::Relaxed);
         }
     });
     is_detailed

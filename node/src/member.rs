@@ -7,30 +7,37 @@ use std::time::Duration;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use tollgate_cluster::gossip::view::Duty;
+use tollgate_cluster::gossip::view::ServingState;
 use tollgate_cluster::run::{Node, Wallets};
 use tollgate_cluster::state::Proposal;
-use tollgate_cluster::state::nodes::Farewell;
+use tollgate_cluster::state::nodes::NodeRemoval;
 use tollgate_cluster::wallet::clock;
 
-use crate::usage_stats::AllHabits;
+use crate::usage_stats::UsageStatsRegistry;
 
 /// The cluster node, its wallet and the runtime that runs them.
 pub(crate) struct Member {
     pub(crate) node: Node,
     pub(crate) wallet: Arc<Wallets>,
     /// Usage statistics of past responses.
-    pub(crate) habits: AllHabits,
+    pub(crate) usage_stats: UsageStatsRegistry,
     runtime: Runtime,
     data: PathBuf,
     /// Set when the node is asked to leave the cluster permanently.
-    leaves: watch::Sender<bool>,
+    leave_requested: watch::Sender<bool>,
 }
 
 impl Member {
     /// Wraps a started node. `runtime` runs its tasks, and `data` is its data folder.
     pub(crate) fn new(node: Node, wallet: Arc<Wallets>, runtime: Runtime, data: PathBuf) -> Self {
-        Self { node, wallet, habits: AllHabits::default(), runtime, data, leaves: watch::Sender::new(false) }
+        Self {
+            node,
+            wallet,
+            usage_stats: UsageStatsRegistry::default(),
+            runtime,
+            data,
+            leave_requested: watch::Sender::new(false),
+        }
     }
 
     /// The runtime for cluster tasks.
@@ -39,7 +46,7 @@ impl Member {
     }
 
     /// The number of live nodes known through gossip, including this one.
-    pub(crate) fn nodes(&self) -> u64 {
+    pub(crate) fn node_count(&self) -> u64 {
         let others = self.node.gossip().peers().borrow().keys().filter(|id| **id != self.node.id()).count();
         others as u64 + 1
     }
@@ -50,64 +57,65 @@ impl Member {
     }
 
     /// The reason why this node cannot reach consensus with the others, if any.
-    pub(crate) fn cut_off(&self) -> Option<String> {
-        self.node.cut_off().or_else(|| {
+    pub(crate) fn partition_reason(&self) -> Option<String> {
+        self.node.quorum_problem().or_else(|| {
             // A partition can be one-way: this node may receive from a leader that it cannot reach.
-            let silence = self.wallet.current().unanswered();
-            let is_long = silence > LEADER_SILENCE.0 + LEADER_SILENCE.1 * self.node.round_trip();
+            let silence = self.wallet.current().pending_for();
+            let is_long = silence > LEADER_TIMEOUT.0 + LEADER_TIMEOUT.1 * self.node.round_trip();
             is_long.then(|| format!("the leader has not responded for {} s", silence.as_secs()))
         })
     }
 
     /// Asks the node to stop and leave the cluster permanently. Fails if it is the only voter.
-    pub(crate) fn ask_to_leave(&self) -> Result<(), String> {
+    pub(crate) fn request_leave(&self) -> Result<(), String> {
         let metrics = self.node.metrics();
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
         if voters == [self.node.id()] {
             return Err("this node is the only voter: promote another node before it leaves".to_owned());
         }
-        self.leaves.send_replace(true); // A node that is still starting reads this later.
+        self.leave_requested.send_replace(true); // A node that is still starting reads this later.
         Ok(())
     }
 
     /// Waits until the node is asked to leave.
-    pub(crate) async fn told_to_leave(&self) {
-        let mut leaves = self.leaves.subscribe();
+    pub(crate) async fn wait_for_leave(&self) {
+        let mut leaves = self.leave_requested.subscribe();
         let _the_sender_is_ours = leaves.wait_for(|leaves| *leaves).await;
     }
 
     /// Returns a failure that only a restart can repair. Returns `None` while the disk is full, because a restart would
     /// fail and the node is more useful running.
-    pub(crate) fn ended(&self) -> Option<String> {
-        self.node.failure().filter(|_| has_room(&self.data))
+    pub(crate) fn restart_reason(&self) -> Option<String> {
+        self.node.failure().filter(|_| has_disk_space(&self.data))
     }
 
     /// Waits until `restart_reason` returns a failure.
-    pub(crate) async fn to_be_started_anew(&self) -> String {
+    pub(crate) async fn wait_for_restart(&self) -> String {
         loop {
-            sleep(LOOK_FOR_FAILURE).await;
-            if let Some(failure) = self.ended() {
+            sleep(FAILURE_POLL_INTERVAL).await;
+            if let Some(failure) = self.restart_reason() {
                 return failure;
             }
         }
     }
 
     /// Announces through gossip that this node accepts no more requests.
-    pub(crate) fn say_draining(&self) {
-        let duty = if *self.leaves.borrow() { Duty::Leaving } else { Duty::Draining };
-        self.node.gossip().say_duty(duty);
+    pub(crate) fn announce_draining(&self) {
+        let duty =
+            if *self.leave_requested.borrow() { ServingState::Leaving } else { ServingState::Draining };
+        self.node.gossip().announce_serving_state(duty);
     }
 
     /// Reports outstanding usage, transfers leadership and stops the node. Remaining references to the member are no
     /// longer served.
-    pub(crate) fn stop(&self, within: Duration) {
+    pub(crate) fn stop(&self, timeout: Duration) {
         self.runtime.block_on(async {
             if self.node.failure().is_some() {
                 self.wallet.abandon().await; // A failed node reports its usage at the next start.
-            } else if !self.wallet.drain(within).await {
+            } else if !self.wallet.drain(timeout).await {
                 tracing::warn!("some usage was not reported to the cluster; it will be at the next start");
             }
-            if *self.leaves.borrow() {
+            if *self.leave_requested.borrow() {
                 self.leave().await;
             }
             self.node.stop().await;
@@ -116,20 +124,20 @@ impl Member {
 
     /// Waits until this node is no longer a voter, then removes it from the cluster.
     async fn leave(&self) {
-        self.node.gossip().say_duty(Duty::Leaving);
-        self.node.hand_over().await;
-        let deadline = Instant::now() + LEAVE;
-        while self.node.votes() && Instant::now() < deadline {
-            sleep(LOOK).await;
+        self.node.gossip().announce_serving_state(ServingState::Leaving);
+        self.node.transfer_leadership().await;
+        let deadline = Instant::now() + LEAVE_TIMEOUT;
+        while self.node.is_voter() && Instant::now() < deadline {
+            sleep(VOTER_POLL_INTERVAL).await;
         }
-        if self.node.votes() {
+        if self.node.is_voter() {
             tracing::error!(
                 "this node is still a voter and remains a member; run `tollgate node forget` once it can be replaced"
             );
             return;
         }
-        let farewell = Farewell { node: self.node.id(), at: clock::stamp() };
-        match self.node.forward().write_again(Proposal::Forget(farewell), LEAVE).await {
+        let farewell = NodeRemoval { node: self.node.id(), at: clock::stamp() };
+        match self.node.forward().write_idempotent(Proposal::Forget(farewell), LEAVE_TIMEOUT).await {
             Ok(_) => tracing::info!("left the cluster permanently; the data folder is no longer needed"),
             Err(error) => tracing::error!("cannot remove this node from the cluster: {error}"),
         }
@@ -137,20 +145,21 @@ impl Member {
 }
 
 /// Tests whether `DISK_PROBE_BYTES` can be written in `folder`. A failing disk may report the error only on sync.
-fn has_room(folder: &Path) -> bool {
+fn has_disk_space(folder: &Path) -> bool {
     let file = folder.join("room");
-    let is_written =
-        std::fs::write(&file, vec![0xA5; ROOM]).and_then(|()| std::fs::File::open(&file)?.sync_all()).is_ok();
+    let is_written = std::fs::write(&file, vec![0xA5; DISK_PROBE_BYTES])
+        .and_then(|()| std::fs::File::open(&file)?.sync_all())
+        .is_ok();
     std::fs::remove_file(&file).is_ok() && is_written
 }
 
 /// More disk space than a start needs.
-const ROOM: usize = 8 * 1024 * 1024;
+const DISK_PROBE_BYTES: usize = 8 * 1024 * 1024;
 /// A fixed time plus a number of round trips. The sum is longer than a leader election.
-const LEADER_SILENCE: (Duration, u32) = (Duration::from_secs(3), 5);
-const LOOK_FOR_FAILURE: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: (Duration, u32) = (Duration::from_secs(3), 5);
+const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Timeout for each step of leaving: losing the vote, and being removed.
-const LEAVE: Duration = Duration::from_secs(30);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often a leaving node checks whether it is still a voter.
-const LOOK: Duration = Duration::from_millis(100);
+const VOTER_POLL_INTERVAL: Duration = Duration::from_millis(100);

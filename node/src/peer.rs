@@ -5,14 +5,14 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use tollgate_ledger::cluster::{PREFIX, Question};
+use tollgate_ledger::cluster::{LedgerRequest, PREFIX};
 
 /// A request from another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum PeerRequest {
     /// A query for volumes or incidents. Encoded as [`PREFIX`] followed by JSON.
     #[serde(skip)]
-    Ledger(Question),
+    Ledger(LedgerRequest),
     /// An MCP client's response, for the node on which the call waits. The reply is `true` if that is this node.
     #[serde(rename = "mcp_answer")]
     McpResponse(Box<RawValue>),
@@ -32,7 +32,7 @@ impl PeerRequest {
 
     pub(crate) fn encode(&self) -> Bytes {
         match self {
-            Self::Ledger(query) => query.bytes(),
+            Self::Ledger(query) => query.encode(),
             Self::McpResponse(_) | Self::Refusals(_) => {
                 serde_json::to_vec(self).expect("these variants are plain JSON").into()
             }

@@ -12,9 +12,9 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use tollgate_runtime::clock;
 
-pub(crate) use keys::{KeyCommand, NewKey};
-pub(crate) use ledger::{AuditLook, Explain, Keeping, LedgerLook, Times, VolumeCommand};
-use values::{secret, some_seconds};
+pub(crate) use keys::{CreateKeyArgs, KeyCommand};
+pub(crate) use ledger::{AuditArgs, Explain, HistoryArgs, LedgerArgs, TimeRange, VolumeCommand};
+use values::{nonzero_seconds, secret};
 
 /// Ports 1975 and 1064 match Envoy AI Gateway's standalone mode, so that its clients work unchanged.
 const DEFAULT_LISTEN: &str = "127.0.0.1:1975";
@@ -63,7 +63,7 @@ pub(crate) enum Command {
     /// Delete resources that were created with `apply`.
     Delete(Delete),
     /// Show the cluster's status as seen by one node.
-    Status(Look),
+    Status(QueryArgs),
     /// Show a live view of nodes, spending rates and remaining budgets.
     Top(Top),
     /// Inspect, top up and reset budgets.
@@ -73,16 +73,16 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Key(KeyCommand),
     /// Report usage and cost.
-    Ledger(Box<LedgerLook>),
+    Ledger(Box<LedgerArgs>),
     /// Manage ledger volumes, the Parquet files that hold older usage.
     #[command(subcommand)]
     Volume(VolumeCommand),
     /// Explain why requests were refused, truncated or failed over, or dry-run one with --model.
     Explain(Box<Explain>),
     /// Show the audit log of changes.
-    Audit(AuditLook),
+    Audit(AuditArgs),
     /// List recently refused requests on all nodes, with their error messages.
-    Refusals(RefusalsLook),
+    Refusals(RefusalsArgs),
     /// Manage cluster nodes.
     #[command(subcommand)]
     Node(NodeCommand),
@@ -93,7 +93,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Rotate(RotateCommand),
     /// Write a Raft snapshot to a node's data directory, for use at its next start.
-    Snapshot(Ask),
+    Snapshot(AdminArgs),
     /// Print the Kubernetes custom resource definitions (CRDs) as YAML.
     Crds,
     /// Print a shell completion script: `source <(tollgate completions bash)`.
@@ -227,7 +227,7 @@ pub(crate) struct Run {
     pub(crate) body_memory: usize,
 
     /// Disconnect a client that sends no request or reads no response data for this long. A bare number is in seconds.
-    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = some_seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = nonzero_seconds)]
     pub(crate) client_timeout: Duration,
 
     /// Maximum number of concurrent requests. Further requests are refused with 503.
@@ -246,7 +246,7 @@ pub(crate) struct Run {
     pub(crate) drain_timeout: Duration,
 
     #[command(flatten)]
-    pub(crate) keeping: Keeping,
+    pub(crate) keeping: HistoryArgs,
 }
 
 /// The value of an on/off flag.
@@ -266,7 +266,7 @@ pub(crate) struct Validate {
 
 /// How to connect to a node's admin API.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Ask {
+pub(crate) struct AdminArgs {
     /// Address or URL of a node's admin API.
     #[arg(long, env = "TOLLGATE_ADMIN", value_name = "ADDR", default_value = DEFAULT_ADMIN)]
     pub(crate) admin: String,
@@ -290,7 +290,7 @@ pub(crate) struct Apply {
     #[arg(long)]
     pub(crate) take_over: bool,
     #[command(flatten)]
-    pub(crate) ask: Ask,
+    pub(crate) ask: AdminArgs,
 }
 
 /// Arguments of `tollgate get`.
@@ -304,7 +304,7 @@ pub(crate) struct Get {
     #[arg(short = 'o', long, value_name = "FORMAT")]
     pub(crate) output: Option<Output>,
     #[command(flatten)]
-    pub(crate) ask: Ask,
+    pub(crate) ask: AdminArgs,
 }
 
 /// The output format of `tollgate get`.
@@ -330,21 +330,21 @@ pub(crate) struct Delete {
     #[arg(long)]
     pub(crate) take_over: bool,
     #[command(flatten)]
-    pub(crate) ask: Ask,
+    pub(crate) ask: AdminArgs,
 }
 
 impl Delete {
     /// Returns the kind and name, which are set unless files are given.
-    pub(crate) fn named(&self) -> Option<(&str, &str)> {
+    pub(crate) fn kind_and_name(&self) -> Option<(&str, &str)> {
         Some((self.kind.as_deref()?, self.name.as_deref()?))
     }
 }
 
 /// Arguments shared by commands that print an admin API response.
 #[derive(Debug, Args)]
-pub(crate) struct Look {
+pub(crate) struct QueryArgs {
     #[command(flatten)]
-    pub(crate) ask: Ask,
+    pub(crate) ask: AdminArgs,
     /// Print the admin API's JSON response.
     #[arg(long)]
     pub(crate) json: bool,
@@ -354,7 +354,7 @@ pub(crate) struct Look {
 #[derive(Debug, Args)]
 pub(crate) struct Top {
     #[command(flatten)]
-    pub(crate) ask: Ask,
+    pub(crate) ask: AdminArgs,
     /// Refresh interval. A bare number is in seconds.
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = clock::seconds)]
     pub(crate) interval: Duration,
@@ -366,32 +366,32 @@ pub(crate) struct Top {
 #[derive(Debug, Subcommand)]
 pub(crate) enum BudgetCommand {
     /// List all budgets and their balances.
-    List(Look),
+    List(QueryArgs),
     /// Forecast whether the buckets closest to exhaustion will last until their windows end.
-    Forecast(Look),
+    Forecast(QueryArgs),
     /// Show a budget and its buckets.
     Show {
         /// Budget name, as shown by `budget list`.
         name: String,
         #[command(flatten)]
-        look: Look,
+        look: QueryArgs,
     },
     /// Top up a budget for its current window only.
     Give {
         #[command(flatten)]
-        entry: Entry,
+        entry: AdjustmentArgs,
         /// Amount to add, written as in manifests: 50k or "25.00 USD".
         amount: String,
     },
     /// Reset a budget: credit back what was spent in its current window.
-    Reset(Entry),
+    Reset(AdjustmentArgs),
     /// List top-ups and resets, with their time and reason.
-    Log(Look),
+    Log(QueryArgs),
 }
 
 /// Arguments shared by `tollgate budget give` and `tollgate budget reset`.
 #[derive(Debug, Args)]
-pub(crate) struct Entry {
+pub(crate) struct AdjustmentArgs {
     /// Budget name, as shown by `budget list`.
     pub(crate) name: String,
     /// The bucket to adjust, for a budget with `per`: alice or user=alice.
@@ -407,29 +407,29 @@ pub(crate) struct Entry {
     #[arg(long)]
     pub(crate) id: Option<String>,
     #[command(flatten)]
-    pub(crate) look: Look,
+    pub(crate) look: QueryArgs,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
     /// List all nodes.
-    List(Look),
+    List(QueryArgs),
     /// Permanently remove the node at --admin. It finishes its requests, returns its leases, gives up its vote and
     /// exits.
-    Leave(Ask),
+    Leave(AdminArgs),
     /// Make a node a permanent voter. If there are already enough voters, it replaces one that was not promoted.
     Promote {
         /// Node name or ID.
         node: String,
         #[command(flatten)]
-        ask: Ask,
+        ask: AdminArgs,
     },
     /// Remove a node that is permanently lost. Its leases count as spent.
     Forget {
         /// Node name or ID.
         node: String,
         #[command(flatten)]
-        ask: Ask,
+        ask: AdminArgs,
     },
     /// Recover from permanent quorum loss: report what is lost, and form a new quorum from the surviving nodes.
     Recover {
@@ -437,20 +437,20 @@ pub(crate) enum NodeCommand {
         #[arg(long)]
         confirm: bool,
         #[command(flatten)]
-        look: Look,
+        look: QueryArgs,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegionCommand {
     /// List regions with their nodes, round-trip time, leases, and how long each could serve alone.
-    List(Look),
+    List(QueryArgs),
     /// Release the budget withheld for a region whose quota was lost. Its unreported usage can then be spent again.
     Release {
         /// Region name.
         region: String,
         #[command(flatten)]
-        ask: Ask,
+        ask: AdminArgs,
     },
 }
 
@@ -462,17 +462,17 @@ pub(crate) enum RotateCommand {
         #[arg(long, value_name = "HOURS", value_parser = clap::value_parser!(u32).range(1..))]
         valid_hours: Option<u32>,
         #[command(flatten)]
-        ask: Ask,
+        ask: AdminArgs,
     },
     /// Replace the gossip encryption key without interrupting communication between nodes.
-    GossipKey(Ask),
+    GossipKey(AdminArgs),
 }
 
 /// Arguments of `tollgate refusals`.
 #[derive(Debug, Args)]
-pub(crate) struct RefusalsLook {
+pub(crate) struct RefusalsArgs {
     #[command(flatten)]
-    pub(crate) look: Look,
+    pub(crate) look: QueryArgs,
     /// Show only this consumer, given as NAME or NAMESPACE/NAME.
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,

@@ -7,74 +7,74 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
-use tollgate_cluster::gossip::health::Verdicts;
+use tollgate_cluster::gossip::health::HealthReports;
 use tollgate_runtime::clock;
 use tollgate_upstream::Breakers;
 
 use crate::request::gateway::Gateway;
 
 /// Interval between polls of the breakers.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Separates an address from a model in a gossiped name.
-const MODEL: &str = " model ";
+const MODEL_SEPARATOR: &str = " model ";
 
 /// Publishes this node's open breakers and applies the reports of other nodes. Never returns.
-pub(crate) async fn share(gateway: Arc<Gateway>, breakers: Breakers) {
+pub(crate) async fn run(gateway: Arc<Gateway>, breakers: Breakers) {
     let gossip = gateway.member.node.gossip();
-    let mut verdicts = gossip.unhealthy();
-    let mut said = Said::default();
-    let mut beat = interval(LOOK);
-    beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut reports = gossip.unhealthy();
+    let mut reported = ReportedHealth::default();
+    let mut ticker = interval(POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        beat.tick().await;
+        ticker.tick().await;
         let now_ms = gateway.elapsed_ms();
-        for word in said.look(&breakers, now_ms) {
-            match word {
-                Word::Fails { name, for_ms } => {
+        for update in reported.updates(&breakers, now_ms) {
+            match update {
+                HealthUpdate::Unhealthy { name, for_ms } => {
                     tracing::info!(upstream = %name, "circuit breaker opened, notifying other nodes");
-                    gossip.say_unhealthy(&name, SystemTime::now() + Duration::from_millis(for_ms));
+                    gossip.announce_unhealthy(&name, SystemTime::now() + Duration::from_millis(for_ms));
                 }
-                Word::Works { name } => gossip.say_healthy(&name),
+                HealthUpdate::Healthy { name } => gossip.announce_healthy(&name),
             }
         }
-        hear(&mut verdicts, &breakers, now_ms);
+        apply_peer_reports(&mut reports, &breakers, now_ms);
     }
 }
 
 /// The open breakers that this node has reported to its peers.
 #[derive(Debug, Default)]
-struct Said {
+struct ReportedHealth {
     until_ms: BTreeMap<String, u64>,
 }
 
 /// A change in an upstream's health, to be gossiped.
 #[derive(Debug, PartialEq, Eq)]
-enum Word {
-    Fails { name: String, for_ms: u64 },
-    Works { name: String },
+enum HealthUpdate {
+    Unhealthy { name: String, for_ms: u64 },
+    Healthy { name: String },
 }
 
-impl Said {
+impl ReportedHealth {
     /// Returns the changes since the previous call.
-    fn look(&mut self, breakers: &Breakers, now_ms: u64) -> Vec<Word> {
+    fn updates(&mut self, breakers: &Breakers, now_ms: u64) -> Vec<HealthUpdate> {
         let breakers = open_breakers(breakers);
         let open = |name: &str| breakers.contains_key(name);
-        let mut words = Vec::new();
+        let mut updates = Vec::new();
         self.until_ms.retain(|name, _| {
-            let stays = open(name);
-            if !stays {
-                words.push(Word::Works { name: name.clone() });
+            let is_open = open(name);
+            if !is_open {
+                updates.push(HealthUpdate::Healthy { name: name.clone() });
             }
-            stays
+            is_open
         });
         for (name, &until_ms) in &breakers {
             if until_ms > now_ms && self.until_ms.get(name) != Some(&until_ms) {
                 self.until_ms.insert(name.clone(), until_ms);
-                words.push(Word::Fails { name: name.clone(), for_ms: until_ms - now_ms });
+                updates.push(HealthUpdate::Unhealthy { name: name.clone(), for_ms: until_ms - now_ms });
             }
         }
-        words
+        updates
     }
 }
 
@@ -84,27 +84,29 @@ fn open_breakers(breakers: &Breakers) -> BTreeMap<String, u64> {
     for (name, breaker) in &*breakers.lock().unwrap_or_else(PoisonError::into_inner) {
         open.extend(breaker.open_until().map(|until_ms| (name.clone(), until_ms)));
         for (model, breaker) in breaker.models.all() {
-            open.extend(breaker.open_until().map(|until_ms| (format!("{name}{MODEL}{model}"), until_ms)));
+            open.extend(
+                breaker.open_until().map(|until_ms| (format!("{name}{MODEL_SEPARATOR}{model}"), until_ms)),
+            );
         }
     }
     open
 }
 
 /// Applies peers' reports only when they change, so that a later local success overrides them.
-fn hear(verdicts: &mut watch::Receiver<Verdicts>, breakers: &Breakers, now_ms: u64) {
-    if !verdicts.has_changed().unwrap_or(false) {
+fn apply_peer_reports(reports: &mut watch::Receiver<HealthReports>, breakers: &Breakers, now_ms: u64) {
+    if !reports.has_changed().unwrap_or(false) {
         return;
     }
     let wall_ms = clock::unix_ms();
     let breakers = breakers.lock().unwrap_or_else(PoisonError::into_inner);
-    for (name, verdict) in &*verdicts.borrow_and_update() {
-        let until_ms = now_ms + verdict.until_ms.saturating_sub(wall_ms);
+    for (name, report) in &*reports.borrow_and_update() {
+        let until_ms = now_ms + report.until_ms.saturating_sub(wall_ms);
         if let Some(breaker) = breakers.get(name) {
-            breaker.doubt(until_ms);
-        } else if let Some((address, model)) = name.split_once(MODEL)
+            breaker.mark_suspect(until_ms);
+        } else if let Some((address, model)) = name.split_once(MODEL_SEPARATOR)
             && let Some(breaker) = breakers.get(address)
         {
-            breaker.models.entry(model, now_ms).doubt(until_ms);
+            breaker.models.entry(model, now_ms).mark_suspect(until_ms);
         }
     }
 }
@@ -112,7 +114,7 @@ fn hear(verdicts: &mut watch::Receiver<Verdicts>, breakers: &Breakers, now_ms: u
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tollgate_cluster::gossip::health::Verdict;
+    use tollgate_cluster::gossip::health::HealthReport;
     use tollgate_upstream::breaker::{Breaker, Health};
 
     fn bed() -> (Breakers, Arc<Breaker>) {
@@ -124,23 +126,27 @@ mod tests {
     #[test]
     fn what_opens_is_said_once_and_taken_back() {
         let (breakers, breaker) = bed();
-        let mut said = Said::default();
+        let mut said = ReportedHealth::default();
         let name = || "b".to_owned();
-        assert_eq!(said.look(&breakers, 10), [], "all is well");
-        (0..5).for_each(|_| breaker.failed(10));
-        assert_eq!(said.look(&breakers, 110), [Word::Fails { name: name(), for_ms: 1_900 }]);
-        assert_eq!(said.look(&breakers, 210), [], "they know");
+        assert_eq!(said.updates(&breakers, 10), [], "all is well");
+        (0..5).for_each(|_| breaker.record_failure(10));
+        assert_eq!(said.updates(&breakers, 110), [HealthUpdate::Unhealthy { name: name(), for_ms: 1_900 }]);
+        assert_eq!(said.updates(&breakers, 210), [], "they know");
         assert!(breaker.probe(2_010));
-        breaker.failed(2_020);
-        assert_eq!(said.look(&breakers, 2_020), [Word::Fails { name: name(), for_ms: 4_000 }], "longer");
-        breaker.succeeded();
-        assert_eq!(said.look(&breakers, 2_100), [Word::Works { name: name() }]);
-        (0..5).for_each(|_| breaker.failed(3_000));
-        assert_eq!(said.look(&breakers, 3_000).len(), 1);
+        breaker.record_failure(2_020);
+        assert_eq!(
+            said.updates(&breakers, 2_020),
+            [HealthUpdate::Unhealthy { name: name(), for_ms: 4_000 }],
+            "longer"
+        );
+        breaker.record_success();
+        assert_eq!(said.updates(&breakers, 2_100), [HealthUpdate::Healthy { name: name() }]);
+        (0..5).for_each(|_| breaker.record_failure(3_000));
+        assert_eq!(said.updates(&breakers, 3_000).len(), 1);
         breakers.lock().unwrap().clear();
         assert_eq!(
-            said.look(&breakers, 3_100),
-            [Word::Works { name: name() }],
+            said.updates(&breakers, 3_100),
+            [HealthUpdate::Healthy { name: name() }],
             "it is none of ours any more"
         );
     }
@@ -148,14 +154,14 @@ mod tests {
     #[test]
     fn what_others_say_is_heard_once() {
         let (breakers, breaker) = bed();
-        let (others, mut heard) = watch::channel(Verdicts::default());
+        let (others, mut heard) = watch::channel(HealthReports::default());
         let until_ms = clock::unix_ms() + 60_000;
-        let verdict = Verdict { until_ms, by: [2].into() };
+        let verdict = HealthReport { until_ms, reporters: [2].into() };
         others.send_replace([("b".to_owned(), verdict.clone()), ("other".to_owned(), verdict)].into());
-        hear(&mut heard, &breakers, 10);
-        assert_eq!(breaker.check(20), Health::Doubted);
-        breaker.succeeded();
-        hear(&mut heard, &breakers, 30);
+        apply_peer_reports(&mut heard, &breakers, 10);
+        assert_eq!(breaker.check(20), Health::Suspect);
+        breaker.record_success();
+        apply_peer_reports(&mut heard, &breakers, 30);
         assert_eq!(breaker.check(40), Health::Closed, "we know better");
     }
 }

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use tokio::runtime::Builder;
 use tokio::time::sleep;
-use tollgate_cluster::identity::home::Home;
+use tollgate_cluster::identity::node_identity::NodeIdentity;
 use tollgate_cluster::identity::token::JoinToken;
-use tollgate_cluster::run::{Door, Node, Settings, Wallets};
+use tollgate_cluster::run::{ClusterListener, Node, Settings, Wallets};
 use tollgate_runtime::files;
-use tollgate_runtime::stop::told_to_stop;
+use tollgate_runtime::stop::shutdown_signal;
 
-use crate::admin::starting::{Awaited, Starting};
-use crate::kubernetes::{Entry, JoinSecret};
+use crate::admin::starting::{StartupServer, WaitingFor};
+use crate::kubernetes::{JoinSecret, StartAction};
 use crate::member::Member;
 use crate::settings::{DEFAULT_CLUSTER, Run};
 
@@ -27,26 +27,27 @@ const DISK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Resumes from the data folder, creates a cluster or joins one. Blocks until the wallet is ready.
 /// Also returns the Kubernetes Secret that holds the join token, if one is configured.
-pub(crate) fn start(run: &Run, starting: &Starting) -> Result<(Member, Option<JoinSecret>), String> {
+pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Option<JoinSecret>), String> {
     let admin = starting.admin.local_addr().map_err(|error| error.to_string())?;
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(THREADS).thread_name("cluster").enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the cluster runtime: {error}"))?;
     let data = run.data()?;
-    let mut token = JoinToken::given(run.join_token.as_deref(), run.join_token_file.as_deref())?;
+    let mut token = JoinToken::load(run.join_token.as_deref(), run.join_token_file.as_deref())?;
     let mut join = run.join.clone();
-    let secret = run.join_secret.as_deref().map(|name| runtime.block_on(JoinSecret::of(name))).transpose()?;
+    let secret =
+        run.join_secret.as_deref().map(|name| runtime.block_on(JoinSecret::connect(name))).transpose()?;
     // An existing member skips the Secret, because the API server may be down. A new node reads it before opening the
     // cluster port, so that it does not look like a running member while it waits.
-    if let Some(secret) = secret.as_ref().filter(|_| !Home::is_in(&data)) {
-        match runtime.block_on(unless_stopped(secret.entry(run)))? {
-            Entry::Found => join.clear(),
-            Entry::Join(found) => token = Some(found),
+    if let Some(secret) = secret.as_ref().filter(|_| !NodeIdentity::exists_in(&data)) {
+        match runtime.block_on(unless_stopped(secret.start_action(run)))? {
+            StartAction::Bootstrap => join.clear(),
+            StartAction::Join(found) => token = Some(found),
         }
     }
     let settings = Settings {
         data: data.clone(),
-        door: door(run)?,
+        listener: bind_cluster_port(run)?,
         join,
         token,
         voters: run.voters(),
@@ -60,20 +61,20 @@ pub(crate) fn start(run: &Run, starting: &Starting) -> Result<(Member, Option<Jo
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let (node, wallet) = runtime.block_on(unless_stopped(async {
-        starting.during(Awaited::Room, room(&data)).await;
+        starting.during(WaitingFor::DiskSpace, wait_for_disk_space(&data)).await;
         let node = starting
-            .during(Awaited::Cluster, Box::pin(Node::start(settings)))
+            .during(WaitingFor::Cluster, Box::pin(Node::start(settings)))
             .await
             .map_err(|error| error.to_string())?;
         tracing::info!("cluster on {}, as node {}", node.member().address, node.id());
         let wallet = starting
-            .during(Awaited::Leader(&node), Wallets::start(&node, &data))
+            .during(WaitingFor::Leader(&node), Wallets::start(&node, &data))
             .await
             .map_err(|error| error.to_string())?;
         Ok::<_, String>((node, wallet))
     }))?;
-    let founders = node.home().token().map_err(|error| error.to_string())?;
-    if let (Some(secret), Some(token)) = (&secret, founders) {
+    let bootstrap_token = node.identity().token().map_err(|error| error.to_string())?;
+    if let (Some(secret), Some(token)) = (&secret, bootstrap_token) {
         runtime.spawn(secret.clone().publish(token));
     }
     tracing::info!("data in {}", data.display());
@@ -81,7 +82,7 @@ pub(crate) fn start(run: &Run, starting: &Starting) -> Result<(Member, Option<Jo
 }
 
 /// Waits until the disk has free space, because starting on a full disk would fail.
-async fn room(folder: &Path) {
+async fn wait_for_disk_space(folder: &Path) {
     while files::free_bytes(folder).is_some_and(|free| free < MIN_FREE_BYTES) {
         sleep(DISK_POLL_INTERVAL).await;
     }
@@ -89,7 +90,7 @@ async fn room(folder: &Path) {
 
 /// Runs `starting` unless a stop signal arrives first. Waiting for other nodes can take a long time.
 async fn unless_stopped<T>(starting: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    let stop = told_to_stop()?;
+    let stop = shutdown_signal()?;
     tokio::select! {
         started = starting => started,
         () = stop => Err("stopped before joining a cluster".to_owned()),
@@ -98,13 +99,15 @@ async fn unless_stopped<T>(starting: impl Future<Output = Result<T, String>>) ->
 
 /// Binds the cluster port. If the default port is in use, any free port is used instead. An explicit `--cluster`
 /// address has no fallback.
-fn door(run: &Run) -> Result<Door, String> {
+fn bind_cluster_port(run: &Run) -> Result<ClusterListener, String> {
     let failed = |address: SocketAddr| move |error: io::Error| format!("--cluster {address}: {error}");
     if let Some(address) = run.cluster {
-        return Door::open(address, run.advertise.clone()).map_err(failed(address));
+        return ClusterListener::bind(address, run.advertise.clone()).map_err(failed(address));
     }
-    let usual: SocketAddr = DEFAULT_CLUSTER.parse().expect("the default is an address");
-    Door::open(usual, run.advertise.clone())
-        .or_else(|_taken| Door::open(SocketAddr::new(usual.ip(), 0), run.advertise.clone()))
-        .map_err(failed(usual))
+    let default_address: SocketAddr = DEFAULT_CLUSTER.parse().expect("the default is an address");
+    ClusterListener::bind(default_address, run.advertise.clone())
+        .or_else(|_taken| {
+            ClusterListener::bind(SocketAddr::new(default_address.ip(), 0), run.advertise.clone())
+        })
+        .map_err(failed(default_address))
 }

@@ -13,23 +13,23 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, watch};
-use tollgate_cluster::run::Knows;
+use tollgate_cluster::run::InquiryHandler;
 use tollgate_crds::Locality;
 use tollgate_ratelimit::Slots;
 use tollgate_runtime::files;
-use tollgate_runtime::stop::told_to_stop;
+use tollgate_runtime::stop::shutdown_signal;
 use tollgate_runtime::tasks::{Spawner, Tasks};
 use tollgate_runtime::workers::Workers;
 use tollgate_upstream::Upstreams;
 use tollgate_upstream::retry::RetryBudget;
 
-use crate::admin::starting::Starting;
+use crate::admin::starting::StartupServer;
 use crate::admin::{self, Admin};
-use crate::config::{self, Config, Follower, Given, Store, environment};
+use crate::config::{self, Config, ConfigSources, Reloader, Store, environment};
 use crate::history::History;
-use crate::identity::key_sets::KeySets;
+use crate::identity::key_sets::KeySetCache;
 use crate::kubernetes::{self, JoinSecret};
-use crate::listen::{self, Address, Lobby};
+use crate::listen::{self, Address, ListenerContext};
 use crate::member::Member;
 use crate::peer::PeerRequest;
 use crate::request::accept::body_memory::BodyMemory;
@@ -43,15 +43,15 @@ use crate::telemetry::metrics::{Gauges, Metrics};
 use crate::telemetry::{AccessLog, Sink, Telemetry};
 
 /// Why a node stopped.
-pub(crate) enum Ended {
+pub(crate) enum ExitReason {
     /// It received a stop signal or was asked to leave.
-    Told,
+    Stopped,
     /// It had a failure that a restart repairs.
-    ToBeStartedAnew,
+    Restart,
 }
 
 /// Runs a node until it is stopped or needs a restart.
-pub(crate) fn run(settings: &Run) -> Result<Ended, String> {
+pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
     // This runtime only accepts connections and watches the configuration. Requests run on the workers.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -59,73 +59,73 @@ pub(crate) fn run(settings: &Run) -> Result<Ended, String> {
         .map_err(|error| format!("cannot start the async runtime: {error}"))?;
     let started = Instant::now();
     // Install the signal handlers before serving, so that a stop signal is never missed.
-    let stop = runtime.block_on(async { told_to_stop() })?;
-    let _a_failed_write_tells = runtime.block_on(async { signal(SignalKind::from_raw(FILE_TOO_LARGE)) });
-    let doors = runtime.block_on(async { Doors::bind(settings) })?;
-    let starting = doors.starting(settings).map_err(|error| error.to_string())?;
+    let stop = runtime.block_on(async { shutdown_signal() })?;
+    let _sigxfsz_handler = runtime.block_on(async { signal(SignalKind::from_raw(SIGXFSZ)) });
+    let listeners = runtime.block_on(async { BoundListeners::bind(settings) })?;
+    let starting = listeners.starting(settings).map_err(|error| error.to_string())?;
     let (member, join_secret) = match startup::start(settings, &starting) {
         Ok((member, join_secret)) => (Arc::new(member), join_secret),
-        Err(why) => return runtime.block_on(again_if_full(why, stop)),
+        Err(message) => return runtime.block_on(restart_if_disk_full(message, stop)),
     };
     drop(starting);
     let outcome = runtime.block_on(async {
-        let node = match Node::start(settings, doors, Arc::clone(&member), join_secret, started) {
+        let node = match Node::start(settings, listeners, Arc::clone(&member), join_secret, started) {
             Ok(node) => node,
-            Err(why) => return again_if_full(why, stop).await,
+            Err(message) => return restart_if_disk_full(message, stop).await,
         };
         tracing::info!(ready_ms = started.elapsed().as_millis(), "ready");
-        let ended = tokio::select! {
-            () = stop => Ended::Told,
-            () = member.told_to_leave() => Ended::Told,
-            failure = member.to_be_started_anew() => {
+        let exit_reason = tokio::select! {
+            () = stop => ExitReason::Stopped,
+            () = member.wait_for_leave() => ExitReason::Stopped,
+            failure = member.wait_for_restart() => {
                 tracing::error!("restarting to recover from a failure: {failure}");
-                Ended::ToBeStartedAnew
+                ExitReason::Restart
             }
         };
-        member.say_draining();
+        member.announce_draining();
         node.drain(settings.drain_timeout).await;
-        Ok(ended)
+        Ok(exit_reason)
     });
     runtime.shutdown_background();
-    member.stop(STOP);
+    member.stop(STOP_TIMEOUT);
     outcome
 }
 
 /// Requests a restart if startup failed because the disk was full.
-async fn again_if_full(why: String, stop: impl Future<Output = ()>) -> Result<Ended, String> {
-    if !why.contains(&std::io::Error::from_raw_os_error(NO_SPACE).to_string()) {
-        return Err(why);
+async fn restart_if_disk_full(message: String, stop: impl Future<Output = ()>) -> Result<ExitReason, String> {
+    if !message.contains(&std::io::Error::from_raw_os_error(ENOSPC).to_string()) {
+        return Err(message);
     }
-    tracing::error!("restarting because the disk is full: {why}");
+    tracing::error!("restarting because the disk is full: {message}");
     let stopped = tokio::time::timeout(Duration::from_secs(1), stop).await;
-    Ok(if stopped.is_ok() { Ended::Told } else { Ended::ToBeStartedAnew })
+    Ok(if stopped.is_ok() { ExitReason::Stopped } else { ExitReason::Restart })
 }
 
 /// ENOSPC.
-const NO_SPACE: i32 = 28;
+const ENOSPC: i32 = 28;
 /// SIGXFSZ. It is handled so that a file size limit fails the write instead of killing the node.
-const FILE_TOO_LARGE: i32 = 25;
+const SIGXFSZ: i32 = 25;
 /// Time allowed for reporting usage to the cluster after draining.
-const STOP: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// One in this many request slots may wait longer for budget that other requests have reserved.
-const PATIENT: u64 = 4;
+const LONG_WAIT_DIVISOR: u64 = 4;
 
 /// The client and admin listeners. They are bound first, so that a wrong address fails immediately.
-struct Doors {
+struct BoundListeners {
     clients: TcpListener,
     admin: std::net::TcpListener,
 }
 
-impl Doors {
+impl BoundListeners {
     fn bind(settings: &Run) -> Result<Self, String> {
-        admin::check(settings.admin, settings.admin_token.as_deref())?;
+        admin::check_address(settings.admin, settings.admin_token.as_deref())?;
         let admin = std::net::TcpListener::bind(settings.admin)
             .map_err(|error| format!("--admin {}: {error}", settings.admin))?;
         Ok(Self { clients: bind("--listen", settings.listen())?, admin })
     }
 
-    fn starting(&self, settings: &Run) -> std::io::Result<Starting> {
-        Ok(Starting {
+    fn starting(&self, settings: &Run) -> std::io::Result<StartupServer> {
+        Ok(StartupServer {
             admin: self.admin.try_clone()?,
             clients: self.clients.as_fd().try_clone_to_owned()?.into(),
             token: settings.admin_token.clone().filter(|token| !token.is_empty()),
@@ -139,7 +139,7 @@ struct Node {
     workers: Workers,
     telemetry: Arc<Telemetry>,
     drain: watch::Sender<bool>,
-    _follower: Follower,
+    _follower: Reloader,
     /// Tasks that run until the process exits and are not drained.
     _background: Tasks,
 }
@@ -147,12 +147,12 @@ struct Node {
 impl Node {
     fn start(
         settings: &Run,
-        doors: Doors,
+        listeners: BoundListeners,
         member: Arc<Member>,
         join_secret: Option<JoinSecret>,
         started: Instant,
     ) -> Result<Self, String> {
-        let Doors { clients: door, admin: admin_door } = doors;
+        let BoundListeners { clients: listener, admin: admin_listener } = listeners;
         let metrics = Metrics::new()?;
         metrics.install()?;
         let (prometheus, gauges) = (metrics.handle(), metrics.gauges());
@@ -161,7 +161,7 @@ impl Node {
         let workers =
             Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
         let config = Config::default();
-        let store = Arc::new(Store::new(Arc::clone(&member), config::offered()));
+        let store = Arc::new(Store::new(Arc::clone(&member), config::default_resources()));
         let upstreams = upstreams(settings, count, &member);
         let breakers = upstreams.breakers();
         let kubernetes = kubernetes::Setup {
@@ -171,19 +171,19 @@ impl Node {
         };
         let follows_kubernetes = kubernetes::start(settings, kubernetes, &metrics)?;
         let given = if follows_kubernetes {
-            given_beside_kubernetes(settings)
+            kubernetes_config_sources(settings)
         } else {
-            given(settings, &background.spawner())?
+            config_sources(settings, &background.spawner())?
         };
         let setup = config::Setup {
-            given,
+            sources: given,
             store: Arc::clone(&store),
             config: config.clone(),
             gauges: gauges.clone(),
             upstreams,
         };
-        member.runtime().spawn(config::budgets::keep(config.clone(), Arc::clone(&member)));
-        member.runtime().spawn(config::endings::tell(config.clone()));
+        member.runtime().spawn(config::budgets::reconcile(config.clone(), Arc::clone(&member)));
+        member.runtime().spawn(config::expiry::log_warnings(config.clone()));
         member.runtime().spawn(stdio::run(settings.files()));
         let history = Arc::new(History::start(settings, &member, config.clone())?);
         let telemetry =
@@ -197,15 +197,15 @@ impl Node {
             telemetry: Arc::clone(&telemetry),
             retries: RetryBudget::default(),
             limits: limits(settings)?,
-            key_sets: KeySets::default(),
+            key_sets: KeySetCache::default(),
             mcp,
             started,
         });
-        gateway.member.runtime().spawn(shared_health::share(Arc::clone(&gateway), breakers));
-        gateway.member.node.inquiry().answer_with(peer_handler(&gateway));
+        gateway.member.runtime().spawn(shared_health::run(Arc::clone(&gateway), breakers));
+        gateway.member.node.inquiry().set_handler(peer_handler(&gateway));
         let (drain, draining) = watch::channel(false);
         let token = settings.admin_token.clone().filter(|token| !token.is_empty());
-        let shown = Admin {
+        let admin_state = Admin {
             gateway: Arc::clone(&gateway),
             prometheus,
             gauges,
@@ -213,14 +213,15 @@ impl Node {
             store,
             token,
             join_secret,
-            room: admin::Room::default(),
+            limits: admin::ConcurrencyLimits::default(),
         };
         // The admin API reports "not ready" until startup finishes.
-        open_admin(admin_door, shown)?;
+        serve_admin(admin_listener, admin_state)?;
         let follower = setup.start()?;
-        refuse_nothing(settings, &config)?;
-        let lobby = Lobby::new(gateway, workers.clone(), tasks.spawner(), draining, files::raise_limit());
-        open_doors(settings, door, lobby)?;
+        require_usable_config(settings, &config)?;
+        let lobby =
+            ListenerContext::new(gateway, workers.clone(), tasks.spawner(), draining, files::raise_limit());
+        serve_clients(settings, listener, lobby)?;
         Ok(Self { tasks, workers, telemetry, drain, _follower: follower, _background: background })
     }
 
@@ -230,8 +231,8 @@ impl Node {
             limit_s = limit.as_secs(),
             "draining: finishing in-flight requests and accepting no new ones"
         );
-        let _everybody_hears = self.drain.send(true);
-        if tokio::time::timeout(limit, self.tasks.ended()).await.is_err() {
+        let _receivers_may_be_gone = self.drain.send(true);
+        if tokio::time::timeout(limit, self.tasks.wait_for_all()).await.is_err() {
             tracing::warn!("drain timeout expired; aborting the remaining requests");
         }
         self.workers.stop();
@@ -240,31 +241,37 @@ impl Node {
 }
 
 fn upstreams(settings: &Run, workers: usize, member: &Member) -> Upstreams {
-    let here = Locality { region: settings.region.clone(), zone: settings.zone.clone() };
-    let seen = member.node.gossip().peers();
-    Upstreams::new(workers, member.runtime().clone(), here, Arc::new(move || seen.borrow().len() as u64))
+    let locality = Locality { region: settings.region.clone(), zone: settings.zone.clone() };
+    let peers = member.node.gossip().peers();
+    Upstreams::new(workers, member.runtime().clone(), locality, Arc::new(move || peers.borrow().len() as u64))
 }
 
-fn open_admin(door: std::net::TcpListener, shown: Admin) -> Result<(), String> {
-    let address = door.local_addr().map_err(|error| error.to_string())?;
+fn serve_admin(listener: std::net::TcpListener, admin_state: Admin) -> Result<(), String> {
+    let address = listener.local_addr().map_err(|error| error.to_string())?;
     std::thread::Builder::new()
         .name("admin".to_owned())
-        .spawn(move || admin::serve(door, shown))
+        .spawn(move || admin::serve(listener, admin_state))
         .map_err(|error| format!("cannot start the admin API thread: {error}"))?;
     tracing::info!("admin on http://{address}");
     Ok(())
 }
 
-fn open_doors(settings: &Run, door: TcpListener, lobby: Lobby) -> Result<(), String> {
-    let address = door.local_addr().map_err(|error| error.to_string())?;
+fn serve_clients(settings: &Run, listener: TcpListener, lobby: ListenerContext) -> Result<(), String> {
+    let address = listener.local_addr().map_err(|error| error.to_string())?;
     let (_never, closed) = watch::channel(false);
     let spawner = lobby.spawner.clone();
     spawner.spawn(
         "door",
-        listen::serve(door, Address { port: address.port(), is_own: true }, lobby.clone(), closed),
+        listen::serve(
+            listener,
+            Address { port: address.port(), is_node_address: true },
+            lobby.clone(),
+            closed,
+        ),
     );
-    let ports = if settings.opens_all_ports() { listen::Ports::All } else { listen::Ports::AsNeeded };
-    spawner.spawn("gateways", listen::follow_gateways(address, ports, lobby));
+    let ports =
+        if settings.opens_all_ports() { listen::PortPolicy::All } else { listen::PortPolicy::AsNeeded };
+    spawner.spawn("gateways", listen::reconcile_gateways(address, ports, lobby));
     tracing::info!("clients on http://{address}");
     Ok(())
 }
@@ -274,13 +281,13 @@ fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener, String> {
 }
 
 /// Fails startup if the configuration files have problems and nothing was loaded from them.
-fn refuse_nothing(settings: &Run, config: &Config) -> Result<(), String> {
+fn require_usable_config(settings: &Run, config: &Config) -> Result<(), String> {
     let config = config.latest();
     if settings.files().is_empty() {
         return Ok(()); // Stored resources can be fixed through the admin API.
     }
-    let nothing = config.snapshot.backends.is_empty() && config.snapshot.listeners.is_empty();
-    if nothing && !config.problems.is_empty() {
+    let is_empty = config.snapshot.backends.is_empty() && config.snapshot.listeners.is_empty();
+    if is_empty && !config.problems.is_empty() {
         let files: Vec<String> = settings.files().iter().map(|path| path.display().to_string()).collect();
         return Err(format!("no usable configuration in {}; see the problems above", files.join(", ")));
     }
@@ -288,7 +295,7 @@ fn refuse_nothing(settings: &Run, config: &Config) -> Result<(), String> {
 }
 
 /// Handles the requests of other nodes.
-fn peer_handler(gateway: &Gateway) -> Knows {
+fn peer_handler(gateway: &Gateway) -> InquiryHandler {
     let (questions, history) = (gateway.mcp.questions.clone(), Arc::clone(&gateway.history));
     Arc::new(move |request: &[u8]| match PeerRequest::decode(request) {
         Ok(PeerRequest::Ledger(query)) => history.respond(query),
@@ -302,14 +309,14 @@ fn peer_handler(gateway: &Gateway) -> Knows {
 }
 
 /// With Kubernetes, no default routes are generated: nothing is served until it is configured.
-fn given_beside_kubernetes(settings: &Run) -> Given {
-    Given { files: settings.files(), made: String::new() }
+fn kubernetes_config_sources(settings: &Run) -> ConfigSources {
+    ConfigSources { files: settings.files(), generated: String::new() }
 }
 
-fn given(settings: &Run, background: &Spawner) -> Result<Given, String> {
+fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources, String> {
     let files = settings.files();
-    if !files.is_empty() && !config::leaves_routes_out(&files) {
-        return Ok(Given { files, made: String::new() });
+    if !files.is_empty() && !config::omits_routing(&files) {
+        return Ok(ConfigSources { files, generated: String::new() });
     }
     let demo = bind("demo model", SocketAddr::from(([127, 0, 0, 1], 0)))?;
     let address = demo.local_addr().map_err(|error| error.to_string())?;
@@ -320,11 +327,14 @@ fn given(settings: &Run, background: &Spawner) -> Result<Given, String> {
             tracing::error!(%error, "the demo model stopped");
         }
     });
-    let made = environment::manifests(&|name| std::env::var(name).ok(), address)?;
-    let providers =
-        if made.providers.is_empty() { "none (no key is set)".to_owned() } else { made.providers.join(", ") };
+    let generated = environment::manifests(&|name| std::env::var(name).ok(), address)?;
+    let providers = if generated.providers.is_empty() {
+        "none (no key is set)".to_owned()
+    } else {
+        generated.providers.join(", ")
+    };
     tracing::info!(%providers, demo = environment::DEMO_MODEL, "routes generated from the environment");
-    Ok(Given { files, made: made.manifest })
+    Ok(ConfigSources { files, generated: generated.manifest })
 }
 
 fn limits(settings: &Run) -> Result<Limits, String> {
@@ -334,14 +344,14 @@ fn limits(settings: &Run) -> Result<Limits, String> {
             "--body-memory {body_memory} is less than --max-body {max_body}: a body of that size could never be buffered"
         ));
     }
-    let patient = usize::try_from(settings.max_running / PATIENT).unwrap_or(usize::MAX);
+    let long_wait_slots = usize::try_from(settings.max_running / LONG_WAIT_DIVISOR).unwrap_or(usize::MAX);
     Ok(Limits {
         body_bytes: max_body,
         body_memory: BodyMemory::new(body_memory),
         client_timeout: settings.client_timeout,
         admission_wait: settings.admission_wait(),
-        held_wait: settings.held_wait(),
-        patient: Semaphore::new(patient.min(Semaphore::MAX_PERMITS)),
+        contention_wait: settings.reserved_budget_wait(),
+        long_waiters: Semaphore::new(long_wait_slots.min(Semaphore::MAX_PERMITS)),
     })
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 const TOKEN: &str = "Bearer admin-token";
 const CONSUMER: &str = r#"{"apiVersion": "tollgate.dev/v1alpha1", "kind": "Consumer", "metadata": {"name": "carol"},
@@ -70,8 +70,8 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
 #[tokio::test]
 async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
     let (gateway, _simulator) = node_with_traffic().await;
-    let document = send(&gateway, Ask::get("/openapi.json")).await.json();
-    let node = send(&gateway, Ask::get("/v1/nodes")).await.json()[0]["id"].to_string();
+    let document = send(&gateway, TestRequest::get("/openapi.json")).await.json();
+    let node = send(&gateway, TestRequest::get("/v1/nodes")).await.json()[0]["id"].to_string();
     let paths = document["paths"].as_object().unwrap().iter();
     let documented = paths.flat_map(|(path, item)| {
         item.as_object().unwrap().keys().map(move |method| format!("{} {path}", method.to_uppercase()))
@@ -82,7 +82,7 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
         let (method, template) = name.split_once(' ').unwrap();
         let operation = &document["paths"][template][method.to_lowercase()];
         let path = if path.is_empty() { template } else { path }.replace("{id}", &node);
-        let request = Ask { method: method.parse().unwrap(), ..Ask::post(&path, *body) };
+        let request = TestRequest { method: method.parse().unwrap(), ..TestRequest::post(&path, *body) };
 
         let is_probe = ["/healthz", "/readyz"].contains(&template);
         assert_eq!(operation["security"] == json!([]), is_probe, "{name}");
@@ -103,7 +103,7 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
         validate(&document, schema, &body).unwrap_or_else(|error| panic!("response of {name}: {error}"));
     }
 
-    let audit = send(&gateway, Ask::get("/v1/audit")).await.json();
+    let audit = send(&gateway, TestRequest::get("/v1/audit")).await.json();
     let actions: Vec<&Value> =
         audit["changes"].as_array().unwrap().iter().map(|change| &change["action"]).collect();
     assert_eq!(actions[..3], ["gossip-key", "join-token", "promote"], "only successful changes are audited");
@@ -112,7 +112,7 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
 #[tokio::test]
 async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not() {
     let (gateway, _simulator) = node_with_traffic().await;
-    let document = send(&gateway, Ask::get("/openapi.json")).await.json();
+    let document = send(&gateway, TestRequest::get("/openapi.json")).await.json();
     for (path, item) in document["paths"].as_object().unwrap() {
         let parameters = item["get"]["parameters"].as_array().into_iter().flatten();
         for parameter in parameters.filter(|parameter| parameter["in"] == "query") {
@@ -125,16 +125,18 @@ async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not
                 (_, "object") => "env=prod".to_owned(),
                 _ => format!("={}", schema["enum"][0].as_str().unwrap_or("team")),
             };
-            send(&gateway, Ask::get(&format!("{path}?{name}{rest}"))).await.expect(200);
+            send(&gateway, TestRequest::get(&format!("{path}?{name}{rest}"))).await.expect(200);
         }
     }
-    for (request, status) in [(Ask::get("/v1/nothing"), 404), (Ask::post("/healthz", ""), 405)] {
+    for (request, status) in
+        [(TestRequest::get("/v1/nothing"), 404), (TestRequest::post("/healthz", ""), 405)]
+    {
         gateway.admin.send(&request).await.expect(401);
         assert_eq!(send(&gateway, request).await.expect(status).json()["error"]["status"], status);
     }
     let too_long = json!({"model": "m".repeat(64 << 10)}).to_string();
     assert!(
-        send(&gateway, Ask::post("/v1/explain", too_long))
+        send(&gateway, TestRequest::post("/v1/explain", too_long))
             .await
             .expect(400)
             .text()
@@ -161,27 +163,29 @@ async fn node_with_traffic() -> (Gateway, Simulator) {
         ..Settings::default()
     })
     .await;
-    let chat = |model| Ask::chat(model).with("max_tokens", 20).header("authorization", "Bearer sk-bob");
+    let chat =
+        |model| TestRequest::chat(model).with("max_tokens", 20).header("authorization", "Bearer sk-bob");
     until("a served request", async || (gateway.send(&chat("assistant")).await.status == 200).then_some(()))
         .await;
     gateway.send(&chat("unknown")).await.expect(404);
     for (path, pointer) in
         [("/v1/ledger", "/rows/0"), ("/v1/refusals", "/refusals/0"), ("/v1/budgets/forecast", "/buckets/0")]
     {
-        until(path, async || send(&gateway, Ask::get(path)).await.json().pointer(pointer).map(drop)).await;
+        until(path, async || send(&gateway, TestRequest::get(path)).await.json().pointer(pointer).map(drop))
+            .await;
     }
     until("the cost in the budget, and the data format that has volumes", async || {
-        let budgets = send(&gateway, Ask::get("/v1/budgets")).await.json();
+        let budgets = send(&gateway, TestRequest::get("/v1/budgets")).await.json();
         let is_charged =
             budgets["budgets"].as_array()?.iter().all(|one| one["unit"] != "Cost" || one["spent"] != 0);
-        (is_charged && send(&gateway, Ask::get("/v1/volumes")).await.json()["format"].as_u64()? > 1)
+        (is_charged && send(&gateway, TestRequest::get("/v1/volumes")).await.json()["format"].as_u64()? > 1)
             .then_some(())
     })
     .await;
     (gateway, simulator)
 }
 
-async fn send(gateway: &Gateway, request: Ask) -> Answer {
+async fn send(gateway: &Gateway, request: TestRequest) -> TestResponse {
     gateway.admin.send(&request.header("authorization", TOKEN)).await
 }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use tollgate_harness::install::finish;
-use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
+use tollgate_harness::install::run_with_timeout;
+use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
 use tollgate_harness::npm::{CLAUDE_CODE, CODEX, NPM, Packages};
 use tollgate_harness::skip::skip;
 use tollgate_harness::{Gateway, Simulator};
@@ -63,9 +63,9 @@ impl Bed {
             + &openai("small", &small.address())
             + &anthropic("claude", &address)
             + &backend("gemini", "{name: GCPVertexAI, prefix: v1beta}", &address)
-            + &key("gemini", KeyOf::OpenAi, "key-of-the-backend")
+            + &key("gemini", KeyKind::OpenAi, "key-of-the-backend")
             + &backend("converse", "{name: AWSBedrock}", &address)
-            + &key("converse", KeyOf::OpenAi, "key-of-the-backend")
+            + &key("converse", KeyKind::OpenAi, "key-of-the-backend")
             + &route("all", "", &rules.concat());
         let gateway = Gateway::start(&manifest).await;
         Some(Self { gateway, _providers: [all, small], home: TempDir::new().unwrap(), packages })
@@ -83,7 +83,7 @@ impl Bed {
 
 /// What the agent wrote.
 fn said(command: &mut Command) -> String {
-    let output = finish(command, TURN).unwrap();
+    let output = run_with_timeout(command, TURN).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(!text.is_empty(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     text

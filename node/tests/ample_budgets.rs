@@ -11,8 +11,8 @@ use serde_json::Value;
 
 use recorded::TO;
 use tollgate_harness::manifest::route;
-use tollgate_harness::schemas::{Bed, bed};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::schemas::{TestBed, bed};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 const CONSUMERS: [&str; 2] = ["free", "covered"];
 const UNITS: [(&str, &str); 8] = [
@@ -94,10 +94,10 @@ struct Exchange {
     answer: String,
 }
 
-async fn put(simulator: &Simulator, gateway: &Gateway, ask: &Ask, consumer: &str) -> Exchange {
+async fn put(simulator: &Simulator, gateway: &Gateway, ask: &TestRequest, consumer: &str) -> Exchange {
     simulator.play("").await; // Forgets which prompts it has cached.
     let answer = gateway.send(&ask.clone().header("authorization", &format!("Bearer sk-{consumer}"))).await;
-    assert!(!answer.cut, "{consumer}: {ask:?}: {answer:?}");
+    assert!(!answer.truncated, "{consumer}: {ask:?}: {answer:?}");
     let mut received = simulator.requests().await;
     for request in &mut received {
         without_ids(request);
@@ -136,7 +136,7 @@ fn without(text: &str) -> String {
 #[tokio::test]
 async fn what_budgets_can_pay_is_asked_and_answered_as_without_them() {
     let recorded = recorded::all();
-    let Bed { simulator, gateway, .. } = &bed_of_all().await;
+    let TestBed { simulator, gateway, .. } = &bed_of_all().await;
     let (mut answered, mut refused) = (0, Vec::new());
     for (name, ask) in &recorded {
         let free = put(simulator, gateway, ask, "free").await;
@@ -153,10 +153,10 @@ async fn what_budgets_can_pay_is_asked_and_answered_as_without_them() {
     assert!(answered >= FEWEST_ANSWERED, "{answered} of {} were answered:\n{refused}", recorded.len());
 }
 
-async fn bed_of_all() -> Bed {
+async fn bed_of_all() -> TestBed {
     let bed = bed(&[("unused", "openai")], &(manifest() + &routes())).await;
     let ask = |consumer| {
-        Ask::chat("m").header(TO, "openai").header("authorization", &format!("Bearer sk-{consumer}"))
+        TestRequest::chat("m").header(TO, "openai").header("authorization", &format!("Bearer sk-{consumer}"))
     };
     let told = async |consumer| {
         let answer = bed.gateway.send(&ask(consumer)).await;

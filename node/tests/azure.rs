@@ -7,10 +7,10 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use tollgate_harness::desk::Desk;
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::manifest::{GATEWAY, KeyOf, backend, key, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, backend, key, route, rule};
+use tollgate_harness::stub::StubServer;
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// Entra's token endpoint for one tenant: gives out `token-1`, `token-2`, …, each for three seconds.
 struct Entra {
@@ -82,7 +82,7 @@ fn manifest(simulator: &Simulator) -> String {
 /// Its name is the operator's: what it costs, only an answer tells.
 #[tokio::test]
 async fn a_deployment_costs_what_its_model_does() {
-    let upstream = Desk::open(|_asked| {
+    let upstream = StubServer::start(|_asked| {
         let usage = json!({"prompt_tokens": 1_000_000, "completion_tokens": 0, "total_tokens": 1_000_000});
         let message = json!({"role": "assistant", "content": "ok"});
         let choices = json!([{"index": 0, "message": message, "finish_reason": "stop"}]);
@@ -92,11 +92,11 @@ async fn a_deployment_costs_what_its_model_does() {
     .await;
     let manifest = GATEWAY.to_owned()
         + &backend("azure", "{name: AzureOpenAI, version: v1}", &upstream.address.to_string())
-        + &key("azure", KeyOf::Azure, "k")
+        + &key("azure", KeyKind::Azure, "k")
         + &route("all", "", &rule("our-chat", "{name: azure}", ""));
     let gateway = Gateway::start(&manifest).await;
-    gateway.send(&Ask::chat("our-chat")).await.expect(200);
-    let row = gateway.booked("our-chat", 1).await;
+    gateway.send(&TestRequest::chat("our-chat")).await.expect(200);
+    let row = gateway.ledger_row("our-chat", 1).await;
     assert_eq!((&row["cost_usd"], &row["unpriced_requests"]), (&json!("2.50"), &json!(0)), "{row}");
 }
 
@@ -108,19 +108,19 @@ async fn an_applications_secret_is_exchanged_for_tokens() {
     let variables = [("AZURE_AUTHORITY_HOST", entra.url.as_str())];
     let gateway =
         Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
-    gateway.send(&Ask::chat("gpt")).await.expect(200);
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200);
     let used = simulator.last_request().await["headers"]["authorization"].clone();
     assert!(used.as_str().unwrap().starts_with("Bearer token-"), "{used}");
     // Nobody asks anything meanwhile.
     until("a third token", async || (entra.given.load(Ordering::SeqCst) >= 3).then_some(())).await;
-    gateway.send(&Ask::chat("gpt").header("x-aigw-azure-access-token", "theirs")).await.expect(200);
+    gateway.send(&TestRequest::chat("gpt").header("x-aigw-azure-access-token", "theirs")).await.expect(200);
     let headers = simulator.last_request().await["headers"].take();
     assert_eq!(headers["authorization"], "Bearer theirs");
     assert_eq!(headers.get("x-aigw-azure-access-token"), None);
 
     entra.denies.store(true, Ordering::SeqCst);
     let refused = until("a request without a valid token", async || {
-        let answer = gateway.send(&Ask::chat("gpt")).await;
+        let answer = gateway.send(&TestRequest::chat("gpt")).await;
         (answer.status != 200).then_some(answer)
     })
     .await;
@@ -131,5 +131,8 @@ async fn an_applications_secret_is_exchanged_for_tokens() {
         "the log says why, and not the secret"
     );
     entra.denies.store(false, Ordering::SeqCst);
-    until("a new token", async || (gateway.send(&Ask::chat("gpt")).await.status == 200).then_some(())).await;
+    until("a new token", async || {
+        (gateway.send(&TestRequest::chat("gpt")).await.status == 200).then_some(())
+    })
+    .await;
 }

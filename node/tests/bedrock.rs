@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
-use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 const NOVA: &str = "us.amazon.nova-pro-v1:0";
 const CLAUDE: &str = "us.anthropic.claude-sonnet-4-5-20250929-v1:0";
@@ -45,7 +45,7 @@ fn manifest(simulator: &Simulator, credentials: &str, fields: &str) -> String {
 const FROM_SECRET: &str = ", credentialsFile: {secretRef: {name: keys}}";
 
 /// The text of an answer to any client, and how many tokens it says that it took.
-fn read(answer: &Answer) -> (String, u64) {
+fn read(answer: &TestResponse) -> (String, u64) {
     let pieces = if answer.header("content-type").unwrap().starts_with("application/json") {
         vec![answer.json()]
     } else {
@@ -76,10 +76,10 @@ fn read(answer: &Answer) -> (String, u64) {
     (text, output)
 }
 
-fn generate(model: &str, stream: bool) -> Ask {
+fn generate(model: &str, stream: bool) -> TestRequest {
     let verb = if stream { "streamGenerateContent?alt=sse" } else { "generateContent" };
     let contents = json!({"contents": [{"role": "user", "parts": [{"text": "How much is the fish?"}]}]});
-    Ask::post(&format!("/v1beta/models/{model}:{verb}"), contents.to_string())
+    TestRequest::post(&format!("/v1beta/models/{model}:{verb}"), contents.to_string())
 }
 
 #[tokio::test]
@@ -91,10 +91,14 @@ async fn every_client_is_served_and_every_request_is_signed() {
     {
         let mut sent = 0;
         for (stream, operation) in [false, true].into_iter().zip(operations) {
-            let chat = Ask::chat(model).with("stream", stream).showing_usage();
-            let responses = Ask::responses(model).with("stream", stream);
-            for ask in [chat, responses, Ask::messages(model).with("stream", stream), generate(model, stream)]
-            {
+            let chat = TestRequest::chat(model).with("stream", stream).include_usage();
+            let responses = TestRequest::responses(model).with("stream", stream);
+            for ask in [
+                chat,
+                responses,
+                TestRequest::messages(model).with("stream", stream),
+                generate(model, stream),
+            ] {
                 let answer = gateway.send(&ask).await.expect(200);
                 let (text, output) = read(&answer);
                 assert!(text.len() > 20 && output == 20, "{model} {}: {output} of {text}", ask.path);
@@ -104,7 +108,7 @@ async fn every_client_is_served_and_every_request_is_signed() {
                 sent += 1;
             }
         }
-        let row = gateway.booked(model, sent).await;
+        let row = gateway.ledger_row(model, sent).await;
         let counted = simulator.model(model).await;
         for (ours, theirs) in [("output", "output_tokens"), ("input", "input_tokens")] {
             assert_eq!(row["usage"][ours], counted[theirs], "{model}: {row} {counted}");
@@ -123,21 +127,22 @@ async fn failures_are_told_in_the_clients_words() {
             ("400", 400, "", "invalid_request_error"),
             ("404", 404, "", "not_found_error"),
         ] {
-            let answer = gateway.send(&Ask::chat(model).simulate(script)).await.expect(status);
+            let answer = gateway.send(&TestRequest::chat(model).simulate(script)).await.expect(status);
             let error = answer.json()["error"].take();
             assert!(error["message"].as_str().unwrap().contains("simulated"), "{model}: {error}");
             assert!(chat.is_empty() || error["code"] == chat, "{model}: {error}");
-            let answer = gateway.send(&Ask::messages(model).simulate(script)).await.expect(status);
+            let answer = gateway.send(&TestRequest::messages(model).simulate(script)).await.expect(status);
             assert_eq!(answer.json()["error"]["type"], messages, "{model}");
         }
         // In the stream: an exception is told, and a connection that breaks is no end.
-        let streamed = gateway.send(&Ask::messages(model).streamed().simulate("error@3")).await.expect(200);
+        let streamed =
+            gateway.send(&TestRequest::messages(model).streamed().simulate("error@3")).await.expect(200);
         let last = streamed.events().last().unwrap().json();
         assert_eq!(last["error"]["type"], "overloaded_error", "{model}: {last}");
         for script in ["reset@3", "cut@3", "garbage@3"] {
-            let broken = gateway.send(&Ask::chat(model).streamed().simulate(script)).await;
+            let broken = gateway.send(&TestRequest::chat(model).streamed().simulate(script)).await;
             let text = String::from_utf8_lossy(&broken.body).into_owned();
-            let whole = !broken.cut && text.contains("[DONE]") && !text.contains("\"error\"");
+            let whole = !broken.truncated && text.contains("[DONE]") && !text.contains("\"error\"");
             assert!(!whole, "{model} {script}: {text}");
         }
     }
@@ -150,7 +155,7 @@ async fn tools_are_called() {
     let schema = json!({"type": "object", "required": ["fish"], "properties": {"fish": {"type": "string"}}});
     let tool = json!({"type": "function", "function": {"name": "price", "parameters": schema}});
     for model in [NOVA, CLAUDE] {
-        let ask = Ask::chat(model).with("tools", json!([tool])).with("tool_choice", "required");
+        let ask = TestRequest::chat(model).with("tools", json!([tool])).with("tool_choice", "required");
         let answer = gateway.send(&ask).await.expect(200);
         let message = answer.json()["choices"][0]["message"].clone();
         assert_eq!(message["tool_calls"][0]["function"]["arguments"], r#"{"fish":"example"}"#, "{message}");
@@ -160,7 +165,7 @@ async fn tools_are_called() {
             message,
             {"role": "tool", "tool_call_id": id, "content": "9.99"},
         ]);
-        let ask = Ask::chat(model).with("messages", messages).with("tools", json!([tool]));
+        let ask = TestRequest::chat(model).with("messages", messages).with("tools", json!([tool]));
         let (text, _) = read(&gateway.send(&ask).await.expect(200));
         assert!(!text.is_empty());
     }
@@ -171,7 +176,7 @@ async fn callers_may_bring_their_own_keys() {
     let simulator = Simulator::start(&["--aws-key", "AKIACALLER:theirs"]).await;
     let fields = "  credentialOverride: {fromRequestHeaders: {}}\n";
     let gateway = Gateway::start(&manifest(&simulator, FROM_SECRET, fields)).await;
-    let ask = Ask::chat(NOVA)
+    let ask = TestRequest::chat(NOVA)
         .header("x-aigw-aws-access-key-id", "AKIACALLER")
         .header("x-aigw-aws-secret-access-key", "theirs");
     gateway.send(&ask).await.expect(200);
@@ -180,7 +185,7 @@ async fn callers_may_bring_their_own_keys() {
     assert_eq!(kept, None, "{headers}");
     assert!(headers["authorization"].as_str().unwrap().contains("Credential=AKIACALLER/"), "{headers}");
     // With the gateway's own keys the provider refuses.
-    gateway.send(&Ask::chat(NOVA)).await.expect(403);
+    gateway.send(&TestRequest::chat(NOVA)).await.expect(403);
 }
 
 /// A container's endpoint for keys: each answer names another key, which is good for so many seconds.
@@ -230,24 +235,25 @@ async fn keys_that_the_node_finds_are_renewed_and_never_used_late() {
     let variables = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", keys.url.as_str()), ("HOME", "/nonexistent")];
     let settings = Settings { manifest: &manifest, arguments: &[], variables: &variables };
     let gateway = Gateway::with(settings).await;
-    gateway.send(&Ask::chat(NOVA)).await.expect(200);
+    gateway.send(&TestRequest::chat(NOVA)).await.expect(200);
     let headers = simulator.last_request().await["headers"].take();
     assert!(headers["authorization"].as_str().unwrap().contains("Credential=ASIA"), "{headers}");
     assert_eq!(headers["x-amz-security-token"], "t");
     keys.denies.store(true, Ordering::SeqCst);
     let refused = until("a request without keys that are good", async || {
-        let answer = gateway.send(&Ask::messages(CLAUDE)).await;
+        let answer = gateway.send(&TestRequest::messages(CLAUDE)).await;
         (answer.status != 200).then_some(answer)
     })
     .await;
     assert_eq!(refused.status, 502, "{refused:?}");
     assert_eq!(refused.json()["type"], "error");
     let asked = simulator.total().await["requests"].clone();
-    gateway.send(&Ask::chat(NOVA)).await.expect(502);
+    gateway.send(&TestRequest::chat(NOVA)).await.expect(502);
     assert_eq!(simulator.total().await["requests"], asked, "nothing was sent");
     assert!(gateway.process.output().contains("no keys today"), "the log says why");
     keys.denies.store(false, Ordering::SeqCst);
-    until("new keys", async || (gateway.send(&Ask::chat(NOVA)).await.status == 200).then_some(())).await;
+    until("new keys", async || (gateway.send(&TestRequest::chat(NOVA)).await.status == 200).then_some(()))
+        .await;
     assert!(keys.given.load(Ordering::SeqCst) >= 2);
 }
 
@@ -255,19 +261,21 @@ async fn keys_that_the_node_finds_are_renewed_and_never_used_late() {
 async fn openais_own_api_at_bedrock_is_signed_too() {
     let simulator = Simulator::start(&["--aws-key", KEY]).await;
     let gateway = Gateway::start(&manifest(&simulator, FROM_SECRET, "")).await;
-    let respond =
-        Ask::post("/v1/responses", json!({"model": GPT, "input": "How much is the fish?"}).to_string());
+    let respond = TestRequest::post(
+        "/v1/responses",
+        json!({"model": GPT, "input": "How much is the fish?"}).to_string(),
+    );
     for (ask, path) in [
-        (Ask::chat(GPT), "/openai/v1/chat/completions"),
-        (Ask::messages(GPT).streamed(), "/openai/v1/chat/completions"),
+        (TestRequest::chat(GPT), "/openai/v1/chat/completions"),
+        (TestRequest::messages(GPT).streamed(), "/openai/v1/chat/completions"),
         (respond, "/openai/v1/responses"),
     ] {
         gateway.send(&ask).await.expect(200);
         assert_eq!(simulator.last_request().await["path"], path);
     }
-    let embed = Ask::post("/v1/embeddings", json!({"model": GPT, "input": "x"}).to_string());
+    let embed = TestRequest::post("/v1/embeddings", json!({"model": GPT, "input": "x"}).to_string());
     let refused = gateway.send(&embed).await.expect(422);
     assert!(refused.text().contains("AWSOpenAI"), "{refused:?}");
-    let row = gateway.booked(GPT, 3).await;
+    let row = gateway.ledger_row(GPT, 3).await;
     assert_eq!(row["usage"]["output"], simulator.model(GPT).await["output_tokens"]);
 }

@@ -4,7 +4,7 @@
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::client::Event;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::{Answer, Ask, Gateway, Simulator};
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse};
 
 struct Bed {
     simulator: Simulator,
@@ -30,8 +30,8 @@ async fn bed() -> Bed {
 
 /// Checks that a stream ended with its protocol's error event and with nothing else that ends streams.
 #[track_caller]
-fn failed(answer: &Answer, what: &str) -> Vec<Event> {
-    assert_eq!((answer.status, answer.cut), (200, false), "{what}: {answer:?}");
+fn failed(answer: &TestResponse, what: &str) -> Vec<Event> {
+    assert_eq!((answer.status, answer.truncated), (200, false), "{what}: {answer:?}");
     let events = answer.events();
     let last = events.last().unwrap().json();
     assert!(last["error"]["message"].is_string(), "{what}: {answer:?}");
@@ -53,7 +53,7 @@ async fn streams_that_break_end_with_an_error_event() {
     for how in ["reset@3", "cut@3", "stall@3", "error@3"] {
         for model in ["gpt", "claude"] {
             let what = format!("{how} {model}");
-            let ask = Ask::chat(model).streamed().simulate(how);
+            let ask = TestRequest::chat(model).streamed().simulate(how);
             let answer = gateway.send(&ask).await;
             let events = failed(&answer, &what);
             let text = |event: &Event| {
@@ -63,7 +63,7 @@ async fn streams_that_break_end_with_an_error_event() {
             };
             assert_eq!(events.iter().filter(|event| text(event)).count(), 3, "{what}: {answer:?}");
 
-            let ask = Ask::messages(model).streamed().simulate(how);
+            let ask = TestRequest::messages(model).streamed().simulate(how);
             let answer = gateway.send(&ask).await;
             let events = failed(&answer, &what);
             assert_eq!(events[0].name, "message_start", "{what}");
@@ -72,7 +72,8 @@ async fn streams_that_break_end_with_an_error_event() {
             let text = |event: &&Event| event.name == "content_block_delta";
             assert_eq!(events.iter().filter(text).count(), 3, "{what}: {answer:?}");
         }
-        let completions = Ask::post("/v1/completions", r#"{"model": "gpt", "prompt": "x", "stream": true}"#);
+        let completions =
+            TestRequest::post("/v1/completions", r#"{"model": "gpt", "prompt": "x", "stream": true}"#);
         failed(&gateway.send(&completions.simulate(how)).await, how);
     }
 }
@@ -80,10 +81,10 @@ async fn streams_that_break_end_with_an_error_event() {
 #[tokio::test]
 async fn streams_of_responses_that_break() {
     let Bed { gateway, simulator: _running } = bed().await;
-    let ask = Ask::post("/v1/responses", r#"{"model": "gpt", "input": "x", "stream": true}"#);
+    let ask = TestRequest::post("/v1/responses", r#"{"model": "gpt", "input": "x", "stream": true}"#);
     for how in ["reset@3", "cut@3", "stall@3", "error@3"] {
         let answer = gateway.send(&ask.clone().simulate(how)).await;
-        assert_eq!((answer.status, answer.cut), (200, false), "{how}: {answer:?}");
+        assert_eq!((answer.status, answer.truncated), (200, false), "{how}: {answer:?}");
         assert!(!answer.text().contains("response.completed"), "{how}");
         let last = answer.events().pop().unwrap();
         assert!(["error", "response.failed"].contains(&&*last.name), "{how}: {last:?}");
@@ -94,10 +95,10 @@ async fn streams_of_responses_that_break() {
 async fn garbage_is_passed_on_as_it_is_and_never_translated() {
     let Bed { gateway, simulator: _running } = bed().await;
     for (ask, own) in [
-        (Ask::chat("gpt"), true),
-        (Ask::chat("claude"), false),
-        (Ask::messages("claude"), true),
-        (Ask::messages("gpt"), false),
+        (TestRequest::chat("gpt"), true),
+        (TestRequest::chat("claude"), false),
+        (TestRequest::messages("claude"), true),
+        (TestRequest::messages("gpt"), false),
     ] {
         let answer = gateway.send(&ask.streamed().simulate("garbage@3")).await;
         if own {
@@ -114,10 +115,19 @@ async fn whole_answers_that_break_in_the_middle() {
     let Bed { gateway, simulator } = bed().await;
     for how in ["reset@0", "cut@0"] {
         simulator.play("").await;
-        for ask in [Ask::chat("gpt"), Ask::messages("claude"), Ask::chat("claude"), Ask::messages("gpt")] {
+        for ask in [
+            TestRequest::chat("gpt"),
+            TestRequest::messages("claude"),
+            TestRequest::chat("claude"),
+            TestRequest::messages("gpt"),
+        ] {
             gateway.send(&ask.simulate(how)).await.expect(502);
         }
-        assert_eq!((simulator.asked("gpt").await, simulator.asked("claude").await), (4, 4), "each twice");
+        assert_eq!(
+            (simulator.request_count("gpt").await, simulator.request_count("claude").await),
+            (4, 4),
+            "each twice"
+        );
     }
 }
 
@@ -130,7 +140,7 @@ async fn whole_answers_of_unknown_length_that_break() {
         + &openai("one", &upstream.address)
         + &route("all", "", &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
-    let answer = gateway.send(&Ask::chat("gpt")).await.expect(502);
+    let answer = gateway.send(&TestRequest::chat("gpt")).await.expect(502);
     assert_eq!(gateway.logged(&answer).await["end"], "broken_answer");
 }
 
@@ -138,7 +148,7 @@ async fn whole_answers_of_unknown_length_that_break() {
 #[tokio::test]
 async fn a_stream_that_takes_too_long() {
     let Bed { gateway, simulator: _running } = bed().await;
-    for ask in [Ask::chat("gpt-short"), Ask::messages("gpt-short").with("max_tokens", 500)] {
+    for ask in [TestRequest::chat("gpt-short"), TestRequest::messages("gpt-short").with("max_tokens", 500)] {
         let started = std::time::Instant::now();
         let ask = ask.streamed().simulate("tokens=400,slow=20ms");
         failed(&gateway.send(&ask).await, "too long");

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 const WAIT: &str = "3000";
 
@@ -43,7 +43,7 @@ async fn bed(budgets: &str) -> (Gateway, Simulator) {
 }
 
 /// Sends when the cluster has heard of the budgets: until then nobody can say what is left of them.
-async fn first(gateway: &Gateway, ask: &Ask) -> Answer {
+async fn first(gateway: &Gateway, ask: &TestRequest) -> TestResponse {
     until("budgets to be kept", async || {
         let answer = gateway.send(ask).await;
         (answer.status != 503).then_some(answer)
@@ -59,7 +59,7 @@ fn number(value: &Value) -> u64 {
 type Refusal<'a> = (u16, &'a str, &'a [(&'a str, &'a str)], &'a [&'a str]);
 
 #[track_caller]
-fn check(answer: &Answer, (status, code, there, not_there): Refusal<'_>, why: &str) {
+fn check(answer: &TestResponse, (status, code, there, not_there): Refusal<'_>, why: &str) {
     assert_eq!(answer.status, status, "{why}: {answer:?}");
     let error = &answer.json()["error"];
     let got = if error["code"].is_null() { &error["type"] } else { &error["code"] };
@@ -82,14 +82,14 @@ async fn refusals_say_which_budget_and_what_to_do() {
         + &on("shadow", "unit: requests, limit: 1, window: {lifetime: true}, enforcement: shadow")
         + &on("minutely", "unit: requests, limit: 1, window: {every: minute}");
     let (gateway, _simulator) = bed(&budgets).await;
-    first(&gateway, &Ask::chat("spent")).await.expect(200);
-    gateway.send(&Ask::messages("claude-spent").with("max_tokens", 20)).await.expect(200);
+    first(&gateway, &TestRequest::chat("spent")).await.expect(200);
+    gateway.send(&TestRequest::messages("claude-spent").with("max_tokens", 20)).await.expect(200);
     #[rustfmt::skip]
-    let rows: [(Ask, Refusal<'_>, &str, &str); 4] = [
-        (Ask::chat("spent"), (429, "insufficient_quota", &[("x-should-retry", "false"), ("x-ratelimit-limit-requests", "1"), ("x-ratelimit-remaining-requests", "0")], &["retry-after", "x-ratelimit-reset-requests"]), "Budget default/spent", "never whole again"),
-        (Ask::messages("claude-spent"), (429, "rate_limit_error", &[("x-should-retry", "false"), ("anthropic-ratelimit-output-tokens-limit", "20"), ("anthropic-ratelimit-output-tokens-remaining", "0")], &["retry-after"]), "Budget default/claude-spent", "in Anthropic's words"),
-        (Ask::chat("large"), (429, "insufficient_quota", &[("x-should-retry", "false")], &["retry-after"]), "Budget default/large", "more than there ever is"),
-        (Ask::chat("unpriced"), (403, "permission_error", &[("x-should-retry", "false")], &[]), "no price is known", "never free"),
+    let rows: [(TestRequest, Refusal<'_>, &str, &str); 4] = [
+        (TestRequest::chat("spent"), (429, "insufficient_quota", &[("x-should-retry", "false"), ("x-ratelimit-limit-requests", "1"), ("x-ratelimit-remaining-requests", "0")], &["retry-after", "x-ratelimit-reset-requests"]), "Budget default/spent", "never whole again"),
+        (TestRequest::messages("claude-spent"), (429, "rate_limit_error", &[("x-should-retry", "false"), ("anthropic-ratelimit-output-tokens-limit", "20"), ("anthropic-ratelimit-output-tokens-remaining", "0")], &["retry-after"]), "Budget default/claude-spent", "in Anthropic's words"),
+        (TestRequest::chat("large"), (429, "insufficient_quota", &[("x-should-retry", "false")], &["retry-after"]), "Budget default/large", "more than there ever is"),
+        (TestRequest::chat("unpriced"), (403, "permission_error", &[("x-should-retry", "false")], &[]), "no price is known", "never free"),
     ];
     for (ask, refusal, words, why) in rows {
         let answer = gateway.send(&ask).await;
@@ -97,11 +97,11 @@ async fn refusals_say_which_budget_and_what_to_do() {
         assert!(answer.text().contains(words), "{why}: {answer:?}");
     }
     for _ in 0..3 {
-        gateway.send(&Ask::chat("shadow")).await.expect(200);
+        gateway.send(&TestRequest::chat("shadow")).await.expect(200);
     }
-    gateway.booked("shadow", 3).await;
+    gateway.ledger_row("shadow", 3).await;
     let refused = until("the minute's request to be spent", async || {
-        let answer = gateway.send(&Ask::chat("minutely")).await;
+        let answer = gateway.send(&TestRequest::chat("minutely")).await;
         (answer.status == 429).then_some(answer)
     })
     .await;
@@ -118,10 +118,10 @@ async fn an_exhausted_budget_leads_to_the_next_priority() {
     for (backend, why) in
         [("default/openai", "while it lasts"), ("default/cheap", "then"), ("default/cheap", "again")]
     {
-        let answer = first(&gateway, &Ask::chat("cheaper")).await.expect(200);
+        let answer = first(&gateway, &TestRequest::chat("cheaper")).await.expect(200);
         assert_eq!(gateway.logged(&answer).await["backend"], backend, "{why}");
     }
-    let answer = gateway.send(&Ask::chat("gpt")).await;
+    let answer = gateway.send(&TestRequest::chat("gpt")).await;
     check(&answer, (429, "insufficient_quota", &[], &[]), "there is no other backend");
 }
 
@@ -136,13 +136,13 @@ spec: {prices: [{models: [priced], perMillionTokens: {input: \"1000\", output: \
     // 13 and 20 tokens are 0.053 USD; at most 35 and 20 are 0.075.
     let spec = "unit: cost, limit: \"0.13 USD\", window: {lifetime: true}";
     let (gateway, _simulator) = bed(&(budget("money", spec) + prices)).await;
-    let ask = Ask::chat("priced").with("max_tokens", 20);
+    let ask = TestRequest::chat("priced").with("max_tokens", 20);
     first(&gateway, &ask).await.expect(200);
     gateway.send(&ask).await.expect(200);
     let answer = gateway.send(&ask).await;
     check(&answer, (429, "insufficient_quota", &[], &["x-ratelimit-limit-tokens"]), "0.024 USD are left");
     assert!(answer.text().contains("0.13 USD"), "{answer:?}");
-    let row = gateway.booked("priced", 2).await;
+    let row = gateway.ledger_row("priced", 2).await;
     assert_eq!(row["cost_nano_usd"], 106_000_000, "{row}");
 }
 
@@ -159,9 +159,9 @@ async fn end_users_of_a_trusted_consumer_have_budgets_of_their_own() {
     let consumers = consumer("app", "trustedForEndUsers: true, ") + &consumer("other", "");
     let (gateway, _simulator) = bed(&(each + &consumers)).await;
     let chat = |key: &str, user: &str| {
-        Ask::chat("gpt").with("user", user).header("authorization", &format!("Bearer sk-{key}"))
+        TestRequest::chat("gpt").with("user", user).header("authorization", &format!("Bearer sk-{key}"))
     };
-    let messages = Ask::messages("claude").with("metadata", serde_json::json!({"user_id": "u-2"}));
+    let messages = TestRequest::messages("claude").with("metadata", serde_json::json!({"user_id": "u-2"}));
     #[rustfmt::skip]
     let rows = [
         (chat("app", "u-1"),                         200, "her first"),
@@ -190,13 +190,14 @@ spec:
 ";
     let spec = "match: {models: [priced]}, unit: cost, limit: \"0.13 USD\", window: {lifetime: true}";
     let (gateway, _simulator) = bed(&(budget("money", spec) + prices)).await;
-    let ask = |model: &str, tier: &str| Ask::chat(model).with("max_tokens", 20).with("service_tier", tier);
+    let ask =
+        |model: &str, tier: &str| TestRequest::chat(model).with("max_tokens", 20).with("service_tier", tier);
     first(&gateway, &ask("priced", "default")).await.expect(200);
     let answer = gateway.send(&ask("priced", "priority")).await;
     check(&answer, (429, "insufficient_quota", &[], &[]), "0.15 USD are more than there ever is");
     gateway.send(&ask("priced", "default")).await.expect(200);
     gateway.send(&ask("open", "priority")).await.expect(200);
-    let row = gateway.booked("open", 1).await;
+    let row = gateway.ledger_row("open", 1).await;
     assert_eq!(row["cost_nano_usd"], 106_000_000, "twice 0.053 USD: {row}");
 }
 
@@ -221,7 +222,7 @@ spec: {{user: {name}, apiKeys: [{{name: k, secretRef: {{name: {name}, key: k}}}}
     let tokens = "unit: totalTokens, limit: 1000000, window: {lifetime: true}";
     let (gateway, _simulator) =
         bed(&(consumers.concat() + &budget("each", spec) + &budget("all", tokens))).await;
-    let ask = |name: &str| Ask::chat("gpt").header("authorization", &format!("Bearer sk-{name}"));
+    let ask = |name: &str| TestRequest::chat("gpt").header("authorization", &format!("Bearer sk-{name}"));
     #[rustfmt::skip]
     let rows = [
         ("alice", 200, Some("1"), "the first of two"),
@@ -248,7 +249,7 @@ async fn what_is_left_is_never_more_than_was_not_spent() {
     let (gateway, _simulator) = bed(&budget("all", &spec)).await;
     let mut spent = 0;
     for call in 0..12 {
-        let answer = first(&gateway, &Ask::chat("gpt").with("max_tokens", 9)).await;
+        let answer = first(&gateway, &TestRequest::chat("gpt").with("max_tokens", 9)).await;
         let left: u64 = answer.header("x-ratelimit-remaining-tokens").unwrap().parse().unwrap();
         assert!(left <= LIMIT - spent, "call {call}: {spent} were spent, and {left} are left");
         spent += number(&answer.json()["usage"]["total_tokens"]);
@@ -261,20 +262,20 @@ async fn an_answer_that_passes_its_cap_is_landed() {
     let chunk = r#"data: {"id":"c","object":"chat.completion.chunk","created":1,"model":"gpt","choices":[{"index":0,"delta":{"content":" word"},"finish_reason":null}]}"#;
     let body = format!("{chunk}\n\n").repeat(1_000);
     let head = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n";
-    let canned = Canned::start((head.to_owned() + &body).leak(), Then::Silence).await;
+    let canned = Canned::start((head.to_owned() + &body).leak(), Then::Stall).await;
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &canned.address)
         + &route("all", "", &rule("gpt", "{name: openai}", ""))
         + &budget("all", "unit: outputTokens, limit: 100, window: {lifetime: true}");
     let gateway = Gateway::start(&manifest).await;
-    let answer = first(&gateway, &Ask::chat("gpt").streamed().showing_usage()).await.expect(200);
+    let answer = first(&gateway, &TestRequest::chat("gpt").streamed().include_usage()).await.expect(200);
     let events = answer.events();
     assert_eq!(events.last().unwrap().data, "[DONE]", "{answer:?}");
     let reasons = events.iter().map(|event| event.json()["choices"][0]["finish_reason"].clone());
     assert_eq!(reasons.filter(Value::is_string).collect::<Vec<_>>(), ["length"], "{answer:?}");
     assert_eq!(gateway.logged(&answer).await["end"], "landed");
     let passed = events.iter().filter(|event| event.data.contains(" word")).count() as u64;
-    let row = gateway.booked("gpt", 1).await;
+    let row = gateway.ledger_row("gpt", 1).await;
     let booked = number(&row["usage"]["output"]);
     // What comes at once is not taken apart. How many tokens a text has that no provider counted is a guess: rather too many.
     assert!((50..=200).contains(&passed) && (passed..=250).contains(&booked), "{passed} passed: {row}");
@@ -285,12 +286,13 @@ async fn an_answer_that_passes_its_cap_is_landed() {
 async fn a_client_that_leaves_before_its_answer_pays_for_what_was_written_meanwhile() {
     let (gateway, simulator) =
         bed(&budget("all", "unit: outputTokens, limit: 10000, window: {lifetime: true}")).await;
-    let ask = Ask::chat("gpt").with("max_tokens", 9_000).simulate("latency=60s");
+    let ask = TestRequest::chat("gpt").with("max_tokens", 9_000).simulate("latency=60s");
     let client = gateway.client;
     let waiting = tokio::spawn(async move { client.send(&ask).await });
-    until("the provider to have it", async || (simulator.asked("gpt").await == 1).then_some(())).await;
+    until("the provider to have it", async || (simulator.request_count("gpt").await == 1).then_some(()))
+        .await;
     waiting.abort();
-    let row = gateway.booked("gpt", 1).await;
+    let row = gateway.ledger_row("gpt", 1).await;
     let (estimated, output) = (&row["estimated_usage"], number(&row["usage"]["output"]));
     assert_eq!((&row["estimated_requests"], estimated), (&1.into(), &row["usage"]), "{row}");
     assert!(number(&estimated["input"]) > 0 && output < 5_000, "not all that was held: {row}");
@@ -308,13 +310,13 @@ async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
         )
     };
     let (gateway, simulator) = bed(&of(1)).await;
-    let ask = Ask::chat("daily");
+    let ask = TestRequest::chat("daily");
     first(&gateway, &ask).await.expect(200);
     gateway.send(&ask).await.expect(429);
     let in_force = async |budgets: &str, count: usize| {
         std::fs::write(gateway.file(), models(&simulator) + budgets).unwrap();
         until("the manifest to be in force", async || {
-            let known = gateway.shown("/v1/budgets").await["budgets"].take();
+            let known = gateway.admin_json("/v1/budgets").await["budgets"].take();
             (known.as_array().unwrap().len() == count).then_some(())
         })
         .await;
@@ -324,8 +326,9 @@ async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
     in_force(&of(1), 1).await;
     gateway.send(&ask).await.expect(429);
 
-    let post =
-        |path: &str, body: &str| Ask::post(path, body.to_owned()).header("content-type", "application/json");
+    let post = |path: &str, body: &str| {
+        TestRequest::post(path, body.to_owned()).header("content-type", "application/json")
+    };
     let give = post(
         "/v1/budgets/give",
         r#"{"budget": "day", "amount": "1", "reason": "launch", "by": "ops", "id": "one"}"#,
@@ -336,9 +339,9 @@ async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
     }
     until("what was given to be had", async || (gateway.send(&ask).await.status == 200).then_some(())).await;
     gateway.send(&ask).await.expect(429);
-    assert_eq!(gateway.shown("/v1/budgets/log").await["entries"].as_array().unwrap().len(), 1);
+    assert_eq!(gateway.admin_json("/v1/budgets/log").await["entries"].as_array().unwrap().len(), 1);
     gateway.admin.send(&post("/v1/budgets/give", r#"{"budget": "day", "amount": "1"}"#)).await.expect(400);
-    let refused = gateway.shown("/v1/refusals").await;
+    let refused = gateway.admin_json("/v1/refusals").await;
     assert_eq!(refused["refusals"][0]["reason"], "budget_exhausted", "{refused}");
 }
 
@@ -352,17 +355,17 @@ async fn a_budget_with_a_mistake_lets_nobody_through_that_it_covers() {
         + &wrong("seen", &format!("{of_day}, limit: 2 requests, enforcement: shadow"));
     let (gateway, simulator) = bed(&budgets).await;
     for (model, status) in [("text", 500), ("zone", 500), ("seen", 200), ("other", 200)] {
-        let answer = gateway.send(&Ask::chat(model)).await;
+        let answer = gateway.send(&TestRequest::chat(model)).await;
         assert_eq!(answer.status, status, "{model}: {answer:?}");
         assert_eq!(answer.text().contains(&format!("Budget default/{model}")), status == 500, "{answer:?}");
     }
     let mended = models(&simulator) + &wrong("text", &format!("{of_day}, limit: 2"));
     std::fs::write(gateway.file(), mended).unwrap();
     until("the limit to count", async || {
-        (gateway.send(&Ask::chat("text")).await.status == 429).then_some(())
+        (gateway.send(&TestRequest::chat("text")).await.status == 429).then_some(())
     })
     .await;
-    assert_eq!(simulator.asked("text").await, 2);
+    assert_eq!(simulator.request_count("text").await, 2);
 
     // Once it was right, its last right version counts.
     std::fs::write(
@@ -371,11 +374,11 @@ async fn a_budget_with_a_mistake_lets_nobody_through_that_it_covers() {
     )
     .unwrap();
     until("the mistake to be told", async || {
-        gateway.shown("/v1/status").await["config"]["problems"]
+        gateway.admin_json("/v1/status").await["config"]["problems"]
             .to_string()
             .contains("2 requests")
             .then_some(())
     })
     .await;
-    assert_eq!(gateway.send(&Ask::chat("text")).await.status, 429);
+    assert_eq!(gateway.send(&TestRequest::chat("text")).await.status, 429);
 }

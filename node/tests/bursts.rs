@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Gateway};
+use tollgate_harness::{Gateway, TestRequest};
 
 const EVENTS: usize = 200;
 
@@ -35,7 +35,7 @@ async fn a_burst_takes_few_writes() {
     let gateway = before(&upstream).await;
     let id = gateway.process.id();
     let writes_before = writes(id);
-    let answer = gateway.send(&Ask::chat("gpt").streamed()).await.expect(200);
+    let answer = gateway.send(&TestRequest::chat("gpt").streamed()).await.expect(200);
     let taken = writes(id) - writes_before;
     let line = gateway.logged(&answer).await;
 
@@ -54,13 +54,13 @@ async fn a_burst_takes_few_writes() {
 #[tokio::test]
 async fn a_stream_that_pauses_is_not_held_back() {
     for count in [1, 2, 5] {
-        let upstream = Canned::start(events(count).leak(), Then::Silence).await;
+        let upstream = Canned::start(events(count).leak(), Then::Stall).await;
         let gateway = before(&upstream).await;
-        let mut flowing = gateway.client.open(&Ask::chat("gpt").streamed()).await;
+        let mut flowing = gateway.client.open(&TestRequest::chat("gpt").streamed()).await;
         let mut seen = String::new();
         let last = format!("<{}>", count - 1);
         while !seen.contains(&last) {
-            seen += std::str::from_utf8(&flowing.piece().await.unwrap().unwrap()).unwrap();
+            seen += std::str::from_utf8(&flowing.next_chunk().await.unwrap().unwrap()).unwrap();
         }
         drop(flowing);
         // What it was sent is charged.

@@ -177,7 +177,7 @@ async fn pod(kubernetes: &Kubernetes, (name, data): (&str, &str), ports: &[u16])
 }
 
 async fn voters(node: &Gateway) -> BTreeSet<u64> {
-    let nodes = node.shown("/v1/nodes").await;
+    let nodes = node.admin_json("/v1/nodes").await;
     let voters = nodes.as_array().unwrap().iter().filter(|node| node["role"] == "voter");
     voters.map(|node| node["id"].as_u64().unwrap()).collect()
 }
@@ -215,11 +215,11 @@ async fn pods_become_one_cluster_and_a_founder_without_its_volume_joins_it() {
     drop(founder);
     let ports = [new, ports[1], ports[2]];
     let again = pod(&kubernetes, ("pod-0", fresh), &ports).await;
-    let status = again.shown("/v1/status").await;
+    let status = again.admin_json("/v1/status").await;
     let id = status["cluster"]["node"].as_u64().unwrap();
     assert!(!ids.contains(&id), "it is a new node of the same cluster: {status}");
     until("the others to know it", async || {
-        let nodes = one.shown("/v1/nodes").await;
+        let nodes = one.admin_json("/v1/nodes").await;
         nodes.as_array().unwrap().iter().any(|node| node["id"] == id).then_some(())
     })
     .await;

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tollgate_harness::child::{Server, gateway};
 use tollgate_harness::manifest_builder::{Backend, Key, Manifest};
 use tollgate_harness::python::{Script, Venv};
-use tollgate_harness::skip::{PYTHON, say_skipped, skip};
+use tollgate_harness::skip::{PYTHON, report_skip, skip};
 
 /// What the gateway's backends hold; `python/testbed.py` has it too.
 const BACKEND_KEY: &str = "backend-key-of-the-gateway";
@@ -81,7 +81,7 @@ fn openai_description() {
             "openapi_cases.py",
             &[("TEST_OPENAPI", file.as_str())],
         ),
-        Err(_) => say_skipped(
+        Err(_) => report_skip(
             "clients::openai_description",
             "nobody named OpenAI's API description",
             "TOLLGATE_TEST_OPENAPI=FILE, the description as JSON",
@@ -123,7 +123,7 @@ fn drive_with(test: &str, venv: &str, script: &str, variables: &[(&str, &str)]) 
     environment.extend(variables);
     match venv.run(&Script { name: script, environment: &environment, timeout: TIMEOUT }) {
         Ok(output) => println!("{output}"),
-        Err(output) => panic!("{output}\n---- the gateway's last words:\n{}", gateway.last_words()),
+        Err(output) => panic!("{output}\n---- the gateway's last words:\n{}", gateway.output_tail()),
     }
 }
 

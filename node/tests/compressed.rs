@@ -10,7 +10,7 @@ use flate2::write::GzEncoder;
 use serde_json::json;
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Gateway};
+use tollgate_harness::{Gateway, TestRequest};
 
 const WHOLE: &str = r#"{"id":"c","object":"chat.completion","created":1,"model":"m","choices":[{"index":0,"message":{"role":"assistant","content":"two words"},"finish_reason":"stop"}],"usage":{"prompt_tokens":11,"completion_tokens":2,"total_tokens":13}}"#;
 /// Each is flushed before the next begins.
@@ -73,17 +73,19 @@ async fn what_is_compressed_is_read_as_if_it_were_not() {
     ];
     for (encoding, kind, body) in cases {
         let (_running, gateway) = upstream(("200 OK", encoding, kind), &body, Then::Close).await;
-        let ask = |ask: Ask| if kind == streamed { ask.streamed().showing_usage() } else { ask };
-        let answer =
-            gateway.send(&ask(Ask::chat("m")).header("accept-encoding", "gzip, br")).await.expect(200);
+        let ask = |ask: TestRequest| if kind == streamed { ask.streamed().include_usage() } else { ask };
+        let answer = gateway
+            .send(&ask(TestRequest::chat("m")).header("accept-encoding", "gzip, br"))
+            .await
+            .expect(200);
         assert_eq!(answer.header("content-encoding"), None, "{encoding} {kind}");
         let expected = if kind == streamed { events().concat() } else { WHOLE.to_owned() };
         assert_eq!(answer.text(), expected, "{encoding} {kind}");
-        let translated = Ask::messages("m");
+        let translated = TestRequest::messages("m");
         let translated = if kind == streamed { translated.streamed() } else { translated };
         let translated = gateway.send(&translated).await.expect(200);
         assert!(translated.text().contains("two"), "{encoding} {kind}: {}", translated.text());
-        let row = gateway.booked("m", 2).await;
+        let row = gateway.ledger_row("m", 2).await;
         assert_eq!(
             (&row["usage"]["input"], &row["usage"]["output"]),
             (&json!(22), &json!(4)),
@@ -99,9 +101,9 @@ async fn an_event_leaves_when_it_is_there() {
     let brotli = STANDARD.decode(BROTLI_EVENTS).unwrap();
     for (encoding, body) in [("gzip", &gzipped[..first]), ("br", &brotli[..FIRST_OF_BROTLI])] {
         let head = ("200 OK", encoding, "text/event-stream");
-        let (_running, gateway) = upstream(head, body, Then::Silence).await;
-        let mut flowing = gateway.client.open(&Ask::chat("m").streamed()).await;
-        let piece = flowing.piece().await.unwrap().unwrap();
+        let (_running, gateway) = upstream(head, body, Then::Stall).await;
+        let mut flowing = gateway.client.open(&TestRequest::chat("m").streamed()).await;
+        let piece = flowing.next_chunk().await.unwrap().unwrap();
         assert_eq!(piece, events()[0].as_bytes(), "{encoding}");
     }
 }
@@ -125,7 +127,7 @@ async fn what_can_not_be_decompressed_is_the_upstreams_fault() {
     for (said, encoding, body, status, word) in cases {
         let (_running, gateway) = upstream((said, encoding, "application/json"), body, Then::Close).await;
         // Translated, so that all of it is read before an answer begins.
-        let answer = gateway.send(&Ask::messages("m")).await.expect(status).json();
+        let answer = gateway.send(&TestRequest::messages("m")).await.expect(status).json();
         let message = answer["error"]["message"].as_str().unwrap();
         assert!(message.contains(word), "{said} {encoding}: {message}");
     }

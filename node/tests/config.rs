@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
 type Words<'a> = &'a [&'a str];
 type Variables<'a> = &'a [(&'a str, &'a str)];
@@ -30,7 +30,7 @@ fn manifest(simulator: &Simulator, called: &str) -> String {
 /// Waits until requests for `model` arrive as `called`.
 async fn arrives_as(gateway: &Gateway, simulator: &Simulator, called: &str) {
     until(called, async || {
-        gateway.send(&Ask::chat("model")).await.expect(200);
+        gateway.send(&TestRequest::chat("model")).await.expect(200);
         let body = simulator.last_request().await["body"].take();
         let body: Value = serde_json::from_str(body.as_str().unwrap()).unwrap();
         (body["model"] == called).then_some(())
@@ -39,7 +39,7 @@ async fn arrives_as(gateway: &Gateway, simulator: &Simulator, called: &str) {
 }
 
 async fn problems(gateway: &Gateway) -> Vec<Value> {
-    let status = gateway.shown("/v1/status").await;
+    let status = gateway.admin_json("/v1/status").await;
     status["config"]["problems"].as_array().unwrap().clone()
 }
 
@@ -180,14 +180,15 @@ async fn the_admin_api_asks_for_its_token_wherever_one_is_set() {
         process.announced("clients on ").await; // Until then it is not ready.
         let url = process.announced("admin on ").await.replace("0.0.0.0", "127.0.0.1");
         let admin = tollgate_harness::Client::new(&url);
-        let with = |token: &str| Ask::get("/v1/status").header("authorization", &format!("Bearer {token}"));
-        admin.send(&Ask::get("/v1/status")).await.expect(401);
-        admin.send(&Ask::get("/metrics")).await.expect(401);
+        let with =
+            |token: &str| TestRequest::get("/v1/status").header("authorization", &format!("Bearer {token}"));
+        admin.send(&TestRequest::get("/v1/status")).await.expect(401);
+        admin.send(&TestRequest::get("/metrics")).await.expect(401);
         admin.send(&with("let-me-im")).await.expect(401);
         admin.send(&with("let-me")).await.expect(401);
         admin.send(&with(token)).await.expect(200);
-        admin.send(&Ask::get("/healthz")).await.expect(200);
-        admin.send(&Ask::get("/readyz")).await.expect(200);
+        admin.send(&TestRequest::get("/healthz")).await.expect(200);
+        admin.send(&TestRequest::get("/readyz")).await.expect(200);
         assert!(!process.output().contains(token));
     }
 }
@@ -196,15 +197,15 @@ async fn the_admin_api_asks_for_its_token_wherever_one_is_set() {
 async fn the_admin_api_says_what_it_has() {
     let gateway = Gateway::start(GATEWAY).await;
     for path in ["/healthz", "/readyz", "/metrics", "/v1/status", "/v1/ledger", "/openapi.json"] {
-        gateway.admin.send(&Ask::get(path)).await.expect(200);
-        let index = gateway.admin.send(&Ask::get("/")).await.expect(200);
+        gateway.admin.send(&TestRequest::get(path)).await.expect(200);
+        let index = gateway.admin.send(&TestRequest::get("/")).await.expect(200);
         assert!(index.text().contains(path), "{path}");
-        let described = gateway.shown("/openapi.json").await;
+        let described = gateway.admin_json("/openapi.json").await;
         assert!(described["paths"][path]["get"].is_object(), "{path}");
-        gateway.admin.send(&Ask::post(path, "")).await.expect(405);
+        gateway.admin.send(&TestRequest::post(path, "")).await.expect(405);
     }
-    gateway.admin.send(&Ask::get("/v1/nothing")).await.expect(404);
-    let status = gateway.shown("/v1/status").await;
+    gateway.admin.send(&TestRequest::get("/v1/nothing")).await.expect(404);
+    let status = gateway.admin_json("/v1/status").await;
     assert_eq!(status["config"]["revision"], 1, "{status}");
     assert_eq!(status["version"], env!("CARGO_PKG_VERSION"));
 }
@@ -220,21 +221,21 @@ async fn edits_take_effect_while_requests_go_on() {
         let (going_on, served, client) = (Arc::clone(&going_on), Arc::clone(&served), gateway.client);
         tokio::spawn(async move {
             while going_on.load(Ordering::Relaxed) {
-                let answer = client.send(&Ask::chat("model").with("stream", streamed)).await;
-                assert!(answer.status == 200 && !answer.cut, "{answer:?}");
+                let answer = client.send(&TestRequest::chat("model").with("stream", streamed)).await;
+                assert!(answer.status == 200 && !answer.truncated, "{answer:?}");
                 served.fetch_add(1, Ordering::Relaxed);
             }
         })
     });
     for called in ["second", "third", "fourth"] {
         fs::write(gateway.file(), manifest(&simulator, called)).unwrap();
-        until(called, async || (simulator.asked(called).await > 16).then_some(())).await;
+        until(called, async || (simulator.request_count(called).await > 16).then_some(())).await;
     }
     // As editors save: a new file in the place of the old.
     let aside = gateway.folder.path().join("manifest.yaml.new");
     fs::write(&aside, manifest(&simulator, "renamed")).unwrap();
     fs::rename(&aside, gateway.file()).unwrap();
-    until("renamed", async || (simulator.asked("renamed").await > 0).then_some(())).await;
+    until("renamed", async || (simulator.request_count("renamed").await > 0).then_some(())).await;
     until("50 responses", async || (served.load(Ordering::Relaxed) > 50).then_some(())).await;
     going_on.store(false, Ordering::Relaxed);
     for client in clients {
@@ -248,7 +249,7 @@ async fn edits_take_effect_while_requests_go_on() {
 async fn a_file_is_not_taken_half_written() {
     let first = GATEWAY.to_owned() + &openai("one", "127.0.0.1:1");
     let gateway = Gateway::start(&first).await;
-    let revision = async || gateway.shown("/v1/status").await["config"]["revision"].as_u64().unwrap();
+    let revision = async || gateway.admin_json("/v1/status").await["config"]["revision"].as_u64().unwrap();
     for attempt in 1..=10 {
         let before = revision().await;
         let mut file = fs::File::create(gateway.file()).unwrap();
@@ -264,7 +265,7 @@ async fn a_file_is_not_taken_half_written() {
         }
         let whole = format!("r-{attempt}-20");
         until("all of the file", async || {
-            let listed = gateway.send(&Ask::get("/v1/models")).await;
+            let listed = gateway.send(&TestRequest::get("/v1/models")).await;
             listed.text().contains(&whole).then_some(())
         })
         .await;
@@ -293,7 +294,7 @@ async fn a_watched_folder_may_be_moved_and_replaced() {
     let gateway = Gateway::with(Settings { arguments: &["-f", path], ..Settings::default() }).await;
     let listed = async |model: &str| {
         until(model, async || {
-            let listed = gateway.send(&Ask::get("/v1/models")).await;
+            let listed = gateway.send(&TestRequest::get("/v1/models")).await;
             listed.text().contains(model).then_some(())
         })
         .await;
@@ -302,7 +303,7 @@ async fn a_watched_folder_may_be_moved_and_replaced() {
 
     fs::rename(&folder, &aside).unwrap();
     problems_counted(&gateway, |count| count == 1).await;
-    gateway.send(&Ask::chat("first")).await.expect(200);
+    gateway.send(&TestRequest::chat("first")).await.expect(200);
     fs::write(aside.join("b.yaml"), route("b", "", &rule("second", "{name: one}", ""))).unwrap();
     fs::rename(&aside, &folder).unwrap();
     listed("second").await;
@@ -310,7 +311,7 @@ async fn a_watched_folder_may_be_moved_and_replaced() {
 
     fs::remove_dir_all(&folder).unwrap();
     problems_counted(&gateway, |count| count == 1).await;
-    gateway.send(&Ask::chat("second")).await.expect(200);
+    gateway.send(&TestRequest::chat("second")).await.expect(200);
     fill(&folder, "third");
     listed("third").await;
 
@@ -330,19 +331,19 @@ async fn a_watched_folder_may_be_moved_and_replaced() {
 async fn an_edit_does_not_touch_running_answers() {
     let simulator = Simulator::start(&[]).await;
     let gateway = Gateway::start(&manifest(&simulator, "before")).await;
-    let slow = Ask::chat("model").streamed().simulate("tokens=200,slow=10ms");
+    let slow = TestRequest::chat("model").streamed().simulate("tokens=200,slow=10ms");
     let mut flowing = gateway.client.open(&slow).await;
-    flowing.piece().await.unwrap().unwrap();
+    flowing.next_chunk().await.unwrap().unwrap();
     fs::write(gateway.file(), GATEWAY).unwrap(); // Route, backend and key: all gone.
     until("the route to be gone", async || {
-        (gateway.send(&Ask::chat("model")).await.status == 404).then_some(())
+        (gateway.send(&TestRequest::chat("model")).await.status == 404).then_some(())
     })
     .await;
     assert_eq!(simulator.model("before").await["open_streams"], 1, "it still runs");
     let answer = flowing.rest().await;
-    assert!(!answer.cut && answer.text().ends_with("data: [DONE]\n\n"), "{answer:?}");
+    assert!(!answer.truncated && answer.text().ends_with("data: [DONE]\n\n"), "{answer:?}");
     let produced = simulator.model("before").await;
-    let row = gateway.booked("model", produced["requests"].as_u64().unwrap()).await;
+    let row = gateway.ledger_row("model", produced["requests"].as_u64().unwrap()).await;
     assert_eq!(row["usage"]["output"], produced["output_tokens"], "{row}");
     assert_eq!(row["estimated_requests"], 0, "{row}");
 }
@@ -380,7 +381,7 @@ async fn what_is_broken_by_an_edit_keeps_serving_as_it_was() {
         assert!(problem["at"]["line"].as_u64().unwrap() > 0, "{problem}");
         problems_counted(&gateway, |count| count > 0).await;
         for _ in 0..5 {
-            gateway.send(&Ask::chat("model")).await.expect(200);
+            gateway.send(&TestRequest::chat("model")).await.expect(200);
             let body = simulator.last_request().await["body"].take();
             let said = format!("{why}: {body}");
             if why == "an unknown schema" || why == "a missing Secret" {
@@ -406,13 +407,13 @@ async fn files_come_and_go_in_a_watched_folder() {
     write("notes.txt", "kind: [");
     let path = folder.path().to_str().unwrap();
     let gateway = Gateway::with(Settings { arguments: &["-f", path], ..Settings::default() }).await;
-    gateway.send(&Ask::chat("model-b")).await.expect(200);
+    gateway.send(&TestRequest::chat("model-b")).await.expect(200);
     let found = problems(&gateway).await;
     assert!(found.len() == 1 && found[0].to_string().contains("broken.yaml"), "{found:?}");
 
     let answers = async |model: &str, status: u16| {
         until(&format!("{model} to be {status}"), async || {
-            (gateway.send(&Ask::chat(model)).await.status == status).then_some(())
+            (gateway.send(&TestRequest::chat(model)).await.status == status).then_some(())
         })
         .await;
     };
@@ -420,7 +421,7 @@ async fn files_come_and_go_in_a_watched_folder() {
     answers("model-c", 200).await;
     fs::remove_file(folder.path().join("b.yaml")).unwrap();
     answers("model-b", 404).await;
-    gateway.send(&Ask::chat("model-c")).await.expect(200);
+    gateway.send(&TestRequest::chat("model-c")).await.expect(200);
     fs::remove_file(folder.path().join("broken.yaml")).unwrap();
     problems_counted(&gateway, |count| count == 0).await;
 }
@@ -472,8 +473,8 @@ async fn keys_in_the_environment_make_routes() {
     for (variables, models) in cases {
         let gateway = Gateway::with(Settings { variables: &variables, ..Settings::default() }).await;
         for (model, path, key) in models {
-            gateway.send(&Ask::chat(model)).await.expect(200);
-            gateway.send(&Ask::messages(model).streamed()).await.expect(200);
+            gateway.send(&TestRequest::chat(model)).await.expect(200);
+            gateway.send(&TestRequest::messages(model).streamed()).await.expect(200);
             let Some(path) = path else { continue };
             let request = simulator.last_request().await;
             assert_eq!(request["path"], path, "{variables:?}");
@@ -482,7 +483,7 @@ async fn keys_in_the_environment_make_routes() {
             assert_eq!(request["headers"]["openai-organization"], organisation);
         }
         if variables.is_empty() {
-            gateway.send(&Ask::chat("any")).await.expect(404);
+            gateway.send(&TestRequest::chat("any")).await.expect(404);
         }
     }
 }

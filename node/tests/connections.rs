@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, PATIENCE, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, WAIT_TIMEOUT, until};
 
 /// A gateway that loses patience after so many seconds.
 async fn bed(patience: &str) -> (Gateway, Simulator) {
@@ -67,7 +67,7 @@ async fn vanished_http_2_clients_are_noticed() {
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(near)).await.unwrap();
     let mut connection = tokio::spawn(connection);
     let ask = Request::post("http://gateway.test/v1/chat/completions").header("x-simulate", "stall@3");
-    let ask = ask.body(Full::<Bytes>::new(Ask::chat("gpt").streamed().body)).unwrap();
+    let ask = ask.body(Full::<Bytes>::new(TestRequest::chat("gpt").streamed().body)).unwrap();
     let answer = sender.send_request(ask).await.unwrap();
     assert_eq!(answer.status(), 200);
 
@@ -102,7 +102,7 @@ async fn http_2_clients_that_pause_keep_their_answer() {
     let connection = tokio::spawn(connection);
     let ask =
         Request::post("http://gateway.test/v1/chat/completions").header("x-simulate", "tokens=40,slow=600ms");
-    let ask = ask.body(Full::<Bytes>::new(Ask::chat("gpt").streamed().body)).unwrap();
+    let ask = ask.body(Full::<Bytes>::new(TestRequest::chat("gpt").streamed().body)).unwrap();
     let answer = sender.send_request(ask).await.unwrap();
     pause.send(()).unwrap();
     let whole = answer.into_body().collect().await.expect("it is not cut").to_bytes();
@@ -120,7 +120,7 @@ async fn clients_that_take_little_at_a_time_keep_their_answer() {
     let arguments = &["--client-timeout", "4"];
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
     let mut stream = TcpStream::connect(gateway.client.address).await.unwrap();
-    let body = Ask::chat("gpt").body;
+    let body = TestRequest::chat("gpt").body;
     let head =
         format!("POST /v1/chat/completions HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n\r\n", body.len());
     stream.write_all(&[head.as_bytes(), &body].concat()).await.unwrap();
@@ -143,7 +143,7 @@ async fn clients_that_take_little_at_a_time_keep_their_answer() {
 async fn clients_that_take_nothing_of_their_answer_lose_it() {
     let (gateway, simulator) = bed("1").await;
     for model in ["gpt", "claude"] {
-        let ask = Ask::chat(model).with("max_completion_tokens", 90_000);
+        let ask = TestRequest::chat(model).with("max_completion_tokens", 90_000);
         let untaken = gateway.client.open(&ask.streamed().simulate("tokens=90000")).await;
         until("the upstream call to be cancelled", async || {
             (simulator.model(model).await["cancelled"] == 1).then_some(())
@@ -164,9 +164,9 @@ async fn a_flood_ends_when_its_time_is_over() {
         + &route("all", "", &rule("gpt", "{name: one}", "timeouts: {request: 1s}"));
     let gateway = Gateway::start(&manifest).await;
     let started = Instant::now();
-    let mut answer = gateway.client.open(&Ask::chat("gpt")).await;
-    while let Some(Ok(_)) = answer.piece().await {
-        assert!(started.elapsed() < PATIENCE, "it never ends");
+    let mut answer = gateway.client.open(&TestRequest::chat("gpt")).await;
+    while let Some(Ok(_)) = answer.next_chunk().await {
+        assert!(started.elapsed() < WAIT_TIMEOUT, "it never ends");
     }
     let line = gateway.logged_where(|line| line["original_model"] == "gpt").await;
     assert_eq!(line["end"], "timed_out", "{line}");

@@ -12,7 +12,7 @@ use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::tokens::{key_pair, keys, token};
-use tollgate_harness::{Answer, Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, TestResponse, until};
 
 /// Alice by a Secret, a service by the hash of `abc` and by a key that is over.
 const CONSUMERS: &str = "---
@@ -74,7 +74,7 @@ fn models(simulator: &Simulator) -> String {
         + &route("guarded", "", &rule("guarded", "{name: openai}", ""))
 }
 
-fn code(answer: &Answer) -> Value {
+fn code(answer: &TestResponse) -> Value {
     let error = &answer.json()["error"];
     if error["code"].is_null() { error["type"].clone() } else { error["code"].clone() }
 }
@@ -98,7 +98,7 @@ async fn a_consumer_with_a_mistake_lets_nobody_in() {
     ];
     for (consumer, status, why) in rows {
         let gateway = Gateway::start(&(models(&simulator) + &consumer)).await;
-        assert_eq!(gateway.send(&Ask::chat("gpt")).await.status, status, "{why}");
+        assert_eq!(gateway.send(&TestRequest::chat("gpt")).await.status, status, "{why}");
     }
 }
 
@@ -111,14 +111,14 @@ async fn consumers_alone_guard_what_the_environment_makes() {
          spec: {{apiKeys: [{{name: b, hash: '{hash}', notAfter: '{soon}'}}]}}\n"
     );
     let gateway = Gateway::start(&consumer).await;
-    let ask = Ask::chat("tollgate-demo");
+    let ask = TestRequest::chat("tollgate-demo");
     gateway.send(&ask).await.expect(401);
     gateway.send(&ask.header("authorization", "Bearer abc")).await.expect(200);
 
-    let ready = gateway.admin.send(&Ask::get("/readyz")).await.expect(200).text().to_owned();
+    let ready = gateway.admin.send(&TestRequest::get("/readyz")).await.expect(200).text().to_owned();
     assert!(ready.starts_with("ready\n") && ready.contains("1 expired or expiring soon"), "{ready}");
     assert!(!ready.contains("default/a"), "whoever asks needs no token: {ready}");
-    assert_eq!(gateway.shown("/v1/status").await["ending"][0]["what"], "key default/a/b");
+    assert_eq!(gateway.admin_json("/v1/status").await["ending"][0]["what"], "key default/a/b");
 }
 
 #[tokio::test]
@@ -129,20 +129,23 @@ async fn the_last_consumer_leaves_the_gateway_closed_until_somebody_opens_it() {
     let gateway = Gateway::start(&(open.clone() + consumer)).await;
     fs::write(gateway.file(), open.clone()).unwrap();
     until("the Consumer that stays", async || {
-        gateway.shown("/v1/resources").await.to_string().contains("nobody").then_some(())
+        gateway.admin_json("/v1/resources").await.to_string().contains("nobody").then_some(())
     })
     .await;
-    gateway.send(&Ask::chat("gpt")).await.expect(401);
-    let delete = Ask { method: http::Method::DELETE, ..Ask::get("/v1/resources/Consumer/default/nobody") };
+    gateway.send(&TestRequest::chat("gpt")).await.expect(401);
+    let delete = TestRequest {
+        method: http::Method::DELETE,
+        ..TestRequest::get("/v1/resources/Consumer/default/nobody")
+    };
     gateway.admin.send(&delete).await.expect(200);
-    gateway.send(&Ask::chat("gpt")).await.expect(200);
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200);
 }
 
 #[tokio::test]
 async fn callers_prove_who_they_are() {
     let simulator = Simulator::start(&[]).await;
     let gateway = Gateway::start(&(models(&simulator) + CONSUMERS)).await;
-    let chat = |name: &str, value: &str| Ask::chat("gpt").header(name, value);
+    let chat = |name: &str, value: &str| TestRequest::chat("gpt").header(name, value);
     #[rustfmt::skip]
     let cases = [
         // request                                           whose, or the code of its 401    why
@@ -155,9 +158,9 @@ async fn callers_prove_who_they_are() {
         (chat("authorization", "Bearer sk-mallory"),         Err("invalid_api_key"),          "nobody's"),
         (chat("authorization", "Bearer"),                    Err("invalid_api_key"),          "empty"),
         (chat("authorization", "Bearer sk-old"),             Err("invalid_api_key"),          "over"),
-        (Ask::messages("gpt").header("x-api-key", "sk-x"),   Err("authentication_error"),     "in Anthropic's words"),
-        (Ask::chat("unserved"),                              Err("invalid_api_key"),          "models can't be tried out without a key"),
-        (Ask::get("/v1/models"),                             Err("invalid_api_key"),          "nor read"),
+        (TestRequest::messages("gpt").header("x-api-key", "sk-x"),   Err("authentication_error"),     "in Anthropic's words"),
+        (TestRequest::chat("unserved"),                              Err("invalid_api_key"),          "models can't be tried out without a key"),
+        (TestRequest::get("/v1/models"),                             Err("invalid_api_key"),          "nor read"),
     ];
     for (ask, whose, why) in cases {
         let answer = gateway.send(&ask).await;
@@ -176,10 +179,11 @@ async fn callers_prove_who_they_are() {
             }
         }
     }
-    let listed = gateway.send(&Ask::get("/v1/models").header("authorization", "Bearer sk-alice-1")).await;
+    let listed =
+        gateway.send(&TestRequest::get("/v1/models").header("authorization", "Bearer sk-alice-1")).await;
     listed.expect(200);
     until("both in the ledger", async || {
-        let rows = gateway.shown("/v1/ledger").await.to_string();
+        let rows = gateway.admin_json("/v1/ledger").await.to_string();
         (rows.contains("default/alice") && rows.contains("default/service")).then_some(())
     })
     .await;
@@ -193,8 +197,8 @@ async fn callers_prove_who_they_are() {
 async fn a_policy_has_clients_of_its_own() {
     let simulator = Simulator::start(&[]).await;
     let gateway = Gateway::start(&(models(&simulator) + CONSUMERS + POLICY)).await;
-    let guarded = || Ask::chat("guarded");
-    let by_query = Ask { path: "/v1/chat/completions?a=b&key=sk%2Dcarol".to_owned(), ..guarded() };
+    let guarded = || TestRequest::chat("guarded");
+    let by_query = TestRequest { path: "/v1/chat/completions?a=b&key=sk%2Dcarol".to_owned(), ..guarded() };
     #[rustfmt::skip]
     let cases = [
         (guarded().header("x-client-key", "sk-carol"),                 200, "its header"),
@@ -203,7 +207,7 @@ async fn a_policy_has_clients_of_its_own() {
         (guarded().header("authorization", "Bearer sk-carol"),         401, "no place of its own"),
         (guarded().header("authorization", "Bearer sk-alice-1"),       401, "a Consumer is no client of the policy"),
         (guarded().header("x-client-key", "sk-alice-1"),               401, "wherever the key stands"),
-        (Ask::chat("other").header("x-client-key", "sk-carol"),      401, "nor is its client a Consumer elsewhere"),
+        (TestRequest::chat("other").header("x-client-key", "sk-carol"),      401, "nor is its client a Consumer elsewhere"),
     ];
     for (ask, status, why) in cases {
         let answer = gateway.send(&ask.header("x-client", "eve")).await;
@@ -222,13 +226,13 @@ async fn a_key_that_is_taken_away_is_refused() {
     let simulator = Simulator::start(&[]).await;
     let manifest = models(&simulator) + CONSUMERS;
     let gateway = Gateway::start(&manifest).await;
-    let ask = Ask::chat("gpt").header("authorization", "Bearer sk-alice-1");
+    let ask = TestRequest::chat("gpt").header("authorization", "Bearer sk-alice-1");
     gateway.send(&ask).await.expect(200);
     let without = manifest.replace("  - {name: laptop, secretRef: {name: alice, key: k1}}\n", "");
     assert_ne!(without, manifest);
     fs::write(gateway.file(), without).unwrap();
     until("the key to be refused", async || (gateway.send(&ask).await.status == 401).then_some(())).await;
-    gateway.send(&Ask::chat("gpt").header("authorization", "Bearer sk-alice-2")).await.expect(200);
+    gateway.send(&TestRequest::chat("gpt").header("authorization", "Bearer sk-alice-2")).await.expect(200);
 }
 
 #[tokio::test]
@@ -280,8 +284,9 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
         ("guarded", "sk-1".to_owned(),                        Err("JSON Web Token"),         "a key is no token"),
     ];
     for (model, token, whose, why) in rows {
-        let ask =
-            Ask::chat(model).header("authorization", &format!("Bearer {token}")).header("x-team", "eve");
+        let ask = TestRequest::chat(model)
+            .header("authorization", &format!("Bearer {token}"))
+            .header("x-team", "eve");
         let answer = gateway.send(&ask).await;
         match whose {
             Ok(name) => {
@@ -298,7 +303,7 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
             }
         }
     }
-    gateway.send(&Ask::chat("guarded")).await.expect(401);
+    gateway.send(&TestRequest::chat("guarded")).await.expect(401);
     assert!(issuer.served() <= 2, "an issuer is not asked at every client's will: {}", issuer.served());
 }
 
@@ -317,7 +322,7 @@ async fn keys_are_made_replaced_and_ended_on_all_nodes() {
     };
     let is = async |key: &str, status: u16| {
         for node in &nodes {
-            let ask = Ask::chat("gpt").header("authorization", &format!("Bearer {key}"));
+            let ask = TestRequest::chat("gpt").header("authorization", &format!("Bearer {key}"));
             until(&format!("{status} for {key}"), async || {
                 (node.send(&ask).await.status == status).then_some(())
             })
@@ -347,7 +352,7 @@ async fn keys_are_made_replaced_and_ended_on_all_nodes() {
         (&json!("default/alice"), &json!("default/tollgate"))
     );
     until("both keys in the ledger", async || {
-        let rows = nodes[2].shown("/v1/ledger?group_by=key").await["rows"].take();
+        let rows = nodes[2].admin_json("/v1/ledger?group_by=key").await["rows"].take();
         let of = |key: &str| rows.as_array()?.iter().find(|row| row["key"] == key)?["requests"].as_u64();
         (of("key-1")? >= 6 && of("key-2")? >= 6).then_some(())
     })
@@ -383,15 +388,15 @@ async fn consumers_and_keys_are_limited_to_what_they_are_for() {
     for (name, want, why) in rows {
         let key = format!("Bearer sk-{name}");
         for (model, status) in ["gpt", "other", "guarded"].into_iter().zip(want) {
-            let answer = gateway.send(&Ask::chat(model).header("authorization", &key)).await;
+            let answer = gateway.send(&TestRequest::chat(model).header("authorization", &key)).await;
             assert_eq!(answer.status, status, "{name} {model}: {why}: {answer:?}");
         }
-        let listed = gateway.send(&Ask::get("/v1/models").header("authorization", &key)).await.json();
+        let listed = gateway.send(&TestRequest::get("/v1/models").header("authorization", &key)).await.json();
         let listed = listed["data"].as_array().unwrap().len();
         let by_name = want.iter().filter(|status| **status == 200).count();
         assert!(["here", "away"].contains(&name) || listed == by_name, "{name} sees {listed} models");
     }
-    let ask = |pace: &str| Ask::chat("gpt").simulate(pace).header("authorization", "Bearer sk-slow");
+    let ask = |pace: &str| TestRequest::chat("gpt").simulate(pace).header("authorization", "Bearer sk-slow");
     let mut running = JoinSet::new();
     for _ in 0..6 {
         let (client, ask) = (gateway.client, ask("latency=3s"));

@@ -3,8 +3,8 @@
 
 use serde_json::json;
 
-use tollgate_harness::schemas::{Bed, bed};
-use tollgate_harness::{Answer, Ask};
+use tollgate_harness::schemas::{TestBed, bed};
+use tollgate_harness::{TestRequest, TestResponse};
 
 const QUESTION: &str = "How much is the fish?";
 /// The question's own tokens, by the simulator's count and, as it happens, by OpenAI's.
@@ -15,21 +15,24 @@ const AROUND: u64 = 16;
 const CLAUDE: &str = "us.anthropic.claude-sonnet-4-5-20250929-v1:0";
 
 /// What each kind of client asks, and where its answer has the number.
-fn clients(model: &str) -> [(&'static str, Ask); 4] {
+fn clients(model: &str) -> [(&'static str, TestRequest); 4] {
     let messages = json!({"model": model, "messages": [{"role": "user", "content": QUESTION}]}).to_string();
     let contents = json!({"contents": [{"role": "user", "parts": [{"text": QUESTION}]}]}).to_string();
     [
-        ("input_tokens", Ask::post("/v1/messages/count_tokens", messages.clone())),
-        ("count", Ask::post("/tokenize", messages)),
-        ("totalTokens", Ask::post(&format!("/v1beta/models/{model}:countTokens"), contents)),
+        ("input_tokens", TestRequest::post("/v1/messages/count_tokens", messages.clone())),
+        ("count", TestRequest::post("/tokenize", messages)),
+        ("totalTokens", TestRequest::post(&format!("/v1beta/models/{model}:countTokens"), contents)),
         (
             "input_tokens",
-            Ask::post("/v1/responses/input_tokens", json!({"model": model, "input": QUESTION}).to_string()),
+            TestRequest::post(
+                "/v1/responses/input_tokens",
+                json!({"model": model, "input": QUESTION}).to_string(),
+            ),
         ),
     ]
 }
 
-fn is_estimated(answer: &Answer) -> bool {
+fn is_estimated(answer: &TestResponse) -> bool {
     answer.header("x-tollgate-estimated") == Some("true")
 }
 
@@ -53,7 +56,7 @@ async fn every_client_can_count_at_every_backend() {
     ];
     let served: Vec<_> = models.iter().map(|(model, backend, _)| (*model, *backend)).collect();
     let all = bed(&served, "").await;
-    let Bed { simulator, gateway, .. } = &all;
+    let TestBed { simulator, gateway, .. } = &all;
     for (model, backend, path) in &models {
         for (field, ask) in clients(model) {
             let answer = gateway.send(&ask).await.expect(200);
@@ -69,7 +72,7 @@ async fn every_client_can_count_at_every_backend() {
             }
         }
     }
-    let rows = gateway.shown("/v1/ledger").await["rows"].take();
+    let rows = gateway.admin_json("/v1/ledger").await["rows"].take();
     let spent = |row: &serde_json::Value| row["usage"]["total"].as_u64().unwrap();
     assert_eq!(rows.as_array().unwrap().iter().map(spent).sum::<u64>(), 0, "{rows}");
 }
@@ -89,7 +92,7 @@ async fn a_server_without_the_call_is_no_obstacle() {
     }
     // It shows the tokens of a bare text, too.
     let prompt = json!({"model": "llama", "prompt": "hello world"}).to_string();
-    let answer = gateway.send(&Ask::post("/tokenize", prompt).simulate("404")).await.expect(200);
+    let answer = gateway.send(&TestRequest::post("/tokenize", prompt).simulate("404")).await.expect(200);
     assert_eq!(answer.json(), json!({"count": 2, "max_model_len": 0, "tokens": [24912, 2375]}));
 }
 

@@ -10,7 +10,7 @@ use tollgate_harness::client::open_over;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{openai, rule};
 use tollgate_harness::tls::{Authority, Identity, indented};
-use tollgate_harness::{Ask, Client, Gateway, Simulator, until};
+use tollgate_harness::{Client, Gateway, Simulator, TestRequest, until};
 
 const CLASS: &str = "apiVersion: gateway.networking.k8s.io/v1\nkind: GatewayClass\nmetadata: {name: tollgate}\n\
                      spec: {controllerName: tollgate.dev/gateway}\n";
@@ -59,11 +59,11 @@ fn secret(identity: &Identity) -> String {
 
 /// The backend that answered, by the model that it was asked for; or the status.
 async fn answered(client: Client, host: &str, key: &str) -> String {
-    let answer = client.send(&Ask::chat("gpt").header("host", host).header("x-api-key", key)).await;
+    let answer = client.send(&TestRequest::chat("gpt").header("host", host).header("x-api-key", key)).await;
     told(&answer)
 }
 
-fn told(answer: &tollgate_harness::Answer) -> String {
+fn told(answer: &tollgate_harness::TestResponse) -> String {
     if answer.status == 200 {
         answer.json()["model"].as_str().unwrap().to_owned()
     } else {
@@ -106,7 +106,7 @@ async fn two_ports_are_two_doors() {
     for (client, key, want, why) in rows {
         assert_eq!(answered(client, "h", key).await, want, "{} {key}: {why}", client.address);
     }
-    let listed = at(closed_port).send(&Ask::get("/v1/models")).await;
+    let listed = at(closed_port).send(&TestRequest::get("/v1/models")).await;
     assert_eq!(listed.status, 401, "nor does it tell strangers what it serves");
 
     // The open one goes: its port closes, and nothing of it moves to the other.
@@ -147,7 +147,7 @@ async fn two_hosts_of_one_port_are_two_doors() {
     for (host, key, want) in rows {
         assert_eq!(answered(node.client, host, key).await, want, "{host} {key}");
     }
-    let resources = node.shown("/v1/status").await.to_string();
+    let resources = node.admin_json("/v1/status").await.to_string();
     assert!(resources.contains("earlier listener's of Gateway default/closed"), "{resources}");
 }
 
@@ -188,7 +188,7 @@ async fn https_alone_is_https_alone() {
         let stream = TcpStream::connect(node.client.address).await.unwrap();
         let name = ServerName::try_from(begun_for.to_owned()).unwrap();
         let stream = authority.connector(&["http/1.1"]).connect(name, stream).await.unwrap();
-        let answer = open_over(stream, &Ask::chat("gpt").header("host", host)).await.rest().await;
+        let answer = open_over(stream, &TestRequest::chat("gpt").header("host", host)).await.rest().await;
         assert_eq!(told(&answer), want, "{host} on a connection for {begun_for}");
     }
 }

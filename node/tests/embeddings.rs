@@ -5,19 +5,19 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use serde_json::{Value, json};
 
-use tollgate_harness::schemas::{Bed, bed};
-use tollgate_harness::{Answer, Ask};
+use tollgate_harness::schemas::{TestBed, bed};
+use tollgate_harness::{TestRequest, TestResponse};
 
 const TEXTS: [&str; 2] = ["How much is the fish?", "Six"];
 /// By the simulator's count.
 const TOKENS: [u64; 2] = [6, 1];
 
-fn embed(model: &str, input: impl Into<Value>) -> Ask {
-    Ask::post("/v1/embeddings", json!({"model": model}).to_string()).with("input", input)
+fn embed(model: &str, input: impl Into<Value>) -> TestRequest {
+    TestRequest::post("/v1/embeddings", json!({"model": model}).to_string()).with("input", input)
 }
 
 /// The vectors of an answer, in either form.
-fn vectors(answer: &Answer) -> Vec<Vec<f32>> {
+fn vectors(answer: &TestResponse) -> Vec<Vec<f32>> {
     let answer = answer.json();
     let data = answer["data"].as_array().unwrap();
     let vector = |(index, one): (usize, &Value)| -> Vec<f32> {
@@ -49,7 +49,7 @@ async fn every_provider_makes_them() {
     ];
     let served: Vec<_> = models.iter().map(|(model, backend, _)| (*model, *backend)).collect();
     let all = bed(&served, "").await;
-    let Bed { simulator, gateway, .. } = &all;
+    let TestBed { simulator, gateway, .. } = &all;
     for (model, _, path) in models {
         let ask = embed(model, TEXTS[0]).with("dimensions", 256);
         let plain = gateway.send(&ask).await.expect(200);
@@ -67,7 +67,7 @@ async fn every_provider_makes_them() {
                 "{model}"
             );
         }
-        let row = gateway.booked(model, 2).await;
+        let row = gateway.ledger_row(model, 2).await;
         assert_eq!(row["usage"]["input"], 2 * TOKENS[0], "{model}: {row}");
         assert_eq!((&row["usage"]["output"], &row["estimated_requests"]), (&json!(0), &json!(0)), "{row}");
     }
@@ -82,7 +82,7 @@ async fn a_no_is_told_in_openais_words() {
         ("claude", "anthropic"),
     ];
     let all = bed(&served, "").await;
-    let Bed { simulator, gateway, .. } = &all;
+    let TestBed { simulator, gateway, .. } = &all;
     for (model, _) in &served[..3] {
         for (script, status, code) in [("429", 429, json!("rate_limit_exceeded")), ("400", 400, Value::Null)]
         {
@@ -120,12 +120,12 @@ async fn a_batch_goes_in_as_many_parts_as_the_provider_wants() {
     ];
     let served: Vec<_> = models.iter().map(|(model, backend, ..)| (*model, *backend)).collect();
     let all = bed(&served, "").await;
-    let Bed { simulator, gateway, .. } = &all;
+    let TestBed { simulator, gateway, .. } = &all;
     for (model, _, count, calls) in models {
         let texts = many(count);
         let ask = embed(model, texts.clone()).with("dimensions", 256).with("encoding_format", "base64");
         let answer = gateway.send(&ask).await.expect(200);
-        assert_eq!(simulator.asked(model).await, calls, "{model}");
+        assert_eq!(simulator.request_count(model).await, calls, "{model}");
         let together = vectors(&answer);
         assert_eq!(
             (together.len(), &answer.json()["usage"]["total_tokens"]),
@@ -136,7 +136,7 @@ async fn a_batch_goes_in_as_many_parts_as_the_provider_wants() {
             let alone = gateway.send(&embed(model, &*texts[index]).with("dimensions", 256)).await.expect(200);
             assert_eq!(vectors(&alone)[0], together[index], "{model}: text {index} of {count}");
         }
-        let row = gateway.booked(model, 4).await;
+        let row = gateway.ledger_row(model, 4).await;
         let counted = simulator.model(model).await;
         assert_eq!(row["requests"], 4, "however many calls it took: {row}");
         assert_eq!(row["usage"]["input"], counted["input_tokens"], "{model}: {row}");
@@ -146,7 +146,7 @@ async fn a_batch_goes_in_as_many_parts_as_the_provider_wants() {
 #[tokio::test]
 async fn where_a_part_fails_the_batch_goes_elsewhere_and_what_was_spent_is_booked() {
     let all = bed(&[(TITAN, "bedrock vertex"), ("alone", "vertex")], "").await;
-    let Bed { simulator, gateway, .. } = &all;
+    let TestBed { simulator, gateway, .. } = &all;
     simulator.play("ok*9,503,ok").await;
     let answer = gateway.send(&embed(TITAN, many(30))).await.expect(200);
     assert_eq!(vectors(&answer).len(), 30);
@@ -154,7 +154,7 @@ async fn where_a_part_fails_the_batch_goes_elsewhere_and_what_was_spent_is_booke
     let counted = simulator.model(TITAN).await["input_tokens"].as_u64();
     assert!(counted > Some(30), "the first backend was asked, too");
     tollgate_harness::until("both backends' rows", async || {
-        let rows = gateway.shown("/v1/ledger").await["rows"].take();
+        let rows = gateway.admin_json("/v1/ledger").await["rows"].take();
         let sum = rows.as_array()?.iter().map(|row| row["usage"]["input"].as_u64()).sum::<Option<u64>>();
         (sum == counted).then_some(())
     })
@@ -166,15 +166,15 @@ async fn a_strict_budget_covers_the_whole_batch() {
     let budget = "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: small}\n\
                   spec: {unit: totalTokens, limit: 1000, window: {lifetime: true}}\n";
     let all = bed(&[(TITAN, "bedrock")], budget).await;
-    let Bed { simulator, gateway, .. } = &all;
+    let TestBed { simulator, gateway, .. } = &all;
     let small = embed(TITAN, many(10));
     tollgate_harness::until("the budget to be kept", async || {
         (gateway.send(&small).await.status == 200).then_some(())
     })
     .await;
-    let before = simulator.asked(TITAN).await;
+    let before = simulator.request_count(TITAN).await;
     let large = embed(TITAN, many(400));
     let decided = async || Some(gateway.send(&large).await).filter(|answer| answer.status != 503);
     tollgate_harness::until("the cluster's word", decided).await.expect(429);
-    assert_eq!(simulator.asked(TITAN).await, before, "not one part was sent");
+    assert_eq!(simulator.request_count(TITAN).await, before, "not one part was sent");
 }

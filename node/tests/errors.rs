@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::{Answer, Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, TestResponse, until};
 
 const MAX_BODY: usize = 4_096;
 
@@ -40,8 +40,8 @@ async fn bed(arguments: &[&str]) -> Bed {
 
 /// Checks that an answer is a refusal as its dialect writes it; gives back its message.
 #[track_caller]
-fn refusal(answer: &Answer, anthropic: bool) -> String {
-    assert!(!answer.cut, "{answer:?}");
+fn refusal(answer: &TestResponse, anthropic: bool) -> String {
+    assert!(!answer.truncated, "{answer:?}");
     let id = answer.header("x-tollgate-request-id").expect("our id");
     let own = if anthropic { "request-id" } else { "x-request-id" };
     assert_eq!(answer.header(own), Some(id), "{answer:?}");
@@ -92,10 +92,11 @@ async fn an_upload_that_was_not_read_is_answered() {
 async fn requests_that_make_no_sense() {
     let Bed { gateway, simulator: _running } = bed(&["--max-body", &MAX_BODY.to_string()]).await;
     let large = " ".repeat(MAX_BODY + 1);
-    let chat = |body: &str| Ask::post("/v1/chat/completions", body.to_owned());
-    let message =
-        |body: &str| Ask::post("/v1/messages", body.to_owned()).header("anthropic-version", "2023-06-01");
-    let method = |method: Method, ask: Ask| Ask { method, ..ask };
+    let chat = |body: &str| TestRequest::post("/v1/chat/completions", body.to_owned());
+    let message = |body: &str| {
+        TestRequest::post("/v1/messages", body.to_owned()).header("anthropic-version", "2023-06-01")
+    };
+    let method = |method: Method, ask: TestRequest| TestRequest { method, ..ask };
     #[rustfmt::skip]
     let cases = [
         // request                                                      status words of the message        why
@@ -107,28 +108,28 @@ async fn requests_that_make_no_sense() {
         (message("\"gpt\""),                                            400, vec!["object"],              "not an object"),
         (chat("{\"messages\": []}"),                                    400, vec!["model"],               "for whom?"),
         (message("{\"messages\": []}"),                                 400, vec!["model"],               "for whom?"),
-        (Ask::chat("gpt").with("stream", "yes"),                        400, vec!["stream", "boolean"],   "a boolean it must be"),
-        (Ask::messages("claude").with("stream", 1),                     400, vec!["stream", "boolean"],   "a boolean it must be"),
-        (Ask::chat("unheard-of"),                                       404, vec!["unheard-of"],          "no route"),
-        (Ask::messages("unheard-of"),                                   404, vec!["unheard-of"],          "no route"),
-        (Ask::chat(&"m".repeat(256)),                                   404, vec!["no route"],            "as long as names may be"),
-        (Ask::messages(&"m".repeat(256)),                               404, vec!["no route"],            "as long as names may be"),
-        (Ask::chat(&"m".repeat(257)),                                   400, vec!["model", "257", "256"], "one byte more"),
-        (Ask::messages(&"m".repeat(257)),                               400, vec!["model", "257", "256"], "one byte more"),
-        (Ask::chat(&"é".repeat(129)),                                   400, vec!["258", "256"],          "bytes count"),
-        (Ask::post("/v1/chats", "{}"),                                  404, vec!["/v1/chats", "/v1/chat/completions"], "no such path"),
-        (Ask::post("/v1/chats", "{}").header("anthropic-version", "2023-06-01"), 404, vec!["/v1/chats"],  "no such path, asked by Anthropic's SDK"),
-        (method(Method::GET, Ask::chat("gpt")),                         405, vec!["POST", "GET"],         "only POST"),
-        (method(Method::PUT, Ask::messages("claude")),                  405, vec!["POST", "PUT"],         "only POST"),
+        (TestRequest::chat("gpt").with("stream", "yes"),                        400, vec!["stream", "boolean"],   "a boolean it must be"),
+        (TestRequest::messages("claude").with("stream", 1),                     400, vec!["stream", "boolean"],   "a boolean it must be"),
+        (TestRequest::chat("unheard-of"),                                       404, vec!["unheard-of"],          "no route"),
+        (TestRequest::messages("unheard-of"),                                   404, vec!["unheard-of"],          "no route"),
+        (TestRequest::chat(&"m".repeat(256)),                                   404, vec!["no route"],            "as long as names may be"),
+        (TestRequest::messages(&"m".repeat(256)),                               404, vec!["no route"],            "as long as names may be"),
+        (TestRequest::chat(&"m".repeat(257)),                                   400, vec!["model", "257", "256"], "one byte more"),
+        (TestRequest::messages(&"m".repeat(257)),                               400, vec!["model", "257", "256"], "one byte more"),
+        (TestRequest::chat(&"é".repeat(129)),                                   400, vec!["258", "256"],          "bytes count"),
+        (TestRequest::post("/v1/chats", "{}"),                                  404, vec!["/v1/chats", "/v1/chat/completions"], "no such path"),
+        (TestRequest::post("/v1/chats", "{}").header("anthropic-version", "2023-06-01"), 404, vec!["/v1/chats"],  "no such path, asked by Anthropic's SDK"),
+        (method(Method::GET, TestRequest::chat("gpt")),                         405, vec!["POST", "GET"],         "only POST"),
+        (method(Method::PUT, TestRequest::messages("claude")),                  405, vec!["POST", "PUT"],         "only POST"),
         (chat(&large),                                                  413, vec!["4096"],                "the limit is said"),
         (message(&large),                                               413, vec!["4096"],                "the limit is said"),
-        (Ask::chat("gpt").header("content-encoding", "zstd"),           415, vec!["zstd"],                "could not be read here"),
-        (Ask::messages("claude").header("content-encoding", "zstd"),    415, vec!["zstd"],                "could not be read here"),
-        (Ask::post("/v1/embeddings", r#"{"model": "claude", "input": "x"}"#), 422, vec!["embeddings", "Anthropic"], "Anthropic has none"),
-        (Ask::post("/v1/completions", r#"{"model": "claude", "prompt": "x"}"#), 422, vec!["completions", "Anthropic"], "not translated"),
-        (Ask::chat("claude").with("logit_bias", serde_json::json!({"1": 2})), 422, vec!["logit_bias"],    "dropping it would change the answer"),
-        (Ask::chat("claude").with("made_up", true),                     422, vec!["made_up"],             "nobody knows what it means"),
-        (Ask::messages("gpt").with("made_up", true),                    422, vec!["made_up"],             "nobody knows what it means"),
+        (TestRequest::chat("gpt").header("content-encoding", "zstd"),           415, vec!["zstd"],                "could not be read here"),
+        (TestRequest::messages("claude").header("content-encoding", "zstd"),    415, vec!["zstd"],                "could not be read here"),
+        (TestRequest::post("/v1/embeddings", r#"{"model": "claude", "input": "x"}"#), 422, vec!["embeddings", "Anthropic"], "Anthropic has none"),
+        (TestRequest::post("/v1/completions", r#"{"model": "claude", "prompt": "x"}"#), 422, vec!["completions", "Anthropic"], "not translated"),
+        (TestRequest::chat("claude").with("logit_bias", serde_json::json!({"1": 2})), 422, vec!["logit_bias"],    "dropping it would change the answer"),
+        (TestRequest::chat("claude").with("made_up", true),                     422, vec!["made_up"],             "nobody knows what it means"),
+        (TestRequest::messages("gpt").with("made_up", true),                    422, vec!["made_up"],             "nobody knows what it means"),
     ];
     for (ask, status, words, why) in cases {
         let answer = gateway.send(&ask).await;
@@ -147,10 +148,10 @@ async fn fields_at_fault_are_named() {
     let Bed { gateway, simulator: _running } = bed(&[]).await;
     #[rustfmt::skip]
     let cases = [
-        (Ask::chat("unheard-of"),                  "model",    Value::from("model_not_found")),
-        (Ask::chat("gpt").with("model", 7),        "model",    Value::Null),
-        (Ask::chat("gpt").with("stream", "yes"),   "stream",   Value::Null),
-        (Ask::chat("claude").with("made_up", 1),   "made_up",  Value::Null),
+        (TestRequest::chat("unheard-of"),                  "model",    Value::from("model_not_found")),
+        (TestRequest::chat("gpt").with("model", 7),        "model",    Value::Null),
+        (TestRequest::chat("gpt").with("stream", "yes"),   "stream",   Value::Null),
+        (TestRequest::chat("claude").with("made_up", 1),   "made_up",  Value::Null),
     ];
     for (ask, param, code) in cases {
         let error = gateway.send(&ask).await.json()["error"].take();
@@ -160,8 +161,8 @@ async fn fields_at_fault_are_named() {
         }
     }
     let types = [
-        (Ask::messages("unheard-of"), "not_found_error"),
-        (Ask::messages("gpt").with("made_up", 1), "invalid_request_error"),
+        (TestRequest::messages("unheard-of"), "not_found_error"),
+        (TestRequest::messages("gpt").with("made_up", 1), "invalid_request_error"),
     ];
     for (ask, name) in types {
         assert_eq!(gateway.send(&ask).await.json()["error"]["type"], name);
@@ -188,7 +189,7 @@ async fn a_chunked_body_over_the_limit() {
 async fn an_upstreams_own_no() {
     let Bed { gateway, simulator } = bed(&[]).await;
     for anthropic in [false, true] {
-        let ask = if anthropic { Ask::messages } else { Ask::chat };
+        let ask = if anthropic { TestRequest::messages } else { TestRequest::chat };
         for model in ["gpt", "claude"] {
             for status in [400, 403, 404, 413, 422] {
                 let answer = gateway.send(&ask(model).simulate(&status.to_string())).await;
@@ -196,7 +197,7 @@ async fn an_upstreams_own_no() {
                 let message = refusal(&answer, anthropic);
                 assert!(message.starts_with("simulated failure: "), "{message}");
             }
-            let before = simulator.asked(model).await;
+            let before = simulator.request_count(model).await;
             assert_eq!(before % 5, 0, "none of these is tried twice");
 
             // A page of some proxy in between is no answer in anybody's dialect.
@@ -204,7 +205,7 @@ async fn an_upstreams_own_no() {
             assert_eq!(answer.status, 502, "{answer:?}");
             let message = refusal(&answer, anthropic);
             assert!(message.contains("502"), "{message}");
-            assert_eq!(simulator.asked(model).await, before + 2, "a 502 is");
+            assert_eq!(simulator.request_count(model).await, before + 2, "a 502 is");
             simulator.play("").await;
         }
     }
@@ -214,10 +215,10 @@ async fn an_upstreams_own_no() {
 async fn unreachable_upstreams() {
     let Bed { gateway, simulator: _running } = bed(&[]).await;
     for (ask, anthropic) in [
-        (Ask::chat("gpt-nowhere"), false),
-        (Ask::messages("gpt-nowhere"), true),
-        (Ask::chat("gpt").simulate("drop"), false),
-        (Ask::messages("claude").simulate("drop"), true),
+        (TestRequest::chat("gpt-nowhere"), false),
+        (TestRequest::messages("gpt-nowhere"), true),
+        (TestRequest::chat("gpt").simulate("drop"), false),
+        (TestRequest::messages("claude").simulate("drop"), true),
     ] {
         let answer = gateway.send(&ask).await;
         assert_eq!(answer.status, 502, "{answer:?}");
@@ -237,7 +238,7 @@ async fn redirects_end_here() {
         + &route("all", "", &(rule("gpt", "{name: openai}", "") + &rule("claude", "{name: anthropic}", "")));
     let gateway = Gateway::start(&manifest).await;
     for model in ["gpt", "claude"] {
-        for (ask, anthropic) in [(Ask::chat(model), false), (Ask::messages(model), true)] {
+        for (ask, anthropic) in [(TestRequest::chat(model), false), (TestRequest::messages(model), true)] {
             let answer = gateway.send(&ask).await;
             assert_eq!((answer.status, answer.header("location")), (502, None), "{answer:?}");
             let message = refusal(&answer, anthropic);
@@ -250,10 +251,10 @@ async fn redirects_end_here() {
 async fn upstreams_that_never_answer() {
     let Bed { gateway, simulator } = bed(&[]).await;
     for (ask, anthropic) in [
-        (Ask::chat("gpt-hurried"), false),
-        (Ask::chat("claude-hurried"), false),
-        (Ask::messages("claude-hurried").streamed(), true),
-        (Ask::messages("gpt-hurried"), true),
+        (TestRequest::chat("gpt-hurried"), false),
+        (TestRequest::chat("claude-hurried"), false),
+        (TestRequest::messages("claude-hurried").streamed(), true),
+        (TestRequest::messages("gpt-hurried"), true),
     ] {
         let started = Instant::now();
         let answer = gateway.send(&ask.simulate("hang")).await;
@@ -263,7 +264,7 @@ async fn upstreams_that_never_answer() {
         assert!(took >= Duration::from_millis(990), "{took:?}");
     }
     for model in ["gpt-hurried", "claude-hurried"] {
-        assert_eq!(simulator.asked(model).await, 2, "their time was up: no second try");
+        assert_eq!(simulator.request_count(model).await, 2, "their time was up: no second try");
     }
     until("the calls to be given up", async || (simulator.total().await["cancelled"] == 4).then_some(()))
         .await;
@@ -273,23 +274,23 @@ async fn upstreams_that_never_answer() {
 async fn a_full_house() {
     let Bed { gateway, simulator } = bed(&["--max-running", "1"]).await;
     let address = gateway.client;
-    let hanging = tokio::spawn(async move { address.send(&Ask::chat("gpt").simulate("hang")).await });
-    until("the first to hang", async || (simulator.asked("gpt").await == 1).then_some(())).await;
-    for (ask, anthropic) in [(Ask::chat("gpt"), false), (Ask::messages("claude"), true)] {
+    let hanging = tokio::spawn(async move { address.send(&TestRequest::chat("gpt").simulate("hang")).await });
+    until("the first to hang", async || (simulator.request_count("gpt").await == 1).then_some(())).await;
+    for (ask, anthropic) in [(TestRequest::chat("gpt"), false), (TestRequest::messages("claude"), true)] {
         let answer = gateway.send(&ask).await;
         assert_eq!(answer.status, 503, "{answer:?}");
         assert_eq!(answer.header("retry-after"), Some("1"));
         assert_eq!(answer.header("x-should-retry"), None);
         refusal(&answer, anthropic);
     }
-    let ready = gateway.admin.send(&Ask::get("/readyz")).await;
+    let ready = gateway.admin.send(&TestRequest::get("/readyz")).await;
     assert_eq!(ready.status, 503, "{ready:?}");
-    gateway.send(&Ask::get("/v1/models")).await.expect(200);
+    gateway.send(&TestRequest::get("/v1/models")).await.expect(200);
 
     hanging.abort(); // The client leaves: its place is free, again and again.
     for streamed in [false, true, false] {
         until("the place to be free", async || {
-            let answer = gateway.send(&Ask::chat("gpt").with("stream", streamed)).await;
+            let answer = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await;
             (answer.status == 200).then_some(())
         })
         .await;
@@ -317,7 +318,9 @@ async fn a_policy_says_how_large_a_body_may_be() {
     let arguments = ["--max-body", "4096", "--body-memory", "65536"];
     let settings = Settings { manifest: &manifest, arguments: &arguments, ..Settings::default() };
     let gateway = Gateway::with(settings).await;
-    let of = |bytes: usize, host: &str| Ask::chat("gpt").with("user", "x".repeat(bytes)).header("host", host);
+    let of = |bytes: usize, host: &str| {
+        TestRequest::chat("gpt").with("user", "x".repeat(bytes)).header("host", host)
+    };
     let rows = [
         (6_000, "gateway.test", 200, "", "more than the node's own bound"),
         (9_000, "gateway.test", 413, "8192", "more than the policy's"),
@@ -336,12 +339,12 @@ async fn a_policy_says_how_large_a_body_may_be() {
 async fn bodies_find_no_room() {
     let arguments = ["--max-body", "4096", "--body-memory", "4096"];
     let Bed { gateway, simulator } = bed(&arguments).await;
-    let large = |ask: Ask| ask.with("user", "x".repeat(3_000));
+    let large = |ask: TestRequest| ask.with("user", "x".repeat(3_000));
     let address = gateway.client;
-    let hang = large(Ask::chat("gpt")).simulate("hang");
+    let hang = large(TestRequest::chat("gpt")).simulate("hang");
     let hanging = tokio::spawn(async move { address.send(&hang).await });
-    until("the first to hang", async || (simulator.asked("gpt").await == 1).then_some(())).await;
-    for (ask, anthropic) in [(Ask::chat("gpt"), false), (Ask::messages("claude"), true)] {
+    until("the first to hang", async || (simulator.request_count("gpt").await == 1).then_some(())).await;
+    for (ask, anthropic) in [(TestRequest::chat("gpt"), false), (TestRequest::messages("claude"), true)] {
         let answer = gateway.send(&large(ask.clone())).await;
         assert_eq!(answer.status, 503, "{answer:?}");
         assert_eq!(answer.header("retry-after"), Some("1"));
@@ -352,12 +355,15 @@ async fn bodies_find_no_room() {
     }
 
     hanging.abort();
-    until("room", async || (gateway.send(&large(Ask::chat("gpt"))).await.status == 200).then_some(())).await;
+    until("room", async || {
+        (gateway.send(&large(TestRequest::chat("gpt"))).await.status == 200).then_some(())
+    })
+    .await;
     // What is being answered needs its body no more.
-    let ask = large(Ask::chat("gpt")).streamed().simulate("stall@3");
+    let ask = large(TestRequest::chat("gpt")).streamed().simulate("stall@3");
     let mut flowing = gateway.client.open(&ask).await;
-    flowing.piece().await.unwrap().unwrap();
-    gateway.send(&large(Ask::chat("gpt"))).await.expect(200);
+    flowing.next_chunk().await.unwrap().unwrap();
+    gateway.send(&large(TestRequest::chat("gpt"))).await.expect(200);
 }
 
 /// A body that never becomes whole counts as far as it came.
@@ -368,7 +374,7 @@ async fn half_a_body_takes_room_too() {
     let mut half = TcpStream::connect(gateway.client.address).await.unwrap();
     let head = "POST /v1/chat/completions HTTP/1.1\r\nhost: gateway.test\r\ncontent-length: 4000\r\n\r\n";
     half.write_all(head.as_bytes()).await.unwrap();
-    let large = Ask::chat("gpt").with("user", "x".repeat(3_000));
+    let large = TestRequest::chat("gpt").with("user", "x".repeat(3_000));
     gateway.send(&large).await.expect(200); // Announced only: that takes no memory.
     half.write_all(&[b' '; 2_000]).await.unwrap();
     let status = async |wanted: u16| (gateway.send(&large).await.status == wanted).then_some(());

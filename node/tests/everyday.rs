@@ -42,7 +42,7 @@ async fn the_openai_sdk_works_at_real_sizes() {
     };
     tokio::task::spawn_blocking(run).await.unwrap().unwrap_or_else(|output| panic!("{output}"));
     for model in ["text-embedding-3-small", "gpt-image-1", "assistant"] {
-        assert_eq!(gateway.booked(model, 1).await["usage"]["input"], INPUT_TOKENS, "{model}");
+        assert_eq!(gateway.ledger_row(model, 1).await["usage"]["input"], INPUT_TOKENS, "{model}");
     }
 }
 

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key_with, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key_with, openai, route, rule};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// A gateway before two providers, told apart by the model that they are asked for.
 struct Bed {
@@ -17,7 +17,7 @@ struct Bed {
 impl Bed {
     /// How often each was asked for `model`.
     async fn asked(&self, model: &str) -> (u64, u64) {
-        (self.primary.asked(model).await, self.secondary.asked(model).await)
+        (self.primary.request_count(model).await, self.secondary.request_count(model).await)
     }
 
     async fn forget(&self) {
@@ -52,13 +52,13 @@ async fn the_next_priority_serves_what_the_first_does_not() {
         for failure in failures {
             bed.forget().await;
             bed.primary.play(failure).await;
-            let ask = Ask::chat(failure).with("stream", streamed);
+            let ask = TestRequest::chat(failure).with("stream", streamed);
             let answer = bed.gateway.send(&ask).await.expect(200);
             assert_eq!(answer.text().contains("[DONE]"), streamed, "{failure}");
             assert_eq!(bed.asked(failure).await, (1, 1), "{failure}: once each");
         }
         let rows = until("all requests in the ledger", async || {
-            let rows = bed.gateway.shown("/v1/ledger?group_by=backend").await["rows"].take();
+            let rows = bed.gateway.admin_json("/v1/ledger?group_by=backend").await["rows"].take();
             let rows = rows.as_array()?.clone();
             let requests: u64 = rows.iter().filter_map(|row| row["requests"].as_u64()).sum();
             (requests == failures.len() as u64).then_some(rows)
@@ -89,8 +89,8 @@ async fn a_stream_is_passed_on_only_once_it_has_begun_well() {
         // name           schema       what the first sends          why
         ("openai-error",  "OpenAI",    OPENAI_ERROR,    Then::Close),   // an error as the first event
         ("claude-error",  "Anthropic", ANTHROPIC_ERROR, Then::Close),
-        ("openai-quiet",  "OpenAI",    HEAD,            Then::Silence), // a head, and then nothing for too long
-        ("claude-quiet",  "Anthropic", HEAD,            Then::Silence),
+        ("openai-quiet",  "OpenAI",    HEAD,            Then::Stall), // a head, and then nothing for too long
+        ("claude-quiet",  "Anthropic", HEAD,            Then::Stall),
         ("openai-closed", "OpenAI",    HEAD,            Then::Close),   // a head, and then the end
         ("claude-closed", "Anthropic", HEAD,            Then::Close),
     ];
@@ -106,11 +106,11 @@ async fn a_stream_is_passed_on_only_once_it_has_begun_well() {
     }
     let gateway = Gateway::start(&manifest).await;
     for ((name, ..), first) in cases.iter().zip(&firsts) {
-        let answer = gateway.send(&Ask::chat(name).streamed()).await.expect(200);
+        let answer = gateway.send(&TestRequest::chat(name).streamed()).await.expect(200);
         assert_eq!(answer.events().last().unwrap().data, "[DONE]", "{name}: {answer:?}");
-        let answer = gateway.send(&Ask::messages(name).streamed()).await.expect(200);
+        let answer = gateway.send(&TestRequest::messages(name).streamed()).await.expect(200);
         assert_eq!(answer.events().last().unwrap().name, "message_stop", "{name}: {answer:?}");
-        assert_eq!((first.served(), second.asked(name).await), (2, 2), "{name}");
+        assert_eq!((first.served(), second.request_count(name).await), (2, 2), "{name}");
     }
 }
 
@@ -119,23 +119,23 @@ async fn one_backend_alone() {
     let bed = bed(&["busy", "once", "twice", "wrong"]).await;
     // A second chance after a moment, and no third.
     bed.primary.play("503*1,ok").await;
-    bed.gateway.send(&Ask::chat("once-only")).await.expect(200);
-    assert_eq!(bed.primary.asked("once-only").await, 2);
+    bed.gateway.send(&TestRequest::chat("once-only")).await.expect(200);
+    assert_eq!(bed.primary.request_count("once-only").await, 2);
 
     bed.primary.play("503*2,ok").await;
-    bed.gateway.send(&Ask::chat("twice-only")).await.expect(503);
-    assert_eq!(bed.primary.asked("twice-only").await, 2);
+    bed.gateway.send(&TestRequest::chat("twice-only")).await.expect(503);
+    assert_eq!(bed.primary.request_count("twice-only").await, 2);
 
     // But not if it asked to be left alone.
     bed.primary.play("429:retry-after=7,ok").await;
-    let answer = bed.gateway.send(&Ask::chat("busy-only")).await.expect(429);
+    let answer = bed.gateway.send(&TestRequest::chat("busy-only")).await.expect(429);
     assert_eq!(answer.header("retry-after"), Some("7"));
-    assert_eq!(bed.primary.asked("busy-only").await, 1);
+    assert_eq!(bed.primary.request_count("busy-only").await, 1);
 
     // What is wrong with a request is wrong with it everywhere.
     bed.primary.play("400").await;
     for model in ["wrong", "wrong-only"] {
-        bed.gateway.send(&Ask::chat(model)).await.expect(400);
+        bed.gateway.send(&TestRequest::chat(model)).await.expect(400);
         assert_eq!(bed.asked(model).await, (1, 0), "{model}");
     }
 }
@@ -147,7 +147,7 @@ async fn fail_over_does_not_run_dry() {
     for (model, script) in [("busy", "429"), ("shaky", "503@0.5")] {
         bed.primary.play(script).await;
         for number in 0..200 {
-            let answer = bed.gateway.send(&Ask::chat(model)).await;
+            let answer = bed.gateway.send(&TestRequest::chat(model)).await;
             assert_eq!(answer.status, 200, "{model} {number}: {answer:?}");
         }
     }
@@ -166,7 +166,7 @@ async fn second_tries_are_a_share_of_the_requests() {
             let client = gateway.client;
             tokio::spawn(async move {
                 for _ in 0..10 {
-                    client.send(&Ask::chat("gpt")).await.expect(503);
+                    client.send(&TestRequest::chat("gpt")).await.expect(503);
                 }
             })
         })
@@ -174,7 +174,7 @@ async fn second_tries_are_a_share_of_the_requests() {
     for client in clients {
         client.await.unwrap();
     }
-    let asked = simulator.asked("gpt").await;
+    let asked = simulator.request_count("gpt").await;
     assert!((240..=290).contains(&asked), "{asked} for 200 requests");
 }
 
@@ -183,9 +183,9 @@ async fn retry_after_is_honoured_while_another_serves() {
     let bed = bed(&["busy"]).await;
     bed.primary.play("429:retry-after=2,ok").await;
     let asked_at = Instant::now();
-    bed.gateway.send(&Ask::chat("busy")).await.expect(200);
+    bed.gateway.send(&TestRequest::chat("busy")).await.expect(200);
     until("the first to be asked again", async || {
-        bed.gateway.send(&Ask::chat("busy")).await.expect(200);
+        bed.gateway.send(&TestRequest::chat("busy")).await.expect(200);
         (bed.asked("busy").await.0 > 1).then_some(())
     })
     .await;
@@ -199,10 +199,10 @@ async fn the_breaker_opens_probes_and_closes() {
     let mut opened = Instant::now();
     for _ in 0..5 {
         opened = Instant::now(); // Before the last failure, so that the rest ends later than this and 2 s.
-        bed.gateway.send(&Ask::chat("broken")).await.expect(200);
+        bed.gateway.send(&TestRequest::chat("broken")).await.expect(200);
     }
     assert_eq!(bed.asked("broken").await, (5, 5));
-    let status = bed.gateway.shown("/v1/status").await;
+    let status = bed.gateway.admin_json("/v1/status").await;
     let backends = status["backends"].as_array().unwrap();
     let named = |name: &str| backends.iter().find(|one| one["name"] == name).unwrap();
     assert_eq!(named("default/first-0")["usable"], false, "{status}");
@@ -212,22 +212,22 @@ async fn the_breaker_opens_probes_and_closes() {
     let mut probed = Instant::now();
     until("a probe", async || {
         probed = Instant::now();
-        bed.gateway.send(&Ask::chat("broken")).await.expect(200);
-        (bed.primary.asked("broken").await == 6).then_some(())
+        bed.gateway.send(&TestRequest::chat("broken")).await.expect(200);
+        (bed.primary.request_count("broken").await == 6).then_some(())
     })
     .await;
     assert!(opened.elapsed() >= Duration::from_millis(1_900));
     // It has recovered, but nobody knows until the next probe.
     bed.primary.play("").await;
     until("a probe that succeeds", async || {
-        bed.gateway.send(&Ask::chat("broken")).await.expect(200);
-        (bed.primary.asked("broken").await == 1).then_some(())
+        bed.gateway.send(&TestRequest::chat("broken")).await.expect(200);
+        (bed.primary.request_count("broken").await == 1).then_some(())
     })
     .await;
     assert!(probed.elapsed() >= Duration::from_millis(3_900), "twice the rest");
     let (_, others) = bed.asked("broken").await;
     for _ in 0..10 {
-        bed.gateway.send(&Ask::chat("broken")).await.expect(200);
+        bed.gateway.send(&TestRequest::chat("broken")).await.expect(200);
     }
     assert_eq!(bed.asked("broken").await, (11, others), "all is well again");
 }
@@ -241,11 +241,11 @@ async fn weights_share_a_priority() {
     let manifest = GATEWAY.to_owned() + &backend + &route("all", "", &rule("shared", backends, ""));
     let gateway = Gateway::start(&manifest).await;
     for _ in 0..400 {
-        gateway.send(&Ask::chat("shared")).await.expect(200);
+        gateway.send(&TestRequest::chat("shared")).await.expect(200);
     }
-    let three = simulator.asked("three").await;
-    assert_eq!(three + simulator.asked("single").await, 400);
-    assert_eq!(simulator.asked("none").await, 0, "weight 0 is nothing");
+    let three = simulator.request_count("three").await;
+    assert_eq!(three + simulator.request_count("single").await, 400);
+    assert_eq!(simulator.request_count("none").await, 0, "weight 0 is nothing");
     // 300 expected; four standard deviations are 35.
     assert!((260..=340).contains(&three), "{three} of 400");
 }
@@ -274,7 +274,7 @@ async fn each_candidate_gets_its_own_translation_and_model() {
         );
     let gateway = Gateway::start(&manifest).await;
     for streamed in [false, true] {
-        let answer = gateway.send(&Ask::chat("gpt").with("stream", streamed)).await.expect(200);
+        let answer = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await.expect(200);
         assert_eq!(first.last_request().await["path"], "/v1/chat/completions");
         let request = second.last_request().await;
         assert_eq!(request["path"], "/v1/messages");
@@ -289,7 +289,8 @@ async fn each_candidate_gets_its_own_translation_and_model() {
             assert_eq!(answer.json()["object"], "chat.completion");
         }
 
-        let answer = gateway.send(&Ask::messages("claude").with("stream", streamed)).await.expect(200);
+        let answer =
+            gateway.send(&TestRequest::messages("claude").with("stream", streamed)).await.expect(200);
         let request = second.last_request().await;
         assert_eq!(request["path"], "/v1/chat/completions");
         assert_eq!(request["headers"]["authorization"], "Bearer key-of-the-backend");
@@ -303,9 +304,9 @@ async fn each_candidate_gets_its_own_translation_and_model() {
             assert_eq!(answer.json()["type"], "message");
         }
     }
-    assert_eq!(first.asked("gpt-first").await, 2);
-    assert_eq!(second.asked("claude-second").await, 2);
-    assert_eq!((first.asked("claude").await, second.asked("gpt-second").await), (2, 2));
+    assert_eq!(first.request_count("gpt-first").await, 2);
+    assert_eq!(second.request_count("claude-second").await, 2);
+    assert_eq!((first.request_count("claude").await, second.request_count("gpt-second").await), (2, 2));
 }
 
 /// Once the client has seen a byte there is no way back.
@@ -320,7 +321,7 @@ async fn a_clients_own_key_reaches_its_backend_only() {
     };
     let with_key = |name: &str, address: &str| {
         backend(name, "{name: OpenAI}", address)
-            + &key_with(name, KeyOf::OpenAi, &format!("configured-{name}"), &own(name))
+            + &key_with(name, KeyKind::OpenAi, &format!("configured-{name}"), &own(name))
     };
     let backends = "{name: first}, {name: second, priority: 1}, {name: plain, priority: 2}";
     let manifest = GATEWAY.to_owned()
@@ -329,7 +330,7 @@ async fn a_clients_own_key_reaches_its_backend_only() {
         + &openai("plain", &second.address())
         + &route("all", "", &rule("gpt", backends, ""));
     let gateway = Gateway::start(&manifest).await;
-    let ask = Ask::chat("gpt").header("x-own-first", "mine-1").header("x-own-second", "mine-2");
+    let ask = TestRequest::chat("gpt").header("x-own-first", "mine-1").header("x-own-second", "mine-2");
     #[rustfmt::skip]
     let cases = [
         // the first  the second  asked last  its key
@@ -354,7 +355,7 @@ async fn nothing_is_retried_after_the_first_byte() {
     let bed = bed(&breaks).await;
     for broken in breaks {
         bed.primary.play(broken).await;
-        let ask = Ask::chat(broken).streamed();
+        let ask = TestRequest::chat(broken).streamed();
         let answer = bed.gateway.send(&ask).await;
         assert_eq!(answer.status, 200, "{broken}");
         assert!(!answer.text().contains("[DONE]"), "{broken}");
@@ -374,10 +375,10 @@ async fn the_own_region_comes_first_until_it_fails() {
     let gateway =
         Gateway::with(Settings { manifest: &manifest, arguments: &["--region", "eu"], variables: &[] }).await;
     for _ in 0..10 {
-        gateway.send(&Ask::chat("sim")).await.expect(200);
+        gateway.send(&TestRequest::chat("sim")).await.expect(200);
     }
-    assert_eq!(near.asked("sim").await, 10);
+    assert_eq!(near.request_count("sim").await, 10);
     drop(near);
-    gateway.send(&Ask::chat("sim")).await.expect(200);
-    assert_eq!(far.asked("sim").await, 1);
+    gateway.send(&TestRequest::chat("sim")).await.expect(200);
+    assert_eq!(far.request_count("sim").await, 1);
 }

@@ -5,7 +5,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 const MODEL: &str = "gpt-5.1";
 
@@ -35,11 +35,11 @@ async fn no_limit_is_passed() {
     for (rate, streamed, max_written, why) in rows {
         let simulator = Simulator::start(&["--rate", rate, "--tokens", "20000"]).await;
         let gateway = Gateway::start(&manifest(&simulator, "outputTokens", LIMIT)).await;
-        let ask = Ask::chat(MODEL).with("stream", streamed);
+        let ask = TestRequest::chat(MODEL).with("stream", streamed);
         until("the budget to be used up", async || (gateway.send(&ask).await.status == 429).then_some(()))
             .await;
         let written = simulator.total().await["output_tokens"].as_u64().unwrap();
-        let booked = gateway.booked(MODEL, 1).await["usage"]["output"].as_u64().unwrap();
+        let booked = gateway.ledger_row(MODEL, 1).await["usage"]["output"].as_u64().unwrap();
         if max_written.is_some_and(|max| written > max) || booked > LIMIT {
             passed.push(format!("{why}: {written} written, {booked} booked"));
         }
@@ -55,16 +55,16 @@ async fn no_answer_is_cut_while_more_is_asked_for() {
     let cluster = Cluster::start(3, &manifest(&simulator, "totalTokens", 60_000)).await;
     let clients: Vec<_> = cluster.running().map(|node| node.client).collect();
     for client in &clients {
-        let models = Ask::get("/v1/models");
+        let models = TestRequest::get("/v1/models");
         until("every node to serve", async || (client.send(&models).await.status == 200).then_some(())).await;
     }
     let mut sent = JoinSet::new();
     for number in 0..REQUESTS {
         let client = clients[number % clients.len()];
-        sent.spawn(async move { client.send(&Ask::chat(MODEL).streamed()).await.expect(200) });
+        sent.spawn(async move { client.send(&TestRequest::chat(MODEL).streamed()).await.expect(200) });
     }
     let answers = sent.join_all().await;
-    let reason = |answer: &tollgate_harness::Answer| {
+    let reason = |answer: &tollgate_harness::TestResponse| {
         let events = answer.events();
         let chunks =
             events.iter().filter(|event| event.data != "[DONE]").map(tollgate_harness::client::Event::json);

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use tollgate_harness::clouds::Clouds;
+use tollgate_harness::clouds::CloudMocks;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -30,7 +30,7 @@ spec:
 }
 
 /// A backend at each cloud, by the name of the model that it serves.
-fn manifest(clouds: &Clouds, address: &str) -> String {
+fn manifest(clouds: &CloudMocks, address: &str) -> String {
     let exchange = clouds.exchange();
     let pool = "projectName: a-project, region: global, workloadIdentityFederationConfig: {projectID: '42', workloadIdentityPoolName: pool, workloadIdentityProviderName: provider";
     let google = format!("{pool}, oidcExchangeToken: {{{exchange}}}}}");
@@ -58,7 +58,7 @@ fn manifest(clouds: &Clouds, address: &str) -> String {
     text + &route("all", "", &rules)
 }
 
-async fn gateway(manifest: &str, clouds: &Clouds, more: &[(&str, &str)]) -> Gateway {
+async fn gateway(manifest: &str, clouds: &CloudMocks, more: &[(&str, &str)]) -> Gateway {
     let said = clouds.variables();
     let variables = said.iter().map(|(name, value)| (*name, value.as_str()));
     let variables: Vec<_> = variables.chain(more.iter().copied()).collect();
@@ -68,7 +68,7 @@ async fn gateway(manifest: &str, clouds: &Clouds, more: &[(&str, &str)]) -> Gate
 #[tokio::test]
 async fn every_cloud_takes_a_providers_token() {
     let simulator = Simulator::start(&[]).await;
-    let clouds = Clouds::open(HOUR).await;
+    let clouds = CloudMocks::start(HOUR).await;
     let gateway = gateway(&manifest(&clouds, &simulator.address()), &clouds, &[]).await;
     #[rustfmt::skip]
     let cases = [
@@ -79,29 +79,29 @@ async fn every_cloud_takes_a_providers_token() {
         ("amazon",  "AWS4-HMAC-SHA256 Credential=ASIA-"),
     ];
     for (model, shown) in cases {
-        gateway.send(&Ask::chat(model)).await.expect(200);
+        gateway.send(&TestRequest::chat(model)).await.expect(200);
         let headers = simulator.last_request().await["headers"].take();
         assert!(headers["authorization"].as_str().unwrap().starts_with(shown), "{model}: {headers}");
     }
-    assert_eq!(clouds.given(), 9, "a token of the provider for each, and what each made of it");
+    assert_eq!(clouds.issued(), 9, "a token of the provider for each, and what each made of it");
     assert!(!gateway.process.output().contains("cret"), "{}", gateway.process.output());
 }
 
 /// Nobody waits, and the upstream never sees what is over, while credentials change under load.
 #[tokio::test]
 async fn credentials_change_under_load_and_no_request_fails() {
-    let clouds = Clouds::open(Duration::from_secs(4)).await;
+    let clouds = CloudMocks::start(Duration::from_secs(4)).await;
     let upstream = clouds.upstream().await;
     let manifest = manifest(&clouds, &upstream.address.to_string());
     let gateway = gateway(&manifest, &clouds, &[]).await;
-    gateway.send(&Ask::chat("azure")).await.expect(200);
-    let (begun, before) = (Instant::now(), clouds.given());
+    gateway.send(&TestRequest::chat("azure")).await.expect(200);
+    let (begun, before) = (Instant::now(), clouds.issued());
     // One renewal of all four backends takes nine tokens.
-    let renewals = || (clouds.given() - before) / 9;
+    let renewals = || (clouds.issued() - before) / 9;
     let callers = (0..8).map(async |_| {
         let mut sent = 0;
         until("four renewals under load", async || {
-            gateway.send(&Ask::chat("azure")).await.expect(200);
+            gateway.send(&TestRequest::chat("azure")).await.expect(200);
             sent += 1;
             (sent > 12 && renewals() >= 4).then_some(())
         })
@@ -115,7 +115,7 @@ async fn credentials_change_under_load_and_no_request_fails() {
 /// Whatever they answer in place of a credential: until its end the old one serves, then requests say why not.
 #[tokio::test]
 async fn wrong_answers_are_told_and_nothing_is_used_after_its_end() {
-    let clouds = Clouds::open(Duration::from_secs(2)).await;
+    let clouds = CloudMocks::start(Duration::from_secs(2)).await;
     let upstream = clouds.upstream().await;
     let gateway = gateway(&manifest(&clouds, &upstream.address.to_string()), &clouds, &[]).await;
     #[rustfmt::skip]
@@ -128,18 +128,20 @@ async fn wrong_answers_are_told_and_nothing_is_used_after_its_end() {
         (302, "",                                           "answered 302"),
     ];
     for (status, body, told) in slips {
-        gateway.send(&Ask::chat("azure")).await.expect(200);
-        clouds.slip(Some((status, body)));
+        gateway.send(&TestRequest::chat("azure")).await.expect(200);
+        clouds.force_response(Some((status, body)));
         let refused = until("a request without a valid token", async || {
-            let answer = gateway.send(&Ask::chat("azure")).await;
+            let answer = gateway.send(&TestRequest::chat("azure")).await;
             (answer.status != 200).then_some(answer)
         })
         .await;
         assert!(refused.status == 502 && refused.text().contains("access token"), "{refused:?}");
         until(told, async || gateway.process.output().contains(told).then_some(())).await;
-        clouds.slip(None);
-        until("a new token", async || (gateway.send(&Ask::chat("azure")).await.status == 200).then_some(()))
-            .await;
+        clouds.force_response(None);
+        until("a new token", async || {
+            (gateway.send(&TestRequest::chat("azure")).await.status == 200).then_some(())
+        })
+        .await;
     }
     assert!(!gateway.process.output().contains("cret"), "{}", gateway.process.output());
 }
@@ -148,9 +150,9 @@ async fn wrong_answers_are_told_and_nothing_is_used_after_its_end() {
 #[tokio::test]
 async fn googles_default_may_be_a_user_or_known_to_another_provider() {
     let simulator = Simulator::start(&[]).await;
-    let clouds = Clouds::open(HOUR).await;
+    let clouds = CloudMocks::start(HOUR).await;
     let folder = tempfile::tempdir().unwrap();
-    let url = clouds.desk.url();
+    let url = clouds.server.url();
     let path = |name: &str| folder.path().join(name);
     // As a pod's projected token is: a file that somebody replaces.
     let identity = clouds.identity();
@@ -199,7 +201,7 @@ async fn googles_default_may_be_a_user_or_known_to_another_provider() {
             ("AWS_SECRET_ACCESS_KEY", "s3cret"),
         ];
         let gateway = gateway(&manifest, &clouds, &more).await;
-        gateway.send(&Ask::chat("gemini")).await.expect(200);
+        gateway.send(&TestRequest::chat("gemini")).await.expect(200);
         let headers = simulator.last_request().await["headers"].take();
         assert!(headers["authorization"].as_str().unwrap().contains(token), "{content}: {headers}");
         assert_eq!(headers["x-goog-user-project"].as_str(), payer, "{content}");

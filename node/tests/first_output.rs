@@ -11,7 +11,7 @@ use tokio::sync::SetOnce;
 use tollgate_harness::formats::{Format, INPUT_TOKENS, event};
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route};
 use tollgate_harness::mock::{Mock, Script, Step};
-use tollgate_harness::{Ask, Gateway, until};
+use tollgate_harness::{Gateway, TestRequest, until};
 
 const OVERLOADED: &str = r#"{"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}"#;
 const TOO_LONG: &str =
@@ -91,7 +91,7 @@ async fn a_failure_after_the_opening_event_goes_to_the_fallback() {
             assert_eq!(setup.mock.take_requests().len(), 2, "{client:?} {model}");
         }
     }
-    let row = setup.gateway.booked("claude/overloaded", 5).await;
+    let row = setup.gateway.ledger_row("claude/overloaded", 5).await;
     assert_eq!(row["usage"]["input"], 5 * INPUT_TOKENS, "{row}");
 }
 
@@ -122,7 +122,7 @@ async fn clients_get_keep_alives_and_failover_goes_on_behind_them() {
             }
         };
         while !is_keep_alive(&received) {
-            received += &String::from_utf8_lossy(&response.piece().await.unwrap().unwrap());
+            received += &String::from_utf8_lossy(&response.next_chunk().await.unwrap().unwrap());
         }
         (client, served, received, response)
     }))
@@ -168,7 +168,7 @@ async fn a_client_that_leaves_before_any_output_pays_for_the_reported_input() {
     drop(
         setup.gateway.client.open(&Format::Chat.request("claude/thinks", &"word ".repeat(1_000), true)).await,
     );
-    assert_eq!(setup.gateway.booked("claude/thinks", 1).await["estimated_usage"]["input"], INPUT_TOKENS);
+    assert_eq!(setup.gateway.ledger_row("claude/thinks", 1).await["estimated_usage"]["input"], INPUT_TOKENS);
 }
 
 #[tokio::test]
@@ -204,7 +204,7 @@ async fn a_context_window_fallback_gets_long_prompts_and_nothing_else() {
         }
     }
     for model in ["context/400", "claude/too-long"] {
-        setup.gateway.send(&Ask::chat(model)).await.expect(400);
+        setup.gateway.send(&TestRequest::chat(model)).await.expect(400);
         assert_eq!(setup.mock.take_requests().len(), 1, "{model}");
     }
 }
@@ -215,6 +215,6 @@ async fn an_error_with_status_200_and_an_unsupported_field_go_to_the_fallback() 
     for stream in [false, true] {
         assert_eq!(setup.served(Format::Chat, "gpt/error-body", stream).await, "spare");
     }
-    let with_stop = Ask::messages("gpt/gpt-5").with("stop_sequences", ["end"]);
+    let with_stop = TestRequest::messages("gpt/gpt-5").with("stop_sequences", ["end"]);
     assert_eq!(Format::Messages.payload(&setup.gateway.send(&with_stop).await.expect(200)), "spare");
 }

@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::manifest::{
-    GATEWAY, KeyOf, anthropic, backend, backend_with, key, key_with, openai, route, rule,
+    GATEWAY, KeyKind, anthropic, backend, backend_with, key, key_with, openai, route, rule,
 };
-use tollgate_harness::{Answer, Ask, Gateway, Simulator};
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse};
 
 #[tokio::test]
 async fn rules_match_models_and_headers() {
@@ -37,7 +37,7 @@ async fn rules_match_models_and_headers() {
         ("bare",     Some(("x-ai-eg-model", "exact")), "bare",    "and the provider is not told otherwise"),
     ];
     for (model, header, expected, why) in cases {
-        let mut ask = Ask::chat(model);
+        let mut ask = TestRequest::chat(model);
         if let Some((name, value)) = header {
             ask = ask.header(name, value);
         }
@@ -70,11 +70,11 @@ async fn routes_and_lists_are_scoped_by_host() {
     ];
     for (host, expected) in cases {
         for model in ["exact", "wild", "open"] {
-            let answer = gateway.send(&Ask::chat(model).header("host", host)).await;
+            let answer = gateway.send(&TestRequest::chat(model).header("host", host)).await;
             let status = if expected.contains(&model) { 200 } else { 404 };
             assert_eq!(answer.status, status, "{model} at {host}");
         }
-        let list = gateway.send(&Ask::get("/v1/models").header("host", host)).await;
+        let list = gateway.send(&TestRequest::get("/v1/models").header("host", host)).await;
         let mut listed = ids(&list.expect(200).json());
         listed.sort();
         assert_eq!(listed, expected, "{host}");
@@ -92,11 +92,11 @@ async fn headers_and_bodies_are_changed_as_told() {
                     bodyMutation: {set: [{path: temperature, value: \"0.5\"}, {path: user, value: '\"u-1\"'}], remove: [metadata]}}";
     let manifest = GATEWAY.to_owned()
         + &backend_with("one", "{name: OpenAI}", &simulator.address(), of_backend)
-        + &key("one", KeyOf::OpenAi, "k")
+        + &key("one", KeyKind::OpenAi, "k")
         + &route("all", "", &(rule("both", of_route, "") + &rule("backend", "{name: one}", "")));
     let gateway = Gateway::start(&manifest).await;
     let ask = |model: &str| {
-        Ask::chat(model)
+        TestRequest::chat(model)
             .header("x-team", "client")
             .header("x-private", "client")
             .header("x-secret", "client")
@@ -132,11 +132,11 @@ async fn every_backend_gets_its_own_key_and_no_other() {
     let address = simulator.address();
     let manifest = GATEWAY.to_owned()
         + &backend("openai", "{name: OpenAI}", &address)
-        + &key("openai", KeyOf::OpenAi, "k-openai")
+        + &key("openai", KeyKind::OpenAi, "k-openai")
         + &backend("azure", "{name: AzureOpenAI, version: 2025-01-01-preview}", &address)
-        + &key("azure", KeyOf::Azure, "k-azure")
+        + &key("azure", KeyKind::Azure, "k-azure")
         + &backend("anthropic", "{name: Anthropic}", &address)
-        + &key("anthropic", KeyOf::Anthropic, "k-anthropic")
+        + &key("anthropic", KeyKind::Anthropic, "k-anthropic")
         + &route(
             "all",
             "",
@@ -166,7 +166,7 @@ async fn every_backend_gets_its_own_key_and_no_other() {
         ("anthropic", "x-api-key",     "k-anthropic",     "/v1/messages"),
     ];
     for (model, header, value, path) in cases {
-        for ask in [Ask::chat(model), Ask::messages(model)] {
+        for ask in [TestRequest::chat(model), TestRequest::messages(model)] {
             let ask = of_client.iter().fold(ask, |ask, (name, value)| ask.header(name, value));
             gateway.send(&ask).await.expect(200);
             let request = simulator.last_request().await;
@@ -191,9 +191,9 @@ async fn a_client_may_bring_its_own_key_where_allowed() {
     };
     let manifest = GATEWAY.to_owned()
         + &backend("strict", "{name: OpenAI}", &address)
-        + &key_with("strict", KeyOf::OpenAi, "k-strict", &from(false))
+        + &key_with("strict", KeyKind::OpenAi, "k-strict", &from(false))
         + &backend("lenient", "{name: Anthropic}", &address)
-        + &key_with("lenient", KeyOf::Anthropic, "k-lenient", &from(true))
+        + &key_with("lenient", KeyKind::Anthropic, "k-lenient", &from(true))
         + &route(
             "all",
             "",
@@ -201,19 +201,20 @@ async fn a_client_may_bring_its_own_key_where_allowed() {
         );
     let gateway = Gateway::start(&manifest).await;
 
-    let own = Ask::chat("strict").header("x-own-key", "mine").header("openai-organization", "org-mine");
+    let own =
+        TestRequest::chat("strict").header("x-own-key", "mine").header("openai-organization", "org-mine");
     gateway.send(&own).await.expect(200);
     let request = simulator.last_request().await;
     assert_eq!(request["headers"]["openai-organization"], "org-mine", "the account goes with its key");
     assert_eq!(request["headers"]["authorization"], "Bearer mine");
     assert_eq!(request["headers"]["x-own-key"], Value::Null);
 
-    let refused = gateway.send(&Ask::chat("strict")).await.expect(401);
+    let refused = gateway.send(&TestRequest::chat("strict")).await.expect(401);
     assert!(refused.text().contains("x-own-key"), "{refused:?}");
-    assert_eq!(simulator.asked("strict").await, 1, "nothing goes out without a key");
+    assert_eq!(simulator.request_count("strict").await, 1, "nothing goes out without a key");
 
     for (sent, expected) in [(Some("mine"), "mine"), (None, "k-lenient")] {
-        let mut ask = Ask::messages("lenient");
+        let mut ask = TestRequest::messages("lenient");
         if let Some(own) = sent {
             ask = ask.header("x-own-key", own);
         }
@@ -232,7 +233,7 @@ async fn headers_end_where_they_should() {
         + &anthropic("anthropic", &address)
         + &route("all", "", &(rule("gpt", "{name: openai}", "") + &rule("claude", "{name: anthropic}", "")));
     let gateway = Gateway::start(&manifest).await;
-    let of_one_hop = |ask: Ask| {
+    let of_one_hop = |ask: TestRequest| {
         ask.header("accept-encoding", "gzip, br")
             .header("connection", "keep-alive, x-named")
             .header("x-named", "client")
@@ -242,8 +243,8 @@ async fn headers_end_where_they_should() {
             .header("x-custom", "client")
     };
     let betas = "context-1m-2025-08-07,interleaved-thinking-2025-05-14";
-    let message = |model| of_one_hop(Ask::messages(model)).header("anthropic-beta", betas);
-    let chat = |model| of_one_hop(Ask::chat(model)).header("openai-beta", "assistants=v2");
+    let message = |model| of_one_hop(TestRequest::messages(model)).header("anthropic-beta", betas);
+    let chat = |model| of_one_hop(TestRequest::chat(model)).header("openai-beta", "assistants=v2");
     #[rustfmt::skip]
     let cases = [
         // request            header              value                 why
@@ -282,7 +283,7 @@ async fn headers_of_answers_end_where_they_should() {
         + &openai("one", &upstream.address)
         + &route("all", "", &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
-    let answer = gateway.send(&Ask::chat("gpt")).await.expect(200);
+    let answer = gateway.send(&TestRequest::chat("gpt")).await.expect(200);
     #[rustfmt::skip]
     let withheld = [
         "set-cookie", "server", "alt-svc", "openai-organization", "openai-project", "x-should-retry",
@@ -315,14 +316,15 @@ async fn base_urls_work_with_and_without_a_version() {
         "/v1/messages?beta=true",
     ];
     for path in paths {
-        let ask = if path.contains("chat") { Ask::chat("gpt") } else { Ask::messages("claude") };
-        gateway.send(&Ask { path: path.to_owned(), ..ask }).await.expect(200);
+        let ask =
+            if path.contains("chat") { TestRequest::chat("gpt") } else { TestRequest::messages("claude") };
+        gateway.send(&TestRequest { path: path.to_owned(), ..ask }).await.expect(200);
         let arrived = simulator.last_request().await["path"].take();
         let expected = if path.contains("chat") { "/v1/chat/completions" } else { "/v1/messages" };
         assert_eq!(arrived, expected, "{path}");
     }
     for path in ["/models", "/v1/models", "/anthropic/v1/models", "/anthropic/models", "/v1/v1/models"] {
-        let list = gateway.send(&Ask::get(path)).await.expect(200).json();
+        let list = gateway.send(&TestRequest::get(path)).await.expect(200).json();
         assert_eq!(ids(&list), ["gpt", "claude"], "{path}");
         assert_eq!(list.get("has_more").is_some(), path.contains("anthropic"), "{path}");
     }
@@ -336,9 +338,9 @@ async fn models_are_listed_in_either_dialect() {
 ";
     let manifest = GATEWAY.to_owned() + &openai("one", "127.0.0.1:1") + &route("all", "", rules);
     let gateway = Gateway::start(&manifest).await;
-    let of_anthropic = |path: &str| Ask::get(path).header("anthropic-version", "2023-06-01");
+    let of_anthropic = |path: &str| TestRequest::get(path).header("anthropic-version", "2023-06-01");
 
-    let list = gateway.send(&Ask::get("/v1/models")).await.expect(200).json();
+    let list = gateway.send(&TestRequest::get("/v1/models")).await.expect(200).json();
     assert_eq!(list["object"], "list");
     assert_eq!(ids(&list), ["org/a", "b"], "patterns are no names");
     let first = json!({"id": "org/a", "object": "model", "created": 1_746_057_600, "owned_by": "someone"});
@@ -359,12 +361,12 @@ async fn models_are_listed_in_either_dialect() {
     gateway.send(&of_anthropic("/v1/models?limit=none")).await.expect(400);
 
     for path in ["/v1/models/org/a", "/v1/models/org%2Fa"] {
-        let one = gateway.send(&Ask::get(path)).await.expect(200).json();
+        let one = gateway.send(&TestRequest::get(path)).await.expect(200).json();
         assert_eq!(one, first, "{path}");
     }
     let one = gateway.send(&of_anthropic("/v1/models/b")).await.expect(200).json();
     assert_eq!((&one["type"], &one["id"]), (&json!("model"), &json!("b")));
-    let none = gateway.send(&Ask::get("/v1/models/zzz")).await.expect(404).json();
+    let none = gateway.send(&TestRequest::get("/v1/models/zzz")).await.expect(404).json();
     assert_eq!(none["error"]["code"], "model_not_found");
     let none = gateway.send(&of_anthropic("/v1/models/zzz")).await.expect(404).json();
     assert_eq!(none["error"]["type"], "not_found_error");
@@ -384,27 +386,28 @@ async fn answers_of_the_same_dialect_pass_byte_for_byte() {
     let gateway = Gateway::start(&manifest).await;
     let embeddings = |format: &str| {
         let body = json!({"model": "gpt", "input": ["one", "two"], "encoding_format": format});
-        Ask::post("/v1/embeddings", body.to_string())
+        TestRequest::post("/v1/embeddings", body.to_string())
     };
-    let completion = Ask::post("/v1/completions", json!({"model": "gpt", "prompt": "Once"}).to_string());
-    let response = Ask::post("/v1/responses", json!({"model": "gpt", "input": "Once"}).to_string());
+    let completion =
+        TestRequest::post("/v1/completions", json!({"model": "gpt", "prompt": "Once"}).to_string());
+    let response = TestRequest::post("/v1/responses", json!({"model": "gpt", "input": "Once"}).to_string());
     #[rustfmt::skip]
     let cases = [
-        (Ask::chat("gpt"),                                                    "one body"),
-        (Ask::messages("claude"),                                             "one body"),
+        (TestRequest::chat("gpt"),                                                    "one body"),
+        (TestRequest::messages("claude"),                                             "one body"),
         (completion.clone(),                                                  "one body"),
         (response.clone(),                                                    "one body"),
         (embeddings("float"),                                                 "numbers as they are written"),
         (embeddings("base64"),                                                "what the official client asks for"),
-        (Ask::chat("gpt").streamed().showing_usage(),                         "a stream"),
-        (completion.streamed().showing_usage(),                               "a stream"),
+        (TestRequest::chat("gpt").streamed().include_usage(),                         "a stream"),
+        (completion.streamed().include_usage(),                               "a stream"),
         (response.streamed(),                                                 "a stream"),
-        (Ask::messages("claude").streamed(),                                  "a stream"),
-        (Ask::messages("claude").streamed().simulate("comments,crlf,bytes=7"), "a stream in odd pieces"),
-        (Ask::chat("gpt").streamed().showing_usage().simulate("bytes=1"),     "a stream in odd pieces"),
+        (TestRequest::messages("claude").streamed(),                                  "a stream"),
+        (TestRequest::messages("claude").streamed().simulate("comments,crlf,bytes=7"), "a stream in odd pieces"),
+        (TestRequest::chat("gpt").streamed().include_usage().simulate("bytes=1"),     "a stream in odd pieces"),
     ];
     for (ask, what) in cases {
-        let key = Ask::header(ask.clone(), "authorization", "Bearer k");
+        let key = TestRequest::header(ask.clone(), "authorization", "Bearer k");
         let direct = twin.client.send(&key).await.expect(200);
         let passed = gateway.send(&ask).await.expect(200);
         assert_eq!(undated(&passed), undated(&direct), "{what}: {ask:?}");
@@ -420,14 +423,14 @@ async fn connections_speak_http_1_and_2() {
         + &openai("openai", &simulator.address())
         + &route("all", "", &rule("gpt", "{name: openai}", ""));
     let gateway = Gateway::start(&manifest).await;
-    let answer = gateway.client.send_h2(&Ask::chat("gpt")).await.expect(200);
+    let answer = gateway.client.send_h2(&TestRequest::chat("gpt")).await.expect(200);
     assert_eq!(answer.json()["object"], "chat.completion");
-    let answer = gateway.client.send_h2(&Ask::chat("gpt").streamed()).await.expect(200);
+    let answer = gateway.client.send_h2(&TestRequest::chat("gpt").streamed()).await.expect(200);
     assert_eq!(answer.events().last().unwrap().data, "[DONE]");
 
     // Two requests at once on one connection: answered in order.
     let request = |user: &str| {
-        let body = Ask::chat("gpt").with("user", user).body;
+        let body = TestRequest::chat("gpt").with("user", user).body;
         let body = std::str::from_utf8(&body).unwrap().to_owned();
         format!(
             "POST /v1/chat/completions HTTP/1.1\r\nhost: gateway.test\r\ncontent-length: {}\r\n\r\n{body}",
@@ -450,7 +453,7 @@ fn ids(list: &Value) -> Vec<String> {
 }
 
 /// The text without when it was made, to the byte otherwise.
-fn undated(answer: &Answer) -> String {
+fn undated(answer: &TestResponse) -> String {
     let mut text = answer.text().to_owned();
     for field in ["\"created\":", "\"created_at\":"] {
         let parts: Vec<&str> = text.split(field).collect();
@@ -478,10 +481,10 @@ async fn beside() -> (Simulator, Gateway) {
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &address)
         + &backend("azure", "{name: AzureOpenAI, version: v1}", &address)
-        + &key("azure", KeyOf::Azure, "k")
+        + &key("azure", KeyKind::Azure, "k")
         + &anthropic("anthropic", &address)
         + &backend("cohere", "{name: Cohere}", &address)
-        + &key("cohere", KeyOf::OpenAi, "k")
+        + &key("cohere", KeyKind::OpenAi, "k")
         + &route("all", "", &rules.concat());
     let gateway = Gateway::start(&manifest).await;
     (simulator, gateway)
@@ -508,7 +511,7 @@ async fn endpoints_beside_chat_pass_to_those_who_have_them() {
         ("/anthropic/v1/messages/count_tokens", "claude", &counted, "/v1/messages/count_tokens",                        "/input_tokens"),
     ];
     for (path, model, body, at_provider, pointer) in cases {
-        let ask = Ask::post(path, body.to_string()).with("model", model);
+        let ask = TestRequest::post(path, body.to_string()).with("model", model);
         let answer = gateway.send(&ask).await.expect(200).json();
         assert!(answer.pointer(pointer).is_some_and(|value| !value.is_null()), "{path} {model}: {answer}");
         assert_eq!(simulator.last_request().await["path"], at_provider, "{path} {model}");
@@ -516,7 +519,7 @@ async fn endpoints_beside_chat_pass_to_those_who_have_them() {
     for (model, requests) in
         [("image", 1), ("image-azure", 1), ("count", 2), ("count-azure", 1), ("claude", 2), ("rerank", 1)]
     {
-        let row = gateway.booked(model, requests).await;
+        let row = gateway.ledger_row(model, requests).await;
         let produced = simulator.model(model).await;
         for (ours, theirs) in [("input", "input_tokens"), ("output", "output_tokens")] {
             assert_eq!(row["usage"][ours], produced[theirs], "{model}: {row} {produced}");
@@ -532,8 +535,10 @@ async fn endpoints_beside_chat_pass_to_those_who_have_them() {
         ("/v1/audio/speech",           "claude", counted.clone(),                           422,    "Anthropic"),
     ];
     for (path, model, body, status, word) in refused {
-        let answer =
-            gateway.send(&Ask::post(path, body.to_string()).with("model", model)).await.expect(status);
+        let answer = gateway
+            .send(&TestRequest::post(path, body.to_string()).with("model", model))
+            .await
+            .expect(status);
         let said = answer.json()["error"]["message"].as_str().unwrap().to_owned();
         assert!(said.contains(word), "{path} {model}: {said}");
     }
@@ -543,7 +548,7 @@ async fn endpoints_beside_chat_pass_to_those_who_have_them() {
 async fn coheres_clients_are_refused_in_its_words() {
     let (_running, gateway) = beside().await;
     let ranked = json!({"query": "fish", "documents": ["a bird", "a fish"]});
-    let ask = Ask::post("/cohere/v2/rerank", ranked.to_string());
+    let ask = TestRequest::post("/cohere/v2/rerank", ranked.to_string());
     for (ask, status, word) in [
         (ask.clone().with("model", "count"), 422, "OpenAI"),
         (ask.clone().with("model", "nobody"), 404, "nobody"),
@@ -563,19 +568,19 @@ async fn the_dashboard_has_its_answers() {
     let gateway = Gateway::start(&manifest).await;
     let mut heard = Vec::new();
     for model in ["first", "second"] {
-        let answer = gateway.send(&Ask::chat(model)).await.expect(404);
+        let answer = gateway.send(&TestRequest::chat(model)).await.expect(404);
         heard.push(json!([model, answer.json()["error"]["message"].take(), 404]));
     }
-    let page = gateway.admin.send(&Ask::get("/").header("accept", "text/html,*/*")).await.expect(200);
+    let page = gateway.admin.send(&TestRequest::get("/").header("accept", "text/html,*/*")).await.expect(200);
     assert_eq!(page.header("content-type"), Some("text/html; charset=utf-8"));
     let asked: Vec<&str> = page.text().split('"').filter(|text| text.starts_with("/v1/")).collect();
     assert!(asked.len() > 4, "{asked:?}");
     for path in asked {
         let since = if path.contains('?') { "&since=2026-01-01" } else { "" };
-        let answer = gateway.shown(&format!("{path}{since}")).await;
+        let answer = gateway.admin_json(&format!("{path}{since}")).await;
         assert!(answer.is_object() || answer.is_array(), "{path}: {answer}");
     }
-    let last = gateway.shown("/v1/refusals").await["refusals"].take();
+    let last = gateway.admin_json("/v1/refusals").await["refusals"].take();
     let told = last.as_array().unwrap().iter().rev();
     let told: Vec<Value> = told.map(|one| json!([one["model"], one["message"], one["status"]])).collect();
     assert_eq!(told, heard, "the newest comes first");

@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::google::{TokenEndpoint, backends};
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 const GEMINI: &str = "gemini-3-pro-preview";
 const CLAUDE: &str = "claude-sonnet-4-5@20250929";
@@ -42,14 +42,14 @@ async fn bed(expires_in: u64, fields: &str, rules: &str) -> Bed {
 }
 
 /// A Gemini client's question.
-fn generate(model: &str, stream: bool) -> Ask {
+fn generate(model: &str, stream: bool) -> TestRequest {
     let verb = if stream { "streamGenerateContent?alt=sse" } else { "generateContent" };
     let contents = json!({"contents": [{"role": "user", "parts": [{"text": "How much is the fish?"}]}]});
-    Ask::post(&format!("/v1beta/models/{model}:{verb}"), contents.to_string())
+    TestRequest::post(&format!("/v1beta/models/{model}:{verb}"), contents.to_string())
 }
 
 /// The text of an answer to any client, and how many tokens it says that it took.
-fn read(answer: &Answer) -> (String, u64) {
+fn read(answer: &TestResponse) -> (String, u64) {
     let whole = answer.header("content-type").unwrap().starts_with("application/json");
     let pieces = if whole {
         vec![answer.json()]
@@ -96,11 +96,11 @@ async fn every_client_is_served_by_every_backend() {
     for (model, whole, streamed) in models {
         let mut sent = 0;
         for stream in [false, true] {
-            let chat = Ask::chat(model).with("stream", stream).showing_usage();
+            let chat = TestRequest::chat(model).with("stream", stream).include_usage();
             let mut clients =
-                vec![chat, Ask::messages(model).with("stream", stream), generate(model, stream)];
+                vec![chat, TestRequest::messages(model).with("stream", stream), generate(model, stream)];
             if model != "gpt" {
-                clients.push(Ask::responses(model).with("stream", stream)); // Which OpenAI has itself.
+                clients.push(TestRequest::responses(model).with("stream", stream)); // Which OpenAI has itself.
             }
             for ask in clients {
                 let answer = gateway.send(&ask).await.expect(200);
@@ -114,13 +114,13 @@ async fn every_client_is_served_by_every_backend() {
                 sent += 1;
             }
         }
-        let row = gateway.booked(model, sent).await;
+        let row = gateway.ledger_row(model, sent).await;
         let counted = simulator.model(model).await;
         assert_eq!(row["requests"], counted["requests"], "{model}: {row} {counted}");
         assert_eq!(row["usage"]["output"], counted["output_tokens"], "{model}: {row} {counted}");
         assert_eq!(row["usage"]["input"], counted["input_tokens"], "{model}: {row} {counted}");
     }
-    let count = Ask::post(
+    let count = TestRequest::post(
         "/v1/messages/count_tokens",
         json!({"messages": [{"role": "user", "content": "x"}]}).to_string(),
     );
@@ -128,7 +128,7 @@ async fn every_client_is_served_by_every_backend() {
     assert!(answer["input_tokens"].as_u64() > Some(0), "{answer}");
     let request = simulator.last_request().await;
     assert_eq!(request["path"], format!("{google}/anthropic/models/count-tokens:rawPredict"));
-    assert_eq!(tokens.given(), 1);
+    assert_eq!(tokens.issued(), 1);
 }
 
 #[tokio::test]
@@ -137,7 +137,7 @@ async fn tools_are_called_with_and_without_what_was_signed() {
     let schema = json!({"type": "object", "required": ["fish"], "properties": {"fish": {"type": "string"}}});
     let tool = json!({"type": "function", "function": {"name": "price", "parameters": schema}});
     for stream in [false, true] {
-        let ask = Ask::chat(GEMINI).with("tools", json!([tool])).with("tool_choice", "required");
+        let ask = TestRequest::chat(GEMINI).with("tools", json!([tool])).with("tool_choice", "required");
         let answer = gateway.send(&ask.with("stream", stream)).await.expect(200);
         let message = if stream { joined(&answer) } else { answer.json()["choices"][0]["message"].clone() };
         assert_eq!(message["tool_calls"][0]["function"]["arguments"], r#"{"fish":"example"}"#, "{message}");
@@ -152,7 +152,7 @@ async fn tools_are_called_with_and_without_what_was_signed() {
                 said,
                 {"role": "tool", "tool_call_id": id, "content": "9.99"},
             ]);
-            let ask = Ask::chat(GEMINI).with("messages", messages).with("tools", json!([tool]));
+            let ask = TestRequest::chat(GEMINI).with("messages", messages).with("tools", json!([tool]));
             let (text, _) = read(&gateway.send(&ask).await.expect(200));
             assert!(!text.is_empty());
         }
@@ -160,7 +160,7 @@ async fn tools_are_called_with_and_without_what_was_signed() {
 }
 
 /// What an OpenAI client makes of a stream.
-fn joined(answer: &Answer) -> Value {
+fn joined(answer: &TestResponse) -> Value {
     let mut message = json!({"role": "assistant", "content": null});
     for event in answer.events() {
         let delta = event.json()["choices"][0]["delta"].clone();
@@ -182,7 +182,7 @@ fn joined(answer: &Answer) -> Value {
 #[tokio::test]
 async fn gemini_clients_are_refused_in_googles_words() {
     let Bed { simulator: _running, tokens: _given, gateway } = bed(HOUR, "", "").await;
-    let broken = Ask::post(&format!("/v1beta/models/{GEMINI}:generateContent"), "{");
+    let broken = TestRequest::post(&format!("/v1beta/models/{GEMINI}:generateContent"), "{");
     let untranslatable = generate("gpt", false).with("cachedContent", "c");
     #[rustfmt::skip]
     let cases = [
@@ -192,7 +192,7 @@ async fn gemini_clients_are_refused_in_googles_words() {
         (untranslatable,                                    422, "INVALID_ARGUMENT",  "cachedContent"),
         (generate(GEMINI, false).simulate("429"),           429, "RESOURCE_EXHAUSTED", "simulated"),
         (generate("gpt", false).simulate("429"),            429, "RESOURCE_EXHAUSTED", "simulated"),
-        (Ask::get("/v1beta/models/nobody"),                 404, "NOT_FOUND",         "nobody"),
+        (TestRequest::get("/v1beta/models/nobody"),                 404, "NOT_FOUND",         "nobody"),
     ];
     for (ask, code, status, word) in cases {
         let answer = gateway.send(&ask).await.expect(code);
@@ -205,7 +205,7 @@ async fn gemini_clients_are_refused_in_googles_words() {
         );
         assert!(error["message"].as_str().unwrap().contains(word), "{error}");
     }
-    let listed = gateway.send(&Ask::get("/v1beta/models")).await.expect(200).json();
+    let listed = gateway.send(&TestRequest::get("/v1beta/models")).await.expect(200).json();
     let names: Vec<_> = listed["models"].as_array().unwrap().iter().map(|model| &model["name"]).collect();
     assert!(names.contains(&&json!(format!("models/{GEMINI}"))), "{listed}");
     let streamed = gateway.send(&generate(GEMINI, true).simulate("error@3")).await.expect(200);
@@ -219,14 +219,15 @@ async fn gemini_clients_may_have_their_stream_as_a_list() {
     let Bed { simulator: _running, tokens: _given, gateway } = bed(HOUR, "", "").await;
     for model in [GEMINI, "gpt", "sonnet"] {
         let path = format!("/v1beta/models/{model}:streamGenerateContent");
-        let listed = gateway.send(&Ask { path: path.clone(), ..generate(model, true) }).await.expect(200);
+        let listed =
+            gateway.send(&TestRequest { path: path.clone(), ..generate(model, true) }).await.expect(200);
         assert_eq!(listed.header("content-type"), Some("application/json"), "{model}");
         let events = gateway.send(&generate(model, true)).await.expect(200).events();
         let pieces = listed.json().as_array().unwrap().clone();
         assert!(pieces.len() > 3 && pieces.len() == events.len(), "{model}: {pieces:?}");
         assert_eq!(pieces.last().unwrap()["usageMetadata"], events.last().unwrap().json()["usageMetadata"]);
 
-        let broken = Ask { path, ..generate(model, true) }.simulate("cut@2");
+        let broken = TestRequest { path, ..generate(model, true) }.simulate("cut@2");
         let broken = gateway.send(&broken).await.expect(200).json();
         assert!(broken.as_array().unwrap().last().unwrap()["error"]["code"].is_u64(), "{model}: {broken}");
     }
@@ -236,21 +237,21 @@ async fn gemini_clients_may_have_their_stream_as_a_list() {
 async fn tokens_are_renewed_in_the_background_one_at_a_time() {
     let Bed { simulator, tokens, gateway } = bed(2, "", "").await;
     // Nobody asks anything meanwhile.
-    until("a third token", async || (tokens.given() >= 3).then_some(())).await;
+    until("a third token", async || (tokens.issued() >= 3).then_some(())).await;
     tokens.hold(true);
     until("the next exchange", async || (tokens.waiting() > 0).then_some(())).await;
-    let before = tokens.given();
+    let before = tokens.issued();
     // The token that there is expires meanwhile: then everybody waits, and nobody asks for another one.
     until("requests that find no valid token", async || {
-        let ask = Ask::chat(GEMINI);
+        let ask = TestRequest::chat(GEMINI);
         let hurried = || tokio::time::timeout(HURRY, gateway.send(&ask));
         let waits = futures_util::future::join_all((0..5).map(|_| hurried())).await;
         waits.iter().all(Result::is_err).then_some(())
     })
     .await;
-    assert_eq!((tokens.waiting(), tokens.given()), (1, before));
+    assert_eq!((tokens.waiting(), tokens.issued()), (1, before));
     tokens.hold(false);
-    gateway.send(&Ask::chat(GEMINI)).await.expect(200);
+    gateway.send(&TestRequest::chat(GEMINI)).await.expect(200);
     let used = simulator.last_request().await["headers"]["authorization"].clone();
     let number: u64 = used.as_str().unwrap().strip_prefix("Bearer token-").unwrap().parse().unwrap();
     assert!(number > before, "{used}");
@@ -260,22 +261,25 @@ async fn tokens_are_renewed_in_the_background_one_at_a_time() {
 async fn an_expired_token_is_never_used() {
     let elsewhere = rule("anywhere", "{name: gemini, priority: 0}, {name: openai, priority: 1}", "");
     let Bed { simulator, tokens, gateway } = bed(2, "", &elsewhere).await;
-    gateway.send(&Ask::chat(GEMINI)).await.expect(200);
+    gateway.send(&TestRequest::chat(GEMINI)).await.expect(200);
     tokens.deny(true);
     let refused = until("a request without a valid token", async || {
-        let answer = gateway.send(&Ask::chat(GEMINI)).await;
+        let answer = gateway.send(&TestRequest::chat(GEMINI)).await;
         (answer.status != 200).then_some(answer)
     })
     .await;
     assert!(refused.status == 502 && refused.text().contains("access token"), "{refused:?}");
-    let asked = simulator.asked(GEMINI).await;
-    gateway.send(&Ask::chat(GEMINI)).await.expect(502);
-    assert_eq!(simulator.asked(GEMINI).await, asked, "nothing was sent");
-    gateway.send(&Ask::chat("anywhere")).await.expect(200);
+    let asked = simulator.request_count(GEMINI).await;
+    gateway.send(&TestRequest::chat(GEMINI)).await.expect(502);
+    assert_eq!(simulator.request_count(GEMINI).await, asked, "nothing was sent");
+    gateway.send(&TestRequest::chat("anywhere")).await.expect(200);
     assert_eq!(simulator.last_request().await["path"], "/v1/chat/completions", "another backend took it");
     assert!(gateway.process.output().contains("Invalid JWT Signature"), "the log says why");
     tokens.deny(false);
-    until("a new token", async || (gateway.send(&Ask::chat(GEMINI)).await.status == 200).then_some(())).await;
+    until("a new token", async || {
+        (gateway.send(&TestRequest::chat(GEMINI)).await.status == 200).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -283,11 +287,11 @@ async fn callers_may_bring_their_own_token() {
     let fields = "  credentialOverride: {fromRequestHeaders: {}}\n";
     let Bed { simulator, tokens: _given, gateway } = bed(HOUR, fields, "").await;
     for model in [GEMINI, CLAUDE] {
-        gateway.send(&Ask::chat(model).header("x-aigw-gcp-access-token", "theirs")).await.expect(200);
+        gateway.send(&TestRequest::chat(model).header("x-aigw-gcp-access-token", "theirs")).await.expect(200);
         let headers = simulator.last_request().await["headers"].take();
         assert_eq!(headers["authorization"], "Bearer theirs");
         assert_eq!(headers.get("x-aigw-gcp-access-token"), None);
-        gateway.send(&Ask::chat(model)).await.expect(200);
+        gateway.send(&TestRequest::chat(model)).await.expect(200);
         assert_eq!(simulator.last_request().await["headers"]["authorization"], "Bearer token-1");
     }
 }
@@ -329,7 +333,7 @@ async fn default_credentials_are_what_the_node_finds() {
     let variables = [("GCE_METADATA_HOST", host.as_str()), ("CLOUDSDK_CONFIG", "/nonexistent")];
     let gateway =
         Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
-    gateway.send(&Ask::chat(GEMINI)).await.expect(200);
+    gateway.send(&TestRequest::chat(GEMINI)).await.expect(200);
     assert_eq!(simulator.last_request().await["headers"]["authorization"], "Bearer of-the-machine");
 
     // A key file goes before.
@@ -341,6 +345,6 @@ async fn default_credentials_are_what_the_node_finds() {
     ];
     let gateway =
         Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
-    gateway.send(&Ask::chat(GEMINI)).await.expect(200);
+    gateway.send(&TestRequest::chat(GEMINI)).await.expect(200);
     assert_eq!(simulator.last_request().await["headers"]["authorization"], "Bearer token-1");
 }

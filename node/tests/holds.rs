@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::picky::Picky;
-use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::strict_upstream::StrictUpstream;
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 fn budget(name: &str, spec: &str) -> String {
     format!(
@@ -22,7 +22,7 @@ async fn bed(address: &str, more: &str) -> Gateway {
         Gateway::start(&(GATEWAY.to_owned() + &openai("one", address) + &route("all", "", ALL) + more)).await;
     // Until the cluster has heard of the budgets nobody can say what is left of them.
     until("budgets to be kept", async || {
-        (gateway.send(&Ask::chat("warm")).await.status != 503).then_some(())
+        (gateway.send(&TestRequest::chat("warm")).await.status != 503).then_some(())
     })
     .await;
     gateway
@@ -34,7 +34,7 @@ fn number(value: &Value) -> u64 {
 
 /// Spent and held of a budget.
 async fn spent(gateway: &Gateway) -> u64 {
-    let budgets = gateway.shown("/v1/budgets").await;
+    let budgets = gateway.admin_json("/v1/budgets").await;
     budgets["budgets"][0]["buckets"].as_array().unwrap().iter().map(|bucket| number(&bucket["spent"])).sum()
 }
 
@@ -47,8 +47,10 @@ async fn agents_that_ask_for_long_answers_share_a_budget() {
     for streamed in [false, true] {
         let mut asked = JoinSet::new();
         for _ in 0..30 {
-            let (client, ask) =
-                (gateway.client, Ask::chat("agent").with("max_tokens", 64_000).with("stream", streamed));
+            let (client, ask) = (
+                gateway.client,
+                TestRequest::chat("agent").with("max_tokens", 64_000).with("stream", streamed),
+            );
             asked.spawn(async move { client.send(&ask).await });
         }
         let mut ends: BTreeMap<String, u64> = BTreeMap::new();
@@ -70,14 +72,14 @@ async fn what_fits_is_served_however_large_it_could_be() {
     let small = budget("small", "unit: totalTokens, limit: 10k, match: {models: [\"small*\"]}");
     let gateway = bed(&simulator.address(), &small).await;
     for (ask, why) in [
-        (Ask::chat("small").with("messages", prompt.clone()), "half of the budget"),
-        (Ask::chat("small").with("max_tokens", 64_000), "it may ask for more than there is"),
-        (Ask::chat("small").streamed(), "no cap at all"),
+        (TestRequest::chat("small").with("messages", prompt.clone()), "half of the budget"),
+        (TestRequest::chat("small").with("max_tokens", 64_000), "it may ask for more than there is"),
+        (TestRequest::chat("small").streamed(), "no cap at all"),
     ] {
         let answer = gateway.send(&ask).await.expect(200);
         assert!(!answer.text().contains("\"length\""), "{why}: {answer:?}");
     }
-    let answer = gateway.send(&Ask::chat("small").with("messages", prompt)).await.expect(429);
+    let answer = gateway.send(&TestRequest::chat("small").with("messages", prompt)).await.expect(429);
     assert!(answer.text().contains("Budget default/small"), "{answer:?}");
     assert_eq!(gateway.logged(&answer).await["budget"], "Budget default/small");
 }
@@ -86,14 +88,14 @@ async fn what_fits_is_served_however_large_it_could_be() {
 async fn fields_that_an_imitator_does_not_know_are_not_added_again() {
     let tight = budget("tight", "unit: totalTokens, limit: 50k, match: {models: [\"*\"]}");
     #[rustfmt::skip]
-    let rows: [(&[&str], Ask, usize, &str); 4] = [
-        (&["max_completion_tokens", "stream_options"], Ask::chat("mistral-large").streamed(),  2, "usage is not asked for any more"),
-        (&["max_completion_tokens"],                   Ask::chat("mistral-large"),             1, "others know the older cap"),
-        (&["max_completion_tokens"],                   Ask::messages("mistral-large"),         1, "translated or not"),
-        (&["max_tokens"],                              Ask::chat("house"),                     2, "one that knows the newer cap alone"),
+    let rows: [(&[&str], TestRequest, usize, &str); 4] = [
+        (&["max_completion_tokens", "stream_options"], TestRequest::chat("mistral-large").streamed(),  2, "usage is not asked for any more"),
+        (&["max_completion_tokens"],                   TestRequest::chat("mistral-large"),             1, "others know the older cap"),
+        (&["max_completion_tokens"],                   TestRequest::messages("mistral-large"),         1, "translated or not"),
+        (&["max_tokens"],                              TestRequest::chat("house"),                     2, "one that knows the newer cap alone"),
     ];
     for (unknown, ask, tries, why) in rows {
-        let picky = Picky::start(unknown).await;
+        let picky = StrictUpstream::start(unknown).await;
         let gateway = bed(&picky.address, &tight).await;
         let before = picky.bodies().len();
         gateway.send(&ask).await.expect(200);
@@ -114,8 +116,11 @@ async fn what_a_provider_worked_for_is_charged_once() {
         &(slow + &budget("all", "unit: totalTokens, limit: 5000, match: {models: [slow, refused]}")),
     )
     .await;
-    gateway.send(&Ask::chat("slow").with("max_tokens", 1_000).simulate("latency=20s")).await.expect(504);
-    let row = gateway.booked("slow", 1).await;
+    gateway
+        .send(&TestRequest::chat("slow").with("max_tokens", 1_000).simulate("latency=20s"))
+        .await
+        .expect(504);
+    let row = gateway.ledger_row("slow", 1).await;
     let total = number(&row["usage"]["total"]);
     assert_eq!(row["estimated_usage"], row["usage"], "nobody told: {row}");
     assert!((10..500).contains(&total), "what is written in half a second, not all that was held: {row}");
@@ -129,9 +134,9 @@ async fn a_limit_on_requests_counts_those_that_the_provider_refuses() {
         bed(&simulator.address(), &budget("few", "unit: requests, limit: 3, match: {models: [gpt]}")).await;
     let mut got = Vec::new();
     for _ in 0..6 {
-        got.push(gateway.send(&Ask::chat("gpt").simulate("400")).await.status);
+        got.push(gateway.send(&TestRequest::chat("gpt").simulate("400")).await.status);
     }
-    assert_eq!((got, simulator.asked("gpt").await), (vec![400, 400, 400, 429, 429, 429], 3));
+    assert_eq!((got, simulator.request_count("gpt").await), (vec![400, 400, 400, 429, 429, 429], 3));
 }
 
 #[tokio::test]
@@ -145,9 +150,9 @@ spec: {prices: [{models: [free], perMillionTokens: {input: \"0\", output: \"0\"}
 ";
     let money = budget("money", "unit: cost, limit: \"0 USD\", match: {models: [free, dear]}");
     let gateway = bed(&simulator.address(), &(money + prices)).await;
-    let answer = gateway.send(&Ask::chat("free")).await.expect(200);
+    let answer = gateway.send(&TestRequest::chat("free")).await.expect(200);
     assert_eq!(answer.header("x-tollgate-cost-usd"), Some("0.00"));
-    gateway.send(&Ask::chat("dear")).await.expect(429);
+    gateway.send(&TestRequest::chat("dear")).await.expect(429);
 }
 
 /// What comes to the input from elsewhere is no part of the request.
@@ -157,15 +162,15 @@ async fn a_conversation_that_the_provider_keeps_is_held_for() {
     let gateway =
         bed(&simulator.address(), &budget("day", "unit: totalTokens, limit: 20k, match: {models: [gpt-5]}"))
             .await;
-    let stranger = Ask::responses("gpt-5").with("previous_response_id", "resp_of_somebody");
+    let stranger = TestRequest::responses("gpt-5").with("previous_response_id", "resp_of_somebody");
     let refused = gateway.send(&stranger).await.expect(429);
     assert!(
         refused.text().contains("Budget default/day"),
         "it may be as long as the model reads: {refused:?}"
     );
-    let first = gateway.send(&Ask::responses("gpt-5")).await.expect(200);
+    let first = gateway.send(&TestRequest::responses("gpt-5")).await.expect(200);
     let id = first.json()["id"].as_str().unwrap().to_owned();
-    gateway.send(&Ask::responses("gpt-5").with("previous_response_id", id)).await.expect(200);
+    gateway.send(&TestRequest::responses("gpt-5").with("previous_response_id", id)).await.expect(200);
 }
 
 #[tokio::test]
@@ -176,17 +181,17 @@ async fn who_is_cut_learns_by_which_budget() {
         &budget("small", "unit: outputTokens, limit: 1000, match: {models: [gpt]}"),
     )
     .await;
-    let told = |answer: &Answer| {
+    let told = |answer: &TestResponse| {
         answer.text().contains("\"length\"") && number(&answer.json()["usage"]["completion_tokens"]) <= 1_000
     };
     // The first answer tells that the upstream streams; then one in one piece can be ended, too.
-    let streamed = gateway.send(&Ask::chat("gpt").streamed()).await.expect(200);
+    let streamed = gateway.send(&TestRequest::chat("gpt").streamed()).await.expect(200);
     assert!(
         streamed.text().contains(": response truncated: Budget default/small cannot pay for more output"),
         "{streamed:?}"
     );
     let line = gateway.logged(&streamed).await;
     assert_eq!((&line["end"], &line["budget"]), (&"landed".into(), &"Budget default/small".into()));
-    let answer = gateway.send(&Ask::chat("gpt")).await;
+    let answer = gateway.send(&TestRequest::chat("gpt")).await;
     assert!(answer.status == 429 || told(&answer), "{answer:?}");
 }

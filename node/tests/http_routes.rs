@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator};
+use tollgate_harness::{Gateway, Simulator, TestRequest};
 
 /// An HTTPRoute to an address. `spec` is the inside of its one rule in YAML's flow style.
 fn passed(name: &str, host: &str, (port, spec): (u16, &str)) -> String {
@@ -44,23 +44,23 @@ async fn what_is_no_models_passes_as_it_is() {
         + &passed("inner", "inner.test", (simulator.port(), filters))
         + &passed("old", "old.test", (simulator.port(), elsewhere));
     let gateway = Gateway::start(&manifest).await;
-    let to = |host: &str, ask: Ask| ask.header("host", host);
+    let to = |host: &str, ask: TestRequest| ask.header("host", host);
 
-    let stats = gateway.send(&to("app.test", Ask::get("/simulate/stats?x=1"))).await.expect(200);
+    let stats = gateway.send(&to("app.test", TestRequest::get("/simulate/stats?x=1"))).await.expect(200);
     assert!(stats.json()["total"].is_object(), "{stats:?}");
-    let put = Ask { method: Method::PUT, ..Ask::post("/nowhere", "x".repeat(100_000)) };
+    let put = TestRequest { method: Method::PUT, ..TestRequest::post("/nowhere", "x".repeat(100_000)) };
     gateway.send(&to("app.test", put)).await.expect(404);
-    let chat = gateway.send(&to("near.test", Ask::chat("whatever").streamed())).await.expect(200);
+    let chat = gateway.send(&to("near.test", TestRequest::chat("whatever").streamed())).await.expect(200);
     assert!(chat.text().contains("[DONE]"), "no AIGatewayRoute is as near as this host");
-    gateway.send(&to("app.test", Ask::chat("whatever"))).await.expect(404);
-    gateway.send(&to("app.test", Ask::chat("m"))).await.expect(200);
+    gateway.send(&to("app.test", TestRequest::chat("whatever"))).await.expect(404);
+    gateway.send(&to("app.test", TestRequest::chat("m"))).await.expect(200);
 
-    let inner = gateway.send(&to("inner.test", Ask::get("/inner/stats"))).await.expect(200);
+    let inner = gateway.send(&to("inner.test", TestRequest::get("/inner/stats"))).await.expect(200);
     assert_eq!(inner.header("x-by"), Some("us"));
-    gateway.send(&to("inner.test", Ask::get("/simulate/stats"))).await.expect(200);
-    let moved = gateway.send(&to("old.test", Ask::get("/a?b=c"))).await.expect(302);
+    gateway.send(&to("inner.test", TestRequest::get("/simulate/stats"))).await.expect(200);
+    let moved = gateway.send(&to("old.test", TestRequest::get("/a?b=c"))).await.expect(302);
     assert_eq!(moved.header("location"), Some("https://new.test/a?b=c"));
-    gateway.send(&to("other", Ask::get("/simulate/stats"))).await.expect(404);
+    gateway.send(&to("other", TestRequest::get("/simulate/stats"))).await.expect(404);
 }
 
 const CONSUMER: &str = "---
@@ -90,7 +90,7 @@ async fn callers_prove_who_they_are_and_their_requests_count() {
     let simulator = Simulator::start(&["--no-auth"]).await;
     let manifest = GATEWAY.to_owned() + &passed("app", "app.test", (simulator.port(), "")) + CONSUMER;
     let gateway = Gateway::start(&manifest).await;
-    let ask = Ask::get("/simulate/requests").header("host", "app.test");
+    let ask = TestRequest::get("/simulate/requests").header("host", "app.test");
     // Some clients send it wherever a key may stand.
     let known = ask.clone().header("authorization", "Bearer alices-key").header("x-api-key", "alices-key");
     gateway.send(&ask).await.expect(401);
@@ -126,7 +126,7 @@ async fn no_other_way_to_write_a_path_leads_around_its_guard() {
         + &passed("admin", "app.test", (simulator.port(), guarded))
         + GUARD;
     let gateway = Gateway::start(&manifest).await;
-    let to = |path: &str| Ask::get(path).header("host", "app.test");
+    let to = |path: &str| TestRequest::get(path).header("host", "app.test");
     gateway.send(&to("/nowhere")).await.expect(404);
     for path in [
         "/simulate/stats",

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 const LIMIT: u64 = 20_000_000;
 /// How often a node is killed.
@@ -46,9 +46,9 @@ async fn client(nodes: Arc<std::sync::Mutex<Vec<tollgate_harness::Client>>>, fir
             nodes[usize::try_from(turn).expect("few") % nodes.len()]
         };
         let tokens = 20 + turn * 7_919 % 180;
-        let ask = Ask::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
+        let ask = TestRequest::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
         match node.try_send(&ask).await {
-            Some(answer) if answer.status == 200 && !answer.cut => {
+            Some(answer) if answer.status == 200 && !answer.truncated => {
                 got.tokens.fetch_add(number(&answer.json()["usage"]["total_tokens"]), Ordering::Relaxed);
                 got.answers.fetch_add(1, Ordering::Relaxed);
             }
@@ -62,7 +62,10 @@ async fn nodes_that_are_killed_again_and_again_tell_everything() {
     let simulator = Simulator::start(&["--rate", "2000"]).await;
     let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
     for node in cluster.running() {
-        until("the budget", async || (node.send(&Ask::chat("sim")).await.status == 200).then_some(())).await;
+        until("the budget", async || {
+            (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(())
+        })
+        .await;
     }
     let clients_of = |cluster: &Cluster| cluster.running().map(|node| node.client).collect::<Vec<_>>();
     let nodes = Arc::new(std::sync::Mutex::new(clients_of(&cluster)));
@@ -88,7 +91,7 @@ async fn nodes_that_are_killed_again_and_again_tell_everything() {
     let any = cluster.running().next().expect("all run");
     // What was running on a node that was killed counts in full, so that the sum alone does not tell that all is there.
     let (total, unknown) = until("the ledger to have all", async || {
-        let rows = any.shown("/v1/ledger").await["rows"].take();
+        let rows = any.admin_json("/v1/ledger").await["rows"].take();
         let sum = |field: &str| {
             rows.as_array().into_iter().flatten().map(|row| number(&row[field]["total"])).sum::<u64>()
         };
@@ -102,7 +105,7 @@ async fn nodes_that_are_killed_again_and_again_tell_everything() {
 
 /// `ready` and what it says.
 async fn ready(node: &Gateway) -> (u16, String) {
-    let answer = node.admin.send(&Ask::get("/readyz")).await;
+    let answer = node.admin.send(&TestRequest::get("/readyz")).await;
     (answer.status, answer.text().to_owned())
 }
 
@@ -111,14 +114,17 @@ async fn a_node_whose_disk_is_full_admits_nothing_and_others_go_on() {
     let simulator = Simulator::start(&[]).await;
     let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
     for node in cluster.running() {
-        until("the budget", async || (node.send(&Ask::chat("sim")).await.status == 200).then_some(())).await;
+        until("the budget", async || {
+            (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(())
+        })
+        .await;
     }
     let full = (cluster.leader().await + 1) % 3;
     {
         let node = cluster.nodes[full].as_ref().expect("it runs");
         node.process.limit_file_size("1");
         let refused = until("it to notice", async || {
-            let answer = node.send(&Ask::chat("sim")).await;
+            let answer = node.send(&TestRequest::chat("sim")).await;
             (answer.status != 200).then_some(answer)
         })
         .await;
@@ -128,20 +134,20 @@ async fn a_node_whose_disk_is_full_admits_nothing_and_others_go_on() {
         for other in cluster.nodes.iter().enumerate().filter(|(place, _)| *place != full) {
             let other = other.1.as_ref().expect("it runs");
             for _ in 0..5 {
-                other.send(&Ask::chat("sim")).await.expect(200);
+                other.send(&TestRequest::chat("sim")).await.expect(200);
             }
         }
-        assert_eq!(node.send(&Ask::chat("sim")).await.status, 503, "it stays so");
+        assert_eq!(node.send(&TestRequest::chat("sim")).await.status, 503, "it stays so");
     }
     // With room again, it is the same node as before.
     cluster.kill(full);
     cluster.restart(full).await;
     let node = cluster.nodes[full].as_ref().expect("it runs");
     until("it to be ready", async || (ready(node).await.0 == 200).then_some(())).await;
-    node.send(&Ask::chat("sim")).await.expect(200);
+    node.send(&TestRequest::chat("sim")).await.expect(200);
     let produced = simulator.total().await;
     let requests = number(&produced["requests"]);
-    let row = node.booked("sim", requests).await;
+    let row = node.ledger_row("sim", requests).await;
     let tokens = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
     let (total, unknown) = (number(&row["usage"]["total"]), number(&row["unknown_usage"]["total"]));
     assert!(total - unknown <= tokens && tokens <= total, "{row}, {produced}");

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
-use tollgate_harness::desk::{Desk, chat};
 use tollgate_harness::manifest::{GATEWAY, backend, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::stub::{StubServer, chat};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// A provider that tells its callers apart by their keys.
 struct Provider {
-    desk: Desk,
+    desk: StubServer,
     /// What each key gets in place of an answer.
     says: Arc<Mutex<BTreeMap<&'static str, u16>>>,
     /// Which keys were used, in order.
@@ -22,7 +22,7 @@ impl Provider {
     async fn open() -> Self {
         let (says, used) = (Arc::<Mutex<BTreeMap<_, _>>>::default(), Arc::<Mutex<Vec<String>>>::default());
         let (of_all, seen) = (Arc::clone(&says), Arc::clone(&used));
-        let desk = Desk::open(move |asked| {
+        let desk = StubServer::start(move |asked| {
             let key = asked.header("authorization").unwrap().trim_start_matches("Bearer ").to_owned();
             let status = of_all.lock().unwrap().get(key.as_str()).copied();
             seen.lock().unwrap().push(key);
@@ -60,7 +60,7 @@ fn manifest(provider: &Provider, simulator: &Simulator, keys: &str) -> String {
 }
 
 async fn standings(gateway: &Gateway) -> Vec<Value> {
-    let status = gateway.shown("/v1/status").await;
+    let status = gateway.admin_json("/v1/status").await;
     let backends = status["backends"].as_array().unwrap();
     let many = backends.iter().find(|backend| backend["name"] == "default/many").unwrap();
     many["keys"].as_array().unwrap().clone()
@@ -71,7 +71,7 @@ async fn keys_take_turns_and_rest_when_they_are_turned_away() {
     let (provider, simulator) = (Provider::open().await, Simulator::start(&[]).await);
     let three = "apiKey: k1, apiKey-2: k2, apiKey-3: k3";
     let gateway = Gateway::start(&manifest(&provider, &simulator, three)).await;
-    let ask = Ask::chat("gpt");
+    let ask = TestRequest::chat("gpt");
     for _ in 0..6 {
         gateway.send(&ask).await.expect(200);
     }
@@ -95,7 +95,7 @@ async fn keys_take_turns_and_rest_when_they_are_turned_away() {
     provider.say(&[("k1", 429), ("k2", 401), ("k3", 429)]);
     gateway.send(&ask).await.expect(200);
     assert!(provider.used().contains(&"k3".to_owned()));
-    assert_eq!(simulator.asked("gpt").await, 1);
+    assert_eq!(simulator.request_count("gpt").await, 1);
 
     provider.say(&[]);
     until("a key that is back", async || {
@@ -103,7 +103,7 @@ async fn keys_take_turns_and_rest_when_they_are_turned_away() {
         (!provider.used().is_empty()).then_some(())
     })
     .await;
-    let shown = gateway.shown("/v1/status").await.to_string() + &gateway.process.output();
+    let shown = gateway.admin_json("/v1/status").await.to_string() + &gateway.process.output();
     assert!(!shown.contains("k1") && !shown.contains("k2"), "{shown}");
 }
 
@@ -112,7 +112,7 @@ async fn a_callers_own_key_is_the_callers_matter() {
     let (provider, simulator) = (Provider::open().await, Simulator::start(&[]).await);
     let gateway = Gateway::start(&manifest(&provider, &simulator, "apiKey: k1, apiKey-2: k2")).await;
     provider.say(&[("theirs", 401)]);
-    let theirs = Ask::chat("gpt").header("x-aigw-api-key", "theirs");
+    let theirs = TestRequest::chat("gpt").header("x-aigw-api-key", "theirs");
     gateway.send(&theirs).await.expect(401);
     assert_eq!(provider.used(), ["theirs"]);
     let untouched = standings(&gateway).await.iter().all(|key| key["requests"] == 0);
@@ -122,7 +122,7 @@ async fn a_callers_own_key_is_the_callers_matter() {
 /// The gateway's key is not the client's: neither its failure nor its text.
 #[tokio::test]
 async fn what_is_said_of_the_gateways_own_key_stays_here() {
-    let quoting = Desk::open(|asked| {
+    let quoting = StubServer::start(|asked| {
         let key = asked.header("authorization").unwrap().trim_start_matches("Bearer ");
         let status = if asked.body.contains("unknown") { 401 } else { 403 };
         (status, json!({"error": {"message": format!("{key} may not do this")}}).to_string())
@@ -135,7 +135,7 @@ async fn what_is_said_of_the_gateways_own_key_stays_here() {
     for (model, status, said) in
         [("unknown", 502, "rejected the gateway's credential"), ("barred", 403, "REDACTED may not do this")]
     {
-        let answer = gateway.send(&Ask::chat(model)).await.expect(status);
+        let answer = gateway.send(&TestRequest::chat(model)).await.expect(status);
         assert!(answer.text().contains(said) && !answer.text().contains("key-of-the-backend"), "{answer:?}");
     }
     assert!(!gateway.process.output().contains("key-of-the-backend"));

@@ -18,7 +18,7 @@ use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::kubernetes::{Kubernetes, NEEDS, create};
 use tollgate_harness::manifest::{GATEWAY, backend, openai, rule};
-use tollgate_harness::{Ask, Client, Gateway, Simulator, until};
+use tollgate_harness::{Client, Gateway, Simulator, TestRequest, until};
 
 /// An API server, or a reason why the test is skipped, which is told.
 async fn started(test: &str) -> Option<Kubernetes> {
@@ -54,7 +54,7 @@ fn everything(simulator: &Simulator) -> String {
 /// Waits until a model is answered like that.
 async fn answered(client: &Client, model: &str, status: u16) {
     until(&format!("{status} for {model}"), async || {
-        let answer = client.try_send(&Ask::chat(model)).await?;
+        let answer = client.try_send(&TestRequest::chat(model)).await?;
         (answer.status == status).then_some(())
     })
     .await;
@@ -122,7 +122,7 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
     let route_of_theirs = route("theirs", ("other", "other", "provider"));
     kubernetes.apply(&(theirs.to_owned() + &route_of_theirs + &tools("other") + &tools("tollgate")));
     answered(&gateway.client, "sim", 200).await;
-    assert_eq!(gateway.send(&Ask::chat("other")).await.status, 404, "another controller's");
+    assert_eq!(gateway.send(&TestRequest::chat("other")).await.status, 404, "another controller's");
 
     // Everything that is ours is told so.
     kubernetes.condition(("gatewayclass", "tollgate"), ("Accepted", "True")).await;
@@ -150,13 +150,13 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
         message.contains("nobody") && message.contains("the last good version keeps serving"),
         "{message}"
     );
-    assert_eq!(gateway.send(&Ask::chat("edited")).await.status, 200, "the last good version serves");
+    assert_eq!(gateway.send(&TestRequest::chat("edited")).await.status, 200, "the last good version serves");
     kubernetes.apply(&route("all", ("tollgate", "mended", "provider")));
     answered(&gateway.client, "mended", 200).await;
     kubernetes.condition(("aigatewayroute", "all"), ("Accepted", "True")).await;
 
     // What is others' is neither taken nor told anything.
-    let known = gateway.shown("/v1/resources").await.to_string();
+    let known = gateway.admin_json("/v1/resources").await.to_string();
     assert!(
         known.contains("provider") && !known.contains("theirs") && !known.contains("\"other\""),
         "{known}"
@@ -193,7 +193,7 @@ async fn a_key_is_rotated_under_load_without_a_failed_request() {
         );
         clients.spawn(async move {
             while !over.load(Ordering::Relaxed) {
-                client.send(&Ask::chat("sim")).await.expect(200);
+                client.send(&TestRequest::chat("sim")).await.expect(200);
                 served.fetch_add(1, Ordering::Relaxed);
             }
         });
@@ -214,7 +214,7 @@ async fn a_key_is_rotated_under_load_without_a_failed_request() {
     while let Some(client) = clients.join_next().await {
         client.unwrap();
     }
-    assert!(!gateway.shown("/v1/resources").await.to_string().contains("rotated-"));
+    assert!(!gateway.admin_json("/v1/resources").await.to_string().contains("rotated-"));
 }
 
 #[tokio::test]
@@ -232,10 +232,10 @@ async fn an_api_server_that_is_away_changes_nothing_and_what_was_missed_is_made_
     })
     .await;
     answered(&gateway.client, "sim", 200).await;
-    gateway.admin.send(&Ask::get("/readyz")).await.expect(200);
+    gateway.admin.send(&TestRequest::get("/readyz")).await.expect(200);
 
     // No watcher will ever be told of this: the beginning of its watch is forgotten.
-    kubernetes.forget("/aigatewayroutes/default/second").await;
+    kubernetes.delete_and_compact("/aigatewayroutes/default/second").await;
     kubernetes.resume().await;
     let expired = "tollgate_kubernetes_expired_total";
     until("a watch to be refused", async || (count(&gateway, expired).await > 0).then_some(())).await;
@@ -250,7 +250,7 @@ async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
     let Some(kubernetes) = started("the_next_leader_follows_on").await else { return };
     let simulator = Simulator::start(&[]).await;
     kubernetes.apply(&(everything(&simulator) + &route("second", ("tollgate", "second", "provider"))));
-    let mut cluster = Cluster::following(&kubernetes.kubeconfig()).await;
+    let mut cluster = Cluster::with_kubernetes(&kubernetes.kubeconfig()).await;
     for node in cluster.running() {
         answered(&node.client, "sim", 200).await;
         answered(&node.client, "second", 200).await;
@@ -262,9 +262,9 @@ async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
     for node in cluster.running() {
         // Not once is it gone.
         until("what is new on every node, and what is old without a break", async || {
-            node.send(&Ask::chat("sim")).await.expect(200);
-            let gone = node.send(&Ask::chat("second")).await.status == 404;
-            let new = node.send(&Ask::chat("third")).await.status == 200;
+            node.send(&TestRequest::chat("sim")).await.expect(200);
+            let gone = node.send(&TestRequest::chat("second")).await.status == 404;
+            let new = node.send(&TestRequest::chat("third")).await.status == 200;
             (gone && new).then_some(())
         })
         .await;
@@ -281,7 +281,7 @@ async fn two_thousand_routes_are_served() {
     let Some(kubernetes) = started("two_thousand_routes_are_served").await else { return };
     let simulator = Simulator::start(&[]).await;
     kubernetes.apply(&everything(&simulator));
-    let cluster = Cluster::following(&kubernetes.kubeconfig()).await;
+    let cluster = Cluster::with_kubernetes(&kubernetes.kubeconfig()).await;
     for node in cluster.running() {
         answered(&node.client, "sim", 200).await;
     }
@@ -318,7 +318,7 @@ async fn two_thousand_routes_are_served() {
     for node in cluster.running() {
         until("all to be served", async || {
             sleep(Duration::from_millis(100)).await; // The list is long.
-            let models = node.send(&Ask::get("/v1/models")).await.json();
+            let models = node.send(&TestRequest::get("/v1/models")).await.json();
             (models["data"].as_array()?.len() > AT_ONCE + one.len()).then_some(())
         })
         .await;

@@ -54,7 +54,7 @@ fn the_ledger_agrees_with_the_servers_own_counters() {
     let script = Script { name: "llama_clients.py", environment: &environment, timeout: TIMEOUT };
     match venv.run(&script) {
         Ok(output) => println!("{output}"),
-        Err(output) => panic!("{output}\n---- the gateway's last words:\n{}", gateway.last_words()),
+        Err(output) => panic!("{output}\n---- the gateway's last words:\n{}", gateway.output_tail()),
     }
 }
 

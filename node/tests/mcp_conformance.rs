@@ -4,7 +4,7 @@
 use tollgate_harness::Gateway;
 use tollgate_harness::child::Server;
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::conformance::{Report, Scenario, Suite, worse_than};
+use tollgate_harness::conformance::{Report, Scenario, Suite, regressions};
 use tollgate_harness::manifest::GATEWAY;
 use tollgate_harness::npm::NPM;
 use tollgate_harness::python::Venv;
@@ -81,7 +81,7 @@ fn prepared(test: &str) -> Option<(Suite, Venv)> {
 /// Runs a revision's list against a server of its own.
 fn report(suite: &Suite, venv: &Venv, revision: &str, flags: &[&str]) -> Report {
     let server = Server::start(venv.command("mcp_server.py").args(flags), &["listening on "]);
-    suite.serve(revision, &format!("{}/mcp", server.url(0)))
+    suite.test_server(revision, &format!("{}/mcp", server.url(0)))
 }
 
 /// What fails.
@@ -109,8 +109,8 @@ fn server() {
 fn comparison() {
     let Some((suite, venv)) = prepared("comparison") else { return };
     let direct = report(&suite, &venv, SESSIONS.0, &[]);
-    assert_eq!(worse_than(&direct, &direct), [""; 0]);
-    let lost = worse_than(&direct, &report(&suite, &venv, SESSIONS.0, &["--json"]));
+    assert_eq!(regressions(&direct, &direct), [""; 0]);
+    let lost = regressions(&direct, &report(&suite, &venv, SESSIONS.0, &["--json"]));
     let mut scenarios: Vec<_> = lost.iter().map(|line| line.split_once(':').unwrap().0).collect();
     scenarios.dedup();
     let expected = [
@@ -160,11 +160,12 @@ async fn through_one_node_and_through_three() {
     let nodes: Vec<u16> = three.running().map(|node| node.client.address.port()).collect();
     let balancer = Gateway::start(&to(&nodes, IN_TURN)).await;
     for revision in [SESSIONS.0, STATELESS.0] {
-        let run = |url: &str| tokio::task::block_in_place(|| suite.serve(revision, &format!("{url}/mcp")));
+        let run =
+            |url: &str| tokio::task::block_in_place(|| suite.test_server(revision, &format!("{url}/mcp")));
         let direct = run(server.url(0));
         for (gateway, what) in [(&one, "one node"), (&balancer, "three nodes")] {
             let through = run(&format!("http://{}", gateway.client.address));
-            assert_eq!(worse_than(&direct, &through), [""; 0], "{revision} through {what}");
+            assert_eq!(regressions(&direct, &through), [""; 0], "{revision} through {what}");
         }
     }
 }
@@ -180,7 +181,7 @@ fn client() {
     let mut failing = Vec::new();
     for (revision, scenarios) in OF_CLIENTS {
         for name in scenarios {
-            let scenario = suite.drive(revision, name, &drive);
+            let scenario = suite.test_client(revision, name, &drive);
             print(revision, name, &scenario);
             if !scenario.passes() {
                 failing.push((revision, name));

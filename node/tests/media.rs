@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use tollgate_harness::ask::form;
 use tollgate_harness::manifest::{
-    GATEWAY, KeyOf, anthropic, backend, backend_with, key, openai, route, rule,
+    GATEWAY, KeyKind, anthropic, backend, backend_with, key, openai, route, rule,
 };
-use tollgate_harness::{Ask, Gateway, Simulator};
+use tollgate_harness::request::form;
+use tollgate_harness::{Gateway, Simulator, TestRequest};
 
 const PNG: &[u8] = b"\x89PNG\r\n\x1a\n and whatever follows";
 /// A second of packed speech.
@@ -19,11 +19,11 @@ async fn bed(budget: &str) -> (Simulator, Gateway) {
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &address)
         + &backend_with("edited", "{name: OpenAI}", &address, mutation)
-        + &key("edited", KeyOf::OpenAi, "k")
+        + &key("edited", KeyKind::OpenAi, "k")
         + &backend("azure", "{name: AzureOpenAI, version: v1}", &address)
-        + &key("azure", KeyOf::Azure, "k")
+        + &key("azure", KeyKind::Azure, "k")
         + &backend("typesafe", "{name: TypeSafe}", &address)
-        + &key("typesafe", KeyOf::OpenAi, "k")
+        + &key("typesafe", KeyKind::OpenAi, "k")
         + &anthropic("anthropic", &address)
         + &route(
             "all",
@@ -68,7 +68,7 @@ async fn forms_arrive_as_they_were_but_for_what_must_change() {
         assert_eq!(request["headers"]["content-type"], "multipart/form-data; boundary=b0undary");
         assert_eq!(request["headers"]["accept-encoding"], "identity");
     }
-    let row = gateway.booked("renamed", 1).await;
+    let row = gateway.ledger_row("renamed", 1).await;
     assert_eq!(
         (&row["estimated_requests"], &row["usage"]["input"]),
         (&json!(1), &json!(20)),
@@ -81,7 +81,7 @@ async fn forms_that_make_no_sense_are_refused() {
     let (simulator, gateway) = bed("").await;
     let path = "/v1/audio/transcriptions";
     let whole = form(path, &[("model", "media")], ("file", &SOUND));
-    let cut = Ask { body: whole.body.slice(..whole.body.len() - 20), ..whole.clone() };
+    let cut = TestRequest { body: whole.body.slice(..whole.body.len() - 20), ..whole.clone() };
     let long = "m".repeat(300);
     #[rustfmt::skip]
     let cases = [
@@ -107,19 +107,21 @@ async fn forms_that_make_no_sense_are_refused() {
 #[tokio::test]
 async fn what_has_figures_is_booked_to_the_token() {
     let (simulator, gateway) = bed("").await;
-    let images =
-        Ask::post("/v1/images/generations", json!({"model": "media", "prompt": "red", "n": 2}).to_string());
+    let images = TestRequest::post(
+        "/v1/images/generations",
+        json!({"model": "media", "prompt": "red", "n": 2}).to_string(),
+    );
     let events = gateway.send(&images.streamed()).await.expect(200).events();
     assert_eq!(events.iter().filter(|event| event.name == "image_generation.completed").count(), 2);
     let question =
         json!({"type": "choice", "instructions": "What is it?", "criteria": {"fish": null, "bird": null}});
     let questions = json!({"model": "jev", "state": "It swims.", "questions": {"what": question}});
-    let ask = Ask::post("/typesafe/v1/systemone", questions.to_string());
+    let ask = TestRequest::post("/typesafe/v1/systemone", questions.to_string());
     let answer = gateway.send(&ask).await.expect(200).json();
     assert!(answer["answers"]["what"]["choice"].is_string(), "{answer}");
     assert_eq!(simulator.last_request().await["path"], "/v1/systemone");
     for model in ["media", "jev"] {
-        let (row, produced) = (gateway.booked(model, 1).await, simulator.model(model).await);
+        let (row, produced) = (gateway.ledger_row(model, 1).await, simulator.model(model).await);
         for (ours, theirs) in [("input", "input_tokens"), ("output", "output_tokens")] {
             assert_eq!(row["usage"][ours], produced[theirs], "{model}: {row} {produced}");
         }
@@ -143,7 +145,7 @@ spec: {unit: totalTokens, limit: 30k, window: {every: day}, enforcement: strict}
     let hear = form("/v1/audio/transcriptions", &[("model", "media")], ("file", &sound));
     gateway.send(&hear).await.expect(200);
     let spent = |row: &Value| row["usage"]["total"].as_u64().unwrap();
-    let total = spent(&gateway.booked("media", 1).await);
+    let total = spent(&gateway.ledger_row("media", 1).await);
     let produced = simulator.model("media").await;
     assert_eq!(
         total,

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::client::Event;
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
-use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 /// `gpt-…` is served by OpenAI's dialect, `claude-…` by Anthropic's.
 async fn bed() -> (Gateway, Simulator) {
@@ -46,21 +46,21 @@ fn agree(row: &Value, produced: &Value, what: &str) {
 async fn the_ledger_is_told_apart_by_hour() {
     let (gateway, _simulator) = bed().await;
     let before = jiff::Timestamp::now();
-    gateway.send(&Ask::chat("gpt-5")).await.expect(200);
-    gateway.booked("gpt-5", 1).await;
+    gateway.send(&TestRequest::chat("gpt-5")).await.expect(200);
+    gateway.ledger_row("gpt-5", 1).await;
     let hour = |at: jiff::Timestamp| at.strftime("%Y-%m-%dT%H:00Z").to_string();
 
-    let rows = gateway.shown("/v1/ledger?group_by=hour").await["rows"].take();
+    let rows = gateway.admin_json("/v1/ledger?group_by=hour").await["rows"].take();
     let row = &rows[0];
     let began = row["hour"].as_str().unwrap().to_owned();
     assert!(began == hour(before) || began == hour(jiff::Timestamp::now()), "{rows}");
     assert_eq!(row["day"].as_str().unwrap(), &began[..10], "{rows}");
     let ended = row["until"].as_str().unwrap().to_owned();
-    let mine = gateway.shown(&format!("/v1/ledger?since={began}&until={ended}")).await;
+    let mine = gateway.admin_json(&format!("/v1/ledger?since={began}&until={ended}")).await;
     assert_eq!(mine["rows"][0]["requests"], 1, "{mine}");
-    let later = gateway.shown(&format!("/v1/ledger?since={ended}")).await;
+    let later = gateway.admin_json(&format!("/v1/ledger?since={ended}")).await;
     assert_eq!(later["rows"], json!([]), "the hour is over by then");
-    let csv = gateway.admin.send(&Ask::get("/v1/ledger?group_by=model,hour&format=csv")).await;
+    let csv = gateway.admin.send(&TestRequest::get("/v1/ledger?group_by=model,hour&format=csv")).await;
     let line = csv.text().lines().nth(1).unwrap().to_owned();
     assert!(line.contains(&format!(",gpt-5,,{},{began},1,", &began[..10])), "{line}");
 }
@@ -69,13 +69,13 @@ async fn the_ledger_is_told_apart_by_hour() {
 async fn an_unknown_price_is_not_a_price_of_nothing() {
     let (gateway, _simulator) = bed().await;
     for (model, unpriced) in [("gpt-nobody-knows", 1), ("gpt-5", 0)] {
-        gateway.send(&Ask::chat(model)).await.expect(200);
-        let row = gateway.booked(model, 1).await;
+        gateway.send(&TestRequest::chat(model)).await.expect(200);
+        let row = gateway.ledger_row(model, 1).await;
         assert_eq!(row["unpriced_requests"], unpriced, "{row}");
     }
     let metrics = gateway.metrics().await;
     assert!(metrics.contains("tollgate_requests_unpriced_total 1"), "{metrics}");
-    let csv = gateway.admin.send(&Ask::get("/v1/ledger?group_by=model&format=csv")).await;
+    let csv = gateway.admin.send(&TestRequest::get("/v1/ledger?group_by=model&format=csv")).await;
     let line = csv.text().lines().find(|line| line.contains("gpt-nobody-knows")).unwrap().to_owned();
     assert!(line.ends_with(",0.00,1,,0,0,0"), "{line}");
 }
@@ -101,8 +101,8 @@ async fn what_openai_keeps_is_booked_as_far_as_it_is_known() {
             + &openai("openai", &upstream.address)
             + &route("all", "", "  - {backendRefs: [{name: openai}]}\n");
         let gateway = Gateway::start(&manifest).await;
-        gateway.send(&Ask::post("/v1/responses", asked)).await.expect(200);
-        let row = gateway.booked(model, 1).await;
+        gateway.send(&TestRequest::post("/v1/responses", asked)).await.expect(200);
+        let row = gateway.ledger_row(model, 1).await;
         assert_eq!(row["unknown_requests"], unknown, "{why}: {row}");
         let cost = row["cost_nano_usd"].as_u64().unwrap();
         assert!((at_least..at_least + 1_000_000).contains(&cost), "{why}: {row}");
@@ -117,20 +117,20 @@ async fn the_ledger_agrees_with_the_provider_to_the_token() {
         {"type": "text", "text": long, "cache_control": {"type": "ephemeral"}}, {"type": "text", "text": "Why?"},
     ]}]);
     let turns = json!([{"role": "user", "content": long}]);
-    let post = |path: &str, body: Value| Ask::post(path, body.to_string());
+    let post = |path: &str, body: Value| TestRequest::post(path, body.to_string());
     #[rustfmt::skip]
     let cases = [
         // request                                                                    a kind of tokens that must not be 0
-        (Ask::chat("gpt-plain"),                                                      "output_tokens"),
-        (Ask::chat("gpt-cached").with("messages", turns.clone()),                     "cached_tokens"),
-        (Ask::chat("gpt-thinks").with("reasoning_effort", "low"),                     "reasoning_tokens"),
-        (Ask::chat("claude-translated"),                                              "output_tokens"),
-        (Ask::chat("claude-thinks").with("reasoning_effort", "low").with("max_completion_tokens", 4_000), "output_tokens"),
-        (Ask::messages("claude-plain"),                                               "output_tokens"),
-        (Ask::messages("claude-cached").with("messages", cached.clone()),             "cached_tokens"),
-        (Ask::messages("claude-written").with("messages", cached),                    "cache_written_tokens"),
-        (Ask::messages("gpt-translated"),                                             "output_tokens"),
-        (Ask::messages("gpt-cached-too").with("messages", turns),                     "cached_tokens"),
+        (TestRequest::chat("gpt-plain"),                                                      "output_tokens"),
+        (TestRequest::chat("gpt-cached").with("messages", turns.clone()),                     "cached_tokens"),
+        (TestRequest::chat("gpt-thinks").with("reasoning_effort", "low"),                     "reasoning_tokens"),
+        (TestRequest::chat("claude-translated"),                                              "output_tokens"),
+        (TestRequest::chat("claude-thinks").with("reasoning_effort", "low").with("max_completion_tokens", 4_000), "output_tokens"),
+        (TestRequest::messages("claude-plain"),                                               "output_tokens"),
+        (TestRequest::messages("claude-cached").with("messages", cached.clone()),             "cached_tokens"),
+        (TestRequest::messages("claude-written").with("messages", cached),                    "cache_written_tokens"),
+        (TestRequest::messages("gpt-translated"),                                             "output_tokens"),
+        (TestRequest::messages("gpt-cached-too").with("messages", turns),                     "cached_tokens"),
         (post("/v1/completions", json!({"model": "gpt-completes", "prompt": "Once"})), "output_tokens"),
         (post("/v1/responses", json!({"model": "gpt-responds", "input": "Once"})),    "output_tokens"),
     ];
@@ -140,31 +140,31 @@ async fn the_ledger_agrees_with_the_provider_to_the_token() {
         for streamed in [false, true, false, true] {
             gateway.send(&ask.clone().with("stream", streamed)).await.expect(200);
         }
-        let row = gateway.booked(model, 4).await;
+        let row = gateway.ledger_row(model, 4).await;
         let produced = simulator.model(model).await;
         agree(&row, &produced, model);
         assert_ne!(produced[kind], 0, "{model}: {produced}");
     }
     let embedding = post("/v1/embeddings", json!({"model": "gpt-embeds", "input": "Once"}));
     gateway.send(&embedding).await.expect(200);
-    agree(&gateway.booked("gpt-embeds", 1).await, &simulator.model("gpt-embeds").await, "embeddings");
+    agree(&gateway.ledger_row("gpt-embeds", 1).await, &simulator.model("gpt-embeds").await, "embeddings");
 }
 
 /// The gateway always asks for usage; a client that did not ask must not see the answer to it.
 #[tokio::test]
 async fn usage_is_shown_to_those_who_asked() {
     let (gateway, _simulator) = bed().await;
-    let with_usage = |answer: &Answer| {
+    let with_usage = |answer: &TestResponse| {
         let events = answer.events();
         let chunks = events[..events.len() - 1].iter().map(Event::json);
         chunks.filter(|chunk| chunk["usage"].is_object()).count()
     };
-    let without_choices = |answer: &Answer| answer.text().matches("\"choices\":[]").count();
+    let without_choices = |answer: &TestResponse| answer.text().matches("\"choices\":[]").count();
     for model in ["gpt-a", "claude-a"] {
-        let ask = Ask::chat(model).streamed();
+        let ask = TestRequest::chat(model).streamed();
         let hidden = gateway.send(&ask).await.expect(200);
         assert_eq!((with_usage(&hidden), without_choices(&hidden)), (0, 0), "{hidden:?}");
-        let shown = gateway.send(&ask.showing_usage()).await.expect(200);
+        let shown = gateway.send(&ask.include_usage()).await.expect(200);
         assert_eq!((with_usage(&shown), without_choices(&shown)), (1, 1), "{shown:?}");
     }
 }
@@ -173,15 +173,15 @@ async fn usage_is_shown_to_those_who_asked() {
 async fn a_client_that_leaves_pays_for_what_passed() {
     let (gateway, simulator) = bed().await;
     for (ask, model) in [
-        (Ask::chat("gpt-left"), "gpt-left"),
-        (Ask::messages("claude-left").with("max_tokens", 1_000), "claude-left"),
-        (Ask::chat("claude-left-too"), "claude-left-too"),
+        (TestRequest::chat("gpt-left"), "gpt-left"),
+        (TestRequest::messages("claude-left").with("max_tokens", 1_000), "claude-left"),
+        (TestRequest::chat("claude-left-too"), "claude-left-too"),
     ] {
         let ask = ask.streamed().simulate("tokens=1000,slow=5ms");
         let mut flowing = gateway.client.open(&ask).await;
         let mut seen = String::new();
         while seen.matches("data:").count() < 10 {
-            let piece = flowing.piece().await.unwrap().unwrap();
+            let piece = flowing.next_chunk().await.unwrap().unwrap();
             seen += std::str::from_utf8(&piece).unwrap();
         }
         drop(flowing);
@@ -192,7 +192,7 @@ async fn a_client_that_leaves_pays_for_what_passed() {
         .await;
         assert!(produced["output_tokens"].as_u64().unwrap() < 1_000, "{produced}");
 
-        let row = gateway.booked(model, 1).await;
+        let row = gateway.ledger_row(model, 1).await;
         assert_eq!(row["estimated_requests"], 1, "{row}");
         let output = row["usage"]["output"].as_u64().unwrap();
         // What it saw at least; no more than double of what was produced, since it is counted by bytes too.
@@ -206,15 +206,18 @@ async fn a_client_that_leaves_pays_for_what_passed() {
 #[tokio::test]
 async fn every_request_has_one_line_in_the_access_log() {
     let (gateway, simulator) = bed().await;
-    let answered = gateway.send(&Ask::chat("gpt-x").header("x-stainless-retry-count", "2")).await.expect(200);
-    let streamed = gateway.send(&Ask::messages("claude-x").streamed()).await.expect(200);
-    let refused = gateway.send(&Ask::chat("nobody")).await.expect(404);
-    let declined = gateway.send(&Ask::chat("gpt-x").simulate("400")).await.expect(400);
-    let broken = gateway.send(&Ask::chat("gpt-x").streamed().simulate("cut@2")).await;
-    let listed = gateway.send(&Ask::get("/v1/models")).await.expect(200);
+    let answered =
+        gateway.send(&TestRequest::chat("gpt-x").header("x-stainless-retry-count", "2")).await.expect(200);
+    let streamed = gateway.send(&TestRequest::messages("claude-x").streamed()).await.expect(200);
+    let refused = gateway.send(&TestRequest::chat("nobody")).await.expect(404);
+    let declined = gateway.send(&TestRequest::chat("gpt-x").simulate("400")).await.expect(400);
+    let broken = gateway.send(&TestRequest::chat("gpt-x").streamed().simulate("cut@2")).await;
+    let listed = gateway.send(&TestRequest::get("/v1/models")).await.expect(200);
     let client = gateway.client;
-    let left = tokio::spawn(async move { client.send(&Ask::chat("gpt-gone").simulate("hang")).await });
-    until("the last to arrive", async || (simulator.asked("gpt-gone").await == 1).then_some(())).await;
+    let left =
+        tokio::spawn(async move { client.send(&TestRequest::chat("gpt-gone").simulate("hang")).await });
+    until("the last to arrive", async || (simulator.request_count("gpt-gone").await == 1).then_some(()))
+        .await;
     left.abort();
     gateway.logged_where(|line| line["original_model"] == "gpt-gone").await;
 
@@ -249,12 +252,12 @@ async fn every_request_has_one_line_in_the_access_log() {
 #[tokio::test]
 async fn an_answer_of_no_bytes_is_whole() {
     const EMPTY: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 0\r\n\r\n";
-    let upstream = Canned::start(EMPTY, Then::Silence).await;
+    let upstream = Canned::start(EMPTY, Then::Stall).await;
     let manifest = GATEWAY.to_owned()
         + &openai("one", &upstream.address)
         + &route("all", "", &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
-    let answer = gateway.send(&Ask::chat("gpt")).await.expect(200);
+    let answer = gateway.send(&TestRequest::chat("gpt")).await.expect(200);
     assert_eq!(answer.text(), "");
     assert_eq!(gateway.logged(&answer).await["end"], "whole");
 }
@@ -274,7 +277,7 @@ async fn costs_are_in_the_access_log() {
         + &route("all", costs, &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
     for streamed in [false, true] {
-        let answer = gateway.send(&Ask::chat("gpt").with("stream", streamed)).await.expect(200);
+        let answer = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await.expect(200);
         let line = gateway.logged(&answer).await;
         let (input, output) =
             (line["input_tokens"].as_u64().unwrap(), line["output_tokens"].as_u64().unwrap());
@@ -285,18 +288,18 @@ async fn costs_are_in_the_access_log() {
         assert_eq!(line["cost.weighted"], input + 4 * output);
         assert!(line["cost_error.trap"].is_string() && line.get("cost.trap").is_none(), "{line}");
     }
-    let declined = gateway.send(&Ask::chat("gpt").simulate("400")).await.expect(400);
+    let declined = gateway.send(&TestRequest::chat("gpt").simulate("400")).await.expect(400);
     assert!(gateway.logged(&declined).await.get("cost.in").is_none(), "no answer, no cost");
 }
 
 #[tokio::test]
 async fn metrics_have_the_names_that_dashboards_look_for() {
     let (gateway, _simulator) = bed().await;
-    gateway.send(&Ask::chat("gpt-m").streamed()).await.expect(200);
-    gateway.send(&Ask::messages("claude-m")).await.expect(200);
-    gateway.send(&Ask::chat("gpt-bad").simulate("400")).await.expect(400);
-    gateway.send(&Ask::chat("nobody")).await.expect(404);
-    gateway.booked("claude-m", 1).await;
+    gateway.send(&TestRequest::chat("gpt-m").streamed()).await.expect(200);
+    gateway.send(&TestRequest::messages("claude-m")).await.expect(200);
+    gateway.send(&TestRequest::chat("gpt-bad").simulate("400")).await.expect(400);
+    gateway.send(&TestRequest::chat("nobody")).await.expect(404);
+    gateway.ledger_row("claude-m", 1).await;
     let labels = |operation: &str, provider: &str, model: &str, response: &str, backend: &str| {
         format!(
             "gen_ai_operation_name=\"{operation}\",gen_ai_provider_name=\"{provider}\",gen_ai_original_model=\"{model}\",gen_ai_request_model=\"{model}\",gen_ai_response_model=\"{response}\",gen_ai_backend=\"default/{backend}\""
@@ -338,11 +341,11 @@ async fn secrets_are_shown_nowhere() {
     let simulator = Simulator::start(&["--fail", "ok,401,500,drop,ok"]).await;
     let manifest = GATEWAY.to_owned()
         + &backend("one", "{name: OpenAI}", &simulator.address())
-        + &key("one", KeyOf::OpenAi, "${ONE_KEY}")
+        + &key("one", KeyKind::OpenAi, "${ONE_KEY}")
         + &backend("two", "{name: Anthropic}", &simulator.address())
-        + &key("two", KeyOf::Anthropic, "hush-two")
+        + &key("two", KeyKind::Anthropic, "hush-two")
         + &backend("broken", "{name: OpenAI}", &simulator.address())
-        + &key("broken", KeyOf::OpenAi, "hush\\nbroken")
+        + &key("broken", KeyKind::OpenAi, "hush\\nbroken")
         + &route(
             "all",
             "",
@@ -355,7 +358,7 @@ async fn secrets_are_shown_nowhere() {
     })
     .await;
     for _ in 0..3 {
-        for ask in [Ask::chat("gpt"), Ask::messages("claude"), Ask::chat("nobody")] {
+        for ask in [TestRequest::chat("gpt"), TestRequest::messages("claude"), TestRequest::chat("nobody")] {
             let ask = ask.header("authorization", "Bearer hush-client").header("x-api-key", "hush-client");
             let answer = gateway.send(&ask).await;
             assert!(!answer.text().contains("hush"), "{answer:?}");
@@ -363,11 +366,11 @@ async fn secrets_are_shown_nowhere() {
     }
     let mut shown = String::new();
     for path in ["/metrics", "/v1/status", "/v1/ledger", "/openapi.json"] {
-        let ask = Ask::get(path).header("authorization", "Bearer hush-admin");
+        let ask = TestRequest::get(path).header("authorization", "Bearer hush-admin");
         shown += gateway.admin.send(&ask).await.expect(200).text();
     }
     gateway.process.terminate();
-    gateway.process.ended().await;
+    gateway.process.exited().await;
     shown += &gateway.process.output();
     assert!(shown.contains("\"original_model\":\"claude\""), "the log is in it: {shown}");
     assert!(!shown.contains("hush"), "{shown}");
@@ -381,9 +384,9 @@ async fn models_that_nobody_has_do_not_fill_the_metrics() {
     let manifest = GATEWAY.to_owned() + &openai("openai", &simulator.address()) + &route("all", "", any);
     let gateway = Gateway::start(&manifest).await;
     for number in 0..120 {
-        gateway.send(&Ask::chat(&format!("gpt-none-{number}"))).await.expect(404);
+        gateway.send(&TestRequest::chat(&format!("gpt-none-{number}"))).await.expect(404);
     }
-    gateway.send(&Ask::chat("gpt-5")).await.expect(200);
+    gateway.send(&TestRequest::chat("gpt-5")).await.expect(200);
     let told = |metrics: &str, model: &str| metrics.contains(&format!("gen_ai_original_model=\"{model}\""));
     let metrics = until("the last request is counted", async || {
         let metrics = gateway.metrics().await;

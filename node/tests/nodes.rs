@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
 fn manifest(simulator: &Simulator) -> String {
     GATEWAY.to_owned()
@@ -24,11 +24,12 @@ async fn tollgate(node: &Gateway, arguments: &[&str]) -> (i32, String) {
 }
 
 async fn id(node: &Gateway) -> u64 {
-    node.shown("/v1/status").await["cluster"]["node"].as_u64().expect("it has one")
+    node.admin_json("/v1/status").await["cluster"]["node"].as_u64().expect("it has one")
 }
 
 async fn served(node: &Gateway) {
-    until("an answer", async || (node.send(&Ask::chat("sim")).await.status == 200).then_some(())).await;
+    until("an answer", async || (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
+        .await;
 }
 
 /// The number that a metric has, without its labels.
@@ -82,14 +83,14 @@ async fn strangers_change_nothing() {
     let simulator = Simulator::start(&[]).await;
     let cluster = Cluster::start(3, &manifest(&simulator)).await;
     let node = cluster.nodes[0].as_ref().expect("it runs");
-    let before = node.shown("/v1/nodes").await;
+    let before = node.admin_json("/v1/nodes").await;
     let ids = |nodes: &serde_json::Value| {
         nodes.as_array().into_iter().flatten().map(|node| node["id"].clone()).collect::<Vec<_>>()
     };
 
     // A web page that a browser on this machine shows.
     for (name, value) in [("origin", "https://evil.example"), ("host", "evil.example")] {
-        let ask = Ask::post("/v1/nodes/leave", String::new()).header(name, value);
+        let ask = TestRequest::post("/v1/nodes/leave", String::new()).header(name, value);
         assert_eq!(node.admin.send(&ask).await.status, 403, "{name}");
     }
 
@@ -100,7 +101,7 @@ async fn strangers_change_nothing() {
     let foreign = std::fs::read_to_string(data.path().join("join-token")).expect("it founded a cluster");
     let join =
         ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0", "--join"];
-    let join: Vec<&str> = join.into_iter().chain([cluster.door()]).collect();
+    let join: Vec<&str> = join.into_iter().chain([cluster.join_address()]).collect();
     for (token, says) in [("", "token"), ("made-up", "token"), (foreign.trim(), "cluster")] {
         let (code, output) = Process::run(&join, &[("TOLLGATE_JOIN_TOKEN", token)]).await;
         assert!(code != 0 && output.contains(says), "{token}: {output}");
@@ -108,15 +109,15 @@ async fn strangers_change_nothing() {
 
     // A node of another cluster that is told to look for its own here.
     other.process.terminate();
-    assert!(other.process.ended().await.success());
+    assert!(other.process.exited().await.success());
     let mut rogue = Gateway::with(Settings {
         variables: &variables,
-        arguments: &["--join", cluster.door()],
+        arguments: &["--join", cluster.join_address()],
         ..Settings::default()
     })
     .await;
     // And somebody who sends whatever comes to mind.
-    let (udp, door) = (std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket"), cluster.door());
+    let (udp, door) = (std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket"), cluster.join_address());
     for length in [0, 1, 100, 1_400] {
         udp.send_to(&vec![0x5a; length], door).expect("sent");
         let mut tcp = std::net::TcpStream::connect(door).expect("the door is open");
@@ -131,11 +132,15 @@ async fn strangers_change_nothing() {
         (thrown("unknown_key") && thrown("garbage")).then_some(())
     })
     .await;
-    assert_eq!(ids(&node.shown("/v1/nodes").await), ids(&before), "nobody came in");
-    assert_eq!(cluster.voting_now().await.len(), 3);
-    assert_eq!(rogue.shown("/v1/nodes").await.as_array().map(Vec::len), Some(1), "nor does it see anybody");
+    assert_eq!(ids(&node.admin_json("/v1/nodes").await), ids(&before), "nobody came in");
+    assert_eq!(cluster.voter_ids().await.len(), 3);
+    assert_eq!(
+        rogue.admin_json("/v1/nodes").await.as_array().map(Vec::len),
+        Some(1),
+        "nor does it see anybody"
+    );
     rogue.process.terminate();
-    assert!(rogue.process.ended().await.success());
+    assert!(rogue.process.exited().await.success());
     served(node).await;
 }
 
@@ -156,13 +161,13 @@ async fn a_backend_that_fails_on_one_node_is_passed_over_on_others() {
     served(nodes[1]).await;
     bad.play("500").await;
     let doubted = async || {
-        let status = nodes[1].shown("/v1/status").await;
+        let status = nodes[1].admin_json("/v1/status").await;
         let backends = status["backends"].as_array().cloned().unwrap_or_default();
         backends.iter().any(|one| one["name"] == "default/bad" && one["health"] == "doubted")
     };
     until("requests while it is doubted", async || {
         for _ in 0..16 {
-            nodes[0].send(&Ask::chat("sim")).await.expect(200);
+            nodes[0].send(&TestRequest::chat("sim")).await.expect(200);
         }
         // It is doubted for a while only, which a busy machine may miss.
         for _ in 0..200 {
@@ -171,11 +176,11 @@ async fn a_backend_that_fails_on_one_node_is_passed_over_on_others() {
             }
             sleep(Duration::from_millis(10)).await;
         }
-        let before = bad.asked("sim").await;
+        let before = bad.request_count("sim").await;
         for _ in 0..4 {
-            nodes[1].send(&Ask::chat("sim")).await.expect(200);
+            nodes[1].send(&TestRequest::chat("sim")).await.expect(200);
         }
-        let after = bad.asked("sim").await;
+        let after = bad.request_count("sim").await;
         // Where it was doubted all the time, nobody asked.
         doubted().await.then(|| assert_eq!(after, before))
     })
@@ -187,7 +192,7 @@ async fn a_node_that_is_promoted_votes() {
     let simulator = Simulator::start(&[]).await;
     let mut cluster = Cluster::start(4, &manifest(&simulator)).await;
     let any = cluster.nodes[0].as_ref().expect("it runs");
-    let voters = cluster.voting_now().await;
+    let voters = cluster.voter_ids().await;
     let mut learner = None;
     for node in cluster.running() {
         served(node).await;
@@ -198,7 +203,7 @@ async fn a_node_that_is_promoted_votes() {
     let (code, output) = tollgate(any, &["node", "promote", &learner.to_string()]).await;
     assert!(code == 0 && output.contains("promoted"), "{output}");
     let now = until("it to vote", async || {
-        let now = cluster.voting_now().await;
+        let now = cluster.voter_ids().await;
         (now.contains(&learner) && now.len() == 3).then_some(now)
     })
     .await;
@@ -218,7 +223,7 @@ async fn a_node_that_is_promoted_votes() {
     cluster.kill(3);
     let any = cluster.nodes[0].as_ref().expect("it runs");
     until("it not to be seen", async || {
-        let nodes = any.shown("/v1/nodes").await;
+        let nodes = any.admin_json("/v1/nodes").await;
         let all = nodes.as_array().expect("a list");
         all.iter().any(|one| one["id"] == stopped && one["seen"] == false).then_some(())
     })
@@ -246,11 +251,11 @@ async fn a_node_that_stays_a_learner_never_votes() {
     let number = learner.to_string();
     let (code, output) = tollgate(any, &["node", "promote", &number]).await;
     assert!(code != 0 && output.contains("--learner"), "{output}");
-    assert_eq!(cluster.voting_now().await.len(), 1, "of two that may, neither is enough for three");
+    assert_eq!(cluster.voter_ids().await.len(), 1, "of two that may, neither is enough for three");
 
     cluster.add().await;
     cluster.voters(3).await;
-    assert!(!cluster.voting_now().await.contains(&learner), "it was there before the others");
+    assert!(!cluster.voter_ids().await.contains(&learner), "it was there before the others");
     let (code, output) = Process::run(&["run", "--learner"], &[]).await;
     assert!(code == 2 && output.contains("--join"), "a cluster needs somebody who votes: {output}");
 }
@@ -271,7 +276,7 @@ async fn the_cluster_s_secrets_are_replaced_while_it_runs() {
     until("the old token to be gone", async || kept().is_empty().then_some(())).await;
     let join =
         ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0", "--join"];
-    let join: Vec<&str> = join.into_iter().chain([cluster.door()]).collect();
+    let join: Vec<&str> = join.into_iter().chain([cluster.join_address()]).collect();
     let (code, refused) = Process::run(&join, &[("TOLLGATE_JOIN_TOKEN", first.trim())]).await;
     assert!(code != 0 && refused.contains("token"), "{refused}");
 
@@ -286,14 +291,14 @@ async fn the_cluster_s_secrets_are_replaced_while_it_runs() {
     cluster.add().await;
     for node in cluster.running() {
         until("all four to be seen", async || {
-            let nodes = node.shown("/v1/nodes").await;
+            let nodes = node.admin_json("/v1/nodes").await;
             let seen = nodes.as_array().into_iter().flatten().filter(|node| node["seen"] == true).count();
             (seen == 4).then_some(())
         })
         .await;
         served(node).await;
     }
-    let ask = Ask::post("/v1/cluster/join-token?hours=1", String::new());
+    let ask = TestRequest::post("/v1/cluster/join-token?hours=1", String::new());
     let answer = cluster.running().next().expect("one runs").admin.send(&ask).await;
     assert!(answer.status == 400 && answer.text().contains("valid_hours"), "{answer:?}");
 }
@@ -301,7 +306,7 @@ async fn the_cluster_s_secrets_are_replaced_while_it_runs() {
 #[tokio::test]
 async fn five_that_vote_outlive_two() {
     let simulator = Simulator::start(&[]).await;
-    let mut cluster = Cluster::voting(5, 5, &manifest(&simulator)).await;
+    let mut cluster = Cluster::with_voters(5, 5, &manifest(&simulator)).await;
     for node in cluster.running() {
         served(node).await;
     }
@@ -323,9 +328,9 @@ async fn five_that_vote_outlive_two() {
     let (code, output) = tollgate(any, &["node", "forget", &lost.to_string()]).await;
     assert_eq!(code, 0, "{output}");
     until("the lost one to be gone", async || {
-        let nodes = any.shown("/v1/nodes").await;
+        let nodes = any.admin_json("/v1/nodes").await;
         let ids: Vec<u64> = nodes.as_array()?.iter().filter_map(|node| node["id"].as_u64()).collect();
-        (ids.len() == 5 && !ids.contains(&lost) && !cluster.voting_now().await.contains(&lost)).then_some(())
+        (ids.len() == 5 && !ids.contains(&lost) && !cluster.voter_ids().await.contains(&lost)).then_some(())
     })
     .await;
     cluster.voters(5).await;
@@ -333,7 +338,7 @@ async fn five_that_vote_outlive_two() {
         served(node).await;
     }
     // What the lost one held counts as spent, and nothing else is missing.
-    let row = any.booked("sim", 1).await;
+    let row = any.ledger_row("sim", 1).await;
     let produced = simulator.model("sim").await;
     assert!(row["requests"].as_u64() <= produced["requests"].as_u64(), "{row}, {produced}");
 }
@@ -345,7 +350,7 @@ async fn a_node_without_a_majority_says_so_until_there_is_one() {
     cluster.kill(1);
     cluster.kill(2);
     let left = cluster.nodes[0].as_ref().expect("it runs");
-    let ready = Ask::get("/readyz");
+    let ready = TestRequest::get("/readyz");
     let told = until("the end of its readiness", async || {
         let answer = left.admin.send(&ready).await;
         (answer.status == 503).then_some(answer)
@@ -354,7 +359,11 @@ async fn a_node_without_a_majority_says_so_until_there_is_one() {
     assert!(told.text().contains("1 of 3 voting nodes"), "{told:?}");
     let (code, output) = tollgate(left, &["status"]).await;
     assert!(code == 1 && output.contains("no majority"), "{code}: {output}");
-    assert_eq!(left.admin.send(&Ask::get("/healthz")).await.status, 200, "a new start would not help");
+    assert_eq!(
+        left.admin.send(&TestRequest::get("/healthz")).await.status,
+        200,
+        "a new start would not help"
+    );
     cluster.restart(1).await;
     let left = cluster.nodes[0].as_ref().expect("it runs");
     until("its readiness", async || (left.admin.send(&ready).await.status == 200).then_some(())).await;

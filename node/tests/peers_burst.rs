@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route};
-use tollgate_harness::{Ask, Simulator, until};
+use tollgate_harness::{Simulator, TestRequest, until};
 
 /// What `Ask::chat` takes of the simulator, input and output together.
 const WHOLE: u64 = 13 + 20;
@@ -66,18 +66,18 @@ async fn burst(cluster: &Cluster, simulator: &Simulator, case: Case) {
     let (model, max_tokens, streamed, pace) = case;
     let nodes: Vec<_> = cluster.running().collect();
     // Too much input for the budget: refused without having spent anything, once the cluster has heard of the budget.
-    let large = Ask::chat(model).with("user_said", "word ".repeat(1_000));
+    let large = TestRequest::chat(model).with("user_said", "word ".repeat(1_000));
     for node in &nodes {
         until("the budget to be kept", async || (node.send(&large).await.status == 429).then_some(())).await;
     }
-    let mut ask = Ask::chat(model).with("stream", streamed).simulate(pace);
+    let mut ask = TestRequest::chat(model).with("stream", streamed).simulate(pace);
     if let Some(max_tokens) = max_tokens {
         ask = ask.with("max_tokens", max_tokens);
     }
     let mut asked = JoinSet::new();
     for number in 0..100 {
         let (client, ask) = (nodes[number % nodes.len()].client, ask.clone());
-        asked.spawn(async move { client.send_as_sdks_do(&ask).await });
+        asked.spawn(async move { client.send_with_retries(&ask).await });
     }
     let answers = asked.join_all().await;
     let mut ended: BTreeMap<u16, u64> = BTreeMap::new();
@@ -96,7 +96,7 @@ async fn burst(cluster: &Cluster, simulator: &Simulator, case: Case) {
     assert!(served >= 19, "{case:?}: {served} served for {spent} of {LIMIT}: {ended:?}, {refused:#?}");
     assert_eq!(spent, served * WHOLE, "{case:?}: answers are whole");
     // Any node answers for all.
-    let row = nodes[nodes.len() - 1].booked(model, served).await;
+    let row = nodes[nodes.len() - 1].ledger_row(model, served).await;
     assert_eq!(
         (number(&row["requests"]), number(&row["usage"]["total"])),
         (served, spent),

@@ -3,8 +3,8 @@
 
 use serde_json::{Value, json};
 
-use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
+use tollgate_harness::{Gateway, Simulator, TestRequest};
 
 /// Of those who speak OpenAI's format.
 const CHATS: [&str; 8] =
@@ -23,9 +23,9 @@ async fn bed() -> (Gateway, Simulator) {
         + &openai("chat", &address)
         + &anthropic("claude", &address)
         + &backend("converse", "{name: AWSBedrock}", &address)
-        + &key("converse", KeyOf::OpenAi, "key-of-the-backend")
+        + &key("converse", KeyKind::OpenAi, "key-of-the-backend")
         + &backend("cohere", "{name: Cohere}", &address)
-        + &key("cohere", KeyOf::OpenAi, "key-of-the-backend")
+        + &key("cohere", KeyKind::OpenAi, "key-of-the-backend")
         + &route(
             "all",
             "",
@@ -99,7 +99,8 @@ async fn a_conversation_can_change_its_model_at_any_turn() {
             let asked = chat(model, (id, name));
             // What OpenAI's own clients say to its own format is their matter.
             if !CHATS.contains(model) {
-                let answer = gateway.send(&Ask::post("/v1/chat/completions", asked.to_string())).await;
+                let answer =
+                    gateway.send(&TestRequest::post("/v1/chat/completions", asked.to_string())).await;
                 assert_eq!(answer.status, 200, "{model}, a chat with {id} {name}: {}", answer.text());
                 called_by_own_name(
                     &answer.json()["choices"][0]["message"]["tool_calls"][0]["function"],
@@ -108,7 +109,10 @@ async fn a_conversation_can_change_its_model_at_any_turn() {
             }
             let asked = messages(model, (id, name));
             let answer = gateway
-                .send(&Ask::post("/v1/messages", asked.to_string()).header("anthropic-version", "2023-06-01"))
+                .send(
+                    &TestRequest::post("/v1/messages", asked.to_string())
+                        .header("anthropic-version", "2023-06-01"),
+                )
                 .await;
             assert_eq!(answer.status, 200, "{model}, messages with {id} {name}: {}", answer.text());
             let blocks = answer.json()["content"].as_array().unwrap().clone();
@@ -132,6 +136,6 @@ async fn a_begun_answer_is_gone_on_with() {
         json!([{"role": "user", "content": "Count."}, {"role": "assistant", "content": "One, two"}]);
     for model in CLAUDES {
         let body = json!({"model": model, "messages": messages, "stop": ["\n\n", "END"]}).to_string();
-        gateway.send(&Ask::post("/v1/chat/completions", body)).await.expect(200);
+        gateway.send(&TestRequest::post("/v1/chat/completions", body)).await.expect(200);
     }
 }

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 /// A policy for `Kind name`, or by `label=value`. `spec` is a line each, with two spaces before it.
 fn policy(kind: &str, name: &str, target: &str, spec: &str) -> String {
@@ -46,15 +46,15 @@ async fn limits_by_header_count_when_the_answer_is_whole() {
         + &policy("BackendTrafficPolicy", "tenants", "Gateway tollgate", &limits);
     let gateway = Gateway::start(&manifest).await;
     for tenant in ["a", "b"] {
-        let ask = Ask::chat("gpt").header("x-tenant-id", tenant);
+        let ask = TestRequest::chat("gpt").header("x-tenant-id", tenant);
         gateway.send(&ask).await.expect(200); // 13 of 10.
         until("the limit to be known as used up", async || {
             (gateway.send(&ask).await.status == 429).then_some(())
         })
         .await;
     }
-    assert!(simulator.asked("gpt").await <= 4, "what was counted late let one more pass at most");
-    gateway.send(&Ask::chat("gpt")).await.expect(200); // Who names no tenant has no limit.
+    assert!(simulator.request_count("gpt").await <= 4, "what was counted late let one more pass at most");
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200); // Who names no tenant has no limit.
 }
 
 #[tokio::test]
@@ -76,14 +76,18 @@ async fn backends_are_tried_as_long_and_as_often_as_a_policy_says() {
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
 
     first.play("latency=20s").await;
-    gateway.send(&Ask::chat("hangs")).await.expect(200);
+    gateway.send(&TestRequest::chat("hangs")).await.expect(200);
     first.play("500").await;
-    gateway.send(&Ask::chat("never")).await.expect(500);
+    gateway.send(&TestRequest::chat("never")).await.expect(500);
     first.play("418").await;
-    gateway.send(&Ask::chat("never")).await.expect(418);
-    gateway.send(&Ask::chat("teapot")).await.expect(200);
+    gateway.send(&TestRequest::chat("never")).await.expect(418);
+    gateway.send(&TestRequest::chat("teapot")).await.expect(200);
     assert_eq!(
-        (second.asked("hangs").await, second.asked("never").await, second.asked("teapot").await),
+        (
+            second.request_count("hangs").await,
+            second.request_count("never").await,
+            second.request_count("teapot").await
+        ),
         (1, 0, 1)
     );
 
@@ -91,14 +95,14 @@ async fn backends_are_tried_as_long_and_as_often_as_a_policy_says() {
     let mut running = JoinSet::new();
     for _ in 0..6 {
         let client = gateway.client;
-        running.spawn(async move { client.send(&Ask::chat("crowded")).await.status });
+        running.spawn(async move { client.send(&TestRequest::chat("crowded")).await.status });
     }
     assert_eq!(running.join_all().await, [200; 6]);
     assert!(
-        (first.asked("crowded").await, second.asked("crowded").await) >= (2, 2),
+        (first.request_count("crowded").await, second.request_count("crowded").await) >= (2, 2),
         "what is too much goes on"
     );
-    assert!(first.asked("crowded").await < 6);
+    assert!(first.request_count("crowded").await < 6);
 }
 
 #[tokio::test]
@@ -111,17 +115,17 @@ async fn pages_of_other_sites_may_call_where_a_policy_says_so() {
         + &route("all", "", &rule("gpt", "{name: openai}", ""))
         + &policy("SecurityPolicy", "pages", "Gateway tollgate", cors);
     let gateway = Gateway::start(&manifest).await;
-    let allowed = |answer: &Answer| answer.header("access-control-allow-origin").map(str::to_owned);
-    gateway.send(&Ask::chat("gpt")).await.expect(200); // It asks nothing of anybody.
+    let allowed = |answer: &TestResponse| answer.header("access-control-allow-origin").map(str::to_owned);
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200); // It asks nothing of anybody.
     for (origin, may) in [("https://app.example.com", true), ("https://example.org", false)] {
-        let question = Ask { method: Method::OPTIONS, ..Ask::get("/v1/chat/completions") };
+        let question = TestRequest { method: Method::OPTIONS, ..TestRequest::get("/v1/chat/completions") };
         let question = question.header("origin", origin).header("access-control-request-method", "POST");
         let told = gateway.send(&question).await;
         assert_eq!((told.status == 204, allowed(&told).as_deref()), (may, may.then_some(origin)), "{told:?}");
         assert_eq!(told.header("access-control-max-age"), may.then_some("600"));
-        let answer = gateway.send(&Ask::chat("gpt").header("origin", origin)).await.expect(200);
+        let answer = gateway.send(&TestRequest::chat("gpt").header("origin", origin)).await.expect(200);
         assert_eq!(allowed(&answer).as_deref(), may.then_some(origin), "{answer:?}");
-        let refused = gateway.send(&Ask::chat("other").header("origin", origin)).await.expect(404);
+        let refused = gateway.send(&TestRequest::chat("other").header("origin", origin)).await.expect(404);
         assert_eq!(allowed(&refused).as_deref(), may.then_some(origin), "a page reads refusals, too");
     }
 }
@@ -147,11 +151,11 @@ async fn what_a_program_was_to_look_at_is_not_served_without_it() {
         fs::write(gateway.file(), open.clone() + &extension(name, target)).unwrap();
         let is_told = !name.starts_with("ai-");
         until(why, async || {
-            let told = gateway.shown("/v1/status").await["config"]["problems"].to_string();
+            let told = gateway.admin_json("/v1/status").await["config"]["problems"].to_string();
             let is_in_force = told.contains("no extensions") == is_told;
-            (is_in_force && gateway.send(&Ask::chat("checked")).await.status == checked).then_some(())
+            (is_in_force && gateway.send(&TestRequest::chat("checked")).await.status == checked).then_some(())
         })
         .await;
-        gateway.send(&Ask::chat("gpt")).await.expect(200);
+        gateway.send(&TestRequest::chat("gpt")).await.expect(200);
     }
 }

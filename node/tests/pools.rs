@@ -11,7 +11,7 @@ use messages::{Kind, ProcessingRequest, Request};
 use picker::{Picker, Says};
 use server::Server;
 use tollgate_harness::manifest::{GATEWAY, route};
-use tollgate_harness::{Ask, Gateway, until};
+use tollgate_harness::{Gateway, TestRequest, until};
 
 /// A pool of one pod with a port for each server.
 fn pool(ports: &[u16], picker: &str) -> String {
@@ -67,12 +67,14 @@ async fn the_server_with_the_least_to_do_gets_the_request() {
         // What they say is known a moment after the first request.
         until("the figures", async || {
             for _ in 0..8 {
-                gateway.send(&Ask::chat("m")).await.expect(200);
+                gateway.send(&TestRequest::chat("m")).await.expect(200);
             }
             (busy.chats().is_empty() && idle.chats().len() == 8).then_some(())
         })
         .await;
-        for ask in [Ask::chat("m"), Ask::messages("m"), Ask::chat("n").with("user", "x")] {
+        for ask in
+            [TestRequest::chat("m"), TestRequest::messages("m"), TestRequest::chat("n").with("user", "x")]
+        {
             gateway.send(&ask).await.expect(200);
         }
         assert_eq!((busy.chats().len(), idle.chats().len()), (0, 3));
@@ -82,7 +84,7 @@ async fn the_server_with_the_least_to_do_gets_the_request() {
     drop(one);
     other.is_busy(20);
     for _ in 0..5 {
-        gateway.send(&Ask::chat("m")).await.expect(200);
+        gateway.send(&TestRequest::chat("m")).await.expect(200);
     }
     assert_eq!(other.chats().len(), 5, "nobody is at {port}");
 }
@@ -109,7 +111,7 @@ async fn an_endpoint_picker_says_who_gets_the_request() {
         (format!("{nobody},{second}"), &second, &other),
     ] {
         picker.says(Says::Pick(picked.clone()));
-        let answer = gateway.send(&Ask::messages("m").header("x-gone", "1")).await.expect(200);
+        let answer = gateway.send(&TestRequest::messages("m").header("x-gone", "1")).await.expect(200);
         assert_eq!(answer.json()["content"][0]["text"], "It is a cod.", "in the client's dialect");
         let (headers, body) = by.chats().pop().unwrap_or_else(|| panic!("{picked}: nobody came"));
         assert_eq!(body["messages"][0]["content"], "How much is the fish?", "as the server reads it");
@@ -127,7 +129,7 @@ async fn an_endpoint_picker_says_who_gets_the_request() {
     }
     for status in [429, 503] {
         picker.says(Says::Refuse(status));
-        let refused = gateway.send(&Ask::messages("m")).await.expect(u16::try_from(status).unwrap());
+        let refused = gateway.send(&TestRequest::messages("m")).await.expect(u16::try_from(status).unwrap());
         assert_eq!(refused.json()["type"], "error", "in the client's dialect");
     }
     assert!(one.chats().is_empty() && other.chats().is_empty());
@@ -139,7 +141,7 @@ async fn without_its_picker_a_pool_is_closed_or_open_as_it_says() {
     for (more, status, served) in [("", 502, 0), (", failureMode: FailOpen", 200, 1)] {
         let picker = picked_by(1, more); // Nobody is there.
         let gateway = Gateway::start(&(GATEWAY.to_owned() + &pool(&[server.port], &picker))).await;
-        gateway.send(&Ask::chat("m")).await.expect(status);
+        gateway.send(&TestRequest::chat("m")).await.expect(status);
         assert_eq!(server.chats().len(), served, "{more}");
     }
 }

@@ -23,10 +23,10 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use tollgate_harness::google::TokenEndpoint;
-use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route};
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
-use tollgate_harness::{Ask, Gateway, until};
+use tollgate_harness::{Gateway, TestRequest, until};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// Requests at once.
@@ -89,7 +89,7 @@ async fn the_ledger_books_what_the_package_makes_of_the_same_answers() {
         *expected.entry(key).or_default() += case["nano_usd"].as_u64().unwrap();
     }
     let rows = until("all requests in the ledger", async || {
-        let rows = gateway.shown("/v1/ledger?group_by=backend,model").await["rows"].take();
+        let rows = gateway.admin_json("/v1/ledger?group_by=backend,model").await["rows"].take();
         let requests = rows.as_array()?.iter().filter_map(|row| row["requests"].as_u64()).sum::<u64>();
         (requests == cases.len() as u64).then_some(rows)
     })
@@ -108,18 +108,21 @@ async fn the_ledger_books_what_the_package_makes_of_the_same_answers() {
 }
 
 /// What a client asks for this answer.
-fn asked(case: &Value) -> Ask {
+fn asked(case: &Value) -> TestRequest {
     let model = case["model"].as_str().unwrap();
     let ask = match case["ask"].as_str().unwrap() {
-        "chat" => Ask::chat(model),
-        "responses" => Ask::post("/v1/responses", json!({"model": model, "input": "Hello?"}).to_string()),
-        "images" => {
-            Ask::post("/v1/images/generations", json!({"model": model, "prompt": "A cat."}).to_string())
+        "chat" => TestRequest::chat(model),
+        "responses" => {
+            TestRequest::post("/v1/responses", json!({"model": model, "input": "Hello?"}).to_string())
         }
-        "messages" => Ask::messages(model),
+        "images" => TestRequest::post(
+            "/v1/images/generations",
+            json!({"model": model, "prompt": "A cat."}).to_string(),
+        ),
+        "messages" => TestRequest::messages(model),
         "generate" => {
             let contents = json!({"contents": [{"role": "user", "parts": [{"text": "Hello?"}]}]});
-            Ask::post(&format!("/v1beta/models/{model}:generateContent"), contents.to_string())
+            TestRequest::post(&format!("/v1beta/models/{model}:generateContent"), contents.to_string())
         }
         other => panic!("{other}"),
     };
@@ -161,9 +164,9 @@ fn manifest(address: &str, google: &TokenEndpoint) -> String {
         + &openai("openai-images", address)
         + &anthropic("anthropic", address)
         + &backend("azure", "{name: AzureOpenAI, version: 2025-01-01-preview}", address)
-        + &key("azure", KeyOf::Azure, "key")
+        + &key("azure", KeyKind::Azure, "key")
         + &backend("gemini", "{name: GCPVertexAI, prefix: v1beta}", address)
-        + &key("gemini", KeyOf::OpenAi, "key")
+        + &key("gemini", KeyKind::OpenAi, "key")
         + &backend("google-claude", "{name: GCPAnthropic}", address)
         + &google.policy(&["google-claude"], "").replace("us-central1", "global")
         + &backend(amazon[0], "{name: AWSBedrock}", address)

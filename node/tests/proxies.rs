@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use tollgate_harness::clouds::Clouds;
+use tollgate_harness::clouds::CloudMocks;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, backend, openai, route, rule};
 use tollgate_harness::proxy::Proxy;
-use tollgate_harness::tls::{Authority, Front};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::tls::{Authority, TlsTerminator};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// A Gateway whose traffic takes this proxy; `annotation` is one of its GatewayConfig.
 fn by_way_of(proxy: &Proxy, annotation: &str) -> String {
@@ -44,12 +44,12 @@ async fn a_forward_proxy_is_asked_for_a_tunnel() {
         + &beside
         + &route("all", "", &rules.concat());
     let gateway = Gateway::start(&manifest).await;
-    gateway.send(&Ask::chat("one").streamed()).await.expect(200);
-    assert_eq!(proxy.asked(), [simulator.address()]);
-    gateway.send(&Ask::chat("forbidden")).await.expect(502);
-    assert_eq!(proxy.asked(), ["127.0.0.1:1", "127.0.0.1:1"], "two tries");
-    gateway.send(&Ask::chat("beside")).await.expect(200);
-    assert!(proxy.asked().is_empty(), "it says that it needs none");
+    gateway.send(&TestRequest::chat("one").streamed()).await.expect(200);
+    assert_eq!(proxy.take_targets(), [simulator.address()]);
+    gateway.send(&TestRequest::chat("forbidden")).await.expect(502);
+    assert_eq!(proxy.take_targets(), ["127.0.0.1:1", "127.0.0.1:1"], "two tries");
+    gateway.send(&TestRequest::chat("beside")).await.expect(200);
+    assert!(proxy.take_targets().is_empty(), "it says that it needs none");
 }
 
 #[tokio::test]
@@ -69,9 +69,9 @@ async fn a_proxy_may_want_a_login() {
         let variables = [("RUST_LOG", "tollgate=debug")];
         let gateway =
             Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
-        gateway.send(&Ask::chat("gpt")).await.expect(status);
+        gateway.send(&TestRequest::chat("gpt")).await.expect(status);
         until(told, async || gateway.process.output().contains(told).then_some(())).await;
-        let shown = gateway.process.output() + &gateway.shown("/v1/status").await.to_string();
+        let shown = gateway.process.output() + &gateway.admin_json("/v1/status").await.to_string();
         assert!(!shown.contains("s&cret") && !shown.contains("wr&ng"), "{shown}");
     }
 }
@@ -83,7 +83,8 @@ async fn routes_of_the_environment_take_its_proxy() {
     let proxy = Proxy::start(Some("gateway:s@cret")).await;
     let authority = Authority::new();
     let front =
-        Front::start(&authority.sign(&["up.test", "localhost"]), &simulator, &["h2", "http/1.1"]).await;
+        TlsTerminator::start(&authority.sign(&["up.test", "localhost"]), &simulator, &["h2", "http/1.1"])
+            .await;
     let folder = tempfile::tempdir().unwrap();
     let roots = folder.path().join("ca.pem");
     std::fs::write(&roots, authority.pem()).unwrap();
@@ -99,10 +100,10 @@ async fn routes_of_the_environment_take_its_proxy() {
             ("SSL_CERT_FILE", roots.to_str().unwrap()),
         ];
         let gateway = Gateway::with(Settings { manifest: "", arguments: &[], variables: &variables }).await;
-        gateway.send(&Ask::chat("gpt")).await.expect(200);
-        assert_eq!(proxy.asked(), asked, "{host}");
-        gateway.send(&Ask::chat("tollgate-demo")).await.expect(200);
-        assert!(proxy.asked().is_empty(), "the demo model is next door");
+        gateway.send(&TestRequest::chat("gpt")).await.expect(200);
+        assert_eq!(proxy.take_targets(), asked, "{host}");
+        gateway.send(&TestRequest::chat("tollgate-demo")).await.expect(200);
+        assert!(proxy.take_targets().is_empty(), "the demo model is next door");
     }
 }
 
@@ -111,7 +112,7 @@ async fn routes_of_the_environment_take_its_proxy() {
 async fn tokens_are_had_by_the_way_of_their_backend() {
     let simulator = Simulator::start(&[]).await;
     let proxy = Proxy::start(None).await;
-    let clouds = Clouds::open(Duration::from_hours(1)).await;
+    let clouds = CloudMocks::start(Duration::from_hours(1)).await;
     let credentials =
         format!("{{clientID: an-app, tenantID: a-tenant, oidcExchangeToken: {{{}}}}}", clouds.exchange());
     let manifest = by_way_of(&proxy, "")
@@ -127,8 +128,8 @@ async fn tokens_are_had_by_the_way_of_their_backend() {
     let variables: Vec<_> = said.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let gateway =
         Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
-    gateway.send(&Ask::chat("gpt")).await.expect(200);
-    let tokens = clouds.desk.address.to_string();
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200);
+    let tokens = clouds.server.address.to_string();
     // What the provider says of itself, its token, Entra's, and the request.
-    assert_eq!(proxy.asked(), [tokens.clone(), tokens.clone(), tokens, simulator.address()]);
+    assert_eq!(proxy.take_targets(), [tokens.clone(), tokens.clone(), tokens, simulator.address()]);
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
 fn manifest(simulator: &Simulator) -> String {
     GATEWAY.to_owned()
@@ -14,7 +14,8 @@ fn manifest(simulator: &Simulator) -> String {
 }
 
 async fn served(node: &Gateway) {
-    until("an answer", async || (node.send(&Ask::chat("sim")).await.status == 200).then_some(())).await;
+    until("an answer", async || (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
+        .await;
 }
 
 async fn recover(admin: &str, more: &[&str]) -> (i32, String) {
@@ -36,7 +37,7 @@ async fn survivors_go_on_without_the_majority_when_told_twice() {
         served(node).await;
     }
     for place in [3, 2] {
-        cluster.nodes[place].as_ref().unwrap().booked("sim", 4).await;
+        cluster.nodes[place].as_ref().unwrap().ledger_row("sim", 4).await;
     }
     let admin = cluster.nodes[2].as_ref().unwrap().admin.address.to_string();
     let (code, output) = recover(&admin, &["--confirm"]).await;
@@ -47,15 +48,15 @@ async fn survivors_go_on_without_the_majority_when_told_twice() {
     cluster.kill(1);
     let (code, output) = recover(&admin, &[]).await;
     assert!(code == 1 && output.contains("node-1") && output.contains("nothing was changed"), "{output}");
-    assert_eq!(cluster.voting_now().await.len(), 3);
+    assert_eq!(cluster.voter_ids().await.len(), 3);
     let (code, output) = recover(&admin, &["--confirm"]).await;
     assert!(code == 0 && output.contains("counted as spent"), "{output}");
 
     let left = cluster.nodes[2].as_ref().unwrap();
     served(left).await;
-    assert_eq!(left.booked("sim", 5).await["requests"], 5, "the ledger is whole");
-    assert_eq!(left.shown("/v1/nodes").await.as_array().unwrap().len(), 1);
-    assert_eq!(left.shown("/v1/regions").await[0]["voters"], 1);
+    assert_eq!(left.ledger_row("sim", 5).await["requests"], 5, "the ledger is whole");
+    assert_eq!(left.admin_json("/v1/nodes").await.as_array().unwrap().len(), 1);
+    assert_eq!(left.admin_json("/v1/regions").await[0]["voters"], 1);
 }
 
 #[tokio::test]
@@ -73,13 +74,14 @@ async fn a_node_that_starts_without_a_majority_says_so_and_can_be_recovered() {
     let words = ["run", "--data", data, "--cluster", "127.0.0.1:0", "--admin", &at, "--listen", &listen];
     let mut node = Process::start(&words, &[]);
     node.announced("this node is starting: ").await;
-    admin.send(&Ask::get("/healthz")).await.expect(200);
-    assert!(admin.send(&Ask::get("/readyz")).await.expect(503).text().contains("no majority"));
-    client.send(&Ask::chat("sim")).await.expect(503);
+    admin.send(&TestRequest::get("/healthz")).await.expect(200);
+    assert!(admin.send(&TestRequest::get("/readyz")).await.expect(503).text().contains("no majority"));
+    client.send(&TestRequest::chat("sim")).await.expect(503);
 
     let (code, output) = recover(&at, &["--confirm"]).await;
     assert_eq!(code, 0, "{output}");
-    until("an answer", async || (client.send(&Ask::chat("sim")).await.status == 200).then_some(())).await;
+    until("an answer", async || (client.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
+        .await;
 }
 
 #[tokio::test]
@@ -93,7 +95,7 @@ async fn a_node_whose_log_lost_its_end_says_so_and_catches_up() {
     copy(&store, &earlier);
     cluster.restart(1).await;
     served(cluster.nodes[1].as_ref().unwrap()).await;
-    cluster.nodes[1].as_ref().unwrap().booked("sim", 2).await;
+    cluster.nodes[1].as_ref().unwrap().ledger_row("sim", 2).await;
     cluster.kill(1);
     std::fs::remove_dir_all(&store).unwrap();
     copy(&earlier, &store);
@@ -106,5 +108,5 @@ async fn a_node_whose_log_lost_its_end_says_so_and_catches_up() {
         node.process.output()
     );
     served(node).await;
-    assert_eq!(node.booked("sim", 3).await["requests"], 3);
+    assert_eq!(node.ledger_row("sim", 3).await["requests"], 3);
 }

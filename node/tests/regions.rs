@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
 const LIMIT: u64 = 24;
 /// Half of the limit, between two regions.
@@ -19,7 +19,7 @@ async fn start(regions: &[&'static str], more: &str) -> (Simulator, Cluster) {
     );
     let budget = format!("---\nkind: Budget\nmetadata: {{name: each}}\nspec: {spec}\n");
     let routes = route("all", "", &rule("sim", "{name: openai}", ""));
-    let cluster = Cluster::spread(
+    let cluster = Cluster::in_regions(
         regions,
         &[GATEWAY, &openai("openai", &simulator.address()), &routes, &budget].concat(),
     )
@@ -34,7 +34,7 @@ fn node(cluster: &Cluster, place: usize) -> &Gateway {
 async fn lease_from(cluster: &Cluster, places: &[usize], whom: &str) {
     for place in places {
         let from =
-            async || node(cluster, *place).shown("/v1/status").await["cluster"]["wallet"]["from"].take();
+            async || node(cluster, *place).admin_json("/v1/status").await["cluster"]["wallet"]["from"].take();
         until(whom, async || (from().await == whom).then_some(())).await;
     }
 }
@@ -43,7 +43,7 @@ async fn lease_from(cluster: &Cluster, places: &[usize], whom: &str) {
 async fn us(cluster: &Cluster, is_so: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + Duration::from_mins(2);
     loop {
-        let region = node(cluster, 0).shown("/v1/regions").await[1].take();
+        let region = node(cluster, 0).admin_json("/v1/regions").await[1].take();
         if is_so(&region) {
             return region;
         }
@@ -52,8 +52,8 @@ async fn us(cluster: &Cluster, is_so: impl Fn(&Value) -> bool) -> Value {
     }
 }
 
-fn chat(user: &str) -> Ask {
-    Ask::chat("sim").header("x-user", user)
+fn chat(user: &str) -> TestRequest {
+    TestRequest::chat("sim").header("x-user", user)
 }
 
 /// So many answers, from these nodes in turn.
@@ -95,7 +95,7 @@ async fn a_region_goes_on_alone_and_gives_all_back_when_it_shrinks() {
     cluster.kill(0);
     spend(&cluster, &[1, 2, 3], "bob", ADVANCE).await;
     refused(&cluster, 2, "bob", 503).await;
-    node(&cluster, 2).admin.send(&Ask::get("/readyz")).await.expect(200);
+    node(&cluster, 2).admin.send(&TestRequest::get("/readyz")).await.expect(200);
     cluster.kill(1); // It founded the group, and leads it.
     spend(&cluster, &[2, 3], "carol", ADVANCE).await;
 
@@ -108,7 +108,7 @@ async fn a_region_goes_on_alone_and_gives_all_back_when_it_shrinks() {
     us(&cluster, |region| region["quota"].is_null() && region["nodes"] == 2).await;
     spend(&cluster, &[1, 2], "carol", LIMIT - ADVANCE).await;
     refused(&cluster, 0, "carol", 429).await;
-    assert_eq!(node(&cluster, 0).booked("sim", 3 * LIMIT).await["requests"], 3 * LIMIT);
+    assert_eq!(node(&cluster, 0).ledger_row("sim", 3 * LIMIT).await["requests"], 3 * LIMIT);
 }
 
 #[tokio::test]
@@ -149,10 +149,10 @@ async fn a_reserve_needs_no_group() {
     refused(&cluster, 0, "alice", 429).await;
     spend(&cluster, &[1], "alice", 10).await;
     refused(&cluster, 1, "alice", 429).await;
-    assert_eq!(node(&cluster, 1).shown("/v1/budgets").await["budgets"][0]["reserved"]["us"], 10);
-    node(&cluster, 0).booked("sim", LIMIT).await;
+    assert_eq!(node(&cluster, 1).admin_json("/v1/budgets").await["budgets"][0]["reserved"]["us"], 10);
+    node(&cluster, 0).ledger_row("sim", LIMIT).await;
     assert_eq!(
-        node(&cluster, 0).shown("/v1/ledger?region=us&group_by=region").await["rows"][0]["requests"],
+        node(&cluster, 0).admin_json("/v1/ledger?region=us&group_by=region").await["rows"][0]["requests"],
         10
     );
 }

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::skip::skip;
-use tollgate_harness::{Ask, Gateway, Process, until};
+use tollgate_harness::{Gateway, Process, TestRequest, until};
 
 /// The budget in `manifest.yaml`, in requests.
 const LIMIT: u64 = 24;
@@ -69,7 +69,7 @@ async fn check_ledger(nodes: &[Gateway], folder: &Path) {
     let recorded: Value = serde_json::from_slice(&fs::read(folder.join("ledger.json")).unwrap()).unwrap();
     for node in nodes {
         let ledger = until("the ledger", async || {
-            let response = node.admin.send(&Ask::get("/v1/ledger")).await;
+            let response = node.admin.send(&TestRequest::get("/v1/ledger")).await;
             (response.status == 200).then(|| response.json())
         })
         .await;
@@ -83,10 +83,10 @@ async fn check_ledger(nodes: &[Gateway], folder: &Path) {
 /// The regional group serves, and exactly the rest of the budget can be spent.
 async fn check_budget(nodes: &[Gateway]) {
     until("leases from the regional group", async || {
-        (nodes[3].shown("/v1/status").await["cluster"]["wallet"]["from"] == "region").then_some(())
+        (nodes[3].admin_json("/v1/status").await["cluster"]["wallet"]["from"] == "region").then_some(())
     })
     .await;
-    let request = Ask::chat("gpt-5").header("authorization", "Bearer abc");
+    let request = TestRequest::chat("gpt-5").header("authorization", "Bearer abc");
     for (number, node) in (SPENT..LIMIT).zip(nodes.iter().cycle()) {
         until(&format!("request {number}"), async || (node.send(&request).await.status == 200).then_some(()))
             .await;
@@ -99,5 +99,5 @@ async fn check_budget(nodes: &[Gateway]) {
         })
         .await;
     }
-    assert_eq!(nodes[0].booked("gpt-5", LIMIT).await["requests"], LIMIT);
+    assert_eq!(nodes[0].ledger_row("gpt-5", LIMIT).await["requests"], LIMIT);
 }

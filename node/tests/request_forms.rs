@@ -4,7 +4,7 @@ use hyper::body::Bytes;
 use tollgate_harness::formats::Format;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::mock::{Mock, Script, gzip};
-use tollgate_harness::{Ask, Gateway};
+use tollgate_harness::{Gateway, TestRequest};
 
 async fn start() -> (Gateway, Mock) {
     let mock = Mock::start(|_| Script::json(200, Format::Chat.response("hello"))).await;
@@ -33,8 +33,9 @@ async fn a_gzip_body_is_limited_after_decompression() {
         ("zstd", "sk-alice", packed,                           415, "zstd"),
     ];
     for (encoding, key, body, status, word) in rows {
-        let request =
-            Ask { body, ..plain.clone() }.header("content-encoding", encoding).header("x-api-key", key);
+        let request = TestRequest { body, ..plain.clone() }
+            .header("content-encoding", encoding)
+            .header("x-api-key", key);
         assert!(gateway.send(&request).await.expect(status).text().contains(word), "{word}");
         let received = mock.take_requests();
         assert_eq!(received.len(), usize::from(status == 200));
@@ -50,9 +51,9 @@ async fn a_gzip_body_is_limited_after_decompression() {
 async fn a_key_in_the_query_authenticates_and_goes_no_further() {
     let (gateway, mock) = start().await;
     let request = Format::Gemini.request("m", &"word ".repeat(100_000), false);
-    let with_key = |key: &str| Ask { path: format!("{}?key={key}", request.path), ..request.clone() };
-    gateway.send(&Ask::get("/v1beta/models?key=sk-wrong")).await.expect(401);
-    gateway.send(&Ask::get("/v1beta/models?key=sk%2Dalice")).await.expect(200);
+    let with_key = |key: &str| TestRequest { path: format!("{}?key={key}", request.path), ..request.clone() };
+    gateway.send(&TestRequest::get("/v1beta/models?key=sk-wrong")).await.expect(401);
+    gateway.send(&TestRequest::get("/v1beta/models?key=sk%2Dalice")).await.expect(200);
     let line = gateway.logged(&gateway.send(&with_key("sk-alice")).await.expect(200)).await;
     assert_eq!(line["consumer"], "default/alice");
     assert!(!format!("{line} {:?}", mock.take_requests()).contains("sk-alice"));
@@ -63,9 +64,9 @@ async fn a_websocket_client_is_told_to_use_http() {
     let (gateway, _mock) = start().await;
     for path in ["/v1/responses", "/responses"] {
         gateway
-            .send(&Ask::get(path).header("connection", "Upgrade").header("upgrade", "WebSocket"))
+            .send(&TestRequest::get(path).header("connection", "Upgrade").header("upgrade", "WebSocket"))
             .await
             .expect(426);
-        gateway.send(&Ask::get(path)).await.expect(405);
+        gateway.send(&TestRequest::get(path)).await.expect(405);
     }
 }

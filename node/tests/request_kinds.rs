@@ -10,7 +10,7 @@ use tokio::sync::SetOnce;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, route, rule};
 use tollgate_harness::mock::{Mock, Script, Step};
-use tollgate_harness::{Answer, Ask, Gateway, until};
+use tollgate_harness::{Gateway, TestRequest, TestResponse, until};
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -34,21 +34,21 @@ impl Kind {
         }
     }
 
-    fn request(self) -> Ask {
+    fn request(self) -> TestRequest {
         let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "echo"}});
         match self {
-            Self::Model => Ask::chat("gpt").streamed(),
-            Self::Http => Ask::post("/app", "{}"),
-            Self::Mcp => Ask::post("/mcp", call.to_string()),
+            Self::Model => TestRequest::chat("gpt").streamed(),
+            Self::Http => TestRequest::post("/app", "{}"),
+            Self::Mcp => TestRequest::post("/mcp", call.to_string()),
         }
     }
 
-    fn request_as(self, consumer: &str) -> Ask {
+    fn request_as(self, consumer: &str) -> TestRequest {
         self.request().header("authorization", &format!("Bearer sk-{consumer}"))
     }
 
     /// The status of a refusal. MCP reports most refusals of a tool call in its result.
-    fn refusal_status(self, response: &Answer) -> u64 {
+    fn refusal_status(self, response: &TestResponse) -> u64 {
         match self {
             Self::Mcp if response.status == 200 => {
                 response.json()["result"]["_meta"]["tollgate/refusal"]["status"].as_u64().unwrap_or(200)
@@ -83,14 +83,14 @@ impl Setup {
     }
 
     /// Sends a request until it is admitted, since budgets take a moment to reach the cluster.
-    async fn served(&self, request: &Ask) -> Answer {
+    async fn served(&self, request: &TestRequest) -> TestResponse {
         let served = async || Some(self.gateway.send(request).await).filter(is_complete);
         until("a complete response", served).await
     }
 }
 
-fn is_complete(response: &Answer) -> bool {
-    response.status == 200 && !response.cut && response.text().contains(LAST_WORDS)
+fn is_complete(response: &TestResponse) -> bool {
+    response.status == 200 && !response.truncated && response.text().contains(LAST_WORDS)
 }
 
 fn stream(path: &str) -> Script {
@@ -195,7 +195,7 @@ async fn a_request_budget_counts_each_request_once() {
         assert_eq!(kind.refusal_status(&setup.gateway.send(&request).await), 429, "{kind:?}");
         assert_eq!(setup.backend.take_requests().len(), 2, "{kind:?}");
         until("both requests in the ledger", async || {
-            (setup.gateway.shown("/v1/ledger").await["rows"][0]["requests"] == 2).then_some(())
+            (setup.gateway.admin_json("/v1/ledger").await["rows"][0]["requests"] == 2).then_some(())
         })
         .await;
     }
@@ -227,7 +227,7 @@ async fn a_cors_policy_applies_to_the_route_that_it_targets() {
         );
         let setup = Setup::start(&(ALICE.to_owned() + &policy)).await;
         setup.open_gate();
-        let preflight = Ask { method: Method::OPTIONS, ..kind.request() };
+        let preflight = TestRequest { method: Method::OPTIONS, ..kind.request() };
         let preflight = preflight.header("access-control-request-method", "POST");
         for (request, status) in [(preflight, 204), (kind.request_as("alice"), 200), (kind.request(), 401)] {
             let allowed = setup.gateway.send(&request.clone().header("origin", "https://app.example")).await;
@@ -255,14 +255,14 @@ async fn a_draining_node_finishes_its_streams_and_logs_each_request_once() {
 
         setup.gateway.process.terminate();
         until("the drain to start", async || {
-            (setup.gateway.admin.send(&Ask::get("/readyz")).await.status == 503).then_some(())
+            (setup.gateway.admin.send(&TestRequest::get("/readyz")).await.status == 503).then_some(())
         })
         .await;
-        assert_eq!(setup.gateway.shown("/v1/status").await["running_requests"], 1, "{kind:?}");
+        assert_eq!(setup.gateway.admin_json("/v1/status").await["running_requests"], 1, "{kind:?}");
         setup.open_gate();
         let response = running.rest().await;
         assert!(is_complete(&response), "{kind:?}: {response:?}");
-        assert_eq!(setup.gateway.process.ended().await.code(), Some(0), "{kind:?}");
+        assert_eq!(setup.gateway.process.exited().await.code(), Some(0), "{kind:?}");
 
         let (complete, refused) =
             (setup.gateway.logged(&response).await, setup.gateway.logged(&refused).await);

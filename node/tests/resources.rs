@@ -7,7 +7,7 @@ use std::path::Path;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Client, Gateway, Process, Simulator, until};
+use tollgate_harness::{Client, Gateway, Process, Simulator, TestRequest, until};
 
 const KEY: &str = "key-of-the-backend";
 
@@ -27,7 +27,7 @@ async fn tollgate(gateway: &Client, arguments: &[&str]) -> (i32, String) {
 
 async fn listed(client: &Client, model: &str, is_there: bool) {
     until(model, async || {
-        let answer = client.send(&Ask::get("/v1/models")).await;
+        let answer = client.send(&TestRequest::get("/v1/models")).await;
         (answer.text().contains(model) == is_there).then_some(())
     })
     .await;
@@ -71,10 +71,10 @@ async fn what_is_applied_is_served_on_every_node() {
     // Before any call: afterwards the ledger names the model that served.
     assert!(!is_in_files(&data, b"from-a-variable"));
     // At once where it was applied, and soon on the other one; what was made of the environment is gone.
-    first.send(&Ask::chat("model")).await.expect(200);
+    first.send(&TestRequest::chat("model")).await.expect(200);
     assert_eq!(simulator.model("from-a-variable").await["requests"], 1);
     listed(&second.client, "tollgate-demo", false).await;
-    second.send(&Ask::chat("model")).await.expect(200);
+    second.send(&TestRequest::chat("model")).await.expect(200);
     let (code, output) = tollgate(&second.admin, &["apply", "-f", file]).await;
     assert!(code == 0 && output.contains("AIGatewayRoute default/all unchanged"), "{output}");
 
@@ -101,7 +101,7 @@ async fn what_is_applied_is_served_on_every_node() {
 #[tokio::test]
 async fn a_budget_alone_takes_no_route_away() {
     let gateway = Gateway::with(Settings::default()).await;
-    let ask = Ask::chat("tollgate-demo").with("max_tokens", 8);
+    let ask = TestRequest::chat("tollgate-demo").with("max_tokens", 8);
     gateway.send(&ask).await.expect(200);
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("budget.yaml");
@@ -127,21 +127,21 @@ async fn a_node_that_comes_back_serves_what_the_store_has() {
     let text = manifest(&simulator, "first");
     let settings = Settings { manifest: &text, variables: &variables, ..Settings::default() };
     let mut gateway = Gateway::with(settings).await;
-    gateway.send(&Ask::chat("model")).await.expect(200);
+    gateway.send(&TestRequest::chat("model")).await.expect(200);
     // A version that can't serve does not replace the one that does, after a restart neither.
     fs::write(gateway.file(), text.replace("name: one, model", "name: absent, model")).unwrap();
     until("the problem", async || {
-        let status = gateway.shown("/v1/resources/AIGatewayRoute/default/all").await;
+        let status = gateway.admin_json("/v1/resources/AIGatewayRoute/default/all").await;
         (status["status"] == "rejected: the last good version serves").then_some(())
     })
     .await;
     gateway.process.terminate();
-    gateway.process.ended().await;
+    gateway.process.exited().await;
 
     let gateway = Gateway::with(Settings { variables: &variables, ..Settings::default() }).await;
-    gateway.send(&Ask::chat("model")).await.expect(200);
+    gateway.send(&TestRequest::chat("model")).await.expect(200);
     assert_eq!(simulator.model("first").await["requests"], 2);
-    let shown = gateway.shown("/v1/resources/AIGatewayRoute/default/all").await;
+    let shown = gateway.admin_json("/v1/resources/AIGatewayRoute/default/all").await;
     assert_eq!(
         (&shown["source"], shown["problems"].as_array().unwrap().len()),
         (&"files".into(), 1),
@@ -155,8 +155,8 @@ async fn what_can_not_be_taken_changes_nothing_and_says_why() {
     let simulator = Simulator::start(&[]).await;
     let text = manifest(&simulator, "first");
     let gateway = Gateway::start(&text).await;
-    let yaml = |ask: Ask| ask.header("content-type", "application/yaml");
-    let put = |text: &str| Ask::post("/v1/resources", text.to_owned());
+    let yaml = |ask: TestRequest| ask.header("content-type", "application/yaml");
+    let put = |text: &str| TestRequest::post("/v1/resources", text.to_owned());
     let map =
         |name: &str| format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{a: b}}\n");
     let dangling = route("new", "", &rule("other", "{name: absent}", ""));
@@ -170,17 +170,17 @@ async fn what_can_not_be_taken_changes_nothing_and_says_why() {
         (yaml(put("# nothing\n")),                    400,    "at least one resource"),
         (put(&map("m")).header("content-type", ""),   415,    "application/yaml"),
         (put(&map("m")).header("content-type", "text/plain"), 415, "text/plain"),
-        (Ask::get("/v1/resources/secret/default/absent"), 404, "there is no"),
-        (Ask::get("/v1/resources?kin=secret"),        400,    "`kin`"),
+        (TestRequest::get("/v1/resources/secret/default/absent"), 404, "there is no"),
+        (TestRequest::get("/v1/resources?kin=secret"),        400,    "`kin`"),
     ];
     for (ask, status, word) in rows {
         let answer = gateway.admin.send(&ask).await;
         assert!(answer.status == status && answer.text().contains(word), "{word}: {answer:?}");
     }
-    let all = gateway.shown("/v1/resources").await;
+    let all = gateway.admin_json("/v1/resources").await;
     assert!(!all.to_string().contains("\"m\"") && !all.to_string().contains(KEY), "{all}");
     gateway.admin.send(&yaml(put(&map("m")))).await.expect(200);
-    assert_eq!(gateway.shown("/v1/resources?kind=configmaps").await["resources"][0]["name"], "m");
+    assert_eq!(gateway.admin_json("/v1/resources?kind=configmaps").await["resources"][0]["name"], "m");
 
     // Commands say it with their exit code.
     let folder = tempfile::tempdir().unwrap();
@@ -218,7 +218,7 @@ async fn a_revoked_key_is_refused_everywhere() {
         assert_eq!(code, 0, "{output}");
     };
     let status = async |node: &Gateway, key: &str| {
-        node.send(&Ask::chat("model").header("authorization", &format!("Bearer {key}"))).await.status
+        node.send(&TestRequest::chat("model").header("authorization", &format!("Bearer {key}"))).await.status
     };
     apply(nodes[0], &both).await;
     for node in &nodes {

@@ -1,7 +1,7 @@
 //! A node that runs out of what its machine lends it goes on when there is some again.
 
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// Without free file descriptors no connection can be accepted. Who waits meanwhile is served afterwards, on both doors.
 #[tokio::test]
@@ -11,13 +11,13 @@ async fn connections_are_accepted_again_when_there_are_files_again() {
         + &openai("one", &simulator.address())
         + &route("all", "", &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
-    gateway.send(&Ask::chat("gpt")).await.expect(200);
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200);
 
     gateway.process.limit_files(1);
     let (client, admin) = (gateway.client, gateway.admin);
     let waiting = [
-        tokio::spawn(async move { client.send(&Ask::get("/v1/models")).await }),
-        tokio::spawn(async move { admin.send(&Ask::get("/readyz")).await }),
+        tokio::spawn(async move { client.send(&TestRequest::get("/v1/models")).await }),
+        tokio::spawn(async move { admin.send(&TestRequest::get("/readyz")).await }),
     ];
     until("the admin door to be short of files", async || {
         gateway.process.output().contains("could not accept a connection").then_some(())
@@ -29,5 +29,5 @@ async fn connections_are_accepted_again_when_there_are_files_again() {
     for one in waiting {
         one.await.expect("it does not panic").expect(200);
     }
-    gateway.send(&Ask::chat("gpt")).await.expect(200);
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200);
 }

@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use tollgate_harness::canned::{Canned, Then};
-use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// A thousand tokens read are a tenth of a cent, a search in the web is a cent, and one in files a quarter.
 const PRICES: &str = "---
@@ -78,29 +78,29 @@ async fn searches_are_in_the_bill() {
     let (claude, gpt, gemini) = (message(3), response(), [generated()]);
     let generate = |model: &str, method: &str| {
         let contents = json!({"contents": [{"role": "user", "parts": [{"text": "Look it up."}]}]});
-        Ask::post(&format!("/v1beta/models/{model}:{method}"), contents.to_string())
+        TestRequest::post(&format!("/v1beta/models/{model}:{method}"), contents.to_string())
     };
     #[rustfmt::skip]
     let cases = [
         // model,       the provider's answer,                 request,                                         cost in nano-dollars
-        ("claude",      answer(&claude, false),                Ask::messages("claude"),                         31_000_000),
-        ("claude-live", answer(&claude[1..], true),            Ask::messages("claude-live").streamed(),         31_000_000),
-        ("claude-chat", answer(&claude, false),                Ask::chat("claude-chat"),                        31_000_000),
-        ("claude-chat-live", answer(&claude[1..], true),       Ask::chat("claude-chat-live").streamed(),        31_000_000),
-        ("gpt",         answer(&gpt, false),                   Ask::responses("gpt"),                           13_500_000),
-        ("gpt-live",    answer(&gpt[1..], true),               Ask::responses("gpt-live").streamed(),           13_500_000),
+        ("claude",      answer(&claude, false),                TestRequest::messages("claude"),                         31_000_000),
+        ("claude-live", answer(&claude[1..], true),            TestRequest::messages("claude-live").streamed(),         31_000_000),
+        ("claude-chat", answer(&claude, false),                TestRequest::chat("claude-chat"),                        31_000_000),
+        ("claude-chat-live", answer(&claude[1..], true),       TestRequest::chat("claude-chat-live").streamed(),        31_000_000),
+        ("gpt",         answer(&gpt, false),                   TestRequest::responses("gpt"),                           13_500_000),
+        ("gpt-live",    answer(&gpt[1..], true),               TestRequest::responses("gpt-live").streamed(),           13_500_000),
         ("gemini",      answer(&gemini, false),                generate("gemini", "generateContent"),           21_000_000),
         ("gemini-live", answer(&gemini, true),                 generate("gemini-live", "streamGenerateContent?alt=sse"), 21_000_000),
     ];
     let (mut manifest, mut rules, mut upstreams) = (GATEWAY.to_owned() + PRICES, String::new(), Vec::new());
     for (model, answer, ..) in &cases {
-        let upstream = Canned::start(answer, Then::Silence).await;
+        let upstream = Canned::start(answer, Then::Stall).await;
         manifest += &match model.split('-').next().unwrap() {
             "claude" => anthropic(model, &upstream.address),
             "gpt" => openai(model, &upstream.address),
             _ => {
                 backend(model, "{name: GCPVertexAI, prefix: v1beta}", &upstream.address)
-                    + &key(model, KeyOf::OpenAi, "key-of-the-backend")
+                    + &key(model, KeyKind::OpenAi, "key-of-the-backend")
             }
         };
         rules += &rule(model, &format!("{{name: {model}}}"), "");
@@ -113,7 +113,7 @@ async fn searches_are_in_the_bill() {
             let told: f64 = answer.header("x-tollgate-cost-usd").unwrap().parse().unwrap();
             assert!((told * 1e9 - f64::from(*cost)).abs() < 1.0, "{model}: {answer:?}");
         }
-        let row = gateway.booked(model, 1).await;
+        let row = gateway.ledger_row(model, 1).await;
         assert_eq!((&row["cost_nano_usd"], &row["estimated_requests"]), (&json!(cost), &json!(0)), "{row}");
         assert_eq!(row["usage"]["total"], 1_005, "searches are no tokens: {row}");
     }
@@ -136,15 +136,15 @@ spec: {unit: cost, limit: \"0.01 USD\", window: {lifetime: true}, match: {models
         + &route("all", "", &rules);
     let gateway = Gateway::start(&manifest).await;
     until("the budget to be kept", async || {
-        (gateway.send(&Ask::responses("gpt")).await.status == 200).then_some(())
+        (gateway.send(&TestRequest::responses("gpt")).await.status == 200).then_some(())
     })
     .await;
-    let searching = Ask::responses("gpt").with("tools", json!([{"type": "web_search"}]));
+    let searching = TestRequest::responses("gpt").with("tools", json!([{"type": "web_search"}]));
     let refused = gateway.send(&searching).await.expect(429);
     assert!(
         refused.text().contains("Budget default/cent"),
         "a search is a cent, and what it finds: {refused:?}"
     );
     gateway.send(&searching.with("max_tool_calls", 0)).await.expect(200);
-    gateway.send(&Ask::responses("gpt")).await.expect(200);
+    gateway.send(&TestRequest::responses("gpt")).await.expect(200);
 }

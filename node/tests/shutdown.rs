@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
 /// Longer than any test waits: a gateway that exits has not waited for these timeouts.
 const NO_TIMEOUTS: [&str; 4] = ["--drain-timeout", "3600", "--client-timeout", "3600"];
@@ -26,15 +26,15 @@ async fn bed(arguments: &[&str]) -> (Gateway, Simulator) {
 #[tokio::test]
 async fn running_answers_finish_and_nothing_new_begins() {
     let (mut gateway, simulator) = bed(&NO_TIMEOUTS).await;
-    assert_eq!(gateway.admin.send(&Ask::get("/readyz")).await.status, 200);
+    assert_eq!(gateway.admin.send(&TestRequest::get("/readyz")).await.status, 200);
     let idle = TcpStream::connect(gateway.client.address).await.unwrap();
-    let slow = Ask::chat("gpt").streamed().simulate("tokens=150,slow=60ms");
+    let slow = TestRequest::chat("gpt").streamed().simulate("tokens=150,slow=60ms");
     let mut flowing = gateway.client.open(&slow).await;
-    flowing.piece().await.unwrap().unwrap();
+    flowing.next_chunk().await.unwrap().unwrap();
 
     gateway.process.terminate();
     let not_ready = until("readiness to go", async || {
-        let ready = gateway.admin.send(&Ask::get("/readyz")).await;
+        let ready = gateway.admin.send(&TestRequest::get("/readyz")).await;
         (ready.status == 503).then_some(ready)
     })
     .await;
@@ -43,13 +43,13 @@ async fn running_answers_finish_and_nothing_new_begins() {
         TcpStream::connect(gateway.client.address).await.is_err().then_some(())
     })
     .await;
-    assert_eq!(gateway.admin.send(&Ask::get("/healthz")).await.status, 200);
-    assert_eq!(gateway.shown("/v1/status").await["draining"], true);
+    assert_eq!(gateway.admin.send(&TestRequest::get("/healthz")).await.status, 200);
+    assert_eq!(gateway.admin_json("/v1/status").await["draining"], true);
     assert_eq!(simulator.model("gpt").await["open_streams"], 1, "while the stream still runs");
 
     let answer = flowing.rest().await;
-    assert!(!answer.cut && answer.text().ends_with("data: [DONE]\n\n"), "{answer:?}");
-    let status = gateway.process.ended().await;
+    assert!(!answer.truncated && answer.text().ends_with("data: [DONE]\n\n"), "{answer:?}");
+    let status = gateway.process.exited().await;
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
     drop(idle);
     let line = gateway.logged_where(|line| line["original_model"] == "gpt").await;
@@ -61,13 +61,13 @@ async fn what_does_not_finish_is_cut_off() {
     let (mut gateway, _simulator) = bed(&["--drain-timeout", "1"]).await;
     // It takes 25 s, so it would finish within the default drain timeout.
     let mut flowing =
-        gateway.client.open(&Ask::chat("gpt").streamed().simulate("tokens=250,slow=100ms")).await;
-    flowing.piece().await.unwrap().unwrap();
+        gateway.client.open(&TestRequest::chat("gpt").streamed().simulate("tokens=250,slow=100ms")).await;
+    flowing.next_chunk().await.unwrap().unwrap();
     let told = Instant::now();
     gateway.process.terminate();
     let answer = flowing.rest().await;
-    assert!(answer.cut && !answer.text().contains("[DONE]"), "{answer:?}");
-    let status = gateway.process.ended().await;
+    assert!(answer.truncated && !answer.text().contains("[DONE]"), "{answer:?}");
+    let status = gateway.process.exited().await;
     let took = told.elapsed();
     assert!(took >= Duration::from_millis(900), "{took:?}");
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
@@ -89,9 +89,9 @@ async fn connections_without_a_request_hold_up_nobody() {
         stream.write_all(sent.as_bytes()).await.unwrap();
         open.push(stream);
     }
-    gateway.send(&Ask::chat("gpt")).await.expect(200); // By now it has read what came before.
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200); // By now it has read what came before.
     gateway.process.terminate();
-    let status = gateway.process.ended().await;
+    let status = gateway.process.exited().await;
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
     drop(open);
 }
@@ -107,10 +107,10 @@ async fn a_log_that_nobody_reads_holds_up_nobody() {
         bed(&[&NO_TIMEOUTS[..], &["--access-log", pipe.to_str().unwrap()]].concat()).await;
     let long = format!("/{}", "x".repeat(8_000));
     for _ in 0..40 {
-        gateway.send(&Ask::get(&long)).await.expect(404); // 320 kB of lines: more than a pipe holds.
+        gateway.send(&TestRequest::get(&long)).await.expect(404); // 320 kB of lines: more than a pipe holds.
     }
     gateway.process.terminate();
-    let status = gateway.process.ended().await;
+    let status = gateway.process.exited().await;
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
     drop(unread);
 }
@@ -138,6 +138,6 @@ async fn a_node_that_waits_to_be_let_in_can_be_stopped() {
     let mut waits = Process::start(&[&arguments[..], &joins].concat(), &[]);
     waits.announced("waiting to join the cluster").await;
     waits.terminate();
-    assert_eq!(waits.ended().await.code(), Some(1));
+    assert_eq!(waits.exited().await.code(), Some(1));
     assert!(waits.output().contains("stopped before"), "{}", waits.output());
 }

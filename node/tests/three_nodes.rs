@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Answer, Ask, Client, Simulator, until};
+use tollgate_harness::{Client, Simulator, TestRequest, TestResponse, until};
 
 const LIMIT: u64 = 100_000;
 /// Of the budget, what must have been spent when all were refused for good.
@@ -33,10 +33,10 @@ fn manifest(simulator: &Simulator) -> String {
 }
 
 /// A request of some size, streamed or not.
-fn ask(number: u64) -> Ask {
+fn ask(number: u64) -> TestRequest {
     let tokens = 20 + number * 7919 % 380;
-    let ask = Ask::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
-    if number.is_multiple_of(2) { ask.streamed().showing_usage() } else { ask }
+    let ask = TestRequest::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
+    if number.is_multiple_of(2) { ask.streamed().include_usage() } else { ask }
 }
 
 /// Sends to one node after the other until one says that all is spent. How many were served.
@@ -55,7 +55,7 @@ async fn client(number: u64, nodes: Arc<[Client]>, served: Arc<AtomicU64>) {
 }
 
 /// Nothing comes any more: the budget is never whole again.
-fn is_final(answer: &Answer) -> bool {
+fn is_final(answer: &TestResponse) -> bool {
     answer.status == 429 && answer.json()["error"]["code"] == "insufficient_quota"
 }
 
@@ -145,10 +145,10 @@ struct Told {
 
 async fn told(cluster: &Cluster) -> Told {
     let node = cluster.running().next().unwrap();
-    let rows = node.shown("/v1/ledger").await["rows"].take();
+    let rows = node.admin_json("/v1/ledger").await["rows"].take();
     let rows = rows.as_array().unwrap();
     let sum = |field: &str| rows.iter().map(|row| number(&row[field]["total"])).sum();
-    let budgets = node.shown("/v1/budgets").await;
+    let budgets = node.admin_json("/v1/budgets").await;
     let spent = number(&budgets["budgets"][0]["buckets"][0]["spent"]);
     Told { total: sum("usage"), unknown: sum("unknown_usage"), spent }
 }

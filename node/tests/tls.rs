@@ -10,9 +10,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use tollgate_harness::client::{open_over, send_h2_over};
-use tollgate_harness::manifest::{GATEWAY, KeyOf, key, openai, route, rule};
-use tollgate_harness::tls::{Authority, Front, Identity, indented};
-use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, key, openai, route, rule};
+use tollgate_harness::tls::{Authority, Identity, TlsTerminator, indented};
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
 fn secret(name: &str, identity: &Identity) -> String {
     format!(
@@ -77,10 +77,10 @@ async fn clients_may_use_tls_on_the_same_port() {
     };
     let gateway = Gateway::start(&manifest(&authority.sign(&["gateway.test"]))).await;
 
-    gateway.send(&Ask::chat("gpt")).await.expect(200); // Clear text.
-    gateway.client.send_h2(&Ask::chat("gpt")).await.expect(200);
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200); // Clear text.
+    gateway.client.send_h2(&TestRequest::chat("gpt")).await.expect(200);
     for name in ["gateway.test", "a.gateway.test"] {
-        let ask = Ask::chat("gpt").streamed().header("host", name);
+        let ask = TestRequest::chat("gpt").streamed().header("host", name);
         let stream = connect(&gateway, &authority.connector(&["http/1.1"]), name).await.unwrap();
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
         let answer = open_over(stream, &ask).await.rest().await.expect(200);
@@ -88,7 +88,7 @@ async fn clients_may_use_tls_on_the_same_port() {
 
         let stream = connect(&gateway, &authority.connector(&["h2", "http/1.1"]), name).await.unwrap();
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
-        send_h2_over(stream, &Ask::chat("gpt").header("host", name)).await.expect(200);
+        send_h2_over(stream, &TestRequest::chat("gpt").header("host", name)).await.expect(200);
     }
     let mut stream = connect(&gateway, &authority.connector(&["http/1.1"]), "gateway.test").await.unwrap();
     let upload =
@@ -109,12 +109,16 @@ async fn clients_may_use_tls_on_the_same_port() {
         connect(&gateway, &next.connector(&["http/1.1"]), "gateway.test").await.ok()
     })
     .await;
-    open_over(stream, &Ask::chat("gpt").header("host", "gateway.test")).await.rest().await.expect(200);
+    open_over(stream, &TestRequest::chat("gpt").header("host", "gateway.test"))
+        .await
+        .rest()
+        .await
+        .expect(200);
     assert!(
         connect(&gateway, &authority.connector(&[]), "gateway.test").await.is_err(),
         "the old one is gone"
     );
-    open_over(kept, &Ask::chat("gpt").header("host", "gateway.test")).await.rest().await.expect(200);
+    open_over(kept, &TestRequest::chat("gpt").header("host", "gateway.test")).await.rest().await.expect(200);
 }
 
 /// Neither a broken certificate nor a broken authority takes away what served before it; both are told.
@@ -123,7 +127,7 @@ async fn bad_certificates_are_told_and_the_last_good_ones_serve() {
     let simulator = Simulator::start(&[]).await;
     let authority = Authority::new();
     let good = authority.sign(&["gateway.test"]);
-    let front = Front::start(&authority.sign(&["up.test"]), &simulator, &[]).await;
+    let front = TlsTerminator::start(&authority.sign(&["up.test"]), &simulator, &[]).await;
     let https =
         "port: 1975}, {name: https, protocol: HTTPS, port: 8443, tls: {certificateRefs: [{name: cert}]}}]";
     let gateway_with_tls = GATEWAY.replace("port: 1975}]", https);
@@ -137,7 +141,7 @@ async fn bad_certificates_are_told_and_the_last_good_ones_serve() {
                 indented(roots)
             )
             + &backend("one", front.port, validation)
-            + &key("one", KeyOf::OpenAi, "k")
+            + &key("one", KeyKind::OpenAi, "k")
             + &route("all", "", &rule(model, "{name: one}", ""))
     };
     let gateway = Gateway::start(&manifest(&good, &authority.pem(), "model-0")).await;
@@ -162,16 +166,20 @@ async fn bad_certificates_are_told_and_the_last_good_ones_serve() {
         fs::write(&file, manifest(&identity, roots, &model)).unwrap();
         let (code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
         assert!(code == 1 && output.contains(told), "{told}: {output}");
-        until(&model, async || (gateway.send(&Ask::chat(&model)).await.status == 200).then_some(())).await;
+        until(&model, async || (gateway.send(&TestRequest::chat(&model)).await.status == 200).then_some(()))
+            .await;
         let stream = connect(&gateway, &authority.connector(&["http/1.1"]), "gateway.test").await.unwrap();
-        open_over(stream, &Ask::chat(&model)).await.rest().await.expect(200);
-        let problems = gateway.shown("/v1/status").await["config"]["problems"].to_string();
+        open_over(stream, &TestRequest::chat(&model)).await.rest().await.expect(200);
+        let problems = gateway.admin_json("/v1/status").await["config"]["problems"].to_string();
         assert!(problems.contains(told) && !problems.contains("PRIVATE"), "{told}: {problems}");
     }
 
     let untyped = manifest(&good, &ca, "model-7").replace("type: kubernetes.io/tls\n", "");
     fs::write(&file, untyped).unwrap();
-    until("model-7", async || (gateway.send(&Ask::chat("model-7")).await.status == 200).then_some(())).await;
+    until("model-7", async || {
+        (gateway.send(&TestRequest::chat("model-7")).await.status == 200).then_some(())
+    })
+    .await;
     connect(&gateway, &authority.connector(&[]), "gateway.test").await.expect("its type was forgotten");
 }
 
@@ -180,7 +188,7 @@ async fn upstreams_are_called_by_tls_and_their_names_are_checked() {
     let simulator = Simulator::start(&[]).await;
     let authority = Authority::new();
     let stranger = Authority::new();
-    let front = Front::start(&authority.sign(&["up.test", "alt.test"]), &simulator, &[]).await;
+    let front = TlsTerminator::start(&authority.sign(&["up.test", "alt.test"]), &simulator, &[]).await;
     let config_map = |name: &str, authority: &Authority| {
         format!(
             "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata:\n  ca.crt: |\n{}",
@@ -200,15 +208,15 @@ async fn upstreams_are_called_by_tls_and_their_names_are_checked() {
     let mut manifest = GATEWAY.to_owned() + &config_map("ca", &authority) + &config_map("strange", &stranger);
     for (name, validation, ..) in cases {
         manifest += &backend(name, front.port, validation);
-        manifest += &key(name, KeyOf::OpenAi, "k");
+        manifest += &key(name, KeyKind::OpenAi, "k");
         manifest += &route(name, "", &rule(name, &format!("{{name: {name}}}"), ""));
     }
     let gateway = Gateway::start(&manifest).await;
     for (name, _, status, why) in cases {
-        let answer = gateway.send(&Ask::chat(name).streamed()).await;
+        let answer = gateway.send(&TestRequest::chat(name).streamed()).await;
         assert_eq!(answer.status, status, "{name}: {why}: {answer:?}");
         assert!(status == 200 || answer.text().contains("its certificate is"), "{name}: {answer:?}");
-        assert_eq!(simulator.asked(name).await, u64::from(status == 200), "{name}: {why}");
+        assert_eq!(simulator.request_count(name).await, u64::from(status == 200), "{name}: {why}");
     }
 }
 
@@ -218,8 +226,8 @@ async fn upstreams_choose_their_version_of_http() {
     let simulator = Simulator::start(&[]).await;
     let authority = Authority::new();
     let identity = authority.sign(&["up.test"]);
-    let both = Front::start(&identity, &simulator, &["h2", "http/1.1"]).await;
-    let old = Front::start(&identity, &simulator, &["http/1.1"]).await;
+    let both = TlsTerminator::start(&identity, &simulator, &["h2", "http/1.1"]).await;
+    let old = TlsTerminator::start(&identity, &simulator, &["http/1.1"]).await;
     let validation = "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: ca}], hostname: up.test";
     let not_offered = format!("{validation}}}\n  options: {{tollgate.dev/alpn: http/1.1");
     #[rustfmt::skip]
@@ -236,21 +244,21 @@ async fn upstreams_choose_their_version_of_http() {
         );
     for (name, port, validation, _) in cases {
         manifest += &backend(name, port, validation);
-        manifest += &key(name, KeyOf::OpenAi, "k");
+        manifest += &key(name, KeyKind::OpenAi, "k");
         manifest += &route(name, "", &rule(name, &format!("{{name: {name}}}"), ""));
     }
     let gateway = Gateway::start(&manifest).await;
     for (model, _, _, version) in cases {
         for stream in [false, true] {
-            gateway.send(&Ask::chat(model).with("stream", stream)).await.expect(200);
+            gateway.send(&TestRequest::chat(model).with("stream", stream)).await.expect(200);
             assert_eq!(simulator.last_request().await["version"], version, "{model}");
         }
     }
     // Each holds its place on a connection until it has ended: with one connection a worker, the last ones would not begin.
-    let slow = Ask::chat("both").streamed().simulate("stall@2");
+    let slow = TestRequest::chat("both").streamed().simulate("stall@2");
     let begun = futures_util::future::join_all((0..700).map(async |_| {
         let mut flowing = gateway.client.open(&slow).await;
-        flowing.piece().await.unwrap().unwrap();
+        flowing.next_chunk().await.unwrap().unwrap();
         flowing
     }));
     assert_eq!(begun.await.len(), 700);

@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 
 use tollgate_harness::child::Server;
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::desk::Desk;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::GATEWAY;
 use tollgate_harness::python::Venv;
 use tollgate_harness::skip::{PYTHON, skip};
+use tollgate_harness::stub::StubServer;
 use tollgate_harness::tokens::{key_pair, keys, token};
-use tollgate_harness::{Answer, Ask, Gateway, until};
+use tollgate_harness::{Gateway, TestRequest, TestResponse, until};
 
 const VERSION: &str = "2025-11-25";
 
@@ -53,21 +53,21 @@ fn route(spec: &str, backends: &[&str]) -> String {
 }
 
 /// A message of an agent.
-fn message(method: &str, params: &Value) -> Ask {
+fn message(method: &str, params: &Value) -> TestRequest {
     let id = (!method.starts_with("notifications/")).then_some(1);
     let mut body = json!({"jsonrpc": "2.0", "method": method, "params": params});
     if let Some(id) = id {
         body["id"] = id.into();
     }
-    Ask::post("/mcp", body.to_string()).header("accept", "application/json, text/event-stream")
+    TestRequest::post("/mcp", body.to_string()).header("accept", "application/json, text/event-stream")
 }
 
-fn call(tool: &str, arguments: &Value) -> Ask {
+fn call(tool: &str, arguments: &Value) -> TestRequest {
     message("tools/call", &json!({"name": tool, "arguments": arguments}))
 }
 
 /// The last message of an answer, whether it came alone or in a stream.
-fn told(answer: &Answer) -> Value {
+fn told(answer: &TestResponse) -> Value {
     match answer.header("content-type") {
         Some("text/event-stream") => answer.events().last().unwrap().json(),
         _ => answer.json(),
@@ -91,7 +91,7 @@ impl Agent {
         agent
     }
 
-    async fn send(&self, gateway: &Gateway, mut ask: Ask) -> Answer {
+    async fn send(&self, gateway: &Gateway, mut ask: TestRequest) -> TestResponse {
         if !self.session.is_empty() {
             ask = ask.header("mcp-session-id", &self.session).header("mcp-protocol-version", VERSION);
         }
@@ -151,7 +151,7 @@ async fn several_servers_are_one_and_a_dead_one_holds_up_nobody() {
 
     let other = gateway.send(&message("tools/list", &json!({})).header("mcp-session-id", "made-up")).await;
     assert_eq!(told(&other.expect(404))["error"]["code"], -32_001);
-    let broken = Ask::post("/mcp", "{\"jsonrpc\":\"2.0\",");
+    let broken = TestRequest::post("/mcp", "{\"jsonrpc\":\"2.0\",");
     assert_eq!(told(&gateway.send(&broken).await.expect(400))["error"]["code"], -32_700);
     let page = message("ping", &json!({})).header("origin", "http://evil.example");
     gateway.send(&page).await.expect(403);
@@ -200,7 +200,7 @@ async fn calls_are_paid_for_by_who_makes_them() {
     assert!(!headers.contains("key-of-bob"), "{headers}");
 
     let booked = until("the ledger", async || {
-        let ledger = gateway.shown("/v1/ledger").await;
+        let ledger = gateway.admin_json("/v1/ledger").await;
         let rows = ledger["rows"].as_array().unwrap().iter().filter(|row| row["model"] == "echo");
         let rows: Vec<_> = rows
             .map(|row| json!([row["consumer"], row["backend"], row["requests"], row["cost_usd"]]))
@@ -218,7 +218,7 @@ async fn calls_are_paid_for_by_who_makes_them() {
     let wait = wait.header("authorization", "Bearer key-of-bob");
     let left = tokio::time::timeout(Duration::from_secs(5), gateway.send(&wait)).await;
     assert!(left.is_err(), "{left:?}");
-    gateway.booked("wait", 1).await;
+    gateway.ledger_row("wait", 1).await;
     let metrics = gateway.metrics().await;
     assert!(
         metrics.contains("mcp_method_count_total{mcp_method_name=\"tools/call\",status=\"success\""),
@@ -249,8 +249,8 @@ async fn users_prove_themselves_and_their_tokens_stay_here() {
     };
     let pair = key_pair();
     let set = keys(&pair).to_string();
-    let issuer = Desk::open(move |asked| {
-        let path = asked.what.split(' ').nth(1).unwrap_or_default();
+    let issuer = StubServer::start(move |asked| {
+        let path = asked.method_and_path.split(' ').nth(1).unwrap_or_default();
         match path {
             "/keys" => (200, set.clone()),
             "/token" if asked.body.contains("token-exchange") && asked.body.contains("actor_token=ey") => {
@@ -286,10 +286,13 @@ async fn users_prove_themselves_and_their_tokens_stay_here() {
     let metadata = "/.well-known/oauth-protected-resource/mcp";
     let challenge = nobody.header("www-authenticate").unwrap();
     assert!(challenge.contains(&format!("resource_metadata=\"http://tools.test{metadata}\"")), "{challenge}");
-    let resource = gateway.send(&Ask::get(metadata)).await.expect(200).json();
+    let resource = gateway.send(&TestRequest::get(metadata)).await.expect(200).json();
     assert_eq!(resource["authorization_servers"], json!([url]));
-    let of_issuer =
-        gateway.send(&Ask::get("/.well-known/oauth-authorization-server/mcp")).await.expect(200).json();
+    let of_issuer = gateway
+        .send(&TestRequest::get("/.well-known/oauth-authorization-server/mcp"))
+        .await
+        .expect(200)
+        .json();
     assert_eq!(of_issuer["issuer"], json!(url));
 
     let claims = |scope: &str| json!({"iss": url, "aud": "tools", "sub": "ann", "exp": 4_000_000_000_u64, "scope": scope});
@@ -341,7 +344,7 @@ async fn programs_are_run_and_started_again() {
     let who = agent.call(&gateway, "my-shell__who", json!({})).await;
     assert_eq!(who, ("me".to_owned(), false), "it gets the variables of its entry, and not the node's");
     let indented = r#"{"jsonrpc":"2.0","params":{"name":"my-shell__who","arguments":{"a":|1|}},"id":1,|"method":"tools/call"}"#;
-    let raw = |body: String| Ask { body: body.into(), ..call("", &json!({})) };
+    let raw = |body: String| TestRequest { body: body.into(), ..call("", &json!({})) };
     let answer = told(&agent.send(&gateway, raw(indented.replace('|', "\r\n"))).await);
     assert_eq!(answer["result"]["content"][0]["text"], "me", "a message with line breaks stays one message");
     agent.send(&gateway, raw(indented.replace('|', "").replace(r#""id":1,"#, ""))).await.expect(400);

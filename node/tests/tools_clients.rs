@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use tollgate_harness::child::Server;
-use tollgate_harness::install::finish;
+use tollgate_harness::install::run_with_timeout;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
 use tollgate_harness::npm::{CLAUDE_CODE, CODEX, NPM, Packages};
 use tollgate_harness::python::Venv;
@@ -97,7 +97,8 @@ impl Bed {
     /// What the ledger has of calls of tools, as soon as it has so many: consumer, tool, server, calls.
     async fn booked(&self, calls: u64) -> Value {
         until(&format!("{calls} calls in the ledger"), async || {
-            let rows = self.gateway.shown("/v1/ledger?group_by=consumer,model,backend").await["rows"].take();
+            let rows =
+                self.gateway.admin_json("/v1/ledger?group_by=consumer,model,backend").await["rows"].take();
             let rows = rows.as_array().unwrap().iter();
             let of_tools = rows.filter(|row| !MODELS.iter().any(|model| row["model"] == *model));
             let booked: Vec<_> = of_tools
@@ -124,7 +125,7 @@ spec: {{endpoints: [{{ip: {{address: 127.0.0.1, port: {port}}}}}]}}
 
 /// What a client wrote, which must have ended well.
 fn said(command: &mut Command) -> String {
-    let output = finish(command, TIMEOUT).unwrap();
+    let output = run_with_timeout(command, TIMEOUT).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?}: {}\n{text}{errors}", output.status);

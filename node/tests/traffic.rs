@@ -24,7 +24,7 @@ use draw::{KINDS, Plan, Request};
 use tollgate_harness::client::Client;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 const MODEL: &str = "gpt-5.1";
 /// Tokens that the simulator counts of a chat around its text.
@@ -179,7 +179,7 @@ impl Trial {
                 own.partition(|one| reported.contains(&*one.id));
             let row = until("all answers to be booked", async || {
                 let rows =
-                    node.shown(&format!("/v1/ledger?group_by=consumer&consumer=default/u{user}")).await;
+                    node.admin_json(&format!("/v1/ledger?group_by=consumer&consumer=default/u{user}")).await;
                 let row = rows["rows"].get(0).cloned().unwrap_or_default();
                 (number(&row["requests"]) == (whole.len() + others.len()) as u64).then_some(row)
             })
@@ -198,7 +198,7 @@ impl Trial {
 async fn send(cluster: &Cluster, requests: Vec<Request>) -> Vec<Ended> {
     let clients: Vec<Client> = cluster.running().map(|node| node.client).collect();
     for client in &clients {
-        let models = Ask::get("/v1/models").header("authorization", "Bearer sk-u0");
+        let models = TestRequest::get("/v1/models").header("authorization", "Bearer sk-u0");
         until("every node to know its users", async || {
             (client.send(&models).await.status == 200).then_some(())
         })
@@ -210,7 +210,7 @@ async fn send(cluster: &Cluster, requests: Vec<Request>) -> Vec<Ended> {
         let client = clients[number % clients.len()];
         sent.spawn(async move {
             tokio::time::sleep_until(begin + request.at).await;
-            let answer = client.send_as_sdks_do(&ask(&request)).await;
+            let answer = client.send_with_retries(&ask(&request)).await;
             let id = answer.header("x-tollgate-request-id").unwrap_or_default().to_owned();
             Ended { end: end(&request, &answer), request, id }
         });
@@ -218,22 +218,22 @@ async fn send(cluster: &Cluster, requests: Vec<Request>) -> Vec<Ended> {
     sent.join_all().await
 }
 
-fn ask(request: &Request) -> Ask {
+fn ask(request: &Request) -> TestRequest {
     let Request { user, input, output, cap, is_streamed, .. } = request;
     let words = usize::try_from(input.saturating_sub(AROUND)).unwrap().max(1);
     let said = serde_json::json!([{"role": "user", "content": "word ".repeat(words)}]);
-    let mut ask = Ask::chat(MODEL).with("messages", said);
+    let mut ask = TestRequest::chat(MODEL).with("messages", said);
     if let Some(cap) = cap {
         ask = ask.with("max_completion_tokens", *cap);
     }
     if *is_streamed {
-        ask = ask.streamed().showing_usage();
+        ask = ask.streamed().include_usage();
     }
     ask.header("authorization", &format!("Bearer sk-u{user}"))
         .simulate(&format!("tokens={output},as=u{user}"))
 }
 
-fn end(request: &Request, answer: &Answer) -> End {
+fn end(request: &Request, answer: &TestResponse) -> End {
     if answer.status != 200 {
         return End::Refused(answer.status);
     }
@@ -250,7 +250,7 @@ fn end(request: &Request, answer: &Answer) -> End {
     let finish = pieces.iter().find_map(|piece| piece["choices"][0]["finish_reason"].as_str());
     let output = pieces.iter().map(written).sum();
     let is_its_own = finish == Some("stop") || request.cap == Some(output);
-    if is_its_own && output == request.answer() && !answer.cut { End::Whole } else { End::Cut(output) }
+    if is_its_own && output == request.answer() && !answer.truncated { End::Whole } else { End::Cut(output) }
 }
 
 /// Tokens of the text in a piece: the simulator writes words and full stops.

@@ -10,7 +10,7 @@ use hyper::body::Bytes;
 use memchr::memmem;
 use tollgate_harness::Gateway;
 use tollgate_harness::formats::{Format, INPUT_TOKENS, MAX_TOKENS, OUTPUT_TOKENS};
-use tollgate_harness::manifest::{GATEWAY, KeyOf, key, route, rule};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, key, route, rule};
 use tollgate_harness::mock::{Mock, Script};
 
 use cases::{Budget, Case};
@@ -56,7 +56,7 @@ async fn run(budget: Budget) -> usize {
         gathered += usize::from(exchange(&gateway, name, case, backend).await);
     }
     for (name, case, _) in &cases {
-        let row = gateway.booked(name, 1).await;
+        let row = gateway.ledger_row(name, 1).await;
         let output = if case.client == Format::Embeddings { 0 } else { OUTPUT_TOKENS };
         let booked = [
             &row["requests"],
@@ -75,7 +75,7 @@ async fn exchange(gateway: &Gateway, model: &str, case: &Case, backend: &Mock) -
     let request = case.client.request(model, &payload, case.stream);
     let response =
         if case.client_h2 { gateway.client.send_h2(&request).await } else { gateway.send(&request).await };
-    assert!(response.status == 200 && !response.cut, "{}: {:.500}", response.status, response.text());
+    assert!(response.status == 200 && !response.truncated, "{}: {:.500}", response.status, response.text());
 
     let [received] = &backend.take_requests()[..] else { panic!("expected one upstream request") };
     assert_eq!(received.version() == Version::HTTP_2, case.backend_h2);
@@ -153,7 +153,11 @@ fn manifest(name: &str, case: &Case, port: u16) -> String {
     });
     resource("Backend", address)
         + &resource("AIServiceBackend", backend)
-        + &key(name, if case.backend == Format::Messages { KeyOf::Anthropic } else { KeyOf::OpenAi }, "key")
+        + &key(
+            name,
+            if case.backend == Format::Messages { KeyKind::Anthropic } else { KeyKind::OpenAi },
+            "key",
+        )
         + &route(name, "", &rules.concat())
         + &budget.map(|spec| resource("Budget", spec)).unwrap_or_default()
 }

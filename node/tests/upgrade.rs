@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Client, Simulator, binary, until};
+use tollgate_harness::{Client, Simulator, TestRequest, binary, until};
 
 const CLIENTS: u64 = 16;
 /// Served while a node is away, and after it is back.
@@ -55,15 +55,15 @@ async fn client(number: u64, service: Arc<Service>) {
             return;
         }
         let tokens = 10 + (number * 31 + request) * 7919 % 190;
-        let ask = Ask::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
-        let ask = if (number + request).is_multiple_of(2) { ask.streamed().showing_usage() } else { ask };
+        let ask = TestRequest::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
+        let ask = if (number + request).is_multiple_of(2) { ask.streamed().include_usage() } else { ask };
         let flowing = {
             let ready = service.ready.read().await;
             let node = ready[usize::try_from(number + request).unwrap() % ready.len()];
             node.open(&ask).await
         };
         let answer = flowing.rest().await;
-        assert!(answer.status == 200 && !answer.cut, "{answer:?}");
+        assert!(answer.status == 200 && !answer.truncated, "{answer:?}");
         service.served.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -115,13 +115,13 @@ async fn nodes_are_replaced_one_by_one_and_no_request_fails() {
 }
 
 async fn served(node: Client) {
-    let ask = Ask::chat("sim").with("max_tokens", 5);
+    let ask = TestRequest::chat("sim").with("max_tokens", 5);
     until("the node to serve", async || (node.try_send(&ask).await?.status == 200).then_some(())).await;
 }
 
 async fn booked(cluster: &Cluster) -> u64 {
     let node = cluster.running().next().unwrap();
-    let rows = node.shown("/v1/ledger").await["rows"].take();
+    let rows = node.admin_json("/v1/ledger").await["rows"].take();
     let rows = rows.as_array().unwrap();
     rows.iter().map(|row| number(&row["usage"]["total"])).sum()
 }

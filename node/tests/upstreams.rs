@@ -4,8 +4,8 @@
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixListener};
 
-use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, key, openai, route, rule};
-use tollgate_harness::{Ask, Gateway, Simulator, until};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, key, openai, route, rule};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// A backend, and the Backend of Envoy Gateway's group that it may refer to.
 fn service(name: &str, reference: &str, spec: &str) -> String {
@@ -23,7 +23,7 @@ spec: {{{spec}}}
 "
     );
     resources
-        + &key(name, KeyOf::OpenAi, "k")
+        + &key(name, KeyKind::OpenAi, "k")
         + &route(name, "", &rule(name, &format!("{{name: {name}}}"), ""))
 }
 
@@ -64,10 +64,10 @@ async fn backends_are_reached_by_address_name_and_socket() {
     let gateway = Gateway::start(&(GATEWAY.to_owned() + &services.concat())).await;
     for (model, _, _, version) in cases {
         for streamed in [false, true] {
-            gateway.send(&Ask::chat(model).with("stream", streamed)).await.expect(200);
+            gateway.send(&TestRequest::chat(model).with("stream", streamed)).await.expect(200);
             assert_eq!(simulator.last_request().await["version"], version, "{model}");
         }
-        assert_eq!(simulator.asked(model).await, 2, "{model}");
+        assert_eq!(simulator.request_count(model).await, 2, "{model}");
     }
     relay.abort();
 }
@@ -85,11 +85,11 @@ async fn addresses_of_a_backend_take_turns() {
         + &service("half", &refers_to_backend("half"), &spec([1, second.port()]));
     let gateway = Gateway::start(&manifest).await;
     for _ in 0..10 {
-        gateway.send(&Ask::chat("both")).await.expect(200);
-        gateway.send(&Ask::chat("half")).await.expect(200);
+        gateway.send(&TestRequest::chat("both")).await.expect(200);
+        gateway.send(&TestRequest::chat("half")).await.expect(200);
     }
-    assert_eq!((first.asked("both").await, second.asked("both").await), (5, 5));
-    assert_eq!(second.asked("half").await, 10);
+    assert_eq!((first.request_count("both").await, second.request_count("both").await), (5, 5));
+    assert_eq!(second.request_count("half").await, 10);
 }
 
 async fn relayed(mut front: impl AsyncRead + AsyncWrite + Unpin, mut behind: TcpStream) {
@@ -106,7 +106,7 @@ async fn streams_flow_no_faster_than_they_are_read() {
         + &route("all", "", &(rule("gpt", "{name: one}", "") + &rule("claude", "{name: two}", "")));
     let gateway = Gateway::start(&manifest).await;
     for model in ["gpt", "claude"] {
-        let ask = Ask::chat(model).with("max_completion_tokens", 90_000);
+        let ask = TestRequest::chat(model).with("max_completion_tokens", 90_000);
         let flowing = gateway.client.open(&ask.streamed().simulate("tokens=90000")).await;
         let (mut before, mut unchanged) = (0, 0);
         let produced = until("the provider to be held up", async || {
@@ -135,7 +135,7 @@ async fn responses_are_asked_as_chats_where_only_those_are_known() {
         + &openai("imitator", &simulator.address())
         + &route("all", "", &rule("m", "{name: imitator}", ""));
     let gateway = Gateway::start(&manifest).await;
-    let ask = Ask::responses("m");
+    let ask = TestRequest::responses("m");
 
     // An unknown model is no reason to think so.
     simulator.play("404").await;
@@ -153,7 +153,7 @@ async fn responses_are_asked_as_chats_where_only_those_are_known() {
             "{answer}"
         );
         assert_eq!(simulator.last_request().await["path"], chat);
-        assert_eq!(simulator.asked("m").await, asked, "it is remembered");
+        assert_eq!(simulator.request_count("m").await, asked, "it is remembered");
     }
     let stored = ask.with("previous_response_id", "resp_1");
     let refused = gateway.send(&stored).await.expect(422).json();

@@ -7,9 +7,9 @@ use std::hint::black_box;
 use std::time::Instant;
 
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Enforcement, Key, OnExhausted};
-use tollgate_ratelimit::cover::{Cover, Dimension};
 use tollgate_ratelimit::ledger::command::{Batch, Command, Item, Keep, LeaseId, NodeId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{ItemAnswer, Outcome};
+use tollgate_ratelimit::ledger::outcome::{ItemResponse, Outcome};
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Fixed, Period, Window};
@@ -74,7 +74,7 @@ fn filled() -> (Ledger, Vec<LeaseId>) {
     let mut ledger = Ledger::new(1);
     let budget = Budget {
         name: "per-user".to_owned(),
-        covers: Cover::default(),
+        covers: BudgetSelector::default(),
         per: vec![Dimension::User],
         unit: Unit::TotalTokens,
         limit: 1_000_000,
@@ -96,8 +96,8 @@ fn filled() -> (Ledger, Vec<LeaseId>) {
         let applied = ledger.apply(&Command::Batches(vec![batch]), Timestamp(1_000));
         let Outcome::Answers(answers) = applied.outcome else { continue };
         leases.extend(answers.iter().flat_map(|answer| &answer.items).filter_map(|answer| match answer {
-            ItemAnswer::Lease(state) => Some(state.lease),
-            ItemAnswer::Closed | ItemAnswer::Rejected(_) => None,
+            ItemResponse::Lease(state) => Some(state.lease),
+            ItemResponse::Closed | ItemResponse::Rejected(_) => None,
         }));
     }
     assert_eq!(leases.len(), USERS as usize, "every user has a lease");

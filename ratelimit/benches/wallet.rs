@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Enforcement, Key};
 use tollgate_ratelimit::ledger::command::{Batch, LeaseId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{Answer, BatchVerdict, ItemAnswer, LeaseState, Verdict};
+use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, LeaseState, Verdict};
 use tollgate_ratelimit::ledger::rows::{Row, RowKey};
 use tollgate_ratelimit::time::{NodeTime, Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;
@@ -112,7 +112,7 @@ fn refusals() -> f64 {
     let start = Instant::now();
     for _ in 0..PAIRS {
         let refused = wallet.reserve(black_box(&parts), NOW).expect_err("nothing is left");
-        assert!(!refused.why.is_dry(), "{refused:?}");
+        assert!(!refused.reason.needs_lease(), "{refused:?}");
     }
     start.elapsed().as_secs_f64() * 1e9 / f64::from(PAIRS)
 }
@@ -132,13 +132,13 @@ fn row(user: usize) -> (RowKey, Row) {
 /// Lets every allotment ask once, and answers `verdict`.
 fn fill(wallet: &Arc<Wallet>, allotments: &[Vec<Arc<Allotment>>], verdict: Verdict) {
     for allotment in allotments.iter().flatten() {
-        let _ = wallet.ask(&[Part { allotment, amount: 1 }], NOW.plus(50), NOW);
+        let _ = wallet.enqueue(&[Part { allotment, amount: 1 }], NOW.plus(50), NOW);
     }
     let batch = wallet.poll(NOW).expect("somebody waits");
     drop(wallet.handle(&answer(&batch, verdict), NOW));
 }
 
-fn answer(batch: &Batch, verdict: Verdict) -> Answer {
+fn answer(batch: &Batch, verdict: Verdict) -> BatchResponse {
     let granted = if verdict == Verdict::Granted { PLENTY } else { 0 };
     let mut slot = 0;
     let items = batch.items.iter().map(|item| {
@@ -146,7 +146,7 @@ fn answer(batch: &Batch, verdict: Verdict) -> Answer {
         slot += 1;
         let lease = LeaseId { slot, generation: 1 };
         let window = Span::ALWAYS;
-        ItemAnswer::Lease(LeaseState {
+        ItemResponse::Lease(LeaseState {
             lease,
             window,
             granted,
@@ -158,5 +158,5 @@ fn answer(batch: &Batch, verdict: Verdict) -> Answer {
     });
     let items = items.collect();
     let verdict = BatchVerdict::Applied;
-    Answer { session: batch.session, sequence: batch.sequence, at: Timestamp(1), verdict, items }
+    BatchResponse { session: batch.session, sequence: batch.sequence, at: Timestamp(1), verdict, items }
 }

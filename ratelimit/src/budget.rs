@@ -3,10 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::cover::{self, Cover, Dimension};
-use crate::invalid::Invalid;
-use crate::ledger::limits::{MOST_EXPRESSION_BYTES, MOST_NAME_BYTES};
-use crate::unit::{Amount, MOST_AMOUNT, Unit};
+use crate::invalid::InvalidField;
+use crate::ledger::limits::{MAX_EXPRESSION_BYTES, MAX_NAME_BYTES};
+use crate::selector::{self, BudgetSelector, Dimension};
+use crate::unit::{Amount, MAX_AMOUNT, Unit};
 use crate::window::Window;
 
 /// A budget's ID in the ledger. IDs are never reused.
@@ -19,7 +19,7 @@ pub struct Budget {
     /// The resource name, as shown in refusals, metrics and listings.
     pub name: String,
     /// The requests that the budget applies to.
-    pub covers: Cover,
+    pub covers: BudgetSelector,
     /// Each combination of values of these dimensions has its own bucket. If empty, all requests share one bucket.
     pub per: Vec<Dimension>,
     /// The unit that is counted.
@@ -79,33 +79,33 @@ pub struct BucketName {
 impl Budget {
     /// Returns a retired copy of the budget: its windows continue, but it matches no request.
     #[must_use]
-    pub fn put_away(&self) -> Self {
-        Self { covers: Cover::nobody(), ..self.clone() }
+    pub fn retired(&self) -> Self {
+        Self { covers: BudgetSelector::match_none(), ..self.clone() }
     }
 
     /// Whether the budget is retired and only kept to remember its spend.
-    pub fn is_away(&self) -> bool {
-        self.covers == Cover::nobody()
+    pub fn is_retired(&self) -> bool {
+        self.covers == BudgetSelector::match_none()
     }
 
     /// Validates the budget.
-    pub fn check(&self) -> Result<(), Invalid> {
-        let wrong = |field, expected: String| Err(Invalid { field, expected });
-        if self.name.is_empty() || self.name.len() > MOST_NAME_BYTES {
-            return wrong("name", format!("1 to {MOST_NAME_BYTES} bytes"));
+    pub fn check(&self) -> Result<(), InvalidField> {
+        let invalid = |field, expected: String| Err(InvalidField { field, expected });
+        if self.name.is_empty() || self.name.len() > MAX_NAME_BYTES {
+            return invalid("name", format!("1 to {MAX_NAME_BYTES} bytes"));
         }
-        if self.limit > MOST_AMOUNT {
-            return wrong("limit", format!("at most {MOST_AMOUNT}"));
+        if self.limit > MAX_AMOUNT {
+            return invalid("limit", format!("at most {MAX_AMOUNT}"));
         }
         match self.enforcement {
-            Enforcement::Bounded { per_node } if per_node > MOST_AMOUNT => {
-                return wrong("enforcement.perNode", format!("at most {MOST_AMOUNT}"));
+            Enforcement::Bounded { per_node } if per_node > MAX_AMOUNT => {
+                return invalid("enforcement.perNode", format!("at most {MAX_AMOUNT}"));
             }
             Enforcement::Bounded { .. } | Enforcement::Strict | Enforcement::Shadow => {}
         }
         match &self.unit {
-            Unit::Expression(source) if !(1..=MOST_EXPRESSION_BYTES).contains(&source.len()) => {
-                return wrong("unit.expression", format!("1 to {MOST_EXPRESSION_BYTES} bytes"));
+            Unit::Expression(source) if !(1..=MAX_EXPRESSION_BYTES).contains(&source.len()) => {
+                return invalid("unit.expression", format!("1 to {MAX_EXPRESSION_BYTES} bytes"));
             }
             Unit::Expression(_)
             | Unit::Requests
@@ -117,7 +117,7 @@ impl Budget {
             | Unit::Cost => {}
         }
         self.covers.check()?;
-        cover::check_divisions(&self.per)?;
+        selector::check_dimensions(&self.per)?;
         self.window.check()
     }
 }

@@ -3,7 +3,7 @@
 
 /// A deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum PlantedFault {
     /// A batch that was applied before is applied again.
     SequenceUnchecked,
     /// An amount that a lease returns is freed twice.
@@ -39,54 +39,54 @@ pub enum Fault {
 }
 
 /// All faults, for campaigns that test each one.
-pub const ALL: [Fault; 16] = [
-    Fault::SequenceUnchecked,
-    Fault::ReturnedTwice,
-    Fault::ReclaimedByTimeout,
-    Fault::JournalForgotten,
-    Fault::WindowOffByOne,
-    Fault::GrantUncounted,
-    Fault::ReturnStillSpendable,
-    Fault::ForfeitFreed,
-    Fault::TimeRunsBack,
-    Fault::OverrunForgotten,
-    Fault::RowsSentTwice,
-    Fault::RaiseGivesAll,
-    Fault::GrowthUntaken,
-    Fault::GrowthForgotten,
-    Fault::EndedTooLate,
-    Fault::LimitByHearsay,
+pub const ALL: [PlantedFault; 16] = [
+    PlantedFault::SequenceUnchecked,
+    PlantedFault::ReturnedTwice,
+    PlantedFault::ReclaimedByTimeout,
+    PlantedFault::JournalForgotten,
+    PlantedFault::WindowOffByOne,
+    PlantedFault::GrantUncounted,
+    PlantedFault::ReturnStillSpendable,
+    PlantedFault::ForfeitFreed,
+    PlantedFault::TimeRunsBack,
+    PlantedFault::OverrunForgotten,
+    PlantedFault::RowsSentTwice,
+    PlantedFault::RaiseGivesAll,
+    PlantedFault::GrowthUntaken,
+    PlantedFault::GrowthForgotten,
+    PlantedFault::EndedTooLate,
+    PlantedFault::LimitByHearsay,
 ];
 
 #[cfg(feature = "planted-faults")]
 std::thread_local! {
-    static PLANTED: std::cell::Cell<Option<Fault>> = const { std::cell::Cell::new(None) };
+    static PLANTED: std::cell::Cell<Option<PlantedFault>> = const { std::cell::Cell::new(None) };
 }
 
 /// Like `PLANTED`, but for all threads of the process.
 #[cfg(feature = "planted-faults")]
-static EVERYWHERE: std::sync::OnceLock<Fault> = std::sync::OnceLock::new();
+static EVERYWHERE: std::sync::OnceLock<PlantedFault> = std::sync::OnceLock::new();
 
 /// Plants a fault in the whole process, permanently.
 #[cfg(feature = "planted-faults")]
-pub fn plant_everywhere(fault: Fault) {
+pub fn plant_everywhere(fault: PlantedFault) {
     EVERYWHERE.get_or_init(|| fault);
 }
 
 /// Plants a fault on this thread. `None` removes it.
 #[cfg(feature = "planted-faults")]
-pub fn plant(fault: Option<Fault>) {
+pub fn plant(fault: Option<PlantedFault>) {
     PLANTED.set(fault);
 }
 
 /// Whether `fault` is planted.
 #[cfg(feature = "planted-faults")]
-pub(crate) fn planted(fault: Fault) -> bool {
+pub(crate) fn planted(fault: PlantedFault) -> bool {
     PLANTED.get().or_else(|| EVERYWHERE.get().copied()) == Some(fault)
 }
 
 /// Always false: this build has no planted faults.
 #[cfg(not(feature = "planted-faults"))]
-pub(crate) const fn planted(_fault: Fault) -> bool {
+pub(crate) const fn planted(_fault: PlantedFault) -> bool {
     false
 }

@@ -7,56 +7,56 @@ use std::borrow::Borrow;
 use std::fmt::Write as _;
 
 use crate::budget::Key;
-use crate::cover::{Dimension, Facts};
+use crate::selector::{Dimension, RequestAttributes};
 
 /// Max key length. Longer keys are refused, because truncation could merge the buckets of two users.
-pub const MOST_KEY_BYTES: usize = 256;
+pub const MAX_KEY_BYTES: usize = 256;
 
 /// A request's `per` values exceed the key length limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the values of the budget's `per` dimensions exceed {MOST_KEY_BYTES} bytes")]
+#[error("the values of the budget's `per` dimensions exceed {MAX_KEY_BYTES} bytes")]
 pub struct KeyTooLong;
 
 impl Key {
     /// The key of a request. `None` if the request lacks one of the values; the caller decides what that means.
-    pub fn of(per: &[Dimension], facts: &Facts<'_>) -> Result<Option<Self>, KeyTooLong> {
+    pub fn of(per: &[Dimension], attributes: &RequestAttributes<'_>) -> Result<Option<Self>, KeyTooLong> {
         let mut text = String::new();
-        Ok(Self::write(per, facts, &mut text)?.map(|key| Self(key.into())))
+        Ok(Self::write(per, attributes, &mut text)?.map(|key| Self(key.into())))
     }
 
     /// Like [`Key::of`], but writes into a reusable buffer, so that looking up a known bucket does not allocate.
     pub fn write<'b>(
         per: &[Dimension],
-        facts: &Facts<'_>,
+        attributes: &RequestAttributes<'_>,
         into: &'b mut String,
     ) -> Result<Option<&'b str>, KeyTooLong> {
         into.clear();
-        for (place, dimension) in per.iter().enumerate() {
-            let Some(value) = facts.value(dimension) else { return Ok(None) };
-            if place > 0 {
+        for (index, dimension) in per.iter().enumerate() {
+            let Some(value) = attributes.value(dimension) else { return Ok(None) };
+            if index > 0 {
                 into.push('/');
             }
             escape(value, into)?;
         }
-        if into.len() > MOST_KEY_BYTES { Err(KeyTooLong) } else { Ok(Some(into)) }
+        if into.len() > MAX_KEY_BYTES { Err(KeyTooLong) } else { Ok(Some(into)) }
     }
 
     /// Whether the key matches `filter`, which is the whole key, one of its values, or named values such as
     /// `user=alice,model=gpt-5`.
-    pub fn is_meant(&self, per: &[Dimension], asked: &str) -> bool {
+    pub fn matches_filter(&self, per: &[Dimension], filter: &str) -> bool {
         let values: Vec<&str> = self.0.split('/').collect();
-        let written = |value: &str| {
+        let escaped = |value: &str| {
             let mut text = String::new();
             escape(value, &mut text).map(|()| text).ok()
         };
-        let is = |known: &str, value: &str| written(value).is_some_and(|value| value == known);
+        let equals = |known: &str, value: &str| escaped(value).is_some_and(|value| value == known);
         let is_named = |part: &str| {
             let Some((dimension, value)) = part.split_once('=') else { return false };
-            per.iter().zip(&values).any(|(one, known)| one.to_string() == dimension && is(known, value))
+            per.iter().zip(&values).any(|(one, known)| one.to_string() == dimension && equals(known, value))
         };
-        *self.0 == *asked
+        *self.0 == *filter
             || !per.is_empty()
-                && (values.iter().any(|known| is(known, asked)) || asked.split(',').all(is_named))
+                && (values.iter().any(|known| equals(known, filter)) || filter.split(',').all(is_named))
     }
 
     /// A human-readable form such as `user=alice, label:tier=gold`, or `everybody` for a budget without `per`.
@@ -79,14 +79,14 @@ impl Borrow<str> for Key {
 }
 
 fn escape(value: &str, into: &mut String) -> Result<(), KeyTooLong> {
-    if value.len() > MOST_KEY_BYTES {
+    if value.len() > MAX_KEY_BYTES {
         return Err(KeyTooLong);
     }
-    for letter in value.chars() {
-        if letter == '/' || letter == '%' || letter.is_ascii_control() {
-            write!(into, "%{:02X}", u32::from(letter)).expect("writing to a String cannot fail");
+    for character in value.chars() {
+        if character == '/' || character == '%' || character.is_ascii_control() {
+            write!(into, "%{:02X}", u32::from(character)).expect("writing to a String cannot fail");
         } else {
-            into.push(letter);
+            into.push(character);
         }
     }
     Ok(())
@@ -96,8 +96,8 @@ fn escape(value: &str, into: &mut String) -> Result<(), KeyTooLong> {
 mod tests {
     use super::*;
 
-    fn pair<'a>(team: &'a str, user: &'a str) -> Facts<'a> {
-        Facts { team: Some(team), user: Some(user), ..Facts::default() }
+    fn pair<'a>(team: &'a str, user: &'a str) -> RequestAttributes<'a> {
+        RequestAttributes { team: Some(team), user: Some(user), ..RequestAttributes::default() }
     }
 
     #[test]
@@ -136,11 +136,17 @@ mod tests {
             ("user=alice",                             false, "what it is not divided by"),
             ("",                                       false, "nothing"),
         ];
-        for (asked, want, why) in rows {
-            assert_eq!(key.is_meant(&per, asked), want, "{asked}: {why}");
+        for (filter, want, why) in rows {
+            assert_eq!(key.matches_filter(&per, filter), want, "{filter}: {why}");
         }
-        assert!(Key("".into()).is_meant(&[Dimension::User], ""), "callers without a user have a bucket, too");
-        assert!(Key::default().is_meant(&[], "") && !Key::default().is_meant(&[], "alice"), "one for all");
+        assert!(
+            Key("".into()).matches_filter(&[Dimension::User], ""),
+            "callers without a user have a bucket, too"
+        );
+        assert!(
+            Key::default().matches_filter(&[], "") && !Key::default().matches_filter(&[], "alice"),
+            "one for all"
+        );
     }
 
     /// All pairs of short values over the letters that joining and escaping use.
@@ -161,10 +167,10 @@ mod tests {
 
     #[test]
     fn what_has_no_key_is_told_apart() {
-        let long = "x".repeat(MOST_KEY_BYTES);
-        let too_long = "x".repeat(MOST_KEY_BYTES + 1);
-        let slashes = "/".repeat(MOST_KEY_BYTES / 2);
-        let user = |user| Facts { user, ..Facts::default() };
+        let long = "x".repeat(MAX_KEY_BYTES);
+        let too_long = "x".repeat(MAX_KEY_BYTES + 1);
+        let slashes = "/".repeat(MAX_KEY_BYTES / 2);
+        let user = |user| RequestAttributes { user, ..RequestAttributes::default() };
         let rows = [
             (user(Some(long.as_str())), vec![Dimension::User], Ok(true), "the longest"),
             (user(Some(too_long.as_str())), vec![Dimension::User], Err(KeyTooLong), "one byte more"),
@@ -184,10 +190,10 @@ mod tests {
             (user(Some("a")), vec![Dimension::User, Dimension::Team], Ok(false), "lacks one of them"),
         ];
         let mut buffer = String::new();
-        for (facts, per, want, why) in rows {
-            assert_eq!(Key::of(&per, &facts).map(|key| key.is_some()), want, "{why}");
+        for (attributes, per, want, why) in rows {
+            assert_eq!(Key::of(&per, &attributes).map(|key| key.is_some()), want, "{why}");
             assert_eq!(
-                Key::write(&per, &facts, &mut buffer).map(|key| key.is_some()),
+                Key::write(&per, &attributes, &mut buffer).map(|key| key.is_some()),
                 want,
                 "in a buffer: {why}"
             );

@@ -43,12 +43,7 @@
 //! [`Ledger::check`] checks the invariants that the ledger can see. The simulator and the model checker check all of
 //! them, and use planted faults ([`fault`]) to prove that they detect violations.
 
-pub mod answer;
 pub mod budget;
-pub mod burn;
-pub mod cover;
-#[cfg(test)]
-mod dice;
 pub mod fault;
 pub mod invalid;
 pub mod journal;
@@ -57,8 +52,13 @@ pub mod ledger;
 pub mod modalities;
 pub mod money;
 pub mod price;
+pub mod response;
 pub mod searches;
+pub mod selector;
 pub mod slots;
+pub mod spend_history;
+#[cfg(test)]
+mod test_rng;
 pub mod time;
 pub mod unit;
 pub mod usage;

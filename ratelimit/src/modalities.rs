@@ -45,7 +45,7 @@ pub struct TokenRates {
 }
 
 /// Tokens that are not priced yet.
-pub(crate) struct Left {
+pub(crate) struct UnpricedTokens {
     /// Input that was neither read from nor written to the cache.
     pub(crate) input: u64,
     pub(crate) cached_input: u64,
@@ -56,21 +56,21 @@ pub(crate) struct Left {
 impl ModalityRates {
     /// Removes the tokens that have a modality price from `unpriced`, and returns their cost in millionths of a
     /// nano-dollar.
-    pub(crate) fn millionths(&self, of: &Modalities, left: &mut Left) -> u128 {
+    pub(crate) fn millionths(&self, modalities: &Modalities, unpriced: &mut UnpricedTokens) -> u128 {
         let mut sum: u128 = 0;
         let mut take = |from: &mut u64, tokens: u64, price: PerMillion| {
             let taken = tokens.min(*from);
             *from -= taken;
             sum = sum.saturating_add(u128::from(taken) * u128::from(price));
         };
-        for (rates, tokens) in [(self.audio, of.audio), (self.images, of.images)] {
+        for (rates, tokens) in [(self.audio, modalities.audio), (self.images, modalities.images)] {
             if let Some(price) = rates.input {
                 let cached = tokens.cached_input.min(tokens.input);
-                take(&mut left.cached_input, cached, rates.cached_input.unwrap_or(price));
-                take(&mut left.input, tokens.input - cached, price);
+                take(&mut unpriced.cached_input, cached, rates.cached_input.unwrap_or(price));
+                take(&mut unpriced.input, tokens.input - cached, price);
             }
             if let Some(price) = rates.output {
-                take(&mut left.output, tokens.output, price);
+                take(&mut unpriced.output, tokens.output, price);
             }
         }
         sum
@@ -81,7 +81,7 @@ impl ModalityRates {
         self.audio.input.or(self.images.input).is_some()
     }
 
-    pub(crate) fn dearest_input(&self) -> PerMillion {
+    pub(crate) fn max_input_price(&self) -> PerMillion {
         let Self { audio, images } = self;
         [audio.input, audio.cached_input, images.input, images.cached_input]
             .into_iter()
@@ -90,7 +90,7 @@ impl ModalityRates {
             .unwrap_or(0)
     }
 
-    pub(crate) fn dearest_output(&self) -> PerMillion {
+    pub(crate) fn max_output_price(&self) -> PerMillion {
         self.audio.output.max(self.images.output).unwrap_or(0)
     }
 

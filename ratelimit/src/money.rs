@@ -1,24 +1,24 @@
 //! Parses and formats amounts such as `250.00 USD`, exactly to the nano-dollar and without floating point.
 
 use crate::price::NANO_USD;
-use crate::unit::{Amount, MOST_AMOUNT};
+use crate::unit::{Amount, MAX_AMOUNT};
 
 /// Decimal places of a nano-dollar.
 const DIGITS: usize = 9;
 
 /// A string is not a valid amount of money.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected {why}, not {written:?}")]
-pub struct NotMoney {
+#[error("expected {kind}, not {written:?}")]
+pub struct ParseMoneyError {
     /// The input, truncated to 64 characters.
     pub written: String,
     /// What is wrong with the input.
-    pub why: WhyNotMoney,
+    pub kind: MoneyErrorKind,
 }
 
 /// The reason that an amount is invalid. It displays as what was expected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WhyNotMoney {
+pub enum MoneyErrorKind {
     /// The input does not end with ` USD`.
     #[error("a sum in USD, such as \"250.00 USD\"")]
     Currency,
@@ -27,15 +27,15 @@ pub enum WhyNotMoney {
     Number,
     /// The number has more than nine decimal places.
     #[error("at most nine digits after the point")]
-    TooFine,
+    TooPrecise,
     /// The amount exceeds `MAX_AMOUNT`.
     #[error("at most 2,300,000,000 USD")]
-    TooMuch,
+    TooLarge,
 }
 
 /// Parses an amount such as `250.00 USD` into nano-dollars.
-pub fn parse_usd(written: &str) -> Result<Amount, NotMoney> {
-    parse(written).map_err(|why| NotMoney { written: written.chars().take(64).collect(), why })
+pub fn parse_usd(written: &str) -> Result<Amount, ParseMoneyError> {
+    parse(written).map_err(|kind| ParseMoneyError { written: written.chars().take(64).collect(), kind })
 }
 
 /// Formats nano-dollars with two decimal places, or more if needed.
@@ -45,24 +45,24 @@ pub fn format_usd(nano_usd: Amount) -> String {
     format!("{}.{cents}{} USD", nano_usd / NANO_USD, finer.trim_end_matches('0'))
 }
 
-fn parse(written: &str) -> Result<Amount, WhyNotMoney> {
-    let number = written.trim().strip_suffix("USD").ok_or(WhyNotMoney::Currency)?;
-    let number = number.strip_suffix(' ').ok_or(WhyNotMoney::Currency)?.trim_end();
+fn parse(written: &str) -> Result<Amount, MoneyErrorKind> {
+    let number = written.trim().strip_suffix("USD").ok_or(MoneyErrorKind::Currency)?;
+    let number = number.strip_suffix(' ').ok_or(MoneyErrorKind::Currency)?.trim_end();
     let (whole, fraction) =
         number.split_once('.').map_or((number, None), |(whole, part)| (whole, Some(part)));
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if !digits(whole) || !fraction.is_none_or(digits) {
-        return Err(WhyNotMoney::Number);
+        return Err(MoneyErrorKind::Number);
     }
     // Trailing zeros are not significant.
     let fraction = fraction.unwrap_or_default().trim_end_matches('0');
     if fraction.len() > DIGITS {
-        return Err(WhyNotMoney::TooFine);
+        return Err(MoneyErrorKind::TooPrecise);
     }
-    let whole: Amount = whole.parse().map_err(|_| WhyNotMoney::TooMuch)?;
+    let whole: Amount = whole.parse().map_err(|_| MoneyErrorKind::TooLarge)?;
     let nano: Amount = format!("{fraction:0<DIGITS$}").parse().expect("nine digits fit in a u64");
     let sum = whole.checked_mul(NANO_USD).and_then(|whole| whole.checked_add(nano));
-    sum.filter(|sum| *sum <= MOST_AMOUNT).ok_or(WhyNotMoney::TooMuch)
+    sum.filter(|sum| *sum <= MAX_AMOUNT).ok_or(MoneyErrorKind::TooLarge)
 }
 
 #[cfg(test)]
@@ -81,28 +81,28 @@ mod tests {
             ("0.1000000000000 USD",  Ok(100_000_000),                "zeros beyond it say nothing"),
             ("0 USD",                Ok(0),                          "nothing"),
             ("  7.5  USD ",          Ok(7_500_000_000),              "blanks"),
-            ("2305843009.213693952 USD", Ok(MOST_AMOUNT),            "the most"),
-            ("2305843009.213693953 USD", Err(WhyNotMoney::TooMuch),  "a nano-dollar more"),
-            ("99999999999999999999999 USD", Err(WhyNotMoney::TooMuch), "more than 64 bits"),
-            ("0.0000000001 USD",     Err(WhyNotMoney::TooFine),      "finer than the ledger"),
-            ("250.00",               Err(WhyNotMoney::Currency),     "dollars are not guessed"),
-            ("250.00USD",            Err(WhyNotMoney::Currency),     "a blank before the currency"),
-            ("250.00 EUR",           Err(WhyNotMoney::Currency),     "another currency"),
-            ("250.00 usd",           Err(WhyNotMoney::Currency),     "as ISO 4217 writes it"),
-            ("$250.00 USD",          Err(WhyNotMoney::Number),       "no sign"),
-            ("-1 USD",               Err(WhyNotMoney::Number),       "not less than nothing"),
-            ("+1 USD",               Err(WhyNotMoney::Number),       "nor this"),
-            ("1e3 USD",              Err(WhyNotMoney::Number),       "nor a power"),
-            ("1,000.00 USD",         Err(WhyNotMoney::Number),       "a comma means other things elsewhere"),
-            (".5 USD",               Err(WhyNotMoney::Number),       "digits on both sides of the point"),
-            ("5. USD",               Err(WhyNotMoney::Number),       "on both"),
-            ("1.2.3 USD",            Err(WhyNotMoney::Number),       "one point"),
-            ("٣ USD",                Err(WhyNotMoney::Number),       "digits of ASCII"),
-            (" USD",                 Err(WhyNotMoney::Currency),     "no sum"),
-            ("",                     Err(WhyNotMoney::Currency),     "nothing at all"),
+            ("2305843009.213693952 USD", Ok(MAX_AMOUNT),            "the most"),
+            ("2305843009.213693953 USD", Err(MoneyErrorKind::TooLarge),  "a nano-dollar more"),
+            ("99999999999999999999999 USD", Err(MoneyErrorKind::TooLarge), "more than 64 bits"),
+            ("0.0000000001 USD",     Err(MoneyErrorKind::TooPrecise),      "finer than the ledger"),
+            ("250.00",               Err(MoneyErrorKind::Currency),     "dollars are not guessed"),
+            ("250.00USD",            Err(MoneyErrorKind::Currency),     "a blank before the currency"),
+            ("250.00 EUR",           Err(MoneyErrorKind::Currency),     "another currency"),
+            ("250.00 usd",           Err(MoneyErrorKind::Currency),     "as ISO 4217 writes it"),
+            ("$250.00 USD",          Err(MoneyErrorKind::Number),       "no sign"),
+            ("-1 USD",               Err(MoneyErrorKind::Number),       "not less than nothing"),
+            ("+1 USD",               Err(MoneyErrorKind::Number),       "nor this"),
+            ("1e3 USD",              Err(MoneyErrorKind::Number),       "nor a power"),
+            ("1,000.00 USD",         Err(MoneyErrorKind::Number),       "a comma means other things elsewhere"),
+            (".5 USD",               Err(MoneyErrorKind::Number),       "digits on both sides of the point"),
+            ("5. USD",               Err(MoneyErrorKind::Number),       "on both"),
+            ("1.2.3 USD",            Err(MoneyErrorKind::Number),       "one point"),
+            ("٣ USD",                Err(MoneyErrorKind::Number),       "digits of ASCII"),
+            (" USD",                 Err(MoneyErrorKind::Currency),     "no sum"),
+            ("",                     Err(MoneyErrorKind::Currency),     "nothing at all"),
         ];
         for (written, want, why) in rows {
-            assert_eq!(parse_usd(written).map_err(|not| not.why), want, "{written:?}: {why}");
+            assert_eq!(parse_usd(written).map_err(|not| not.kind), want, "{written:?}: {why}");
         }
     }
 
@@ -119,7 +119,7 @@ mod tests {
         for (nano_usd, written, why) in rows {
             assert_eq!(format_usd(nano_usd), written, "{why}");
             let again = parse_usd(written);
-            assert!(again == Ok(nano_usd) || nano_usd > MOST_AMOUNT, "{why}: {again:?}");
+            assert!(again == Ok(nano_usd) || nano_usd > MAX_AMOUNT, "{why}: {again:?}");
         }
     }
 }

@@ -6,10 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::invalid::Invalid;
-use crate::modalities::{Left, Modalities, ModalityRates};
+use crate::invalid::InvalidField;
+use crate::modalities::{Modalities, ModalityRates, UnpricedTokens};
 use crate::searches::{SearchPrices, Searches};
-use crate::unit::{Amount, MOST_AMOUNT};
+use crate::unit::{Amount, MAX_AMOUNT};
 use crate::usage::Usage;
 
 /// Nano-dollars in one dollar.
@@ -24,9 +24,9 @@ const MILLION: u128 = 1_000_000;
 /// The factor 1.0.
 const ONE: u128 = 1_000_000_000;
 /// A million dollars per million tokens, or per thousand searches. This keeps sums far from overflow.
-pub(crate) const MOST_PRICE: PerMillion = 1_000_000 * NANO_USD;
+pub(crate) const MAX_PRICE: PerMillion = 1_000_000 * NANO_USD;
 /// Max tiers per model.
-const MOST_TIERS: usize = 16;
+const MAX_TIERS: usize = 16;
 
 /// Token prices by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +72,7 @@ pub struct Tier {
 
 /// Usage that is priced separately but not recorded separately in the ledger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Aside {
+pub struct ExtraUsage {
     /// The part of the cache writes that is kept for an hour instead of a few minutes.
     pub hour_cache_input: u64,
     /// Searches that the provider ran.
@@ -83,7 +83,7 @@ pub struct Aside {
 
 /// Upper bounds of a request's usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Most {
+pub struct UsageBounds {
     /// Input tokens.
     pub input: u64,
     /// Output tokens.
@@ -96,9 +96,9 @@ pub struct Most {
 
 impl Prices {
     /// The cost of a finished request in nano-dollars, rounded half to even.
-    pub fn cost(&self, usage: &Usage, aside: &Aside) -> Amount {
-        let tokens = self.rates_for(usage.input).millionths(usage, aside);
-        let millionths = tokens.saturating_add(self.searches.millionths(aside.searches));
+    pub fn cost(&self, usage: &Usage, extra: &ExtraUsage) -> Amount {
+        let tokens = self.rates_for(usage.input).millionths(usage, extra);
+        let millionths = tokens.saturating_add(self.searches.millionths(extra.searches));
         let (whole, part) = (millionths / MILLION, millionths % MILLION);
         let half = MILLION / 2;
         let up = part > half || (part == half && whole % 2 == 1);
@@ -107,16 +107,16 @@ impl Prices {
 
     /// The amount to reserve before sending a request. It is at least the `cost` of any usage within `bounds`, whatever
     /// kinds of tokens that has.
-    pub fn bound(&self, most: &Most) -> Amount {
-        let Most { input: input_tokens, output: output_tokens, searches, has_media } = *most;
+    pub fn max_cost(&self, bounds: &UsageBounds) -> Amount {
+        let UsageBounds { input: input_tokens, output: output_tokens, searches, has_media } = *bounds;
         let tiers =
             self.tiers.iter().filter(|tier| tier.over_input_tokens < input_tokens).map(|tier| &tier.rates);
-        let dearest = std::iter::once(&self.rates).chain(tiers).map(|rates| {
-            let output = u128::from(output_tokens) * u128::from(rates.dearest_output());
-            output.saturating_add(u128::from(input_tokens) * u128::from(rates.dearest_input(has_media)))
+        let costs = std::iter::once(&self.rates).chain(tiers).map(|rates| {
+            let output = u128::from(output_tokens) * u128::from(rates.max_output_price());
+            output.saturating_add(u128::from(input_tokens) * u128::from(rates.max_input_price(has_media)))
         });
         let searches = self.searches.millionths(searches);
-        self.with_request(dearest.max().unwrap_or_default().saturating_add(searches).div_ceil(MILLION))
+        self.with_request(costs.max().unwrap_or_default().saturating_add(searches).div_ceil(MILLION))
     }
 
     /// Multiplies all token prices by `factor`. Request and search prices do not change.
@@ -127,27 +127,27 @@ impl Prices {
     }
 
     /// Validates the prices.
-    pub fn check(&self) -> Result<(), Invalid> {
-        if self.request > MOST_PRICE {
-            return Err(Invalid::new(
+    pub fn check(&self) -> Result<(), InvalidField> {
+        if self.request > MAX_PRICE {
+            return Err(InvalidField::new(
                 "request",
-                format!("at most {MOST_PRICE} nano-dollars, not {}", self.request),
+                format!("at most {MAX_PRICE} nano-dollars, not {}", self.request),
             ));
         }
-        if let Some((field, price)) = self.searches.too_dear() {
-            return Err(Invalid::new(
+        if let Some((field, price)) = self.searches.find_excessive() {
+            return Err(InvalidField::new(
                 field,
-                format!("at most {MOST_PRICE} nano-dollars per thousand, not {price}"),
+                format!("at most {MAX_PRICE} nano-dollars per thousand, not {price}"),
             ));
         }
-        if self.tiers.len() > MOST_TIERS {
-            return Err(Invalid::new("tiers", format!("at most {MOST_TIERS}, not {}", self.tiers.len())));
+        if self.tiers.len() > MAX_TIERS {
+            return Err(InvalidField::new("tiers", format!("at most {MAX_TIERS}, not {}", self.tiers.len())));
         }
         if let Some(pair) =
             self.tiers.windows(2).find(|pair| pair[0].over_input_tokens >= pair[1].over_input_tokens)
         {
             let (first, second) = (pair[0].over_input_tokens, pair[1].over_input_tokens);
-            return Err(Invalid::new(
+            return Err(InvalidField::new(
                 "tiers",
                 format!("strictly ascending thresholds, not {second} after {first}"),
             ));
@@ -164,7 +164,7 @@ impl Prices {
 
     fn with_request(&self, tokens_nano_usd: u128) -> Amount {
         let cost = tokens_nano_usd.saturating_add(u128::from(self.request));
-        Amount::try_from(cost).unwrap_or(MOST_AMOUNT).min(MOST_AMOUNT)
+        Amount::try_from(cost).unwrap_or(MAX_AMOUNT).min(MAX_AMOUNT)
     }
 }
 
@@ -173,7 +173,7 @@ impl Rates {
         // Round up, so that too little is never reserved.
         let times = |price: PerMillion| {
             let product = (u128::from(price) * u128::from(factor)).div_ceil(ONE);
-            PerMillion::try_from(product).unwrap_or(MOST_PRICE).min(MOST_PRICE)
+            PerMillion::try_from(product).unwrap_or(MAX_PRICE).min(MAX_PRICE)
         };
         Self {
             input: times(self.input),
@@ -187,18 +187,18 @@ impl Rates {
     }
 
     /// The cost in millionths of a nano-dollar. Each token is counted once, so validated prices cannot overflow.
-    fn millionths(&self, usage: &Usage, aside: &Aside) -> u128 {
+    fn millionths(&self, usage: &Usage, extra: &ExtraUsage) -> u128 {
         // If a provider reports a part that exceeds its total, the part is capped at the total.
         let cached = usage.cached_input.min(usage.input);
         let created = usage.cache_creation_input.min(usage.input - cached);
-        let hour = aside.hour_cache_input.min(created);
+        let hour = extra.hour_cache_input.min(created);
         let reasoning = usage.reasoning.min(usage.output);
-        let mut text = Left {
+        let mut text = UnpricedTokens {
             input: usage.input - cached - created,
             cached_input: cached,
             output: usage.output - reasoning,
         };
-        let others = self.modalities.millionths(&aside.modalities, &mut text);
+        let others = self.modalities.millionths(&extra.modalities, &mut text);
         let parts = [
             (text.input, self.input),
             (text.cached_input, self.cached_input.unwrap_or(self.input)),
@@ -216,17 +216,17 @@ impl Rates {
         self.cache_creation_input.unwrap_or(self.input)
     }
 
-    fn dearest_input(&self, has_media: bool) -> PerMillion {
+    fn max_input_price(&self, has_media: bool) -> PerMillion {
         let others = [self.cached_input, self.cache_creation_input, self.hour_cache_input];
-        let media = if has_media { self.modalities.dearest_input() } else { 0 };
+        let media = if has_media { self.modalities.max_input_price() } else { 0 };
         others.into_iter().flatten().fold(self.input.max(media), PerMillion::max)
     }
 
-    fn dearest_output(&self) -> PerMillion {
-        self.output.max(self.reasoning.unwrap_or(0)).max(self.modalities.dearest_output())
+    fn max_output_price(&self) -> PerMillion {
+        self.output.max(self.reasoning.unwrap_or(0)).max(self.modalities.max_output_price())
     }
 
-    fn check(&self) -> Result<(), Invalid> {
+    fn check(&self) -> Result<(), InvalidField> {
         let fields = [
             ("input", Some(self.input)),
             ("output", Some(self.output)),
@@ -236,12 +236,12 @@ impl Rates {
             ("reasoning", self.reasoning),
         ];
         let mut fields = fields.into_iter().chain(self.modalities.named());
-        match fields.find(|(_, price)| price.is_some_and(|price| price > MOST_PRICE)) {
+        match fields.find(|(_, price)| price.is_some_and(|price| price > MAX_PRICE)) {
             Some((field, price)) => {
                 let price = price.unwrap_or_default();
-                Err(Invalid::new(
+                Err(InvalidField::new(
                     field,
-                    format!("at most {MOST_PRICE} nano-dollars per million, not {price}"),
+                    format!("at most {MAX_PRICE} nano-dollars per million, not {price}"),
                 ))
             }
             None => Ok(()),

@@ -1,8 +1,8 @@
 //! Figures worked out by hand from published prices.
 
 use super::*;
-use crate::dice::Dice;
 use crate::modalities::{TokenRates, Tokens};
+use crate::test_rng::TestRng;
 
 /// Nano-dollars per million from dollars and hundredths of cents, so that figures read like price pages.
 const fn dollars(whole: u64, ten_thousandths: u64) -> PerMillion {
@@ -73,7 +73,7 @@ fn a_request_costs_what_its_price_page_says() {
         (&sonnet(), usage(100, 60, 60, 0, 0),             168_000,         "parts that are larger together: 60 x 300 + 40 x 3,750"),
     ];
     for (prices, usage, cost, why) in rows {
-        assert_eq!(prices.cost(&usage, &Aside::default()), cost, "{why}");
+        assert_eq!(prices.cost(&usage, &ExtraUsage::default()), cost, "{why}");
         prices.check().unwrap();
     }
 }
@@ -91,11 +91,11 @@ fn what_a_cache_keeps_for_an_hour_has_a_price_of_its_own() {
         (&sonnet(), 400,                           3_750_000, "no such price: as the others"),
     ];
     for (prices, hour, cost, why) in rows {
-        let aside = Aside { hour_cache_input: hour, ..Aside::default() };
+        let aside = ExtraUsage { hour_cache_input: hour, ..ExtraUsage::default() };
         assert_eq!(prices.cost(&usage(1_000, 0, 1_000, 0, 0), &aside), cost, "{why}");
     }
     assert_eq!(
-        claude.bound(&Most { input: 1_000, ..Most::default() }),
+        claude.max_cost(&UsageBounds { input: 1_000, ..UsageBounds::default() }),
         6_000_000,
         "and what is held covers it"
     );
@@ -118,10 +118,10 @@ fn searches_are_paid_for_beside_the_tokens() {
     ];
     for (prices, web, files, cost, why) in rows {
         let searches = Searches { web, files };
-        let aside = Aside { searches, ..Aside::default() };
+        let aside = ExtraUsage { searches, ..ExtraUsage::default() };
         assert_eq!(prices.cost(&usage(8_000, 0, 0, 0, 0), &aside), cost, "{why}");
-        let most = Most { input: 8_000, searches, ..Most::default() };
-        assert!(prices.bound(&most) >= cost, "what is held covers it: {why}");
+        let most = UsageBounds { input: 8_000, searches, ..UsageBounds::default() };
+        assert!(prices.max_cost(&most) >= cost, "what is held covers it: {why}");
     }
 }
 
@@ -147,7 +147,7 @@ fn sound_and_images_cost_what_their_prices_say() {
         (&gpt_4o(), usage(1_000, 0, 0, 100, 0),    tokens(500, 0, 50),  none,               3_500_000,  "no such price: as text"),
     ];
     for (prices, usage, audio, images, cost, why) in rows {
-        let aside = Aside { modalities: Modalities { audio, images }, ..Aside::default() };
+        let aside = ExtraUsage { modalities: Modalities { audio, images }, ..ExtraUsage::default() };
         assert_eq!(prices.cost(&usage, &aside), cost, "{why}");
     }
 }
@@ -155,18 +155,18 @@ fn sound_and_images_cost_what_their_prices_say() {
 #[test]
 fn what_is_more_than_can_be_counted_is_the_most() {
     const MANY: Searches = Searches { web: u64::MAX, files: u64::MAX };
-    let prices = plain(MOST_PRICE, MOST_PRICE);
+    let prices = plain(MAX_PRICE, MAX_PRICE);
     prices.check().unwrap();
     let most = Usage { input: u64::MAX, output: u64::MAX, ..Usage::default() };
-    assert_eq!(prices.cost(&most, &Aside::default()), MOST_AMOUNT);
-    let bound = Most { input: u64::MAX, output: u64::MAX, searches: MANY, has_media: true };
-    assert_eq!(prices.bound(&bound), MOST_AMOUNT);
+    assert_eq!(prices.cost(&most, &ExtraUsage::default()), MAX_AMOUNT);
+    let bound = UsageBounds { input: u64::MAX, output: u64::MAX, searches: MANY, has_media: true };
+    assert_eq!(prices.max_cost(&bound), MAX_AMOUNT);
     assert_eq!(
-        plain(u64::MAX, u64::MAX).cost(&most, &Aside::default()),
-        MOST_AMOUNT,
+        plain(u64::MAX, u64::MAX).cost(&most, &ExtraUsage::default()),
+        MAX_AMOUNT,
         "even by prices that nobody checked"
     );
-    assert_eq!(plain(u64::MAX, u64::MAX).bound(&bound), MOST_AMOUNT, "and to hold");
+    assert_eq!(plain(u64::MAX, u64::MAX).max_cost(&bound), MAX_AMOUNT, "and to hold");
 }
 
 #[test]
@@ -187,17 +187,17 @@ fn a_bound_is_the_dearest_way_to_use_the_tokens() {
         (&cheaper_when_long, 12,      0,     24_000,        "it may turn out to be short of the tier"),
     ];
     for (prices, input, output, bound, why) in rows {
-        assert_eq!(prices.bound(&Most { input, output, ..Most::default() }), bound, "{why}");
+        assert_eq!(prices.max_cost(&UsageBounds { input, output, ..UsageBounds::default() }), bound, "{why}");
     }
 }
 
 /// What a hold rests on: whatever kinds the tokens turn out to be, they cost no more than was held.
 #[test]
 fn no_usage_within_a_bound_costs_more() {
-    let mut dice = Dice(4);
+    let mut dice = TestRng(4);
     for round in 0..20_000 {
-        let rates = |dice: &mut Dice| {
-            let maybe = |dice: &mut Dice| (dice.below(2) == 0).then(|| dice.below(20_000_000_000));
+        let rates = |dice: &mut TestRng| {
+            let maybe = |dice: &mut TestRng| (dice.below(2) == 0).then(|| dice.below(20_000_000_000));
             Rates {
                 input: dice.below(20_000_000_000),
                 output: dice.below(20_000_000_000),
@@ -225,15 +225,15 @@ fn no_usage_within_a_bound_costs_more() {
         let searches = Searches { web: dice.below(most.web + 1), files: dice.below(most.files + 1) };
         let has_media = dice.below(2) == 0;
         // Providers may report more than there is.
-        let tokens = |dice: &mut Dice| Tokens {
+        let tokens = |dice: &mut TestRng| Tokens {
             input: if has_media { dice.below(1_000) } else { 0 },
             cached_input: dice.below(1_000),
             output: dice.below(1_000),
         };
         let modalities = Modalities { audio: tokens(&mut dice), images: tokens(&mut dice) };
-        let aside = Aside { hour_cache_input: dice.below(created + 1), searches, modalities };
-        let most = Most { input: most_input, output: most_output, searches: most, has_media };
-        let (cost, bound) = (prices.cost(&usage, &aside), prices.bound(&most));
+        let aside = ExtraUsage { hour_cache_input: dice.below(created + 1), searches, modalities };
+        let most = UsageBounds { input: most_input, output: most_output, searches: most, has_media };
+        let (cost, bound) = (prices.cost(&usage, &aside), prices.max_cost(&most));
         assert!(cost <= bound, "round {round}: {usage:?} costs {cost}, held were {bound} by {prices:?}");
     }
 }
@@ -243,18 +243,18 @@ fn no_usage_within_a_bound_costs_more() {
 fn prices_that_can_not_be_kept_are_refused() {
     let tier = |over_input_tokens| Tier { over_input_tokens, rates: Rates::default() };
     let with = |tiers| Prices { tiers, ..Prices::default() };
-    let dear = Some(MOST_PRICE + 1);
+    let dear = Some(MAX_PRICE + 1);
     let rows = [
         (Prices::default(),                                           None,          "free"),
         (with(vec![tier(1), tier(2)]),                                None,          "rising"),
         (with(vec![tier(2), tier(2)]),                                Some("tiers"), "which one?"),
         (with(vec![tier(3), tier(2)]),                                Some("tiers"), "the first would never apply"),
         (with((0..17).map(tier).collect()),                           Some("tiers"), "too many"),
-        (plain(MOST_PRICE, MOST_PRICE + 1),                           Some("output"), "too dear"),
+        (plain(MAX_PRICE, MAX_PRICE + 1),                           Some("output"), "too dear"),
         (Prices { rates: Rates { reasoning: dear, ..Rates::default() }, ..Prices::default() }, Some("reasoning"), "too dear"),
         (with(vec![Tier { over_input_tokens: 1, rates: Rates { cached_input: dear, ..Rates::default() } }]), Some("cachedInput"), "in a tier"),
-        (Prices { request: MOST_PRICE + 1, ..Prices::default() },     Some("request"), "too dear"),
-        (Prices { searches: SearchPrices { web: 0, files: MOST_PRICE + 1 }, ..Prices::default() }, Some("fileSearch"), "too dear"),
+        (Prices { request: MAX_PRICE + 1, ..Prices::default() },     Some("request"), "too dear"),
+        (Prices { searches: SearchPrices { web: 0, files: MAX_PRICE + 1 }, ..Prices::default() }, Some("fileSearch"), "too dear"),
     ];
     for (prices, field, why) in rows {
         assert_eq!(prices.check().err().map(|invalid| invalid.field), field, "{why}");
@@ -281,6 +281,6 @@ fn a_factor_is_for_all_tokens() {
     };
     assert_eq!((more.rates, more.tiers[0].rates, more.request, more.searches), (want, want, 7, searches));
     assert_eq!(prices.times(1_000_000_000), prices, "once is the same");
-    let dear = Prices { rates: Rates { input: MOST_PRICE, ..rates }, ..prices };
+    let dear = Prices { rates: Rates { input: MAX_PRICE, ..rates }, ..prices };
     assert!(dear.times(u64::MAX).check().is_ok(), "the dearest stays the dearest");
 }

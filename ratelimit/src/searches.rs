@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::price::MOST_PRICE;
+use crate::price::MAX_PRICE;
 
 /// Nano-dollars per thousand searches.
 pub type PerThousand = u64;
@@ -38,9 +38,9 @@ impl SearchPrices {
     }
 
     /// The field name and value of the first price above `MAX_PRICE`.
-    pub(crate) fn too_dear(&self) -> Option<(&'static str, PerThousand)> {
+    pub(crate) fn find_excessive(&self) -> Option<(&'static str, PerThousand)> {
         [("webSearch", self.web), ("fileSearch", self.files)]
             .into_iter()
-            .find(|(_, price)| *price > MOST_PRICE)
+            .find(|(_, price)| *price > MAX_PRICE)
     }
 }

@@ -69,7 +69,7 @@ impl Span {
     pub const ALWAYS: Self = Self { start: Timestamp(0), end: Timestamp::NEVER };
 
     /// Whether the span contains `at`.
-    pub fn holds(&self, at: Timestamp) -> bool {
+    pub fn contains(&self, at: Timestamp) -> bool {
         self.start <= at && at < self.end
     }
 }

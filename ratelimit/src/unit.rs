@@ -8,7 +8,7 @@ use crate::usage::Usage;
 pub type Amount = u64;
 
 /// The largest limit, and the most that one bucket can record. Two such amounts add without overflow.
-pub const MOST_AMOUNT: Amount = 1 << 61;
+pub const MAX_AMOUNT: Amount = 1 << 61;
 
 /// What a budget counts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::journal::{
-    BootId, Intent, Opened, Part, Place, Record, Spent, Writer, replay, settle_old,
+    BootId, FundingSource, Intent, Opened, Part, Record, Spent, Writer, replay, settle_previous_session,
 };
 use tollgate_ratelimit::ledger::command::{Batch, Command, Item, Keep, LeaseId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{LeaseRecord, Unfinished};
+use tollgate_ratelimit::ledger::outcome::{LeaseRecord, UnfinishedSession};
 use tollgate_ratelimit::wire::{self, snapshot};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
@@ -85,7 +85,7 @@ fn command() -> Command {
 }
 
 fn records() -> Vec<Record<'static>> {
-    let part = Part { place: Place::Lease(LEASE), spent: Spent { leased: 10, overrun: 1 } };
+    let part = Part { place: FundingSource::Lease(LEASE), spent: Spent { leased: 10, overrun: 1 } };
     let parts = || Cow::Owned(vec![part.clone()]);
     let intent = Intent { key: key().into(), usage: Usage::default(), cost_nano_usd: 5, prices: 7 };
     vec![
@@ -105,8 +105,8 @@ fn read(bytes: &[u8]) {
         assert_eq!(again, Ok(command));
     }
     drop(wire::decode_outcome(bytes));
-    drop(wire::decode_answer(bytes));
-    drop(wire::decode_nudge(bytes));
+    drop(wire::decode_response(bytes));
+    drop(wire::decode_notification(bytes));
     read_snapshot(bytes);
     read_journal(bytes);
 }
@@ -122,8 +122,8 @@ fn read_journal(bytes: &[u8]) {
     let Ok(replayed) = replay(bytes, BootId::default()) else { return };
     let lease = LeaseRecord { lease: LEASE, granted: 50, settled: 5, overrun: 0, returned: 10 };
     let session = replayed.opened().session;
-    let state = Unfinished { session, incarnation: 1, last_sequence: 0, leases: vec![lease] };
-    let (batches, _) = settle_old(&state, Some(&replayed)).expect("its own session");
+    let state = UnfinishedSession { session, incarnation: 1, last_sequence: 0, leases: vec![lease] };
+    let (batches, _) = settle_previous_session(&state, Some(&replayed)).expect("its own session");
     for item in batches.iter().flat_map(|batch| &batch.items) {
         if item.target == Target::Lease(LEASE) {
             assert!(item.settled + item.returned <= lease.granted, "{item:?}");

@@ -3,17 +3,17 @@
 
 use memchr::memmem;
 
+use crate::cursor::JsonCursor;
 use crate::searches::Searches;
 use crate::slice;
-use crate::walk::Walk;
 
 /// The assumed limit if the request sets none. Providers document no limit, but reasoning models rarely exceed this
 /// one.
-const USUAL_MOST: u64 = 10;
+const DEFAULT_MAX_SEARCHES: u64 = 10;
 
 /// What a provider's search tool searches.
 #[derive(Clone, Copy)]
-enum Place {
+enum SearchSource {
     Web,
     Files,
 }
@@ -25,46 +25,46 @@ pub(super) fn allowed(tools: &str) -> Searches {
     if names.iter().all(|name| memmem::find(tools.as_bytes(), name).is_none()) {
         return searches;
     }
-    let mut tools = Walk::before(tools);
-    let mut take = |tool: &mut Walk<'_>| match searcher(tool) {
-        Some((Place::Web, most)) => searches.web = searches.web.max(most),
-        Some((Place::Files, most)) => searches.files = searches.files.max(most),
+    let mut tools = JsonCursor::new(tools);
+    let mut add_tool = |tool: &mut JsonCursor<'_>| match search_tool(tool) {
+        Some((SearchSource::Web, max_uses)) => searches.web = searches.web.max(max_uses),
+        Some((SearchSource::Files, max_uses)) => searches.files = searches.files.max(max_uses),
         None => {}
     };
-    if tools.first() == Some(b'[') {
-        tools.elements(take);
+    if tools.peek_byte() == Some(b'[') {
+        tools.elements(add_tool);
     } else {
-        take(&mut tools);
+        add_tool(&mut tools);
     }
     searches
 }
 
 /// Returns the source and max uses of a provider's search tool, or `None` for any other tool.
-fn searcher(tool: &mut Walk<'_>) -> Option<(Place, u64)> {
-    if tool.first() != Some(b'{') {
-        tool.pass();
+fn search_tool(tool: &mut JsonCursor<'_>) -> Option<(SearchSource, u64)> {
+    if tool.peek_byte() != Some(b'{') {
+        tool.take_raw();
         return None;
     }
-    let (mut place, mut most) = (None, USUAL_MOST);
+    let (mut source, mut max_uses) = (None, DEFAULT_MAX_SEARCHES);
     tool.members(|name, value| {
-        let json = value.pass();
+        let json = value.take_raw();
         match name {
             "type" => {
                 let kind = slice::string(json).unwrap_or_default();
                 if kind.starts_with("web_search") {
-                    place = Some(Place::Web);
+                    source = Some(SearchSource::Web);
                 } else if kind == "file_search" {
-                    place = Some(Place::Files);
+                    source = Some(SearchSource::Files);
                 }
             }
             "googleSearch" | "google_search" | "googleSearchRetrieval" | "google_search_retrieval" => {
-                place = Some(Place::Web);
+                source = Some(SearchSource::Web);
             }
-            "max_uses" => most = json.parse().unwrap_or(most),
+            "max_uses" => max_uses = json.parse().unwrap_or(max_uses),
             _ => {}
         }
     });
-    place.map(|place| (place, most))
+    source.map(|source| (source, max_uses))
 }
 
 #[cfg(test)]

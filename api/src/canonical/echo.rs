@@ -12,18 +12,18 @@ pub(crate) struct Echo {
     /// Request members that the response repeats.
     pub(crate) members: BTreeMap<&'static str, Json>,
     /// The client's tools, keyed by the function name that the model sees.
-    pub(crate) tools: BTreeMap<String, OwnTool>,
+    pub(crate) tools: BTreeMap<String, ClientTool>,
     /// Estimated input tokens, for dialects that report usage in the first event.
     pub(crate) input_tokens: u64,
     /// The original names of tools that were renamed because the upstream rejects them, keyed by the new name.
-    pub(crate) names: BTreeMap<String, String>,
+    pub(crate) original_names: BTreeMap<String, String>,
 }
 
 impl Echo {
     /// Replaces the upstream's name for a tool with the client's name.
-    pub(crate) fn call_by_own_name(&self, name: &mut String) {
-        if let Some(own) = self.names.get(name) {
-            own.clone_into(name);
+    pub(crate) fn restore_tool_name(&self, name: &mut String) {
+        if let Some(original) = self.original_names.get(name) {
+            original.clone_into(name);
         }
     }
 }
@@ -36,7 +36,7 @@ impl PartialEq for Echo {
 
 /// A tool as the client defined it, if the model sees it as a function with a different name or kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct OwnTool {
+pub(crate) struct ClientTool {
     pub(crate) kind: ToolKind,
     /// Tool names are unique only within their namespace.
     pub(crate) namespace: Option<String>,

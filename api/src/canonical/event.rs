@@ -7,7 +7,7 @@
 //! `Usage` can occur at any time and is cumulative, so the last one applies. `Failed` can replace any event after
 //! `Started` and ends the stream. Encoders must handle a stream that lacks `Started` or `Stopped`.
 
-use super::{Chosen, Image, Stop, Usage};
+use super::{ChosenToken, Image, Stop, Usage};
 use crate::error::ErrorKind;
 
 /// One event of a streamed response.
@@ -22,7 +22,7 @@ pub(crate) enum Event {
     Text(String),
     Image(Image),
     /// Logprobs for the tokens of the preceding text.
-    Chosen(Vec<Chosen>),
+    Logprobs(Vec<ChosenToken>),
     Thinking(String),
     /// Signs the reasoning since the previous signature and ends that block.
     Signature(String),

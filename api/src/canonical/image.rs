@@ -1,6 +1,6 @@
 //! Requests for image output, and generated images.
 
-use super::{Content, Place, Source};
+use super::{Content, JsonPath, Source};
 
 const MARKDOWN_START: &str = "![generated image](data:";
 
@@ -10,7 +10,7 @@ pub(crate) struct ImageOutput {
     /// Such as `3:2`; `None` leaves it to the model.
     pub(crate) aspect_ratio: Option<&'static str>,
     /// The client's field, for errors.
-    pub(crate) place: Place,
+    pub(crate) path: JsonPath,
 }
 
 /// An image in a response.

@@ -23,54 +23,54 @@ impl Serialize for Json {
 }
 
 /// Most paths fit in this many bytes. Every part has a path that only refusals read, so it should not allocate.
-const USUAL_BYTES: usize = 32;
+const INLINE_BYTES: usize = 32;
 
 /// The path to a value in the client's request, such as `messages[2].content[0]`. It does not affect the request's
 /// meaning, so all paths compare equal.
 #[derive(Default)]
-pub(crate) struct Place(SmallVec<[u8; USUAL_BYTES]>);
+pub(crate) struct JsonPath(SmallVec<[u8; INLINE_BYTES]>);
 
-impl Place {
+impl JsonPath {
     /// The path to member `name` of this object.
     pub(crate) fn member(&self, name: &str) -> Self {
         let dot: &[u8] = if self.0.is_empty() { b"" } else { b"." };
-        self.then([dot, name.as_bytes(), b""])
+        self.extended([dot, name.as_bytes(), b""])
     }
 
     /// The path to element `index` of this array.
     pub(crate) fn element(&self, index: usize) -> Self {
-        self.then([b"[", itoa::Buffer::new().format(index).as_bytes(), b"]"])
+        self.extended([b"[", itoa::Buffer::new().format(index).as_bytes(), b"]"])
     }
 
-    fn then(&self, texts: [&[u8]; 3]) -> Self {
-        let mut place = SmallVec::from_slice(&self.0);
-        for text in texts {
-            place.extend_from_slice(text);
+    fn extended(&self, segments: [&[u8]; 3]) -> Self {
+        let mut path = SmallVec::from_slice(&self.0);
+        for segment in segments {
+            path.extend_from_slice(segment);
         }
-        Self(place)
+        Self(path)
     }
 }
 
 /// Copies the bytes in bulk. A derived `Clone` would copy them one by one.
-impl Clone for Place {
+impl Clone for JsonPath {
     fn clone(&self) -> Self {
         Self(SmallVec::from_slice(&self.0))
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for JsonPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(std::str::from_utf8(&self.0).expect("a path is built from UTF-8 strings"))
     }
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for JsonPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-impl PartialEq for Place {
+impl PartialEq for JsonPath {
     fn eq(&self, _other: &Self) -> bool {
         true
     }

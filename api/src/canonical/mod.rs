@@ -4,23 +4,23 @@
 
 mod echo;
 mod event;
+mod extension;
 mod image;
 mod json;
-mod likelihood;
-mod own;
+mod logprobs;
 mod reply;
 mod request;
 pub mod usage;
 
-pub(crate) use echo::{Echo, OwnTool, ToolKind};
+pub(crate) use echo::{ClientTool, Echo, ToolKind};
 pub(crate) use event::Event;
+pub(crate) use extension::{ExtensionKind, Vendor, VendorExtension};
 pub(crate) use image::{Image, ImageOutput};
-pub(crate) use json::{Json, Place};
-pub(crate) use likelihood::{Chosen, Likelihoods, Likely};
-pub(crate) use own::{Own, OwnKind, Vendor};
-pub(crate) use reply::{Block, Reply, Stop, StopReason, ToolsAsked};
+pub(crate) use json::{Json, JsonPath};
+pub(crate) use logprobs::{ChosenToken, LogprobsRequest, TokenLogprob};
+pub(crate) use reply::{Block, Reply, Stop, StopReason, ToolsCalled};
 pub(crate) use request::{
-    Content, Document, Effort, JsonSchema, OutputFormat, Part, Reasoning, ReasoningMode, Request, Role,
-    Sampling, Sound, Source, Tier, Tool, ToolChoice, Turn,
+    Audio, Content, Document, Effort, JsonSchema, OutputFormat, Part, Reasoning, ReasoningMode, Request,
+    Role, Sampling, Source, Tier, Tool, ToolChoice, Turn,
 };
 pub use usage::Usage;

@@ -1,6 +1,6 @@
 //! The canonical form of a complete response.
 
-use super::{Chosen, Image, Usage};
+use super::{ChosenToken, Image, Usage};
 
 /// A complete response, decoded from one dialect to be encoded in another.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -14,7 +14,7 @@ pub(crate) struct Reply {
     pub(crate) stop: Stop,
     pub(crate) usage: Option<Usage>,
     /// Logprobs of the text's tokens in order, if the client requested them.
-    pub(crate) chosen: Vec<Chosen>,
+    pub(crate) logprobs: Vec<ChosenToken>,
 }
 
 /// A content block of a response.
@@ -68,17 +68,17 @@ pub(crate) enum StopReason {
 impl StopReason {
     /// Changes `EndTurn` to `ToolUse` if the response has tool calls, because clients depend on that reason. Some
     /// upstreams report `stop` in this case, as OpenAI does when a tool is forced by name.
-    pub(crate) fn or_tool_use(self, asked_for_tools: ToolsAsked) -> Self {
-        match (self, asked_for_tools) {
-            (Self::EndTurn, ToolsAsked::Some) => Self::ToolUse,
-            (reason, ToolsAsked::Some | ToolsAsked::None) => reason,
+    pub(crate) fn or_tool_use(self, tools_called: ToolsCalled) -> Self {
+        match (self, tools_called) {
+            (Self::EndTurn, ToolsCalled::Some) => Self::ToolUse,
+            (reason, ToolsCalled::Some | ToolsCalled::None) => reason,
         }
     }
 }
 
 /// Whether a response contains tool calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ToolsAsked {
+pub(crate) enum ToolsCalled {
     #[default]
     None,
     Some,

@@ -4,7 +4,7 @@
 //! so encoders never have to guess. Vendor-specific fields sent by a client of another dialect are kept unparsed in
 //! `extensions`.
 
-use super::{Echo, ImageOutput, Json, Likelihoods, Own, Place};
+use super::{Echo, ImageOutput, Json, JsonPath, LogprobsRequest, VendorExtension};
 
 /// A request, decoded from one dialect to be encoded in another.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -28,10 +28,10 @@ pub(crate) struct Request {
     /// An opaque end-user ID, for abuse detection at the provider.
     pub(crate) user: Option<String>,
     pub(crate) tier: Option<Tier>,
-    pub(crate) likelihoods: Option<Likelihoods>,
+    pub(crate) logprobs: Option<LogprobsRequest>,
     pub(crate) image_output: Option<ImageOutput>,
     /// Vendor-specific fields and tools.
-    pub(crate) own: Vec<Own>,
+    pub(crate) extensions: Vec<VendorExtension>,
     /// Used to encode the response. Never sent upstream.
     pub(crate) echo: Echo,
 }
@@ -71,7 +71,7 @@ pub(crate) struct Part {
     /// Anthropic's `cache_control`, unparsed.
     pub(crate) cache: Option<Json>,
     /// The part's location in the client's request, for refusals.
-    pub(crate) place: Place,
+    pub(crate) path: JsonPath,
 }
 
 /// The content of a part.
@@ -80,7 +80,7 @@ pub(crate) enum Content {
     Text(String),
     Image(Source),
     Document(Document),
-    Sound(Sound),
+    Audio(Audio),
     /// `signature` is `None` for models that do not sign their reasoning.
     Thinking {
         text: String,
@@ -104,7 +104,7 @@ pub(crate) enum Content {
 
 /// Base64-encoded audio input.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Sound {
+pub(crate) struct Audio {
     pub(crate) media_type: String,
     pub(crate) data: String,
 }
@@ -162,11 +162,11 @@ pub(crate) struct Reasoning {
 impl Reasoning {
     /// Converts the settings to an OpenAI effort level, since OpenAI has no token budgets. An explicit effort overrides
     /// a budget. Adaptive mode alone maps to `None`, which lets the model decide.
-    pub(crate) fn in_efforts(&self) -> Option<Effort> {
+    pub(crate) fn effort_level(&self) -> Option<Effort> {
         match (self.mode, self.effort) {
             (Some(ReasoningMode::Off), _) => Some(Effort::None),
             (_, Some(effort)) => Some(effort),
-            (Some(ReasoningMode::Budget(tokens)), None) => Some(Effort::of_budget(tokens)),
+            (Some(ReasoningMode::Budget(tokens)), None) => Some(Effort::from_budget(tokens)),
             (Some(ReasoningMode::Adaptive) | None, None) => None,
         }
     }
@@ -196,7 +196,7 @@ pub(crate) enum Effort {
 
 impl Effort {
     /// Maps a token budget to one of the three levels that every reasoning model supports.
-    pub(crate) const fn of_budget(tokens: u64) -> Self {
+    pub(crate) const fn from_budget(tokens: u64) -> Self {
         match tokens {
             0..=4096 => Self::Low,
             4097..=16_384 => Self::Medium,
@@ -213,7 +213,7 @@ impl Effort {
     }
 
     /// The level's name, which is the same in both APIs.
-    pub(crate) const fn word(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
             Self::Minimal => "minimal",
@@ -226,8 +226,8 @@ impl Effort {
     }
 
     /// Parses the name of a level.
-    pub(crate) fn named(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|effort| effort.word() == word)
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|effort| effort.name() == name)
     }
 
     const ALL: [Self; 7] =

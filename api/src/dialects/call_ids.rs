@@ -2,31 +2,31 @@
 //! requires IDs to be unique within a conversation.
 
 /// How much of the response ID a call ID includes. OpenAI limits call IDs to 40 characters.
-const MOST_OF_ANSWER: usize = 20;
+const MAX_RESPONSE_KEY_CHARS: usize = 20;
 
 /// Issues unique call IDs for one response.
 #[derive(Default)]
 pub(super) struct CallIds {
-    answer: String,
-    given: Vec<String>,
+    response_key: String,
+    issued: Vec<String>,
 }
 
 impl CallIds {
     /// The response's ID, or else its timestamp, keeps these IDs distinct from those of other responses.
-    pub(super) fn of(answer_id: &str, created_s: u64) -> Self {
-        let mut answer: String = answer_id.chars().filter(char::is_ascii_alphanumeric).collect();
-        if answer.is_empty() {
-            answer = created_s.to_string();
+    pub(super) fn of(response_id: &str, created_s: u64) -> Self {
+        let mut response_key: String = response_id.chars().filter(char::is_ascii_alphanumeric).collect();
+        if response_key.is_empty() {
+            response_key = created_s.to_string();
         }
-        let begin = answer.len().saturating_sub(MOST_OF_ANSWER); // IDs share a prefix, so keep the end.
-        Self { answer: answer.split_off(begin), given: Vec::new() }
+        let start = response_key.len().saturating_sub(MAX_RESPONSE_KEY_CHARS); // IDs share a prefix, so keep the end.
+        Self { response_key: response_key.split_off(start), issued: Vec::new() }
     }
 
     /// Returns the upstream's ID if it is present and unused, or else a generated ID.
-    pub(super) fn next(&mut self, own: Option<String>) -> String {
-        let own = own.filter(|own| !self.given.contains(own));
-        let id = own.unwrap_or_else(|| format!("call_{}_{}", self.answer, self.given.len()));
-        self.given.push(id.clone());
+    pub(super) fn next(&mut self, upstream_id: Option<String>) -> String {
+        let upstream_id = upstream_id.filter(|upstream_id| !self.issued.contains(upstream_id));
+        let id = upstream_id.unwrap_or_else(|| format!("call_{}_{}", self.response_key, self.issued.len()));
+        self.issued.push(id.clone());
         id
     }
 }

@@ -8,7 +8,7 @@ use super::{ChatFields, Codec, EncodeTarget, anthropic_messages, cohere_chat, op
 fn sent(pair: [&Codec; 2], model: &str, body: &Value) -> Value {
     let [client, upstream] = pair;
     let request = (client.decode_request)(body.to_string().as_bytes()).unwrap();
-    let target = EncodeTarget { model, output_cap: None, fields: ChatFields::OPENAIS };
+    let target = EncodeTarget { model, output_cap: None, fields: ChatFields::OPENAI };
     serde_json::from_slice(&(upstream.encode_request)(&request, &target).unwrap()).unwrap()
 }
 

@@ -4,8 +4,8 @@ use super::{
     Codec, anthropic_messages, bedrock_converse, cohere_chat, gemini, openai_chat, openai_responses,
 };
 use crate::canonical::{
-    Block, Chosen, Content, Document, Image, Likely, OutputFormat, Part, Reply, Request, Role, Source, Stop,
-    StopReason, ToolChoice, Usage,
+    Block, ChosenToken, Content, Document, Image, OutputFormat, Part, Reply, Request, Role, Source, Stop,
+    StopReason, TokenLogprob, ToolChoice, Usage,
 };
 
 /// A client dialect.
@@ -13,11 +13,11 @@ pub(super) struct Client {
     pub(super) name: &'static str,
     pub(super) codec: &'static Codec,
     /// The index of this dialect in `Probe::samples`.
-    pub(super) at: usize,
+    pub(super) index: usize,
     /// A minimal conversation, for samples that have none.
-    pub(super) hello: &'static str,
+    pub(super) default_conversation: &'static str,
     /// The JSON key of the conversation.
-    pub(super) conversation: &'static str,
+    pub(super) conversation_key: &'static str,
 }
 
 /// An upstream dialect and model.
@@ -30,24 +30,24 @@ pub(super) struct Upstream {
 /// One request feature, with the JSON members that use it in each dialect. A sample is empty if the dialect lacks the
 /// feature.
 pub(super) struct Probe {
-    pub(super) what: &'static str,
+    pub(super) feature: &'static str,
     /// For chat, Responses, Messages, Gemini and Cohere clients, in this order.
-    pub(super) says: [&'static str; 5],
-    pub(super) is_there: fn(&Request) -> bool,
+    pub(super) samples: [&'static str; 5],
+    pub(super) is_present: fn(&Request) -> bool,
 }
 
 #[rustfmt::skip]
 pub(super) static CLIENTS: [Client; 5] = [
-    Client { name: "Chat Completions client (`/v1/chat/completions`)", codec: &openai_chat::CODEC, at: 0,
-        hello: r#""messages":[{"role":"user","content":"hi"}]"#, conversation: r#""messages":"# },
-    Client { name: "Responses client (`/v1/responses`)", codec: &openai_responses::CODEC, at: 1,
-        hello: r#""input":"hi""#, conversation: r#""input":"# },
-    Client { name: "Anthropic Messages client (`/v1/messages`)", codec: &anthropic_messages::CODEC, at: 2,
-        hello: r#""messages":[{"role":"user","content":"hi"}]"#, conversation: r#""messages":"# },
-    Client { name: "Gemini client (`:generateContent`)", codec: &gemini::CODEC, at: 3,
-        hello: r#""contents":[{"role":"user","parts":[{"text":"hi"}]}]"#, conversation: r#""contents":"# },
-    Client { name: "Cohere client (`/cohere/v2/chat`)", codec: &cohere_chat::CODEC, at: 4,
-        hello: r#""messages":[{"role":"user","content":"hi"}]"#, conversation: r#""messages":"# },
+    Client { name: "Chat Completions client (`/v1/chat/completions`)", codec: &openai_chat::CODEC, index: 0,
+        default_conversation: r#""messages":[{"role":"user","content":"hi"}]"#, conversation_key: r#""messages":"# },
+    Client { name: "Responses client (`/v1/responses`)", codec: &openai_responses::CODEC, index: 1,
+        default_conversation: r#""input":"hi""#, conversation_key: r#""input":"# },
+    Client { name: "Anthropic Messages client (`/v1/messages`)", codec: &anthropic_messages::CODEC, index: 2,
+        default_conversation: r#""messages":[{"role":"user","content":"hi"}]"#, conversation_key: r#""messages":"# },
+    Client { name: "Gemini client (`:generateContent`)", codec: &gemini::CODEC, index: 3,
+        default_conversation: r#""contents":[{"role":"user","parts":[{"text":"hi"}]}]"#, conversation_key: r#""contents":"# },
+    Client { name: "Cohere client (`/cohere/v2/chat`)", codec: &cohere_chat::CODEC, index: 4,
+        default_conversation: r#""messages":[{"role":"user","content":"hi"}]"#, conversation_key: r#""messages":"# },
 ];
 
 #[rustfmt::skip]
@@ -68,21 +68,21 @@ fn parts(request: &Request) -> impl Iterator<Item = &Part> {
     request.turns.iter().flat_map(|turn| &turn.parts)
 }
 
-fn has(request: &Request, is_it: fn(&Content) -> bool) -> bool {
-    parts(request).any(|part| is_it(&part.content))
+fn has(request: &Request, predicate: fn(&Content) -> bool) -> bool {
+    parts(request).any(|part| predicate(&part.content))
 }
 
 /// Whether a text part or a tool result contains `needle`.
-fn says(request: &Request, words: &str) -> bool {
-    let is_said = |part: &Part| matches!(&part.content, Content::Text(text) if text.contains(words));
+fn contains_text(request: &Request, needle: &str) -> bool {
+    let has_needle = |part: &Part| matches!(&part.content, Content::Text(text) if text.contains(needle));
     parts(request).any(|part| {
-        is_said(part)
-            || matches!(&part.content, Content::ToolResult { parts, .. } if parts.iter().any(is_said))
+        has_needle(part)
+            || matches!(&part.content, Content::ToolResult { parts, .. } if parts.iter().any(has_needle))
     })
 }
 
-const fn probe(what: &'static str, says: [&'static str; 5], is_there: fn(&Request) -> bool) -> Probe {
-    Probe { what, says, is_there }
+const fn probe(feature: &'static str, samples: [&'static str; 5], is_present: fn(&Request) -> bool) -> Probe {
+    Probe { feature, samples, is_present }
 }
 
 #[rustfmt::skip]
@@ -93,7 +93,7 @@ pub(super) static REQUESTS: [Probe; 34] = [
         r#""system":"PROBE""#,
         r#""systemInstruction":{"parts":[{"text":"PROBE"}]}"#,
         r#""messages":[{"role":"system","content":"PROBE"},{"role":"user","content":"hi"}]"#,
-    ], |r| r.turns.iter().any(|turn| turn.role == Role::System) && says(r, "PROBE")),
+    ], |r| r.turns.iter().any(|turn| turn.role == Role::System) && contains_text(r, "PROBE")),
     probe("inline image", [
         r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"data:image/png;base64,AAECAw=="}}]}]"#,
         r#""input":[{"role":"user","content":[{"type":"input_image","detail":"auto","image_url":"data:image/png;base64,AAECAw=="}]}]"#,
@@ -128,7 +128,7 @@ pub(super) static REQUESTS: [Probe; 34] = [
         r#""messages":[{"role":"user","content":[{"type":"document","title":"t","source":{"type":"text","media_type":"text/plain","data":"PROBE"}}]}]"#,
         r#""contents":[{"role":"user","parts":[{"inlineData":{"mimeType":"text/plain","data":"UFJPQkU="}}]}]"#,
         r#""documents":["PROBE"]"#,
-    ], |r| says(r, "PROBE") || has(r, |content| matches!(content, Content::Document(Document { source: Source::Text(_), .. })))),
+    ], |r| contains_text(r, "PROBE") || has(r, |content| matches!(content, Content::Document(Document { source: Source::Text(_), .. })))),
     probe("document citations", [
         "",
         "",
@@ -142,7 +142,7 @@ pub(super) static REQUESTS: [Probe; 34] = [
         "",
         r#""contents":[{"role":"user","parts":[{"inlineData":{"mimeType":"audio/wav","data":"AAECAw=="}}]}]"#,
         "",
-    ], |r| has(r, |content| matches!(content, Content::Sound(_)))),
+    ], |r| has(r, |content| matches!(content, Content::Audio(_)))),
     probe("function tools", [
         r#""tools":[{"type":"function","function":{"name":"f","parameters":{"type":"object","properties":{}}}}]"#,
         r#""tools":[{"type":"function","name":"f","parameters":{"type":"object","properties":{}}}]"#,
@@ -184,14 +184,14 @@ pub(super) static REQUESTS: [Probe; 34] = [
         r#""messages":[{"role":"assistant","content":[{"type":"tool_use","id":"c","name":"f","input":{}}]},{"role":"user","content":[{"type":"tool_result","tool_use_id":"c","content":"PROBE"}]}]"#,
         r#""contents":[{"role":"model","parts":[{"functionCall":{"id":"c","name":"f","args":{}}}]},{"role":"user","parts":[{"functionResponse":{"id":"c","name":"f","response":{"output":"PROBE"}}}]}]"#,
         r#""messages":[{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"{}"}}]},{"role":"tool","tool_call_id":"c","content":[{"type":"document","document":{"data":{"a":"PROBE"}}}]}]"#,
-    ], |r| says(r, "PROBE")),
+    ], |r| contains_text(r, "PROBE")),
     probe("tool error", [
         r#""messages":[{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"{}"}}]},{"role":"tool","tool_call_id":"c","is_error":true,"content":"x"}]"#,
         "",
         r#""messages":[{"role":"assistant","content":[{"type":"tool_use","id":"c","name":"f","input":{}}]},{"role":"user","content":[{"type":"tool_result","tool_use_id":"c","is_error":true,"content":"x"}]}]"#,
         r#""contents":[{"role":"model","parts":[{"functionCall":{"id":"c","name":"f","args":{}}}]},{"role":"user","parts":[{"functionResponse":{"id":"c","name":"f","response":{"error":"x"}}}]}]"#,
         "",
-    ], |r| says(r, "Error") || has(r, |content| matches!(content, Content::ToolResult { is_error: true, .. }))),
+    ], |r| contains_text(r, "Error") || has(r, |content| matches!(content, Content::ToolResult { is_error: true, .. }))),
     probe("custom (free-text) tools", [
         r#""tools":[{"type":"custom","custom":{"name":"x"}}]"#,
         r#""tools":[{"type":"custom","name":"x"}]"#,
@@ -219,7 +219,7 @@ pub(super) static REQUESTS: [Probe; 34] = [
         "",
         r#""generationConfig":{"responseMimeType":"application/json"}"#,
         r#""response_format":{"type":"json_object"}"#,
-    ], |r| r.format == Some(OutputFormat::JsonObject) || says(r, "JSON")),
+    ], |r| r.format == Some(OutputFormat::JsonObject) || contains_text(r, "JSON")),
     probe("reasoning effort", [
         r#""reasoning_effort":"high""#,
         r#""reasoning":{"effort":"high"}"#,
@@ -303,7 +303,7 @@ pub(super) static REQUESTS: [Probe; 34] = [
         "",
         r#""generationConfig":{"responseLogprobs":true}"#,
         r#""logprobs":true"#,
-    ], |r| r.likelihoods.is_some()),
+    ], |r| r.logprobs.is_some()),
     probe("multiple choices", [
         r#""n":2"#,
         "",
@@ -328,7 +328,7 @@ pub(super) static REQUESTS: [Probe; 34] = [
 ];
 
 /// One response feature: its name, a response that has it, and a check that it is still present.
-pub(super) type Answer = (&'static str, fn() -> Reply, fn(&Reply) -> bool);
+pub(super) type ResponseProbe = (&'static str, fn() -> Reply, fn(&Reply) -> bool);
 
 fn reply(blocks: Vec<Block>, reason: StopReason, usage: Usage) -> Reply {
     let stop = Stop { reason, sequence: None };
@@ -339,7 +339,7 @@ fn reply(blocks: Vec<Block>, reason: StopReason, usage: Usage) -> Reply {
         blocks,
         stop,
         usage: Some(usage),
-        chosen: Vec::new(),
+        logprobs: Vec::new(),
     }
 }
 
@@ -368,9 +368,12 @@ const USAGE: Usage = Usage {
     total: 16,
 };
 
-fn chosen() -> Vec<Chosen> {
-    let likely = |text: &str, logprob| Likely { text: text.to_owned(), logprob };
-    vec![Chosen { token: likely("PROBE", -0.5), others: vec![likely("PROBE", -0.5), likely("x", -2.0)] }]
+fn chosen() -> Vec<ChosenToken> {
+    let likely = |text: &str, logprob| TokenLogprob { text: text.to_owned(), logprob };
+    vec![ChosenToken {
+        token: likely("PROBE", -0.5),
+        alternatives: vec![likely("PROBE", -0.5), likely("x", -2.0)],
+    }]
 }
 
 fn ended(reason: StopReason) -> Reply {
@@ -378,7 +381,7 @@ fn ended(reason: StopReason) -> Reply {
 }
 
 #[rustfmt::skip]
-pub(super) static ANSWERS: [Answer; 16] = [
+pub(super) static RESPONSES: [ResponseProbe; 16] = [
     ("text",                            || ended(StopReason::EndTurn),                          |r| r.blocks == text()),
     ("generated image",                 || reply(vec![Block::Image(image())], StopReason::EndTurn, USAGE), |r| r.blocks == [Block::Image(image())] || r.blocks == [Block::Text(image().markdown())]),
     ("parallel tool calls",             || reply(calls(), StopReason::ToolUse, USAGE),          |r| r.blocks.len() == 2 && r.stop.reason == StopReason::ToolUse),
@@ -388,8 +391,8 @@ pub(super) static ANSWERS: [Answer; 16] = [
     ("cache read tokens",               || ended(StopReason::EndTurn),                          |r| r.usage.is_some_and(|usage| usage.cached_input == 4)),
     ("cache write tokens",              || ended(StopReason::EndTurn),                          |r| r.usage.is_some_and(|usage| usage.cache_creation_input == 2)),
     ("reasoning tokens",                || ended(StopReason::EndTurn),                          |r| r.usage.is_some_and(|usage| usage.reasoning == 3)),
-    ("log probabilities",               || Reply { chosen: chosen(), ..ended(StopReason::EndTurn) }, |r| r.chosen.iter().map(|chosen| &chosen.token).eq([&chosen()[0].token])),
-    ("top log probabilities",           || Reply { chosen: chosen(), ..ended(StopReason::EndTurn) }, |r| r.chosen == chosen()),
+    ("log probabilities",               || Reply { logprobs: chosen(), ..ended(StopReason::EndTurn) }, |r| r.logprobs.iter().map(|chosen| &chosen.token).eq([&chosen()[0].token])),
+    ("top log probabilities",           || Reply { logprobs: chosen(), ..ended(StopReason::EndTurn) }, |r| r.logprobs == chosen()),
     ("stop reason: max tokens",         || ended(StopReason::MaxTokens),                        |r| r.stop.reason == StopReason::MaxTokens),
     ("stop reason: refusal or filter",  || ended(StopReason::Refusal),                          |r| r.stop.reason == StopReason::Refusal),
     ("stop reason: stop sequence",      || ended(StopReason::StopSequence),                     |r| r.stop.reason == StopReason::StopSequence),

@@ -7,8 +7,8 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::dice::Dice;
-use super::feature_probes::{ANSWERS, CLIENTS, Client, Probe, REQUESTS, UPSTREAMS, Upstream};
+use super::feature_probes::{CLIENTS, Client, Probe, REQUESTS, RESPONSES, UPSTREAMS, Upstream};
+use super::random::SeededRng;
 use super::roundtrip_test::{collected, streamed};
 use super::{ChatFields, EncodeTarget};
 use crate::canonical::{Echo, Event, Reply};
@@ -40,11 +40,11 @@ fn the_table_says_what_is_so() {
         heading(&mut text, "request feature", "to", &upstreams);
         for probe in &REQUESTS {
             let cells = upstreams.iter().map(|upstream| asked(client, upstream, probe));
-            row(&mut text, probe.what, cells);
+            row(&mut text, probe.feature, cells);
         }
         text.push('\n');
         heading(&mut text, "response feature", "from", &upstreams);
-        for (what, reply, is_there) in ANSWERS {
+        for (what, reply, is_there) in RESPONSES {
             let reply = reply();
             row(
                 &mut text,
@@ -75,26 +75,26 @@ fn row(text: &mut String, first: &str, cells: impl Iterator<Item = String>) {
 
 /// What becomes of one thing that `client` asks for.
 fn asked(client: &Client, upstream: &Upstream, probe: &Probe) -> String {
-    let members = probe.says[client.at];
+    let members = probe.samples[client.index];
     if members.is_empty() {
         return "–".to_owned();
     }
-    let body = if members.contains(client.conversation) {
+    let body = if members.contains(client.conversation_key) {
         format!(r#"{{"model":"m",{members}}}"#)
     } else {
-        format!(r#"{{"model":"m",{members},{}}}"#, client.hello)
+        format!(r#"{{"model":"m",{members},{}}}"#, client.default_conversation)
     };
-    let target = EncodeTarget { model: upstream.model, output_cap: None, fields: ChatFields::OPENAIS };
+    let target = EncodeTarget { model: upstream.model, output_cap: None, fields: ChatFields::OPENAI };
     let request = (client.codec.decode_request)(body.as_bytes());
     match request.and_then(|request| (upstream.codec.encode_request)(&request, &target)) {
         Ok(sent) => {
             let read = (upstream.codec.decode_request)(&sent).unwrap_or_else(|error| {
                 panic!("{} to {}: {error} in {}", client.name, upstream.name, String::from_utf8_lossy(&sent))
             });
-            if (probe.is_there)(&read) { "translated" } else { "dropped" }.to_owned()
+            if (probe.is_present)(&read) { "translated" } else { "dropped" }.to_owned()
         }
         Err(error) => {
-            let field = error.param.unwrap_or_else(|| panic!("{}: {}", probe.what, error.message));
+            let field = error.param.unwrap_or_else(|| panic!("{}: {}", probe.feature, error.message));
             assert!(
                 !error.message.contains("missing"),
                 "a probe that is no sound request: {}",
@@ -111,7 +111,7 @@ fn answered(client: &Client, upstream: &Upstream, reply: &Reply, is_there: fn(&R
     let sent = (upstream.codec.encode_reply)(reply, &echo);
     let read = (upstream.codec.decode_reply)(&sent).unwrap();
     let whole = (client.codec.decode_reply)(&(client.codec.encode_reply)(&read, &echo)).unwrap();
-    let events = streamed(reply, &[upstream.codec, client.codec], &mut Dice::new(1));
+    let events = streamed(reply, &[upstream.codec, client.codec], &mut SeededRng::new(1));
     let streamed = collected(&events);
     assert!(!events.iter().any(|event| matches!(event, Event::Failed { .. })));
     match (is_there(&whole), is_there(&streamed)) {

@@ -10,15 +10,15 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use crate::canonical::{Json, Place};
+use crate::canonical::{Json, JsonPath};
 use crate::error::Untranslatable;
 use crate::slice::{self, Elements, Members, Slice};
 
 /// The fields of an object that have not been consumed yet.
 pub(super) struct Fields<'a> {
-    left: Members<'a>,
+    remaining: Members<'a>,
     /// Accepts alternative spellings of a field name.
-    spelling: Option<fn(&str, &str) -> bool>,
+    name_matcher: Option<fn(&str, &str) -> bool>,
 }
 
 /// A value that is either a string or a list of typed parts.
@@ -29,14 +29,14 @@ pub(super) enum TextOrParts<'a> {
 
 /// An element of a list of strings, objects, or both.
 pub(super) enum TextOrObject<'a> {
-    Text(String, Place),
+    Text(String, JsonPath),
     Object(Fields<'a>),
 }
 
 /// A lazy iterator over the objects in a list.
 #[derive(Default)]
 pub(super) struct Objects<'a> {
-    alone: Option<Fields<'a>>,
+    single: Option<Fields<'a>>,
     elements: Option<Elements<'a>>,
 }
 
@@ -44,49 +44,49 @@ impl<'a> Fields<'a> {
     /// The top-level object of a body that passed [`peek`](crate::peek).
     pub(super) fn of_body(body: &'a [u8]) -> Result<Self, Untranslatable> {
         let members = std::str::from_utf8(body).ok().and_then(Slice::of).and_then(Slice::members);
-        let left =
+        let remaining =
             members.ok_or_else(|| Untranslatable::new("The request body is not a valid JSON object."))?;
-        Ok(Self { left, spelling: None })
+        Ok(Self { remaining, name_matcher: None })
     }
 
     /// Reads `value` as an object. The closure supplies its path for errors.
-    pub(super) fn of(value: Slice<'a>, place: impl FnOnce() -> Place) -> Result<Self, Untranslatable> {
+    pub(super) fn of(value: Slice<'a>, path: impl FnOnce() -> JsonPath) -> Result<Self, Untranslatable> {
         let json = value.json;
         match value.members() {
-            Some(left) => Ok(Self { left, spelling: None }),
-            None => Err(unread::<Object>(json, &place())),
+            Some(remaining) => Ok(Self { remaining, name_matcher: None }),
+            None => Err(type_error::<Object>(json, &path())),
         }
     }
 
     /// Also accepts the field names for which `matcher(actual, expected)` is true.
-    pub(super) fn spelled(self, spelling: fn(&str, &str) -> bool) -> Self {
-        Self { spelling: Some(spelling), ..self }
+    pub(super) fn with_name_matcher(self, matcher: fn(&str, &str) -> bool) -> Self {
+        Self { name_matcher: Some(matcher), ..self }
     }
 
-    fn is(&self) -> impl Fn(&str, &str) -> bool + use<> {
-        let spelling = self.spelling;
-        move |written, name| written == name || spelling.is_some_and(|is| is(written, name))
+    fn matcher(&self) -> impl Fn(&str, &str) -> bool + use<> {
+        let matcher = self.name_matcher;
+        move |actual, name| actual == name || matcher.is_some_and(|is_match| is_match(actual, name))
     }
 
     /// The path of this object.
-    pub(super) fn place(&self) -> Place {
-        self.left.place()
+    pub(super) fn path(&self) -> JsonPath {
+        self.remaining.path()
     }
 
     /// The path of the field `name`.
-    pub(super) fn path_of(&self, name: &str) -> Place {
-        self.place().member(name)
+    pub(super) fn path_of(&self, name: &str) -> JsonPath {
+        self.path().member(name)
     }
 
     /// Whether the field is present and not `null`.
     pub(super) fn has(&self, name: &str) -> bool {
-        self.look(name).is_some()
+        self.peek(name).is_some()
     }
 
     /// Consumes the field without parsing it.
     pub(super) fn raw(&mut self, name: &str) -> Option<Slice<'a>> {
-        let is = self.is();
-        self.left.take(|written| is(written, name)).filter(|value| value.json != "null")
+        let is_match = self.matcher();
+        self.remaining.take(|actual| is_match(actual, name)).filter(|value| value.json != "null")
     }
 
     /// Consumes and parses an optional field.
@@ -100,9 +100,9 @@ impl<'a> Fields<'a> {
     }
 
     /// Returns the field's raw JSON without consuming it.
-    pub(super) fn look(&self, name: &str) -> Option<&'a str> {
-        let is = self.is();
-        let found = self.left.iter().find(|(written, json)| is(written, name) && *json != "null");
+    pub(super) fn peek(&self, name: &str) -> Option<&'a str> {
+        let is_match = self.matcher();
+        let found = self.remaining.iter().find(|(actual, json)| is_match(actual, name) && *json != "null");
         found.map(|(_, json)| json)
     }
 
@@ -115,15 +115,14 @@ impl<'a> Fields<'a> {
     pub(super) fn json_as(
         &mut self,
         name: &str,
-        write: impl FnOnce(Slice<'a>) -> String,
+        convert: impl FnOnce(Slice<'a>) -> String,
     ) -> Result<Option<Json>, Untranslatable> {
-        self.raw(name).map(|value| self.checked(name, write(value))).transpose()
+        self.raw(name).map(|value| self.validate_json(name, convert(value))).transpose()
     }
 
     /// Validates JSON that was derived from the field `name`.
-    pub(super) fn checked(&self, name: &str, json: String) -> Result<Json, Untranslatable> {
-        let checked =
-            RawValue::from_string(json).map_err(|error| cannot_be_read(&error, &self.path_of(name)));
+    pub(super) fn validate_json(&self, name: &str, json: String) -> Result<Json, Untranslatable> {
+        let checked = RawValue::from_string(json).map_err(|error| parse_error(&error, &self.path_of(name)));
         checked.map(Json)
     }
 
@@ -147,11 +146,11 @@ impl<'a> Fields<'a> {
         Ok(std::iter::from_fn(move || {
             let elements = elements.as_mut()?;
             let value = elements.next()?;
-            let place = elements.place();
+            let path = elements.path();
             Some(if value.json.starts_with('"') {
-                read(value.json, || place.clone()).map(|text| TextOrObject::Text(text, place))
+                read(value.json, || path.clone()).map(|text| TextOrObject::Text(text, path))
             } else {
-                Fields::of(value, || place).map(TextOrObject::Object)
+                Fields::of(value, || path).map(TextOrObject::Object)
             })
         }))
     }
@@ -160,8 +159,8 @@ impl<'a> Fields<'a> {
     pub(super) fn one_or_more(&mut self, name: &str) -> Result<Objects<'a>, Untranslatable> {
         match self.raw(name) {
             Some(value) if value.json.starts_with('{') => {
-                let alone = Some(Self::of(value, || self.path_of(name))?);
-                Ok(Objects { alone, elements: None })
+                let single = Some(Self::of(value, || self.path_of(name))?);
+                Ok(Objects { single, elements: None })
             }
             Some(value) => list(value, || self.path_of(name)),
             None => Ok(Objects::default()),
@@ -181,40 +180,45 @@ impl<'a> Fields<'a> {
     }
 
     /// Consumes all remaining fields as raw JSON members, each preceded by a comma.
-    pub(super) fn rest(&mut self) -> String {
+    pub(super) fn take_remaining(&mut self) -> String {
         let mut rest = String::new();
-        for (member, json) in self.left.iter() {
+        for (member, json) in self.remaining.iter() {
             let name = serde_json::to_string(member).expect("a string always serializes");
             rest.extend([",", &name, ":", json]);
         }
-        self.left.forget(|_| true);
+        self.remaining.discard(|_| true);
         rest
     }
 
     /// Discards fields that are safe to drop.
     pub(super) fn ignore(&mut self, names: &[&str]) {
-        let is = self.is();
-        self.left.forget(|written| names.iter().any(|name| is(written, name)));
+        let is_match = self.matcher();
+        self.remaining.discard(|actual| names.iter().any(|name| is_match(actual, name)));
     }
 
     /// The error that refuses the field `name`. `reason` completes the sentence and ends with a period.
-    pub(super) fn refuse(&self, name: &str, why: &str) -> Untranslatable {
+    pub(super) fn refuse(&self, name: &str, reason: &str) -> Untranslatable {
         let path = self.path_of(name);
-        let message = format!("`{path}` cannot be translated for this model: {why}");
+        let message = format!("`{path}` cannot be translated for this model: {reason}");
         Untranslatable::at(path.to_string(), message)
     }
 
     /// Refuses the field `name` unless it is absent or equal to one of the raw JSON values in `allowed`.
-    pub(super) fn only(&mut self, name: &str, harmless: &[&str], why: &str) -> Result<(), Untranslatable> {
+    pub(super) fn allow_only(
+        &mut self,
+        name: &str,
+        allowed: &[&str],
+        reason: &str,
+    ) -> Result<(), Untranslatable> {
         match self.raw(name) {
-            Some(value) if !harmless.contains(&value.json) => Err(self.refuse(name, why)),
+            Some(value) if !allowed.contains(&value.json) => Err(self.refuse(name, reason)),
             Some(_) | None => Ok(()),
         }
     }
 
     /// Refuses the first field that was not consumed, unless it is `null`.
     pub(super) fn finish(self) -> Result<(), Untranslatable> {
-        match self.left.iter().find(|(_, json)| *json != "null") {
+        match self.remaining.iter().find(|(_, json)| *json != "null") {
             None => Ok(()),
             Some((name, _)) => {
                 Err(self.refuse(name, "its API has no such field, and dropping it could change the output."))
@@ -261,15 +265,15 @@ macro_rules! readable {
 readable!(bool, u64, i64, f64, Vec<String>, &'a RawValue);
 
 /// Parses `value`. The closure supplies its path for errors.
-fn read<'a, T: Readable<'a>>(value: &'a str, place: impl FnOnce() -> Place) -> Result<T, Untranslatable> {
-    T::of(value).map_err(|error| cannot_be_read(&error, &place()))
+fn read<'a, T: Readable<'a>>(value: &'a str, path: impl FnOnce() -> JsonPath) -> Result<T, Untranslatable> {
+    T::of(value).map_err(|error| parse_error(&error, &path()))
 }
 
-fn list(value: Slice<'_>, place: impl FnOnce() -> Place) -> Result<Objects<'_>, Untranslatable> {
+fn list(value: Slice<'_>, path: impl FnOnce() -> JsonPath) -> Result<Objects<'_>, Untranslatable> {
     let json = value.json;
     match value.elements() {
-        Some(elements) => Ok(Objects { alone: None, elements: Some(elements) }),
-        None => Err(unread::<Vec<IgnoredAny>>(json, &place())),
+        Some(elements) => Ok(Objects { single: None, elements: Some(elements) }),
+        None => Err(type_error::<Vec<IgnoredAny>>(json, &path())),
     }
 }
 
@@ -277,12 +281,12 @@ impl<'a> Iterator for Objects<'a> {
     type Item = Result<Fields<'a>, Untranslatable>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if let Some(alone) = self.alone.take() {
-            return Some(Ok(alone));
+        if let Some(single) = self.single.take() {
+            return Some(Ok(single));
         }
         let elements = self.elements.as_mut()?;
         let value = elements.next()?;
-        Some(Fields::of(value, || elements.place()))
+        Some(Fields::of(value, || elements.path()))
     }
 }
 
@@ -292,16 +296,16 @@ impl<'a> Iterator for Objects<'a> {
 struct Object {}
 
 /// The error for a `value` that could not be read as a `T`.
-fn unread<'a, T: Deserialize<'a>>(value: &'a str, place: &Place) -> Untranslatable {
+fn type_error<'a, T: Deserialize<'a>>(value: &'a str, path: &JsonPath) -> Untranslatable {
     match serde_json::from_str::<T>(value) {
-        Err(error) => cannot_be_read(&error, place),
-        Ok(_) => Untranslatable::at(place.to_string(), format!("`{place}` has too many fields.")),
+        Err(error) => parse_error(&error, path),
+        Ok(_) => Untranslatable::at(path.to_string(), format!("`{path}` has too many fields.")),
     }
 }
 
-fn cannot_be_read(error: &serde_json::Error, place: &Place) -> Untranslatable {
+fn parse_error(error: &serde_json::Error, path: &JsonPath) -> Untranslatable {
     let error = error.to_string();
     // serde's position is relative to the value, not the body, so it would be misleading.
-    let what = error.split(" at line ").next().unwrap_or_default();
-    Untranslatable::at(place.to_string(), format!("`{place}` is invalid: {what}."))
+    let cause = error.split(" at line ").next().unwrap_or_default();
+    Untranslatable::at(path.to_string(), format!("`{path}` is invalid: {cause}."))
 }

@@ -110,7 +110,7 @@ fn check_request(case: &Path, client: &Codec, upstream: &Codec, model: &str) -> 
     let target = EncodeTarget {
         model: target["model"].as_str().unwrap_or(model),
         output_cap: target["output_cap"].as_u64(),
-        fields: ChatFields::OPENAIS,
+        fields: ChatFields::OPENAI,
     };
     let request = (client.decode_request)(body.as_bytes())
         .unwrap_or_else(|error| panic!("{}: {error}", case.display()));

@@ -12,7 +12,7 @@ pub(super) fn from_modalities(
     let mut output = None;
     for modality in fields.optional::<Vec<String>>(name)?.unwrap_or_default() {
         if modality.eq_ignore_ascii_case("image") {
-            output = Some(ImageOutput { aspect_ratio: None, place: fields.path_of(name) });
+            output = Some(ImageOutput { aspect_ratio: None, path: fields.path_of(name) });
         } else if !modality.eq_ignore_ascii_case("text") {
             return Err(fields.refuse(name, "only text and images can be requested."));
         }
@@ -22,7 +22,7 @@ pub(super) fn from_modalities(
 
 /// Rejects a request for image output.
 pub(super) fn refuse(request: &Request) -> Result<(), Untranslatable> {
-    let Some(ImageOutput { place, .. }) = &request.image_output else { return Ok(()) };
-    let message = format!("`{place}` cannot be translated for this model: it returns only text.");
-    Err(Untranslatable::at(place.to_string(), message))
+    let Some(ImageOutput { path, .. }) = &request.image_output else { return Ok(()) };
+    let message = format!("`{path}` cannot be translated for this model: it returns only text.");
+    Err(Untranslatable::at(path.to_string(), message))
 }

@@ -154,16 +154,16 @@
 //! | a call's `input`, an object | a call's `arguments`; a non-object is wrapped as `{"raw_arguments": "…"}` |
 //! | a call's `id` | the same; a missing or duplicate ID is generated from the response ID and a counter |
 
-mod balance;
 mod call_ids;
+mod call_sequencer;
+pub(crate) mod extensions;
 mod fields;
 mod image_output;
-mod in_turn;
-mod likelihoods;
+mod json_depth;
+mod logprobs;
 mod open_calls;
-pub(crate) mod own;
 mod schema;
-mod sealed;
+mod signature_envelope;
 mod thinking;
 mod writer;
 
@@ -177,9 +177,9 @@ pub(crate) mod openai_responses;
 
 use std::sync::Arc;
 
-pub(crate) use openai_chat::{CapField, ChatFields, Thoughts};
+pub(crate) use openai_chat::{ChatFields, MaxTokensField, ReasoningReplay};
 pub(crate) use schema::is_closed;
-pub(crate) use writer::written;
+pub(crate) use writer::to_json;
 
 use crate::borrowed::Text;
 use crate::canonical::{Echo, Event, Part, Reply, Request};
@@ -202,9 +202,9 @@ pub(crate) struct Codec {
 }
 
 /// The error for a part that the upstream API does not support, with the part's path in the client's request.
-fn refuse(part: &Part, why: &str) -> Untranslatable {
-    let place = &part.place;
-    Untranslatable::at(place.to_string(), format!("`{place}` cannot be translated for this model: {why}"))
+fn refuse(part: &Part, reason: &str) -> Untranslatable {
+    let path = &part.path;
+    Untranslatable::at(path.to_string(), format!("`{path}` cannot be translated for this model: {reason}"))
 }
 
 /// The upstream that a request is encoded for.
@@ -242,20 +242,20 @@ pub(crate) trait EventEncoder {
 }
 
 /// Treats an empty string as absent. Many servers send `""` instead of `null`.
-fn said(text: Option<Text<'_>>) -> Option<String> {
+fn non_empty(text: Option<Text<'_>>) -> Option<String> {
     text.filter(|text| !text.is_empty()).map(|text| text.0.into_owned())
 }
 
 #[cfg(test)]
 mod carried_test;
 #[cfg(test)]
-pub(crate) mod dice;
-#[cfg(test)]
 mod feature_probes;
 #[cfg(test)]
 mod features_test;
 #[cfg(test)]
 mod golden_test;
+#[cfg(test)]
+pub(crate) mod random;
 #[cfg(test)]
 mod refusal_test;
 #[cfg(test)]

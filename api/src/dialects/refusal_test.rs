@@ -6,7 +6,7 @@ use super::{
 };
 
 const TARGET: EncodeTarget<'_> =
-    EncodeTarget { model: "claude-sonnet-4-5", output_cap: None, fields: ChatFields::OPENAIS };
+    EncodeTarget { model: "claude-sonnet-4-5", output_cap: None, fields: ChatFields::OPENAI };
 
 /// The path that is refused, or `-` if the request goes through.
 fn refused(client: &Codec, upstream: &Codec, body: &str) -> (String, String) {
@@ -242,7 +242,7 @@ fn choices_that_only_some_vendors_know() {
         let tools = r#""tools":[{"type":"function","function":{"name":"f"}}]"#;
         let body = format!(r#"{{"model":"m","messages":[{messages}],{tools},{member}}}"#);
         let request = (openai_chat::CODEC.decode_request)(body.as_bytes()).unwrap();
-        let target = EncodeTarget { model, output_cap: None, fields: ChatFields::OPENAIS };
+        let target = EncodeTarget { model, output_cap: None, fields: ChatFields::OPENAI };
         let sent = (bedrock_converse::CODEC.encode_request)(&request, &target);
         let path = sent.err().map(|error| error.param.unwrap_or_default());
         assert_eq!(path.as_deref(), refused, "{model} {member}");

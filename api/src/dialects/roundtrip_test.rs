@@ -1,6 +1,6 @@
 //! What a format can carry comes back as it was: requests, whole replies, streams, and streams through both formats.
 
-use super::dice::{self, Carrier, Dice};
+use super::random::{self, SeededRng, WireFormat};
 use super::{
     ChatFields, Codec, EncodeTarget, EncoderOptions, anthropic_messages, bedrock_converse, cohere_chat,
     gemini, openai_chat, openai_responses,
@@ -10,28 +10,28 @@ use crate::canonical::{Block, Echo, Event, Reply, StopReason, Usage};
 const SEEDS: u64 = 200;
 
 const TARGET: EncodeTarget<'_> =
-    EncodeTarget { model: "target", output_cap: None, fields: ChatFields::OPENAIS };
+    EncodeTarget { model: "target", output_cap: None, fields: ChatFields::OPENAI };
 
-const CODECS: [(Carrier, &Codec); 6] = [
-    (Carrier::Chat, &openai_chat::CODEC),
-    (Carrier::Anthropic, &anthropic_messages::CODEC),
-    (Carrier::Gemini, &gemini::CODEC),
-    (Carrier::Converse, &bedrock_converse::CODEC),
-    (Carrier::Responses, &openai_responses::CODEC),
-    (Carrier::Cohere, &cohere_chat::CODEC),
+const CODECS: [(WireFormat, &Codec); 6] = [
+    (WireFormat::Chat, &openai_chat::CODEC),
+    (WireFormat::Anthropic, &anthropic_messages::CODEC),
+    (WireFormat::Gemini, &gemini::CODEC),
+    (WireFormat::Converse, &bedrock_converse::CODEC),
+    (WireFormat::Responses, &openai_responses::CODEC),
+    (WireFormat::Cohere, &cohere_chat::CODEC),
 ];
 
 /// Neither Converse's answers nor Cohere's name the model or count reasoning. Converse's do not name themselves, and Cohere has no word
 /// for one that was declined.
-fn carried(carrier: Carrier, mut reply: Reply) -> Reply {
-    if matches!(carrier, Carrier::Converse | Carrier::Cohere) {
+fn carried(carrier: WireFormat, mut reply: Reply) -> Reply {
+    if matches!(carrier, WireFormat::Converse | WireFormat::Cohere) {
         reply.model = String::new();
         reply.usage = reply.usage.map(|usage| Usage { reasoning: 0, ..usage });
     }
-    if carrier == Carrier::Converse {
+    if carrier == WireFormat::Converse {
         reply.id = String::new();
     }
-    if carrier == Carrier::Cohere && reply.stop.reason == StopReason::Refusal {
+    if carrier == WireFormat::Cohere && reply.stop.reason == StopReason::Refusal {
         reply.stop.reason = StopReason::EndTurn;
     }
     reply
@@ -41,7 +41,7 @@ fn carried(carrier: Carrier, mut reply: Reply) -> Reply {
 fn requests_come_back() {
     for (carrier, codec) in CODECS {
         for seed in 0..SEEDS {
-            let request = dice::request(&mut Dice::new(seed), carrier);
+            let request = random::request(&mut SeededRng::new(seed), carrier);
             let body = (codec.encode_request)(&request, &TARGET).unwrap();
             let text = String::from_utf8_lossy(&body);
             let read = (codec.decode_request)(&body)
@@ -55,7 +55,7 @@ fn requests_come_back() {
 fn replies_come_back() {
     for (carrier, codec) in CODECS {
         for seed in 0..SEEDS {
-            let reply = reply(&mut Dice::new(seed), &[carrier]);
+            let reply = reply(&mut SeededRng::new(seed), &[carrier]);
             let body = (codec.encode_reply)(&reply, &Echo::default());
             let read = (codec.decode_reply)(&body).unwrap();
             let text = String::from_utf8_lossy(&body);
@@ -75,10 +75,10 @@ fn streams_come_back() {
     }
 }
 
-fn stream_comes_back(path: &[(Carrier, &Codec)]) {
+fn stream_comes_back(path: &[(WireFormat, &Codec)]) {
     let carriers: Vec<_> = path.iter().map(|(carrier, _)| *carrier).collect();
     for seed in 0..SEEDS {
-        let mut dice = Dice::new(seed);
+        let mut dice = SeededRng::new(seed);
         let reply = reply(&mut dice, &carriers);
         let codecs: Vec<&Codec> = path.iter().map(|(_, codec)| *codec).collect();
         let events = streamed(&reply, &codecs, &mut dice);
@@ -89,13 +89,13 @@ fn stream_comes_back(path: &[(Carrier, &Codec)]) {
 }
 
 /// What all of the carriers can carry: neither Gemini nor Cohere has a word for what went into a cache, and Cohere signs no thinking.
-fn reply(dice: &mut Dice, carriers: &[Carrier]) -> Reply {
-    let mut reply = dice::reply(dice);
-    let is_any = |of: &[Carrier]| carriers.iter().any(|carrier| of.contains(carrier));
-    if let (Some(usage), true) = (&mut reply.usage, is_any(&[Carrier::Gemini, Carrier::Cohere])) {
+fn reply(dice: &mut SeededRng, carriers: &[WireFormat]) -> Reply {
+    let mut reply = random::reply(dice);
+    let is_any = |of: &[WireFormat]| carriers.iter().any(|carrier| of.contains(carrier));
+    if let (Some(usage), true) = (&mut reply.usage, is_any(&[WireFormat::Gemini, WireFormat::Cohere])) {
         usage.cache_creation_input = 0;
     }
-    if is_any(&[Carrier::Cohere]) {
+    if is_any(&[WireFormat::Cohere]) {
         let thoughts = reply.blocks.iter().filter(|block| matches!(block, Block::Thinking { .. })).count();
         reply.blocks.retain(|block| !matches!(block, Block::RedactedThinking { .. }));
         // Without a signature one thought can't be told from the next.
@@ -108,7 +108,7 @@ fn reply(dice: &mut Dice, carriers: &[Carrier]) -> Reply {
 }
 
 /// What is left of a streamed reply that went through all formats of `path`.
-pub(super) fn streamed(reply: &Reply, path: &[&Codec], dice: &mut Dice) -> Vec<Event> {
+pub(super) fn streamed(reply: &Reply, path: &[&Codec], dice: &mut SeededRng) -> Vec<Event> {
     path.iter().fold(events(reply, dice), |events, codec| through(codec, &events))
 }
 
@@ -138,7 +138,7 @@ fn through(codec: &Codec, events: &[Event]) -> Vec<Event> {
 }
 
 /// A reply as an upstream would stream it, cut anywhere, calls sometimes interleaved.
-fn events(reply: &Reply, dice: &mut Dice) -> Vec<Event> {
+fn events(reply: &Reply, dice: &mut SeededRng) -> Vec<Event> {
     let (id, model) = (reply.id.clone(), reply.model.clone());
     let mut events = vec![Event::Started { id, model, created_s: 0, usage: None }];
     let mut calls: Vec<Vec<Event>> = Vec::new();
@@ -161,8 +161,8 @@ fn events(reply: &Reply, dice: &mut Dice) -> Vec<Event> {
             }
         }
     }
-    if !reply.chosen.is_empty() {
-        events.push(Event::Chosen(reply.chosen.clone()));
+    if !reply.logprobs.is_empty() {
+        events.push(Event::Logprobs(reply.logprobs.clone()));
     }
     events.extend(if dice.below(2) == 0 { calls.concat() } else { interleaved(calls) });
     events.push(Event::Stopped(reply.stop.clone()));
@@ -171,7 +171,7 @@ fn events(reply: &Reply, dice: &mut Dice) -> Vec<Event> {
     events
 }
 
-fn cut(text: &str, dice: &mut Dice) -> impl Iterator<Item = String> + use<> {
+fn cut(text: &str, dice: &mut SeededRng) -> impl Iterator<Item = String> + use<> {
     let mut pieces = vec![String::new()];
     for letter in text.chars() {
         if dice.below(3) == 0 && pieces.last().is_some_and(|piece| !piece.is_empty()) {
@@ -236,7 +236,7 @@ pub(super) fn collected(events: &[Event]) -> Reply {
                 let Block::ToolCall { arguments, .. } = &mut calls[*index] else { unreachable!() };
                 arguments.push_str(text);
             }
-            Event::Chosen(chosen) => reply.chosen.extend(chosen.iter().cloned()),
+            Event::Logprobs(chosen) => reply.logprobs.extend(chosen.iter().cloned()),
             Event::Usage(usage) => reply.usage = Some(*usage),
             Event::Stopped(stop) => reply.stop = stop.clone(),
             Event::Ended => {}

@@ -15,22 +15,25 @@ type Members<'a> = BTreeMap<String, &'a RawValue>;
 /// Adds `"type": "object"` if the type is missing. Anthropic rejects a tool schema without it.
 pub(super) fn with_type(schema: &Json) -> Cow<'_, Json> {
     match members(schema.0.get()) {
-        Some(members) if !members.contains_key("type") => Cow::Owned(begin(schema, r#""type":"object""#)),
+        Some(members) if !members.contains_key("type") => {
+            Cow::Owned(prepend_member(schema, r#""type":"object""#))
+        }
         Some(_) | None => Cow::Borrowed(schema),
     }
 }
 
 /// A tool's typed schema, or an empty one, for APIs that require a schema.
 pub(super) fn of_tool(tool: &Tool) -> Cow<'_, Json> {
-    let nothing = || RawValue::from_string(NO_PARAMETERS.to_owned()).expect("NO_PARAMETERS is valid JSON");
-    tool.schema.as_ref().map_or_else(|| Cow::Owned(Json(nothing())), with_type)
+    let empty_schema =
+        || RawValue::from_string(NO_PARAMETERS.to_owned()).expect("NO_PARAMETERS is valid JSON");
+    tool.schema.as_ref().map_or_else(|| Cow::Owned(Json(empty_schema())), with_type)
 }
 
 /// Adds empty `properties` to an object schema that has none. OpenAI rejects a tool schema without them.
 pub(super) fn with_properties(schema: &Json) -> Cow<'_, Json> {
     match members(schema.0.get()) {
         Some(members) if is_object(&members) && !members.contains_key("properties") => {
-            Cow::Owned(begin(schema, r#""properties":{}"#))
+            Cow::Owned(prepend_member(schema, r#""properties":{}"#))
         }
         Some(_) | None => Cow::Borrowed(schema),
     }
@@ -49,7 +52,7 @@ fn all_closed(schema: &Value) -> bool {
     match schema {
         Value::Object(members) => {
             let open = describes_object(schema) && !requires_all(schema);
-            !open && members.iter().all(|(keyword, value)| below_closed(keyword, value))
+            !open && members.iter().all(|(keyword, value)| keyword_is_closed(keyword, value))
         }
         Value::Array(schemas) => schemas.iter().all(all_closed),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => true,
@@ -57,7 +60,7 @@ fn all_closed(schema: &Value) -> bool {
 }
 
 /// Checks the value of a keyword, which is a map of schemas, a literal, or one or more schemas.
-fn below_closed(keyword: &str, value: &Value) -> bool {
+fn keyword_is_closed(keyword: &str, value: &Value) -> bool {
     match (keyword, value) {
         ("properties" | "$defs" | "definitions", Value::Object(named)) => named.values().all(all_closed),
         ("enum" | "const" | "default" | "examples", _) => true,
@@ -67,8 +70,8 @@ fn below_closed(keyword: &str, value: &Value) -> bool {
 
 fn describes_object(schema: &Value) -> bool {
     let kind = &schema["type"];
-    let one_of_several = kind.as_array().is_some_and(|kinds| kinds.iter().any(|kind| kind == "object"));
-    kind == "object" || one_of_several || schema.get("properties").is_some()
+    let in_union = kind.as_array().is_some_and(|kinds| kinds.iter().any(|kind| kind == "object"));
+    kind == "object" || in_union || schema.get("properties").is_some()
 }
 
 fn requires_all(schema: &Value) -> bool {
@@ -87,7 +90,7 @@ fn members(json: &str) -> Option<Members<'_>> {
 }
 
 /// Inserts `member` at the start of the object `schema`.
-fn begin(schema: &Json, member: &str) -> Json {
+fn prepend_member(schema: &Json, member: &str) -> Json {
     let rest = schema.0.get().trim_start_matches('{').trim_start();
     let comma = if rest == "}" { "" } else { "," };
     let text = format!("{{{member}{comma}{rest}");

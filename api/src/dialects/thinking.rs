@@ -8,7 +8,7 @@ use crate::canonical::{Content, Part, Reasoning, ReasoningMode};
 use crate::error::Untranslatable;
 
 /// Decodes a request's `thinking` field.
-pub(super) fn wish(mut fields: Fields<'_>) -> Result<Reasoning, Untranslatable> {
+pub(super) fn decode_settings(mut fields: Fields<'_>) -> Result<Reasoning, Untranslatable> {
     let kind: Cow<'_, str> = fields.required("type")?;
     let mode = match &*kind {
         "disabled" => ReasoningMode::Off,
@@ -46,7 +46,7 @@ pub(super) fn block(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
     let Some(content) = content(&kind, &mut fields)? else {
         return Err(fields.refuse("type", &format!("`{kind}` is not a thinking block type.")));
     };
-    let part = Part { content, cache: fields.json("cache_control")?, place: fields.place() };
+    let part = Part { content, cache: fields.json("cache_control")?, path: fields.path() };
     fields.ignore(&["index"]);
     fields.finish()?;
     Ok(part)

@@ -8,18 +8,18 @@ use serde::{Serialize, Serializer};
 use serde_json::ser::{CharEscape, Formatter};
 
 /// Most requests fit in this size, which avoids reallocation.
-const ROOM: usize = 8 * 1024;
+const INITIAL_CAPACITY: usize = 8 * 1024;
 
 /// Serializes a body as JSON.
-pub(crate) fn written(body: &impl Serialize) -> Vec<u8> {
-    let mut text = Vec::with_capacity(ROOM);
+pub(crate) fn to_json(body: &impl Serialize) -> Vec<u8> {
+    let mut text = Vec::with_capacity(INITIAL_CAPACITY);
     write(body, &mut text);
     text
 }
 
 /// Appends the JSON of `value`.
 pub(super) fn write(value: &impl Serialize, out: &mut Vec<u8>) {
-    let mut serializer = serde_json::Serializer::with_formatter(out, LongTexts);
+    let mut serializer = serde_json::Serializer::with_formatter(out, LongStringFormatter);
     value.serialize(&mut serializer).expect("structs of strings, numbers and raw JSON always serialize");
 }
 
@@ -51,18 +51,18 @@ pub(super) fn long_if_any<S: Serializer>(
 }
 
 /// Formats byte arrays as JSON strings.
-struct LongTexts;
+struct LongStringFormatter;
 
 /// The number of bytes that are scanned together.
-const CHUNK: usize = 32;
+const CHUNK_BYTES: usize = 32;
 
-impl Formatter for LongTexts {
+impl Formatter for LongStringFormatter {
     fn write_byte_array<W: ?Sized + Write>(&mut self, writer: &mut W, text: &[u8]) -> io::Result<()> {
         writer.write_all(b"\"")?;
         let mut written = 0;
-        let (chunks, rest) = text.as_chunks::<CHUNK>();
-        let chunks = chunks.iter().map(<[u8; CHUNK]>::as_slice).chain([rest]);
-        for (start, chunk) in (0..).step_by(CHUNK).zip(chunks) {
+        let (chunks, rest) = text.as_chunks::<CHUNK_BYTES>();
+        let chunks = chunks.iter().map(<[u8; CHUNK_BYTES]>::as_slice).chain([rest]);
+        for (start, chunk) in (0..).step_by(CHUNK_BYTES).zip(chunks) {
             // No early exit, so that the compiler can vectorize the comparison.
             if !chunk.iter().fold(false, |found, byte| found | must_be_escaped(*byte)) {
                 continue;
@@ -112,7 +112,7 @@ mod tests {
         let placed = (0..100).map(|at| format!("{}\n{}", &"-".repeat(at), &"-".repeat(100 - at)));
         for text in texts.map(str::to_owned).chain(placed).chain([plain]) {
             let as_others = serde_json::to_vec(&text).unwrap();
-            assert_eq!(written(&Long(&text)), as_others, "{text}");
+            assert_eq!(to_json(&Long(&text)), as_others, "{text}");
         }
     }
 }

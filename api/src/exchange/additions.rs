@@ -7,28 +7,33 @@
 
 use http::StatusCode;
 
-use crate::dialects::{CapField, ChatFields, Thoughts};
+use crate::dialects::{ChatFields, MaxTokensField, ReasoningReplay};
 use crate::edit::BodyEdits;
 use crate::endpoint::Schema;
-use crate::tokenizer::is_openais;
+use crate::tokenizer::is_openai_model;
 
 /// A set of fields that the gateway added, or that an upstream is known to reject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "one independent flag per request field")]
 pub struct Additions {
     /// `stream_options`, without which a stream may not report usage.
-    pub usage_option: bool,
+    pub stream_options: bool,
     /// `max_completion_tokens`.
-    pub newer_cap: bool,
+    pub max_completion_tokens: bool,
     /// `max_tokens` in a chat request.
-    pub older_cap: bool,
+    pub max_tokens: bool,
     /// `reasoning_content` of earlier turns.
-    pub thoughts: bool,
+    pub reasoning_content: bool,
 }
 
 impl Additions {
     /// The empty set.
-    pub const NONE: Self = Self { usage_option: false, newer_cap: false, older_cap: false, thoughts: false };
+    pub const NONE: Self = Self {
+        stream_options: false,
+        max_completion_tokens: false,
+        max_tokens: false,
+        reasoning_content: false,
+    };
 
     /// Whether the set contains any field.
     pub fn is_any(self) -> bool {
@@ -37,26 +42,26 @@ impl Additions {
 
     /// The union of both sets.
     #[must_use]
-    pub const fn and(self, other: Self) -> Self {
+    pub const fn union(self, other: Self) -> Self {
         Self {
-            usage_option: self.usage_option || other.usage_option,
-            newer_cap: self.newer_cap || other.newer_cap,
-            older_cap: self.older_cap || other.older_cap,
-            thoughts: self.thoughts || other.thoughts,
+            stream_options: self.stream_options || other.stream_options,
+            max_completion_tokens: self.max_completion_tokens || other.max_completion_tokens,
+            max_tokens: self.max_tokens || other.max_tokens,
+            reasoning_content: self.reasoning_content || other.reasoning_content,
         }
     }
 
     /// The fields that the operator's body edits remove.
-    pub(super) fn taken_out(edits: &BodyEdits) -> Self {
+    pub(super) fn removed_by(edits: &BodyEdits) -> Self {
         let is_removed = |name: &str| {
             edits.removed().iter().any(|field| field == name)
                 && edits.set().iter().all(|(field, _)| field != name)
         };
         Self {
-            usage_option: is_removed("stream_options"),
-            newer_cap: is_removed("max_completion_tokens"),
-            older_cap: is_removed("max_tokens"),
-            thoughts: false,
+            stream_options: is_removed("stream_options"),
+            max_completion_tokens: is_removed("max_completion_tokens"),
+            max_tokens: is_removed("max_tokens"),
+            reasoning_content: false,
         }
     }
 
@@ -66,30 +71,37 @@ impl Additions {
         if !matches!(status.as_u16(), 400 | 422) {
             return Self::default();
         }
-        let names = |field: &str| memchr::memmem::find(body, field.as_bytes()).is_some();
+        let mentions = |field: &str| memchr::memmem::find(body, field.as_bytes()).is_some();
         Self {
-            usage_option: self.usage_option && names("stream_options"),
-            newer_cap: self.newer_cap && names("max_completion_tokens"),
-            older_cap: self.older_cap && names("max_tokens"),
+            stream_options: self.stream_options && mentions("stream_options"),
+            max_completion_tokens: self.max_completion_tokens && mentions("max_completion_tokens"),
+            max_tokens: self.max_tokens && mentions("max_tokens"),
             // DeepSeek also mentions this field when it is missing.
-            thoughts: self.thoughts && names("reasoning_content") && !names("passed back"),
+            reasoning_content: self.reasoning_content
+                && mentions("reasoning_content")
+                && !mentions("passed back"),
         }
     }
 
     /// The fields to use in a chat request, given that the upstream rejects this set.
     pub(crate) fn chat_fields(self, schema: Schema, model: &str) -> ChatFields {
-        let thoughts = if self.thoughts { Thoughts::Never } else { Thoughts::of(model) };
-        ChatFields { cap: self.cap_field(schema, model), usage_option: !self.usage_option, thoughts }
+        let reasoning =
+            if self.reasoning_content { ReasoningReplay::Never } else { ReasoningReplay::of(model) };
+        ChatFields {
+            max_tokens_field: self.cap_field(schema, model),
+            include_usage: !self.stream_options,
+            reasoning_replay: reasoning,
+        }
     }
 
     /// The field for the output cap, given that the upstream rejects this set. `None` if it rejects both.
-    fn cap_field(self, schema: Schema, model: &str) -> Option<CapField> {
+    fn cap_field(self, schema: Schema, model: &str) -> Option<MaxTokensField> {
         // An Azure deployment can have any name.
-        let is_openais = schema == Schema::AzureOpenAi || is_openais(model);
-        match (is_openais, self.newer_cap, self.older_cap) {
+        let is_openai = schema == Schema::AzureOpenAi || is_openai_model(model);
+        match (is_openai, self.max_completion_tokens, self.max_tokens) {
             (_, true, true) => None,
-            (true, false, _) | (false, false, true) => Some(CapField::Newer),
-            (true, true, false) | (false, _, false) => Some(CapField::Older),
+            (true, false, _) | (false, false, true) => Some(MaxTokensField::MaxCompletionTokens),
+            (true, true, false) | (false, _, false) => Some(MaxTokensField::MaxTokens),
         }
     }
 }
@@ -100,7 +112,12 @@ mod tests {
 
     #[test]
     fn what_is_refused_is_not_said_again() {
-        let added = Additions { usage_option: true, newer_cap: false, older_cap: true, thoughts: true };
+        let added = Additions {
+            stream_options: true,
+            max_completion_tokens: false,
+            max_tokens: true,
+            reasoning_content: true,
+        };
         #[rustfmt::skip]
         let rows = [
             (422, r#"{"message":{"detail":[{"type":"extra_forbidden","loc":["body","stream_options"]}]}}"#, (true, false, false), "in Mistral's words"),
@@ -110,24 +127,38 @@ mod tests {
         ];
         for (status, body, (usage_option, newer_cap, older_cap), why) in rows {
             let named = added.named_in(StatusCode::from_u16(status).unwrap(), body.as_bytes());
-            assert_eq!(named, Additions { usage_option, newer_cap, older_cap, thoughts: false }, "{why}");
+            assert_eq!(
+                named,
+                Additions {
+                    stream_options: usage_option,
+                    max_completion_tokens: newer_cap,
+                    max_tokens: older_cap,
+                    reasoning_content: false
+                },
+                "{why}"
+            );
         }
-        let thoughts = |body: &str| added.named_in(StatusCode::BAD_REQUEST, body.as_bytes()).thoughts;
+        let thoughts =
+            |body: &str| added.named_in(StatusCode::BAD_REQUEST, body.as_bytes()).reasoning_content;
         assert!(thoughts("'messages.1' : property 'reasoning_content' is unsupported"), "in Groq's words");
         assert!(!thoughts("The `reasoning_content` in the thinking mode must be passed back to the API."));
     }
 
     #[test]
     fn a_bound_is_said_in_the_words_that_are_taken() {
-        use CapField::{Newer, Older};
-        let refused = |newer_cap, older_cap| Additions { newer_cap, older_cap, ..Additions::default() };
+        use MaxTokensField::{MaxCompletionTokens, MaxTokens};
+        let refused = |newer_cap, older_cap| Additions {
+            max_completion_tokens: newer_cap,
+            max_tokens: older_cap,
+            ..Additions::default()
+        };
         #[rustfmt::skip]
         let rows = [
-            ("gpt-5",         Schema::OpenAi,      (false, false), Some(Newer), "OpenAI's own"),
-            ("mistral-large", Schema::OpenAi,      (false, false), Some(Older), "others know the older one"),
-            ("mistral-large", Schema::OpenAi,      (false, true),  Some(Newer), "or not"),
-            ("gpt-4",         Schema::OpenAi,      (true, false),  Some(Older), "an imitator with OpenAI's names"),
-            ("our-model",     Schema::AzureOpenAi, (false, false), Some(Newer), "deployments have any name"),
+            ("gpt-5",         Schema::OpenAi,      (false, false), Some(MaxCompletionTokens), "OpenAI's own"),
+            ("mistral-large", Schema::OpenAi,      (false, false), Some(MaxTokens), "others know the older one"),
+            ("mistral-large", Schema::OpenAi,      (false, true),  Some(MaxCompletionTokens), "or not"),
+            ("gpt-4",         Schema::OpenAi,      (true, false),  Some(MaxTokens), "an imitator with OpenAI's names"),
+            ("our-model",     Schema::AzureOpenAi, (false, false), Some(MaxCompletionTokens), "deployments have any name"),
             ("m",             Schema::OpenAi,      (true, true),   None,        "nothing is left to say"),
         ];
         for (model, schema, (newer, older), want, why) in rows {

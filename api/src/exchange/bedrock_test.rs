@@ -6,24 +6,27 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::streams_test::{MESSAGES, MESSAGES_END, MESSAGES_START, events, pass_cut};
-use super::{Mode, Replies, Reply};
+use super::{Mode, ResponseContext, ResponseProcessor};
 use crate::canonical::Usage;
 use crate::framing::aws_event_stream::frame;
 use crate::wire::Wire;
 
 /// Begins a reply for a client.
-type Begin = fn(Wire) -> Reply;
+type Begin = fn(Wire) -> ResponseProcessor;
 
 const EVENT_STREAM: &str = "application/vnd.amazon.eventstream";
 
-fn converse(client: Wire) -> Reply {
-    let replies = Replies::new(client, Wire::Converse, true).by("asked-model").at(7).named("req-1");
+fn converse(client: Wire) -> ResponseProcessor {
+    let replies = ResponseContext::new(client, Wire::Converse, true)
+        .with_model("asked-model")
+        .with_time(7)
+        .with_id("req-1");
     replies.begin_as(EVENT_STREAM)
 }
 
 /// Anthropic's words in Amazon's frames; the client speaks them or does not.
-fn invoke(client: Wire) -> Reply {
-    Replies::new(client, Wire::Messages, true).begin_as(EVENT_STREAM)
+fn invoke(client: Wire) -> ResponseProcessor {
+    ResponseContext::new(client, Wire::Messages, true).begin_as(EVENT_STREAM)
 }
 
 fn event(name: &str, payload: &str) -> Vec<u8> {
@@ -153,7 +156,9 @@ fn an_answer_that_the_model_did_not_manage_has_failed_and_is_counted() {
 
 #[test]
 fn whole_answers_are_named_and_counted() {
-    let replies = Replies::new(Wire::Messages, Wire::Converse, false).by("asked-model").named("req-1");
+    let replies = ResponseContext::new(Wire::Messages, Wire::Converse, false)
+        .with_model("asked-model")
+        .with_id("req-1");
     let mut reply = replies.begin_as("application/json");
     assert_eq!(reply.mode(), Mode::Collect);
     let answer = r#"{"output":{"message":{"role":"assistant","content":[{"reasoningContent":{"reasoningText":{"text":"hm","signature":"s"}}},{"text":"Hello"},{"toolUse":{"toolUseId":"t","name":"f","input":{"a":"bc"}}}]}},"stopReason":"tool_use","usage":{"inputTokens":5,"outputTokens":4,"totalTokens":9,"cacheReadInputTokens":3,"cacheWriteInputTokens":1},"metrics":{"latencyMs":1}}"#;
@@ -163,7 +168,7 @@ fn whole_answers_are_named_and_counted() {
     let message: Value = serde_json::from_slice(&out.concat()).unwrap();
     assert_eq!((&message["id"], &message["model"]), (&"req-1".into(), &"asked-model".into()));
     assert_eq!(
-        (reply.seen().output_bytes, reply.seen().usage, reply.seen().complete),
+        (reply.stats().output_bytes, reply.stats().usage, reply.stats().complete),
         (9, Some(USAGE), true)
     );
 }
@@ -179,7 +184,7 @@ fn the_content_type_tells_the_framing() {
         ("",                                     Mode::Collect),
     ];
     for (content_type, mode) in cases {
-        let replies = Replies::new(Wire::Messages, Wire::Converse, false);
+        let replies = ResponseContext::new(Wire::Messages, Wire::Converse, false);
         assert_eq!(replies.begin_as(content_type).mode(), mode, "{content_type}");
     }
 }

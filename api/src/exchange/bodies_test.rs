@@ -2,20 +2,20 @@
 
 use bytes::Bytes;
 
-use super::{Mode, Replies, Seen};
+use super::{Mode, ResponseContext, ResponseStats};
 use crate::canonical::Usage;
 use crate::wire::Wire;
 
 /// What left, what was seen, and whether the end was good.
-fn pass(wire: Wire, body: &str, cut: usize) -> (String, Seen, bool) {
-    let mut reply = Replies::new(wire, wire, false).begin(false);
+fn pass(wire: Wire, body: &str, cut: usize) -> (String, ResponseStats, bool) {
+    let mut reply = ResponseContext::new(wire, wire, false).begin(false);
     assert_eq!(reply.mode(), Mode::Pass);
     let mut out = Vec::new();
     for chunk in [&body[..cut], &body[cut..]] {
         reply.feed(Bytes::copy_from_slice(chunk.as_bytes()), &mut out).unwrap();
     }
     let ended = reply.finish(&mut out).is_ok();
-    (String::from_utf8(out.concat()).unwrap(), reply.seen().clone(), ended)
+    (String::from_utf8(out.concat()).unwrap(), reply.stats().clone(), ended)
 }
 
 #[test]
@@ -68,13 +68,13 @@ fn a_null_content_does_not_hide_the_usage() {
 #[test]
 fn a_reply_can_move_between_threads() {
     fn is_send<T: Send>(_: &T) {}
-    is_send(&Replies::new(Wire::Messages, Wire::ChatCompletions, true).begin(true));
+    is_send(&ResponseContext::new(Wire::Messages, Wire::ChatCompletions, true).begin(true));
 }
 
 /// 2,048 vectors of 3,072 numbers are over 100 MB as OpenAI formats them.
 #[test]
 fn a_body_too_large_to_keep_is_metered_from_its_end() {
-    let mut reply = Replies::new(Wire::Embeddings, Wire::Embeddings, false).begin(false);
+    let mut reply = ResponseContext::new(Wire::Embeddings, Wire::Embeddings, false).begin(false);
     let numbers = std::iter::repeat_n(Bytes::from("0.1,".repeat(250_000)), 130);
     let end = [r#"0]}],"model":"m","usa"#, r#"ge":{"prompt_tokens":9,"total_tokens":9}}"#].map(Bytes::from);
     let mut out = Vec::new();
@@ -82,5 +82,5 @@ fn a_body_too_large_to_keep_is_metered_from_its_end() {
         reply.feed(chunk, &mut out).unwrap();
     }
     reply.finish(&mut out).unwrap();
-    assert_eq!((out.len(), reply.seen().usage.map(|usage| usage.input)), (133, Some(9)));
+    assert_eq!((out.len(), reply.stats().usage.map(|usage| usage.input)), (133, Some(9)));
 }

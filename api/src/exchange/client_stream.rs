@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde_json::json;
 
-use super::reply::Replies;
+use super::reply::ResponseContext;
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::peek::Peek;
@@ -49,15 +49,15 @@ impl ClientStream {
     pub fn error(self, error: &ApiError, request_id: &str) -> Vec<Bytes> {
         let peek = Peek { as_list: self.as_list, stream: true, ..Peek::default() };
         let mut events = Vec::new();
-        let mut reply = Replies::new(self.wire, self.wire, false).framed(&peek).begin(true);
+        let mut processor = ResponseContext::new(self.wire, self.wire, false).with_framing(&peek).begin(true);
         if self.wire == Wire::Responses {
             // Without this event, `responses.stream()` in OpenAI's SDK raises an error of its own instead.
             let response = json!({"id": format!("resp_{request_id}"), "object": "response", "status": "in_progress", "output": []});
             let created = json!({"type": "response.created", "sequence_number": 0, "response": response});
-            let _it_is_well_formed =
-                reply.feed(format!("event: response.created\ndata: {created}\n\n").into(), &mut events);
+            let _cannot_fail =
+                processor.feed(format!("event: response.created\ndata: {created}\n\n").into(), &mut events);
         }
-        reply.fail(error, request_id, &mut events);
+        processor.fail(error, request_id, &mut events);
         events
     }
 }

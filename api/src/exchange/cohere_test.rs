@@ -5,13 +5,15 @@ use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 
 use super::streams_test::{CHAT, CHAT_FIGURES, CHAT_USAGE, DONE, ended, events, pass_cut};
-use super::{Additions, Has, Project, Replies, Reply, Seen, Target, prepare};
+use super::{
+    Additions, ApiSupport, Project, ResponseContext, ResponseProcessor, ResponseStats, Target, prepare,
+};
 use crate::canonical::Usage;
 use crate::edit::BodyEdits;
 use crate::endpoint::Endpoint::{self, ChatCompletions, CohereChat, GenerateContent, Messages, Responses};
 use crate::endpoint::Schema;
 use crate::error::{ApiError, ErrorKind};
-use crate::peek::{Named, peek, peek_named};
+use crate::peek::{PathParams, peek, peek_gemini};
 use crate::wire::Wire;
 
 /// As in Cohere's guide to streams of tool use.
@@ -47,19 +49,19 @@ const BILLED: Usage = Usage {
     total: 65,
 };
 
-fn begin() -> Reply {
-    Replies::new(Wire::CohereChat, Wire::CohereChat, false).begin(true)
+fn begin() -> ResponseProcessor {
+    ResponseContext::new(Wire::CohereChat, Wire::CohereChat, false).begin(true)
 }
 
 #[test]
 fn its_streams_pass_and_are_billed() {
-    let seen = Seen {
+    let seen = ResponseStats {
         usage: Some(BILLED),
         output_bytes: 14 + 22,
         output_events: 2,
-        written: true,
+        stopped: true,
         complete: true,
-        ..Seen::default()
+        ..ResponseStats::default()
     };
     for end in ["", DONE] {
         let stream = [CALL, CALL_END, end].concat();
@@ -83,7 +85,7 @@ fn how_its_streams_end() {
     for (last, complete, failure, well) in rows {
         let stream = [CALL, &last].concat();
         for client in [Wire::CohereChat, Wire::ChatCompletions] {
-            let begin = || Replies::new(client, Wire::CohereChat, false).begin(true);
+            let begin = || ResponseContext::new(client, Wire::CohereChat, false).begin(true);
             let (out, seen, ended) = pass_cut(begin, &stream);
             let told = seen.failure.as_ref().map(|error| (error.kind, &*error.message));
             assert_eq!((seen.complete, told, ended.is_ok()), (complete, failure, well), "{last}");
@@ -107,14 +109,18 @@ fn the_gateway_ends_them_in_its_words() {
 
     let tokens = json!({"input_tokens": 9, "output_tokens": 4});
     let usage = json!({"billed_units": tokens, "tokens": tokens, "cached_tokens": 3});
-    let landed = ended(Wire::CohereChat, CALL, |reply, out| reply.land(&CHAT_FIGURES, out));
+    let landed = ended(Wire::CohereChat, CALL, |reply, out| reply.truncate(&CHAT_FIGURES, out));
     let close = ("tool-call-end".to_owned(), json!({"type": "tool-call-end", "index": 0}));
     assert_eq!(landed, [close, end(json!({"finish_reason": "MAX_TOKENS", "usage": usage}))]);
 }
 
 #[test]
 fn its_calls_reach_a_chat_client() {
-    let begin = || Replies::new(Wire::ChatCompletions, Wire::CohereChat, true).by("command-a").begin(true);
+    let begin = || {
+        ResponseContext::new(Wire::ChatCompletions, Wire::CohereChat, true)
+            .with_model("command-a")
+            .begin(true)
+    };
     let (out, seen, ended) = pass_cut(begin, &[CALL, CALL_END].concat());
     assert_eq!((ended, seen.usage, seen.complete), (Ok(()), Some(BILLED), true));
     let chunks = events(&[Bytes::from(out)]);
@@ -131,7 +137,7 @@ fn its_calls_reach_a_chat_client() {
 
 #[test]
 fn a_chat_stream_becomes_its_events() {
-    let begin = || Replies::new(Wire::CohereChat, Wire::ChatCompletions, false).begin(true);
+    let begin = || ResponseContext::new(Wire::CohereChat, Wire::ChatCompletions, false).begin(true);
     let (out, seen, ended) = pass_cut(begin, &[CHAT, CHAT_USAGE, DONE].concat());
     assert_eq!((ended, seen.usage), (Ok(()), Some(CHAT_FIGURES)));
     let events = events(&[Bytes::from(out)]);
@@ -150,10 +156,10 @@ fn whole_answers_are_read() {
         "tool_calls": [{"id": "i", "type": "function", "function": {"name": "f", "arguments": "{}"}}]},
         "usage": {"tokens": {"input_tokens": 9, "output_tokens": 4}}});
     let read = |answer: &Value, client: Wire| {
-        let mut reply = Replies::new(client, Wire::CohereChat, false).begin(false);
+        let mut reply = ResponseContext::new(client, Wire::CohereChat, false).begin(false);
         let mut out = Vec::new();
         reply.feed(Bytes::from(answer.to_string()), &mut out).unwrap();
-        reply.finish(&mut out).map(|()| (reply.seen().clone(), out.concat()))
+        reply.finish(&mut out).map(|()| (reply.stats().clone(), out.concat()))
     };
     for client in [Wire::CohereChat, Wire::Messages] {
         let (seen, _) = read(&answer, client).unwrap();
@@ -174,8 +180,8 @@ fn sent(endpoint: Endpoint, schema: Schema, output_cap: Option<u64>) -> (String,
         body = json!({"contents": [{"role": "user", "parts": [{"text": "Hi"}]}]});
     }
     let body = Bytes::from(body.to_string());
-    let named = Named { model: "m".to_owned(), stream: false };
-    let peek = if endpoint == GenerateContent { peek_named(&named, &body) } else { peek(endpoint, &body) };
+    let named = PathParams { model: "m".to_owned(), stream: false };
+    let peek = if endpoint == GenerateContent { peek_gemini(&named, &body) } else { peek(endpoint, &body) };
     let target = Target {
         schema,
         version: Some("v"),
@@ -184,8 +190,8 @@ fn sent(endpoint: Endpoint, schema: Schema, output_cap: Option<u64>) -> (String,
         model: "up",
         edits: &BodyEdits::default(),
         output_cap,
-        has: Has::Responses,
-        refuses: Additions::default(),
+        api_support: ApiSupport::Responses,
+        rejected_fields: Additions::default(),
         gathers: false,
     };
     let request = prepare(endpoint, &HeaderMap::new(), &body, &peek.unwrap(), &target).unwrap();

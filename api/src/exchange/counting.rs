@@ -21,70 +21,72 @@ use crate::wire::Wire;
 /// The format of one token counting API.
 pub(super) struct Envelope {
     /// The format of the wrapped chat request.
-    pub(super) holds: Wire,
-    pub(super) open: fn(&Bytes) -> Bytes,
-    seal: fn(&Draft, &Target<'_>) -> Bytes,
+    pub(super) inner: Wire,
+    pub(super) unwrap_chat: fn(&Bytes) -> Bytes,
+    wrap_chat: fn(&Draft, &Target<'_>) -> Bytes,
     /// The response field that contains the token count.
-    number: &'static str,
+    count_field: &'static str,
     pub(super) write: fn(u64) -> Value,
 }
 
 /// The chat request fields that each counting API accepts.
-const OF_RESPONSES: &[&str] =
+const RESPONSES_FIELDS: &[&str] =
     &["model", "input", "instructions", "tools", "tool_choice", "parallel_tool_calls", "reasoning", "text"];
-const OF_MESSAGES: &[&str] =
+const MESSAGES_FIELDS: &[&str] =
     &["model", "messages", "system", "tools", "tool_choice", "thinking", "output_config"];
-const OF_CHAT: &[&str] = &["model", "messages", "tools"];
-const OF_CONTENTS: &[&str] = &["contents", "systemInstruction", "system_instruction", "tools"];
-const OF_CONVERSE: &[&str] = &["messages", "system", "toolConfig"];
+const CHAT_FIELDS: &[&str] = &["model", "messages", "tools"];
+const CONTENTS_FIELDS: &[&str] = &["contents", "systemInstruction", "system_instruction", "tools"];
+const CONVERSE_FIELDS: &[&str] = &["messages", "system", "toolConfig"];
 
 /// Returns `None` if `wire` is not a token counting format.
 pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
     match wire {
         Wire::InputTokens => Some(&Envelope {
-            holds: Wire::Responses,
-            open: Bytes::clone,
-            seal: |chat, _| only(chat, OF_RESPONSES),
-            number: "input_tokens",
+            inner: Wire::Responses,
+            unwrap_chat: Bytes::clone,
+            wrap_chat: |chat, _| select_members(chat, RESPONSES_FIELDS),
+            count_field: "input_tokens",
             write: |tokens| json!({"object": "response.input_tokens", "input_tokens": tokens}),
         }),
         Wire::CountTokens => Some(&Envelope {
-            holds: Wire::Messages,
-            open: Bytes::clone,
-            seal: |chat, _| only(chat, OF_MESSAGES),
-            number: "input_tokens",
+            inner: Wire::Messages,
+            unwrap_chat: Bytes::clone,
+            wrap_chat: |chat, _| select_members(chat, MESSAGES_FIELDS),
+            count_field: "input_tokens",
             write: |tokens| json!({"input_tokens": tokens}),
         }),
         Wire::Tokenize => Some(&Envelope {
-            holds: Wire::ChatCompletions,
-            open: open_tokenize,
-            seal: |chat, _| only(chat, OF_CHAT),
-            number: "count",
+            inner: Wire::ChatCompletions,
+            unwrap_chat: unwrap_tokenize,
+            wrap_chat: |chat, _| select_members(chat, CHAT_FIELDS),
+            count_field: "count",
             // The model's context length and the token IDs are not known here.
             write: |tokens| json!({"count": tokens, "max_model_len": 0, "tokens": []}),
         }),
         Wire::CountContents => Some(&Envelope {
-            holds: Wire::GenerateContent,
-            open: open_contents,
-            seal: seal_contents,
-            number: "totalTokens",
+            inner: Wire::GenerateContent,
+            unwrap_chat: unwrap_contents,
+            wrap_chat: wrap_contents,
+            count_field: "totalTokens",
             write: |tokens| json!({"totalTokens": tokens}),
         }),
         Wire::CountConverse => Some(&Envelope {
-            holds: Wire::Converse,
-            open: Bytes::clone,
-            seal: |chat, _| {
-                Bytes::from([br#"{"input":{"converse":"#, &*only(chat, OF_CONVERSE), b"}}"].concat())
+            inner: Wire::Converse,
+            unwrap_chat: Bytes::clone,
+            wrap_chat: |chat, _| {
+                Bytes::from(
+                    [br#"{"input":{"converse":"#, &*select_members(chat, CONVERSE_FIELDS), b"}}"].concat(),
+                )
             },
-            number: "inputTokens",
+            count_field: "inputTokens",
             write: |tokens| json!({"inputTokens": tokens}),
         }),
         // The provider adds the envelope, because it must edit the inner request first.
         Wire::CountInvoke => Some(&Envelope {
-            holds: Wire::Messages,
-            open: Bytes::clone,
-            seal: |chat, _| only(chat, OF_MESSAGES),
-            number: "inputTokens",
+            inner: Wire::Messages,
+            unwrap_chat: Bytes::clone,
+            wrap_chat: |chat, _| select_members(chat, MESSAGES_FIELDS),
+            count_field: "inputTokens",
             write: |tokens| json!({"inputTokens": tokens}),
         }),
         Wire::ChatCompletions
@@ -111,36 +113,36 @@ pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
 
 impl Envelope {
     /// Reads the token count from a response body.
-    pub(super) fn read(&self, answer: &[u8]) -> Option<u64> {
-        serde_json::from_slice::<Value>(answer).ok()?[self.number].as_u64()
+    pub(super) fn read(&self, response: &[u8]) -> Option<u64> {
+        serde_json::from_slice::<Value>(response).ok()?[self.count_field].as_u64()
     }
 }
 
 /// Selects the counting API of an OpenAI backend: `input_tokens` for OpenAI's models, otherwise vLLM's `tokenize`.
-pub(super) fn at_openai(wire: Wire, model: &str) -> Wire {
-    if wire == Wire::Tokenize && tokenizer::is_openais(model) { Wire::InputTokens } else { wire }
+pub(super) fn openai_wire(wire: Wire, model: &str) -> Wire {
+    if wire == Wire::Tokenize && tokenizer::is_openai_model(model) { Wire::InputTokens } else { wire }
 }
 
 /// Translates a counting request from the `client` format to `wire`. Returns `None` if either format cannot be
 /// translated.
-pub(super) fn asked(
+pub(super) fn translate_request(
     (client, wire): (Wire, Wire),
     body: &Bytes,
     peek: &Peek,
     target: &Target<'_>,
 ) -> Option<Result<Bytes, Untranslatable>> {
     let (from, to) = (envelope(client)?, envelope(wire)?);
-    let chat = (from.open)(body);
-    let translated = if from.holds == to.holds {
+    let chat = (from.unwrap_chat)(body);
+    let translated = if from.inner == to.inner {
         Ok(chat)
     } else {
-        translate((from.holds, to.holds), &chat, peek, target)?.map(|(chat, _)| chat)
+        translate((from.inner, to.inner), &chat, peek, target)?.map(|(chat, _)| chat)
     };
-    Some(translated.map(|chat| (to.seal)(&Draft::read(chat), target)))
+    Some(translated.map(|chat| (to.wrap_chat)(&Draft::read(chat), target)))
 }
 
 /// Builds an object that contains only the listed members.
-fn only(object: &Draft, members: &[&str]) -> Bytes {
+fn select_members(object: &Draft, members: &[&str]) -> Bytes {
     let mut out = vec![b'{'];
     for member in members {
         if let Some(value) = object.value(member) {
@@ -153,8 +155,9 @@ fn only(object: &Draft, members: &[&str]) -> Bytes {
 }
 
 /// Converts a bare `prompt` to a user message.
-fn open_tokenize(body: &Bytes) -> Bytes {
-    let mut chat = Draft::read(only(&Draft::read(body.clone()), &["model", "prompt", "messages", "tools"]));
+fn unwrap_tokenize(body: &Bytes) -> Bytes {
+    let mut chat =
+        Draft::read(select_members(&Draft::read(body.clone()), &["model", "prompt", "messages", "tools"]));
     if let Some(prompt) = chat.value("prompt") {
         chat.set("messages", Bytes::from([br#"[{"role":"user","content":"#, &*prompt, b"}]"].concat()));
         chat.remove("prompt");
@@ -162,23 +165,23 @@ fn open_tokenize(body: &Bytes) -> Bytes {
     chat.finish().concat()
 }
 
-const WHOLE_REQUEST: &str = "generateContentRequest";
+const REQUEST_WRAPPER: &str = "generateContentRequest";
 
-fn open_contents(body: &Bytes) -> Bytes {
-    Draft::read(body.clone()).value(WHOLE_REQUEST).unwrap_or_else(|| body.clone())
+fn unwrap_contents(body: &Bytes) -> Bytes {
+    Draft::read(body.clone()).value(REQUEST_WRAPPER).unwrap_or_else(|| body.clone())
 }
 
 /// To count more than `contents`, the Gemini API needs a `generateContentRequest`. Vertex AI does not support that
 /// wrapper.
-fn seal_contents(chat: &Draft, target: &Target<'_>) -> Bytes {
-    let counted = only(chat, OF_CONTENTS);
+fn wrap_contents(chat: &Draft, target: &Target<'_>) -> Bytes {
+    let counted = select_members(chat, CONTENTS_FIELDS);
     match gcp_vertex_ai::api(target.project, target.prefix) {
         Api::Vertex => counted,
         Api::Gemini => {
-            let mut whole = Draft::read(counted);
-            whole.set("model", Bytes::from(Value::from(format!("models/{}", target.model)).to_string()));
-            let name = format!("{{\"{WHOLE_REQUEST}\":");
-            Bytes::from([name.as_bytes(), &*whole.finish().concat(), b"}"].concat())
+            let mut request = Draft::read(counted);
+            request.set("model", Bytes::from(Value::from(format!("models/{}", target.model)).to_string()));
+            let name = format!("{{\"{REQUEST_WRAPPER}\":");
+            Bytes::from([name.as_bytes(), &*request.finish().concat(), b"}"].concat())
         }
     }
 }

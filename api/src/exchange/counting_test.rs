@@ -4,11 +4,11 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 
-use super::{Additions, Has, Project, Target, cannot_count, estimate, prepare};
+use super::{Additions, ApiSupport, Project, Target, cannot_count, estimate, prepare};
 use crate::edit::BodyEdits;
 use crate::endpoint::Endpoint::{self, CountContents, CountTokens, Tokenize};
 use crate::endpoint::Schema::{self, Anthropic, AwsAnthropic, AwsBedrock, GcpAnthropic, GcpVertexAi, OpenAi};
-use crate::peek::{Named, peek, peek_named};
+use crate::peek::{PathParams, peek, peek_gemini};
 
 const MESSAGES: &str = r#"{"model":"m","system":"s","messages":[{"role":"user","content":"hi"}],"thinking":{"type":"enabled","budget_tokens":2000}}"#;
 const CHAT: &str =
@@ -33,21 +33,21 @@ fn exchanged(
         model: "up",
         edits: &edits,
         output_cap: None,
-        has: Has::default(),
-        refuses: Additions::default(),
+        api_support: ApiSupport::default(),
+        rejected_fields: Additions::default(),
         gathers: false,
     };
-    let named = Named { model: "m".to_owned(), stream: false };
+    let named = PathParams { model: "m".to_owned(), stream: false };
     let by_path = endpoint == CountContents;
-    let peeked = if by_path { peek_named(&named, body.as_bytes()) } else { peek(endpoint, body.as_bytes()) };
+    let peeked = if by_path { peek_gemini(&named, body.as_bytes()) } else { peek(endpoint, body.as_bytes()) };
     let body = Bytes::from(body.to_owned());
     let request = prepare(endpoint, &HeaderMap::new(), &body, &peeked.unwrap(), &target).unwrap();
     let sent = serde_json::from_slice(&request.body.concat()).unwrap();
-    let mut reply = request.replies.begin_as("application/json");
+    let mut reply = request.response_context.begin_as("application/json");
     let mut out = Vec::new();
     reply.feed(Bytes::from(answer.to_string()), &mut out).unwrap();
     reply.finish(&mut out).unwrap();
-    assert!(reply.seen().free && reply.seen().complete);
+    assert!(reply.stats().free && reply.stats().complete);
     (request.path, sent, serde_json::from_slice(&out.concat()).unwrap())
 }
 
@@ -122,7 +122,7 @@ fn what_nobody_counts_is_estimated() {
     for ((endpoint, body), model, expected) in cases {
         let (reply, answer) = estimate(endpoint, &Bytes::from(body), model).unwrap();
         assert_eq!(serde_json::from_slice::<Value>(&answer).unwrap(), expected, "{body}");
-        assert!(reply.seen().free && reply.seen().complete);
+        assert!(reply.stats().free && reply.stats().complete);
     }
     let odd = Bytes::from(r#"{"model":"m","messages":[],"container":"c"}"#);
     let refused = estimate(CountTokens, &odd, "m").err().unwrap();

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use serde_json::{Value, json};
 
-use super::{Additions, Has, Project, Target, UpstreamRequest, prepare};
+use super::{Additions, ApiSupport, Project, Target, UpstreamRequest, prepare};
 use crate::edit::BodyEdits;
 use crate::endpoint::{Endpoint, Schema};
 use crate::error::Untranslatable;
@@ -35,8 +35,8 @@ fn prepared(target: &Value, body: &str) -> Result<UpstreamRequest, Untranslatabl
         model: target["model"].as_str().unwrap(),
         edits: &BodyEdits::default(),
         output_cap: None,
-        has: Has::default(),
-        refuses: Additions::default(),
+        api_support: ApiSupport::default(),
+        rejected_fields: Additions::default(),
         gathers: false,
     };
     let body = Bytes::from(body.to_owned());
@@ -62,12 +62,12 @@ fn each_provider_is_asked_in_its_words() {
         if let Some(count) = target["header_tokens"].as_str() {
             headers.insert("x-amzn-bedrock-input-token-count", HeaderValue::from_str(count).unwrap());
         }
-        let mut reply = request.replies.headed(&headers).begin_as("application/json");
+        let mut reply = request.response_context.with_headers(&headers).begin_as("application/json");
         let mut out = Vec::new();
         reply.feed(Bytes::from(read("upstream_reply.json")), &mut out).unwrap();
         reply.finish(&mut out).unwrap_or_else(|error| panic!("{}: {error}", case.display()));
         let answer: Value = serde_json::from_slice(&out.concat()).unwrap();
-        assert_eq!(answer["usage"]["prompt_tokens"].as_u64(), reply.seen().usage.map(|usage| usage.input));
+        assert_eq!(answer["usage"]["prompt_tokens"].as_u64(), reply.stats().usage.map(|usage| usage.input));
         compare(&case.join("client_reply.json"), &answer);
     }
 }
@@ -117,7 +117,7 @@ fn an_answer_without_vectors_is_none() {
     let target = json!({"schema": "Cohere", "model": "embed-v4.0"});
     let request = prepared(&target, r#"{"model":"m","input":"a","encoding_format":"base64"}"#).unwrap();
     for body in ["{", "{}", r#"{"embeddings":{"int8":[[1]]}}"#, r#"{"embeddings":{"float":[["x"]]}}"#] {
-        let mut reply = request.replies.begin_as("application/json");
+        let mut reply = request.response_context.begin_as("application/json");
         let read =
             reply.feed(Bytes::from(body), &mut Vec::new()).and_then(|()| reply.finish(&mut Vec::new()));
         assert!(read.is_err(), "{body}");

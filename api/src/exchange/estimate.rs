@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::counting::envelope;
-use super::{Replies, Reply, Seen};
+use super::{ResponseContext, ResponseProcessor, ResponseStats};
 use crate::canonical::{Content, Document, OutputFormat, Part, Request, Source, Tool};
 use crate::edit::Draft;
 use crate::endpoint::Endpoint;
@@ -22,39 +22,43 @@ const TOOL_TOKENS: u64 = 8;
 const IMAGE_TOKENS: u64 = 765;
 
 /// Builds the response to a token counting request from a local estimate for `model`.
-pub fn estimate(endpoint: Endpoint, body: &Bytes, model: &str) -> Result<(Reply, Bytes), Untranslatable> {
+pub fn estimate(
+    endpoint: Endpoint,
+    body: &Bytes,
+    model: &str,
+) -> Result<(ResponseProcessor, Bytes), Untranslatable> {
     let client = Wire::of(endpoint);
-    let uncounted = || Untranslatable::new(format!("cannot estimate tokens for {}", endpoint.path()));
-    let envelope = envelope(client).ok_or_else(uncounted)?;
-    let answer = if let Some(text) = text_alone(client, body) {
+    let unsupported = || Untranslatable::new(format!("cannot estimate tokens for {}", endpoint.path()));
+    let envelope = envelope(client).ok_or_else(unsupported)?;
+    let response = if let Some(text) = bare_prompt(client, body) {
         let tokens = tokenizer::encode(model, &text);
         json!({"count": tokens.len(), "max_model_len": 0, "tokens": tokens})
     } else {
-        let codec = envelope.holds.codec().ok_or_else(uncounted)?;
-        let request = (codec.decode_request)(&(envelope.open)(body))?;
+        let codec = envelope.inner.codec().ok_or_else(unsupported)?;
+        let request = (codec.decode_request)(&(envelope.unwrap_chat)(body))?;
         (envelope.write)(tokens(&request, model))
     };
-    let seen = Seen { free: true, complete: true, ..Seen::default() };
-    let reply = Replies::new(client, client, false).made(seen);
-    Ok((reply, Bytes::from(answer.to_string())))
+    let stats = ResponseStats { free: true, complete: true, ..ResponseStats::default() };
+    let processor = ResponseContext::new(client, client, false).local_response(stats);
+    Ok((processor, Bytes::from(response.to_string())))
 }
 
 /// The `prompt` of a `tokenize` request, which is tokenized without a chat template.
-fn text_alone(client: Wire, body: &Bytes) -> Option<String> {
+fn bare_prompt(client: Wire, body: &Bytes) -> Option<String> {
     let prompt = Draft::read(body.clone()).value("prompt").filter(|_| client == Wire::Tokenize)?;
     serde_json::from_slice(&prompt).ok()
 }
 
 fn tokens(request: &Request, model: &str) -> u64 {
-    tokens_by(request, |text| tokenizer::count(model, text))
+    count_with(request, |text| tokenizer::count(model, text))
 }
 
 /// Estimates input tokens at four bytes per token, for clients that expect usage before the provider reports it.
-pub(super) fn roughly(request: &Request) -> u64 {
-    tokens_by(request, |text| text.len() as u64 / 4)
+pub(super) fn rough_input_tokens(request: &Request) -> u64 {
+    count_with(request, |text| text.len() as u64 / 4)
 }
 
-fn tokens_by(request: &Request, count: impl Fn(&str) -> u64) -> u64 {
+fn count_with(request: &Request, count: impl Fn(&str) -> u64) -> u64 {
     let turns = request.turns.iter().map(|turn| MESSAGE_TOKENS + parts(&turn.parts, &count));
     let tools = request.tools.iter().map(|tool| self::tool(tool, &count));
     let format = match &request.format {
@@ -72,7 +76,7 @@ fn tool(tool: &Tool, count: &impl Fn(&str) -> u64) -> u64 {
 fn parts(parts: &[Part], count: &impl Fn(&str) -> u64) -> u64 {
     let part = |part: &Part| match &part.content {
         Content::Text(text) | Content::Document(Document { source: Source::Text(text), .. }) => count(text),
-        Content::Image(_) | Content::Document(_) | Content::Sound(_) => IMAGE_TOKENS,
+        Content::Image(_) | Content::Document(_) | Content::Audio(_) => IMAGE_TOKENS,
         // Reasoning from earlier turns does not count as input.
         Content::Thinking { .. } | Content::RedactedThinking { .. } => 0,
         Content::ToolCall { name, arguments, .. } => TOOL_TOKENS + count(name) + count(arguments),
@@ -84,8 +88,8 @@ fn parts(parts: &[Part], count: &impl Fn(&str) -> u64) -> u64 {
 /// Whether an upstream's error means that it cannot count tokens, in general or for this model, and not that the
 /// request is invalid. `body` is in the client's dialect.
 pub fn cannot_count(status: http::StatusCode, body: &[u8], model: &str) -> bool {
-    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
-    let message = answer["error"]["message"].as_str().unwrap_or_default();
+    let response: Value = serde_json::from_slice(body).unwrap_or_default();
+    let message = response["error"]["message"].as_str().unwrap_or_default();
     match status.as_u16() {
         405 | 501 => true,
         // A 404 that names the model means that the model does not exist.

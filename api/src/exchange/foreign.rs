@@ -7,7 +7,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use memchr::memmem;
 
-use super::suited::plain_id;
+use super::adapt::plain_id;
 use crate::edit::Draft;
 use crate::scan::{self, after, skip_space, value_end};
 
@@ -15,22 +15,22 @@ const SIGNATURE: &[u8] = b"\"signature\"";
 const CALL_ID: &[u8] = b"\"tool_use_id\"";
 
 /// Removes foreign thinking blocks from a request to Claude and rewrites invalid tool call IDs.
-pub(super) fn leave_out(draft: &mut Draft, body: &[u8]) {
-    if !is_suspect(body) {
+pub(super) fn sanitize(draft: &mut Draft, body: &[u8]) {
+    if !may_need_repair(body) {
         return;
     }
     let Some(messages) = draft.value("messages") else { return };
-    let Some(Mended { text, lost_last_thought }) = mended(&messages) else { return };
+    let Some(Repaired { text, lost_last_thinking }) = repair(&messages) else { return };
     draft.set("messages", Bytes::from(text));
     // With a thinking budget, Claude requires the thinking block that preceded the pending tool call.
     let thinking = draft.value("thinking").unwrap_or_default();
-    if lost_last_thought && memmem::find(&thinking, b"\"enabled\"").is_some() {
+    if lost_last_thinking && memmem::find(&thinking, b"\"enabled\"").is_some() {
         draft.remove("thinking");
     }
 }
 
 /// A fast check for foreign signatures and IDs, so that most bodies need no parsing.
-fn is_suspect(body: &[u8]) -> bool {
+fn may_need_repair(body: &[u8]) -> bool {
     let is_any = |name: &[u8], is_foreign: fn(&[u8]) -> bool| {
         let values = memmem::find_iter(body, name).filter_map(|at| {
             let start = skip_space(body, after(body, skip_space(body, at + name.len()), b':')?);
@@ -54,44 +54,48 @@ fn renamed(value: &[u8]) -> Option<String> {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Mended {
+struct Repaired {
     text: Vec<u8>,
     /// The last message has tool results, and a thinking block was removed from the turn that made those calls.
-    lost_last_thought: bool,
+    lost_last_thinking: bool,
 }
 
 /// Repairs a JSON array of messages. Returns `None` if nothing changes or `text` is not such an array.
-fn mended(text: &[u8]) -> Option<Mended> {
-    let mut left: Vec<Vec<u8>> = Vec::new();
-    let (mut is_changed, mut lost, mut answers) = (false, false, false);
+fn repair(text: &[u8]) -> Option<Repaired> {
+    let mut output: Vec<Vec<u8>> = Vec::new();
+    let (mut is_changed, mut lost, mut has_results) = (false, false, false);
     for message in elements(text, 0)? {
         let message = &text[message];
         let object = scan::object(message)?;
         let content =
             object.members.iter().find(|member| scan::key_is(&message[member.key.clone()], "content"));
         let Some(blocks) = content.and_then(|content| elements(message, content.value.start)) else {
-            left.push(message.to_vec());
-            (lost, answers) = (false, false);
+            output.push(message.to_vec());
+            (lost, has_results) = (false, false);
             continue;
         };
-        let whole = content?.value.clone();
-        let kept: Vec<Block> = blocks.iter().map(|block| Block::read(&message[block.clone()])).collect();
+        let content_range = content?.value.clone();
+        let classified: Vec<Block> =
+            blocks.iter().map(|block| Block::read(&message[block.clone()])).collect();
         let role = object.members.iter().find(|member| scan::key_is(&message[member.key.clone()], "role"));
         if role.is_some_and(|role| &message[role.value.clone()] == b"\"assistant\"") {
-            lost = kept.contains(&Block::Foreign);
+            lost = classified.contains(&Block::ForeignThinking);
         }
-        answers = kept.iter().any(|block| matches!(block, Block::Answer(_)));
-        if kept.iter().all(|block| matches!(block, Block::Fine | Block::Call(None) | Block::Answer(None))) {
-            left.push(message.to_vec());
+        has_results = classified.iter().any(|block| matches!(block, Block::ToolResult(_)));
+        if classified
+            .iter()
+            .all(|block| matches!(block, Block::Unchanged | Block::ToolCall(None) | Block::ToolResult(None)))
+        {
+            output.push(message.to_vec());
             continue;
         }
         is_changed = true;
-        let written = blocks.iter().zip(kept).filter_map(|(block, kept)| {
+        let written = blocks.iter().zip(classified).filter_map(|(block, classified)| {
             let block = &message[block.clone()];
-            match kept {
-                Block::Foreign => None,
-                Block::Fine => Some(block.to_vec()),
-                Block::Call(id) | Block::Answer(id) => Some(id.map_or_else(
+            match classified {
+                Block::ForeignThinking => None,
+                Block::Unchanged => Some(block.to_vec()),
+                Block::ToolCall(id) | Block::ToolResult(id) => Some(id.map_or_else(
                     || block.to_vec(),
                     |(at, id)| [&block[..at.start], id.as_bytes(), &block[at.end..]].concat(),
                 )),
@@ -101,28 +105,31 @@ fn mended(text: &[u8]) -> Option<Mended> {
         // Claude rejects a message with empty content.
         if !written.is_empty() {
             let content = written.join(&b","[..]);
-            left.push([&message[..whole.start], b"[", &content, b"]", &message[whole.end..]].concat());
+            output.push(
+                [&message[..content_range.start], b"[", &content, b"]", &message[content_range.end..]]
+                    .concat(),
+            );
         }
     }
-    let text = [&b"["[..], &left.join(&b","[..]), b"]"].concat();
-    is_changed.then_some(Mended { text, lost_last_thought: lost && answers })
+    let text = [&b"["[..], &output.join(&b","[..]), b"]"].concat();
+    is_changed.then_some(Repaired { text, lost_last_thinking: lost && has_results })
 }
 
 /// A content block, classified by the repair that it needs.
 #[derive(Debug, PartialEq, Eq)]
 enum Block {
-    Fine,
+    Unchanged,
     /// A thinking block that is unsigned or signed by another vendor.
-    Foreign,
+    ForeignThinking,
     /// A tool call, with the range and replacement of its ID if the ID is invalid.
-    Call(Option<(Range<usize>, String)>),
+    ToolCall(Option<(Range<usize>, String)>),
     /// A tool result, with the same ID replacement.
-    Answer(Option<(Range<usize>, String)>),
+    ToolResult(Option<(Range<usize>, String)>),
 }
 
 impl Block {
     fn read(text: &[u8]) -> Self {
-        let Some(object) = scan::object(text) else { return Self::Fine };
+        let Some(object) = scan::object(text) else { return Self::Unchanged };
         let member = |name: &str| {
             let found = object.members.iter().rfind(|member| scan::key_is(&text[member.key.clone()], name));
             found.map(|member| member.value.clone())
@@ -131,11 +138,11 @@ impl Block {
         match member("type").map(|kind| &text[kind]) {
             Some(b"\"thinking\"") => {
                 let signature = member("signature").map_or(&b"\"\""[..], |signature| &text[signature]);
-                if is_foreign_signature(signature) { Self::Foreign } else { Self::Fine }
+                if is_foreign_signature(signature) { Self::ForeignThinking } else { Self::Unchanged }
             }
-            Some(b"\"tool_use\"") => Self::Call(id("id")),
-            Some(b"\"tool_result\"") => Self::Answer(id("tool_use_id")),
-            _ => Self::Fine,
+            Some(b"\"tool_use\"") => Self::ToolCall(id("id")),
+            Some(b"\"tool_result\"") => Self::ToolResult(id("tool_use_id")),
+            _ => Self::Unchanged,
         }
     }
 }
@@ -161,7 +168,7 @@ mod tests {
 
     fn sent(body: &str) -> String {
         let mut draft = Draft::read(Bytes::from(body.to_owned()));
-        leave_out(&mut draft, body.as_bytes());
+        sanitize(&mut draft, body.as_bytes());
         String::from_utf8(draft.finish().concat().to_vec()).unwrap()
     }
 
@@ -199,7 +206,7 @@ mod tests {
     fn nothing_makes_it_fall() {
         let body = r#"{"messages":[{"role":"assistant","content":[{"type":"thinking","signature":"","x":[1,{}]}]},{"content":null},7]}"#;
         for end in 0..body.len() {
-            let _whatever = mended(&body.as_bytes()[end..]);
+            let _whatever = repair(&body.as_bytes()[end..]);
             sent(&body[..end]);
         }
     }

@@ -6,12 +6,14 @@ use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 
 use super::streams_test::{events, pass_cut};
-use super::{Additions, Has, Project, Replies, Reply, Target, UpstreamRequest, prepare};
+use super::{
+    Additions, ApiSupport, Project, ResponseContext, ResponseProcessor, Target, UpstreamRequest, prepare,
+};
 use crate::canonical::Usage;
 use crate::edit::BodyEdits;
 use crate::endpoint::{Endpoint, Schema};
 use crate::error::{ApiError, ErrorKind, Untranslatable};
-use crate::peek::{Named, Peek, peek, peek_named};
+use crate::peek::{PathParams, Peek, peek, peek_gemini};
 use crate::wire::Wire;
 
 const STREAM: &str = r#"data: {"candidates":[{"content":{"role":"model","parts":[{"text":"hm","thought":true}]}}],"usageMetadata":{"promptTokenCount":9,"totalTokenCount":9},"modelVersion":"m-1","responseId":"r"}
@@ -35,18 +37,18 @@ const FIGURES: Usage = Usage {
 };
 
 /// Begins a reply.
-type Begin = fn() -> Reply;
+type Begin = fn() -> ResponseProcessor;
 
-fn pass() -> Reply {
-    Replies::new(Wire::GenerateContent, Wire::GenerateContent, false).begin(true)
+fn pass() -> ResponseProcessor {
+    ResponseContext::new(Wire::GenerateContent, Wire::GenerateContent, false).begin(true)
 }
 
-fn to_chat() -> Reply {
-    Replies::new(Wire::ChatCompletions, Wire::GenerateContent, true).begin(true)
+fn to_chat() -> ResponseProcessor {
+    ResponseContext::new(Wire::ChatCompletions, Wire::GenerateContent, true).begin(true)
 }
 
-fn to_messages() -> Reply {
-    Replies::new(Wire::Messages, Wire::GenerateContent, false).begin(true)
+fn to_messages() -> ResponseProcessor {
+    ResponseContext::new(Wire::Messages, Wire::GenerateContent, false).begin(true)
 }
 
 #[test]
@@ -112,14 +114,16 @@ fn how_streams_end() {
 
 #[test]
 fn the_gateway_can_end_them() {
-    let end = |begin: &dyn Fn() -> Reply, stream: &str, end: &dyn Fn(&mut Reply, &mut Vec<Bytes>)| {
+    let end = |begin: &dyn Fn() -> ResponseProcessor,
+               stream: &str,
+               end: &dyn Fn(&mut ResponseProcessor, &mut Vec<Bytes>)| {
         let mut reply = begin();
         reply.feed(Bytes::from(stream.to_owned()), &mut Vec::new()).unwrap();
         let mut out = Vec::new();
         end(&mut reply, &mut out);
         events(&out)
     };
-    let error = ApiError::of_kind(ErrorKind::Timeout, "gone".to_owned());
+    let error = ApiError::from_kind(ErrorKind::Timeout, "gone".to_owned());
     let failed = json!({"error": {"code": 504, "message": "gone", "status": "DEADLINE_EXCEEDED"}});
     let landed = json!({
         "candidates": [{"content": {"role": "model", "parts": []}, "finishReason": "MAX_TOKENS", "index": 0}],
@@ -129,12 +133,12 @@ fn the_gateway_can_end_them() {
         },
         "modelVersion": "m-1", "responseId": "r",
     });
-    let from_chat = || Replies::new(Wire::GenerateContent, Wire::ChatCompletions, false).begin(true);
+    let from_chat = || ResponseContext::new(Wire::GenerateContent, Wire::ChatCompletions, false).begin(true);
     let chat = "data: {\"id\":\"r\",\"model\":\"m-1\",\"choices\":[{\"delta\":{\"content\":\"x\"}}]}\n\n";
-    for (begin, stream) in [(&pass as &dyn Fn() -> Reply, STREAM), (&from_chat, chat)] {
+    for (begin, stream) in [(&pass as &dyn Fn() -> ResponseProcessor, STREAM), (&from_chat, chat)] {
         let ended = end(begin, stream, &|reply, out| reply.fail(&error, "r", out));
         assert_eq!(ended, [(String::new(), failed.clone())]);
-        let ended = end(begin, stream, &|reply, out| reply.land(&FIGURES, out));
+        let ended = end(begin, stream, &|reply, out| reply.truncate(&FIGURES, out));
         assert_eq!(ended, [(String::new(), landed.clone())]);
     }
     let whole = [STREAM, LAST].concat();
@@ -150,12 +154,12 @@ fn the_gateway_can_end_them() {
 #[test]
 fn whole_answers_are_metered() {
     let body = r#"{"candidates":[{"content":{"parts":[{"text":"Hello"},{"functionCall":{"args":{"k":"v"}}}]},"finishReason":"STOP"}],"usageMetadata":{"promptTokenCount":9,"candidatesTokenCount":4},"modelVersion":"m"}"#;
-    let mut reply = Replies::new(Wire::GenerateContent, Wire::GenerateContent, false).begin(false);
+    let mut reply = ResponseContext::new(Wire::GenerateContent, Wire::GenerateContent, false).begin(false);
     let mut out = Vec::new();
     reply.feed(Bytes::from(body), &mut out).unwrap();
     reply.finish(&mut out).unwrap();
     assert_eq!(out.concat(), body.as_bytes());
-    let seen = reply.seen();
+    let seen = reply.stats();
     assert_eq!((seen.output_bytes, seen.usage.map(|usage| usage.total)), (6, Some(13)));
     assert_eq!((seen.response_model.as_deref(), seen.complete), (Some("m"), true));
 }
@@ -173,8 +177,8 @@ fn prepared(
         model: "up",
         edits: &BodyEdits::default(),
         output_cap,
-        has: Has::Responses,
-        refuses: Additions::default(),
+        api_support: ApiSupport::Responses,
+        rejected_fields: Additions::default(),
         gathers: false,
     };
     prepare(endpoint, &HeaderMap::new(), &Bytes::from(body.to_owned()), peek, &target)
@@ -194,9 +198,9 @@ fn gemini_clients_bodies_pass_to_gemini() {
         (Some(50), r#"{"generation_config":{"maxOutputTokens":60}}"#,               r#"{"generation_config":{"maxOutputTokens":50}}"#),
         (Some(50), r#"{"generationConfig":null}"#,                                  r#"{"generationConfig":{"maxOutputTokens":50}}"#),
     ];
-    let named = Named { model: "m".to_owned(), stream: true };
+    let named = PathParams { model: "m".to_owned(), stream: true };
     for (cap, body, sent) in cases {
-        let peeked = peek_named(&named, body.as_bytes()).unwrap();
+        let peeked = peek_gemini(&named, body.as_bytes()).unwrap();
         let called = (Schema::GcpVertexAi, Endpoint::GenerateContent);
         let request = prepared(called, (&peeked, body), cap).unwrap();
         assert!(!request.translated);
@@ -214,7 +218,7 @@ fn every_client_is_served_by_every_backend() {
     let messages =
         r#"{"model":"m","max_tokens":9,"stream":true,"messages":[{"role":"user","content":"hi"}]}"#;
     let gemini = r#"{"contents":[{"parts":[{"text":"hi"}]}]}"#;
-    let named = Named { model: "m".to_owned(), stream: true };
+    let named = PathParams { model: "m".to_owned(), stream: true };
     let google = "/v1/projects/p/locations/r/publishers/google/models/up:streamGenerateContent?alt=sse";
     let claude = "/v1/projects/p/locations/r/publishers/anthropic/models/up:streamRawPredict";
     #[rustfmt::skip]
@@ -231,7 +235,7 @@ fn every_client_is_served_by_every_backend() {
     for (schema, endpoint, body, path, pointer, value) in cases {
         let by_path = endpoint == Endpoint::GenerateContent;
         let peeked =
-            if by_path { peek_named(&named, body.as_bytes()) } else { peek(endpoint, body.as_bytes()) }
+            if by_path { peek_gemini(&named, body.as_bytes()) } else { peek(endpoint, body.as_bytes()) }
                 .unwrap();
         let request = prepared((schema, endpoint), (&peeked, body), Some(50)).unwrap();
         assert_eq!(request.path, path);
@@ -266,7 +270,7 @@ fn errors_are_told_in_the_clients_words() {
         (ChatCompletions, GenerateContent, 401, r#"{"error":{"message":"no","type":"x"}}"#, r#"{"error":{"code":401,"message":"no","status":"UNAUTHENTICATED"}}"#),
     ];
     for (upstream, client, status, body, expected) in cases {
-        let replies = Replies::new(client, upstream, false);
+        let replies = ResponseContext::new(client, upstream, false);
         let status = StatusCode::from_u16(status).unwrap();
         let rendered = replies.error(status, Bytes::from(body.to_owned()), "q");
         let rendered = std::str::from_utf8(&rendered).unwrap();

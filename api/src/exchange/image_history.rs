@@ -3,7 +3,7 @@
 //! Only Gemini accepts an image in an assistant turn. Other models with known image input get it in the next user turn.
 //! The rest get a note, so that a conversation can continue on a text-only model.
 
-use crate::canonical::{Content, Image, Part, Place, Role, Source, Turn};
+use crate::canonical::{Content, Image, JsonPath, Part, Role, Source, Turn};
 use crate::wire::Wire;
 
 const MOVED: &str = "[The generated image is attached to the next message.]";
@@ -16,7 +16,7 @@ const COMMON_TYPES: [&str; 3] = ["image/png", "image/jpeg", "image/webp"];
 const MAX_CLAUDE_IMAGE_BYTES: usize = 5_000_000;
 
 /// Puts the images of assistant turns where `model` accepts them.
-pub(super) fn place(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
+pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
     for mut turn in std::mem::replace(turns, Vec::with_capacity(turns.len())) {
         let mut moved = Vec::new();
         if turn.role == Role::Assistant {
@@ -28,7 +28,7 @@ pub(super) fn place(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
                 }
                 if accepts(model, source) {
                     let image = std::mem::replace(&mut part.content, Content::Text(MOVED.to_owned()));
-                    moved.push(plain(image, &part.place));
+                    moved.push(plain(image, &part.path));
                 } else {
                     part.content = Content::Text(OMITTED.to_owned());
                 }
@@ -49,7 +49,7 @@ fn parse_markdown(parts: &mut Vec<Part>) {
             while let Some((before, image, after)) = Image::split_markdown(rest) {
                 parts.extend(
                     [Content::Text(before.to_owned()), image.into()]
-                        .map(|content| plain(content, &part.place)),
+                        .map(|content| plain(content, &part.path)),
                 );
                 rest = after;
             }
@@ -74,6 +74,6 @@ fn is_svg(source: &Source) -> bool {
     matches!(source, Source::Base64 { media_type, .. } if media_type == "image/svg+xml")
 }
 
-fn plain(content: Content, place: &Place) -> Part {
-    Part { content, cache: None, place: place.clone() }
+fn plain(content: Content, path: &JsonPath) -> Part {
+    Part { content, cache: None, path: path.clone() }
 }

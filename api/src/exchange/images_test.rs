@@ -46,7 +46,7 @@ fn upstream(backend: Backend, data: &str) -> (String, String) {
 fn received(client: Endpoint, backend: Backend, mode: Mode, data: &str) -> Option<String> {
     let backend = Backend { gathers: mode == Mode::Gather, ..backend };
     let request = backend.prepare(client, &json!({"stream": mode == Mode::Stream})).unwrap();
-    let mut reply = request.translated.then(|| request.replies.begin(mode != Mode::Collect))?;
+    let mut reply = request.translated.then(|| request.response_context.begin(mode != Mode::Collect))?;
     assert_eq!(reply.mode(), mode);
     let (whole, events) = upstream(backend, data);
     let mut out = Vec::new();
@@ -54,7 +54,7 @@ fn received(client: Endpoint, backend: Backend, mode: Mode, data: &str) -> Optio
         reply.feed(Bytes::copy_from_slice(chunk), &mut out).unwrap();
     }
     reply.finish(&mut out).unwrap();
-    assert!(reply.seen().output_bytes < 100, "base64 is not metered as text");
+    assert!(reply.stats().output_bytes < 100, "base64 is not metered as text");
     Some(String::from_utf8(out.concat()).unwrap())
 }
 

@@ -1,32 +1,33 @@
 //! Builds the upstream request (`prepare`) and processes the upstream's response (`ResponseContext`).
 
+mod adapt;
 mod additions;
 mod billing_line;
+mod body_buffer;
 mod client_stream;
 mod counting;
 mod estimate;
 mod foreign;
 mod image_history;
-mod kept;
 mod parts;
 mod prepare;
 mod refusal;
 mod reply;
-mod suited;
 mod translation;
 mod turn_order;
 
 pub use crate::providers::Project;
-pub use crate::seen::Seen;
+pub use crate::stats::ResponseStats;
 pub use additions::Additions;
 pub use client_stream::ClientStream;
 pub use estimate::{cannot_count, estimate};
 pub use parts::{join, parts};
 pub use prepare::{
-    Has, Target, UpstreamRequest, belongs_to, can_be_gathered, own_cap, prepare, without_betas,
+    ApiSupport, Target, UpstreamRequest, belongs_to, can_be_gathered, enforced_client_cap, prepare,
+    without_betas,
 };
-pub use refusal::{exceeds_context, meant};
-pub use reply::{Mode, Replies, Reply};
+pub use refusal::{effective_status, exceeds_context};
+pub use reply::{Mode, ResponseContext, ResponseProcessor};
 
 #[cfg(test)]
 mod bedrock_test;

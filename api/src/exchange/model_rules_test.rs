@@ -19,8 +19,11 @@ fn responses_only_models_serve_every_client() {
     {
         for (client, stream) in CLIENTS.into_iter().flat_map(|client| [(client, false), (client, true)]) {
             let request = backend.prepare(client, &json!({"stream": stream})).unwrap();
-            assert!(request.path.contains("/responses") && request.may_lack, "{client:?} {backend:?}");
-            assert_eq!(request.replies.wants_stream(), stream);
+            assert!(
+                request.path.contains("/responses") && request.may_fall_back_to_chat,
+                "{client:?} {backend:?}"
+            );
+            assert_eq!(request.response_context.wants_stream(), stream);
         }
     }
 }

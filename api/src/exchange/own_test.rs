@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use serde_json::{Value, json};
 
-use super::{Additions, Has, Project, Target, prepare};
+use super::{Additions, ApiSupport, Project, Target, prepare};
 use crate::edit::BodyEdits;
 use crate::endpoint::Endpoint::{self, ChatCompletions, Responses};
 use crate::endpoint::Schema::{self, Anthropic, Cohere, GcpVertexAi};
@@ -25,8 +25,8 @@ fn sent(endpoint: Endpoint, schema: Schema, members: &Value) -> Result<Value, St
         model: if schema == Anthropic { "claude-sonnet-4-5" } else { "gemini-2.5-flash" },
         edits: &BodyEdits::default(),
         output_cap: None,
-        has: Has::Responses,
-        refuses: Additions::default(),
+        api_support: ApiSupport::Responses,
+        rejected_fields: Additions::default(),
         gathers: false,
     };
     match prepare(endpoint, &HeaderMap::new(), &body, &peek(endpoint, &body).unwrap(), &target) {

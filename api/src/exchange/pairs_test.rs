@@ -4,12 +4,12 @@ use bytes::Bytes;
 use http::HeaderMap;
 use serde_json::{Value, json};
 
-use super::{Additions, Has, Project, Target, UpstreamRequest, prepare};
+use super::{Additions, ApiSupport, Project, Target, UpstreamRequest, prepare};
 use crate::edit::BodyEdits;
 use crate::endpoint::Endpoint::{self, ChatCompletions, CohereChat, GenerateContent, Messages, Responses};
 use crate::endpoint::Schema;
 use crate::error::Untranslatable;
-use crate::peek::{Named, peek, peek_named};
+use crate::peek::{PathParams, peek, peek_gemini};
 
 pub(super) const CLIENTS: [Endpoint; 5] = [ChatCompletions, Responses, Messages, GenerateContent, CohereChat];
 
@@ -33,17 +33,17 @@ pub(super) const BACKENDS: [Backend; 12] = [
 pub(super) struct Backend {
     pub(super) schema: Schema,
     pub(super) model: &'static str,
-    pub(super) has: Has,
+    pub(super) has: ApiSupport,
     pub(super) gathers: bool,
 }
 
 impl Backend {
     pub(super) const fn new(schema: Schema, model: &'static str) -> Self {
-        Self { schema, model, has: Has::Responses, gathers: false }
+        Self { schema, model, has: ApiSupport::Responses, gathers: false }
     }
 
     pub(super) const fn chat_only(model: &'static str) -> Self {
-        Self { has: Has::ChatOnly, ..Self::new(Schema::OpenAi, model) }
+        Self { has: ApiSupport::ChatOnly, ..Self::new(Schema::OpenAi, model) }
     }
 
     /// The model, and a one-message conversation if `body` has none, are filled in.
@@ -54,7 +54,7 @@ impl Backend {
         let stream = client == GenerateContent && body.remove("stream") == Some(json!(true));
         let body = Bytes::from(Value::Object(body).to_string());
         let peek = if client == GenerateContent {
-            peek_named(&Named { model: "m".to_owned(), stream }, &body)
+            peek_gemini(&PathParams { model: "m".to_owned(), stream }, &body)
         } else {
             peek(client, &body)
         };
@@ -66,8 +66,8 @@ impl Backend {
             model: self.model,
             edits: &BodyEdits::default(),
             output_cap: None,
-            has: self.has,
-            refuses: Additions::default(),
+            api_support: self.has,
+            rejected_fields: Additions::default(),
             gathers: self.gathers,
         };
         prepare(client, &HeaderMap::new(), &body, &peek.unwrap(), &target)

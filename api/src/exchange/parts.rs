@@ -11,9 +11,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{Replies, Reply, Seen, Target};
+use super::{ResponseContext, ResponseProcessor, ResponseStats, Target};
 use crate::canonical::Usage;
-use crate::dialects::embeddings::{self, Batch};
+use crate::dialects::embeddings::{self, BatchLimit};
 use crate::edit::Draft;
 use crate::endpoint::Endpoint;
 use crate::error::{Malformed, Untranslatable};
@@ -21,11 +21,11 @@ use crate::providers::{gcp_vertex_ai, provider};
 use crate::wire::Wire;
 
 /// OpenAI's max number of inputs per request, in case each input needs its own upstream call.
-const MOST_PARTS: usize = 2_048;
+const MAX_PARTS: usize = 2_048;
 
 const BYTES_PER_TOKEN: usize = 2;
 /// The min size of a string in an array: two quotes and a comma.
-const LEAST_BYTES: usize = 3;
+const MIN_TEXT_BYTES: usize = 3;
 
 /// Splits `body` into requests that fit the limits of `target`. Returns `None` if no split is needed.
 pub fn parts(
@@ -34,8 +34,8 @@ pub fn parts(
     target: &Target<'_>,
 ) -> Result<Option<Vec<Bytes>>, Untranslatable> {
     let wire = (provider(target.schema).wire)(endpoint).filter(|_| endpoint == Endpoint::Embeddings);
-    let Some(batch) = wire.and_then(|wire| takes(wire, target)) else { return Ok(None) };
-    if body.len() / LEAST_BYTES <= batch.texts && body.len() / BYTES_PER_TOKEN <= batch.tokens {
+    let Some(batch) = wire.and_then(|wire| batch_limits(wire, target)) else { return Ok(None) };
+    if body.len() / MIN_TEXT_BYTES <= batch.texts && body.len() / BYTES_PER_TOKEN <= batch.tokens {
         return Ok(None);
     }
     let input = Draft::read(body.clone()).value("input").unwrap_or_default();
@@ -44,12 +44,12 @@ pub fn parts(
     if texts.iter().any(|text| !text.get().starts_with(['"', '['])) {
         return Ok(None);
     }
-    let cut = cut(&texts, batch);
-    if cut.len() > MOST_PARTS {
+    let batches = into_batches(&texts, batch);
+    if batches.len() > MAX_PARTS {
         let message = format!(
-            "`input` has {} texts, which need {} calls to this model; the limit is {MOST_PARTS} calls.",
+            "`input` has {} texts, which need {} calls to this model; the limit is {MAX_PARTS} calls.",
             texts.len(),
-            cut.len()
+            batches.len()
         );
         return Err(Untranslatable::at("input", message));
     }
@@ -58,41 +58,43 @@ pub fn parts(
         part.set("input", Bytes::from(format!("[{}]", texts.join(","))));
         part.finish().concat()
     };
-    Ok(Some(cut).filter(|cut| cut.len() > 1).map(|cut| cut.into_iter().map(part).collect()))
+    Ok(Some(batches)
+        .filter(|batches| batches.len() > 1)
+        .map(|batches| batches.into_iter().map(part).collect()))
 }
 
-fn takes(wire: Wire, target: &Target<'_>) -> Option<Batch> {
+fn batch_limits(wire: Wire, target: &Target<'_>) -> Option<BatchLimit> {
     match wire.embeddings() {
         Some(codec) => {
             let google = gcp_vertex_ai::api(target.project, target.prefix);
-            Some((codec.takes)(&embeddings::Target { model: target.model, google }))
+            Some((codec.max_batch)(&embeddings::Target { model: target.model, google }))
         }
-        None => (wire == Wire::Embeddings).then_some(embeddings::openai::TAKES),
+        None => (wire == Wire::Embeddings).then_some(embeddings::openai::MAX_BATCH),
     }
 }
 
 /// Groups the texts, in order, into batches that are as large as possible.
-fn cut<'a>(texts: &[&'a RawValue], batch: Batch) -> Vec<Vec<&'a str>> {
-    let mut cut: Vec<Vec<&str>> = Vec::new();
+fn into_batches<'a>(texts: &[&'a RawValue], batch: BatchLimit) -> Vec<Vec<&'a str>> {
+    let mut batches: Vec<Vec<&str>> = Vec::new();
     let mut tokens = 0;
     for text in texts {
-        let more = text.get().len() / BYTES_PER_TOKEN;
-        match cut.last_mut() {
-            Some(last) if last.len() < batch.texts && tokens + more <= batch.tokens => {
+        let text_tokens = text.get().len() / BYTES_PER_TOKEN;
+        match batches.last_mut() {
+            Some(last) if last.len() < batch.texts && tokens + text_tokens <= batch.tokens => {
                 last.push(text.get());
-                tokens += more;
+                tokens += text_tokens;
             }
             Some(_) | None => {
-                cut.push(vec![text.get()]);
-                tokens = more;
+                batches.push(vec![text.get()]);
+                tokens = text_tokens;
             }
         }
     }
-    cut
+    batches
 }
 
 #[derive(Deserialize)]
-struct Answer<'a> {
+struct EmbeddingsResponse<'a> {
     #[serde(borrow)]
     data: Vec<Embedding<'a>>,
     #[serde(default)]
@@ -108,31 +110,35 @@ struct Embedding<'a> {
 }
 
 /// Joins the responses to all parts, in order, into one response. Each part is a finished processor and its body.
-pub fn join(parts: &[(Reply, Bytes)]) -> Result<(Reply, Bytes), Malformed> {
+pub fn join(parts: &[(ResponseProcessor, Bytes)]) -> Result<(ResponseProcessor, Bytes), Malformed> {
     let mut out = String::from(r#"{"object":"list","data":["#);
     let mut model = Value::Null;
     let mut index = 0;
     for (_, body) in parts {
-        let unread =
+        let invalid =
             |error| Malformed::new(format!("the upstream's embeddings response is invalid: {error}"));
-        let mut answer: Answer<'_> = serde_json::from_slice(body).map_err(unread)?;
-        answer.data.sort_by_key(|one| one.index);
-        for Embedding { embedding, .. } in answer.data {
+        let mut response: EmbeddingsResponse<'_> = serde_json::from_slice(body).map_err(invalid)?;
+        response.data.sort_by_key(|item| item.index);
+        for Embedding { embedding, .. } in response.data {
             let comma = if index == 0 { "" } else { "," };
             write!(out, r#"{comma}{{"object":"embedding","index":{index},"embedding":{embedding}}}"#)
                 .expect("writing to a string cannot fail");
             index += 1;
         }
-        model = answer.model;
+        model = response.model;
     }
     // The total usage is unknown if any part reports none.
-    let input =
-        parts.iter().try_fold(0, |sum: u64, (reply, _)| Some(sum.saturating_add(reply.seen().usage?.input)));
+    let input = parts
+        .iter()
+        .try_fold(0, |sum: u64, (processor, _)| Some(sum.saturating_add(processor.stats().usage?.input)));
     let usage = input.map(|input| Usage { input, total: input, ..Usage::default() });
     let tokens = input.unwrap_or(0);
     write!(out, r#"],"model":{model},"usage":{{"prompt_tokens":{tokens},"total_tokens":{tokens}}}}}"#)
         .expect("writing to a string cannot fail");
-    let response_model = parts.iter().find_map(|(reply, _)| reply.seen().response_model.clone());
-    let seen = Seen { usage, response_model, complete: true, ..Seen::default() };
-    Ok((Replies::new(Wire::Embeddings, Wire::Embeddings, false).made(seen), Bytes::from(out)))
+    let response_model = parts.iter().find_map(|(processor, _)| processor.stats().response_model.clone());
+    let stats = ResponseStats { usage, response_model, complete: true, ..ResponseStats::default() };
+    Ok((
+        ResponseContext::new(Wire::Embeddings, Wire::Embeddings, false).local_response(stats),
+        Bytes::from(out),
+    ))
 }

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::{Additions, Has, Project, Replies, Reply, Seen, Target, join, parts};
+use super::{
+    Additions, ApiSupport, Project, ResponseContext, ResponseProcessor, ResponseStats, Target, join, parts,
+};
 use crate::canonical::Usage;
 use crate::edit::BodyEdits;
 use crate::endpoint::Endpoint;
@@ -22,8 +24,8 @@ fn cut((schema, model): (Schema, &str), input: &Value) -> Result<Option<Vec<Valu
         model,
         edits: &edits,
         output_cap: None,
-        has: Has::default(),
-        refuses: Additions::default(),
+        api_support: ApiSupport::default(),
+        rejected_fields: Additions::default(),
         gathers: false,
     };
     let body = Bytes::from(json!({"model": "m", "input": input, "user": "u"}).to_string());
@@ -66,10 +68,10 @@ fn each_part_is_as_large_as_it_may_be() {
     assert_eq!(refused.param.as_deref(), Some("input"), "{refused}");
 }
 
-fn part(tokens: Option<u64>, body: &Value) -> (Reply, Bytes) {
+fn part(tokens: Option<u64>, body: &Value) -> (ResponseProcessor, Bytes) {
     let usage = tokens.map(|input| Usage { input, total: input, ..Usage::default() });
-    let reply =
-        Replies::new(Wire::Embeddings, Wire::Embeddings, false).made(Seen { usage, ..Seen::default() });
+    let reply = ResponseContext::new(Wire::Embeddings, Wire::Embeddings, false)
+        .local_response(ResponseStats { usage, ..ResponseStats::default() });
     (reply, Bytes::from(body.to_string()))
 }
 
@@ -80,7 +82,7 @@ fn answers_are_joined_in_order_and_their_tokens_added() {
     let two = json!({"data": [vector(1, 2.0), vector(0, 1.0)], "model": "m", "usage": {}});
     let one = json!({"data": [{"embedding": "AAA="}], "model": "m"});
     let (reply, body) = join(&[part(Some(5), &two), part(Some(3), &one)]).unwrap();
-    assert_eq!((reply.seen().usage.unwrap().input, reply.seen().complete), (8, true));
+    assert_eq!((reply.stats().usage.unwrap().input, reply.stats().complete), (8, true));
     let expected = json!({
         "object": "list",
         "data": [vector(0, 1.0), vector(1, 2.0), {"object": "embedding", "index": 2, "embedding": "AAA="}],
@@ -90,6 +92,6 @@ fn answers_are_joined_in_order_and_their_tokens_added() {
     assert_eq!(serde_json::from_slice::<Value>(&body).unwrap(), expected);
 
     let (reply, _) = join(&[part(Some(5), &two), part(None, &one)]).unwrap();
-    assert_eq!(reply.seen().usage, None, "a sum that lacks a part is none");
+    assert_eq!(reply.stats().usage, None, "a sum that lacks a part is none");
     assert!(join(&[part(None, &json!({"error": "no"}))]).is_err());
 }

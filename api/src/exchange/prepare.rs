@@ -9,13 +9,13 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use super::estimate::roughly;
-use super::suited::suit;
-use super::{Additions, Replies, billing_line, counting, foreign};
-use crate::bound::media::Contents;
+use super::adapt::adapt;
+use super::estimate::rough_input_tokens;
+use super::{Additions, ResponseContext, billing_line, counting, foreign};
+use crate::bound::media::MediaRequest;
 use crate::canonical::{Echo, Request};
 use crate::dialects::embeddings::{self, Encoding};
-use crate::dialects::{CapField, ChatFields, EncodeTarget, Thoughts, openai_chat, own};
+use crate::dialects::{ChatFields, EncodeTarget, MaxTokensField, ReasoningReplay, extensions, openai_chat};
 use crate::edit::{BodyEdits, Draft, Segments};
 use crate::endpoint::{Dialect, Endpoint, Schema};
 use crate::error::Untranslatable;
@@ -43,9 +43,9 @@ pub struct Target<'a> {
     /// The output token cap to write into the upstream's cap field. A lower cap from the client is kept.
     pub output_cap: Option<u64>,
     /// Which OpenAI APIs the upstream is known to support.
-    pub has: Has,
+    pub api_support: ApiSupport,
     /// The added fields that the upstream is known to reject.
-    pub refuses: Additions,
+    pub rejected_fields: Additions,
     /// Request a stream and aggregate it if the client wants an unstreamed response, so that it can be truncated.
     pub gathers: bool,
 }
@@ -53,7 +53,7 @@ pub struct Target<'a> {
 /// Which APIs an OpenAI-compatible upstream supports. Many have only Chat Completions, which can be detected only by
 /// trying.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Has {
+pub enum ApiSupport {
     /// The Responses API is assumed to be supported.
     #[default]
     Responses,
@@ -74,9 +74,9 @@ pub struct UpstreamRequest {
     /// dropped.
     pub translated: bool,
     /// The context for processing the response.
-    pub replies: Replies,
+    pub response_context: ResponseContext,
     /// If the upstream reports that the path does not exist, prepare the request again with `ApiSupport::ChatOnly`.
-    pub may_lack: bool,
+    pub may_fall_back_to_chat: bool,
     /// The fields that the gateway added. If the upstream rejects one, prepare the request again without it.
     pub added: Additions,
 }
@@ -88,17 +88,19 @@ pub fn can_be_gathered(endpoint: Endpoint, target: &Target<'_>) -> bool {
 }
 
 /// The client's output cap, if the upstream enforces it. Many upstreams ignore `max_completion_tokens`.
-pub fn own_cap(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -> Option<u64> {
-    let passes = (providers::provider(target.schema).wire)(endpoint) == Some(Wire::ChatCompletions);
+pub fn enforced_client_cap(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -> Option<u64> {
+    let is_chat = (providers::provider(target.schema).wire)(endpoint) == Some(Wire::ChatCompletions);
     let fields = target.chat_fields();
-    let is_passed_over = peek.caps_in_newer_word && passes && fields.cap != Some(CapField::Newer);
-    peek.output_cap.filter(|_| !is_passed_over)
+    let is_ignored = peek.only_max_completion_tokens
+        && is_chat
+        && fields.max_tokens_field != Some(MaxTokensField::MaxCompletionTokens);
+    peek.output_cap.filter(|_| !is_ignored)
 }
 
 /// Removes the fields that require the given Anthropic betas, for a backend that must not receive those betas.
 pub fn without_betas<'a>(body: &Bytes, betas: impl Iterator<Item = &'a str>) -> Bytes {
     let mut draft = Draft::read(body.clone());
-    betas.for_each(|beta| providers::anthropic::leave_out(&mut draft, beta));
+    betas.for_each(|beta| providers::anthropic::remove_beta_field(&mut draft, beta));
     draft.finish().concat()
 }
 
@@ -115,16 +117,18 @@ pub fn prepare(
     }
     let provider = providers::provider(target.schema);
     let client = Wire::of(endpoint);
-    let wire = carrier(endpoint, body, target)?;
+    let wire = upstream_wire(endpoint, body, target)?;
     let translated = wire != client;
     let gathers = target.gathers && !peek.stream && can_gather(wire);
-    let asked = if gathers { Cow::Owned(Peek { stream: true, ..peek.clone() }) } else { Cow::Borrowed(peek) };
-    let (asks_usage, peek) = (peek.asks_usage, &*asked);
+    let upstream_peek =
+        if gathers { Cow::Owned(Peek { stream: true, ..peek.clone() }) } else { Cow::Borrowed(peek) };
+    let (wants_usage, peek) = (peek.wants_usage, &*upstream_peek);
     let fields = target.chat_fields();
 
     let (mut draft, echo, encoding) = if translated || wire == Wire::CountContents {
-        let written = written((client, wire), body, peek, target);
-        let (body, echo, encoding) = written.ok_or_else(|| refused(endpoint, target.schema))??;
+        let encoded = encode_body((client, wire), body, peek, target);
+        let (body, echo, encoding) =
+            encoded.ok_or_else(|| unsupported_endpoint(endpoint, target.schema))??;
         (Draft::read(body), echo, encoding)
     } else {
         let mut draft = Draft::read(body.clone());
@@ -139,42 +143,45 @@ pub fn prepare(
         }
         (draft, Echo::default(), Encoding::default())
     };
-    let passing = Some(client_headers).filter(|_| !translated);
-    let address = Address { client: passing, ..target.address(wire, peek) };
+    let forwarded_headers = Some(client_headers).filter(|_| !translated);
+    let address = Address { client: forwarded_headers, ..target.address(wire, peek) };
     (provider.body)(&mut draft, &address);
     // Token counting requests accept no generation settings, so the edits do not apply to them.
     if !endpoint.only_counts() {
         draft.mutate(target.edits);
     }
     // A translated body already requests usage and has the cap, unless it was edited afterwards.
-    let mut added = if translated { written_by_us(wire, peek, fields) } else { Additions::default() };
+    let mut added = if translated { added_by_translation(wire, peek, fields) } else { Additions::default() };
     if !translated || draft.is_changed() {
-        if peek.stream && fields.usage_option {
-            added.usage_option |= ask_for_usage(&mut draft, wire);
+        if peek.stream && fields.include_usage {
+            added.stream_options |= request_usage(&mut draft, wire);
         }
         // Usually the client's cap is low enough, and the body is forwarded unchanged.
-        let is_within = |cap| peek.output_cap.is_some_and(|own| own <= cap);
+        let is_within = |cap| peek.output_cap.is_some_and(|client_cap| client_cap <= cap);
         if let Some(cap) = target.output_cap.filter(|cap| draft.is_changed() || !is_within(*cap)) {
             // Messages requests skip the fast path, because the thinking budget must stay below the cap.
-            let is_alone = !draft.is_changed() && !peek.names_output_cap && wire != Wire::Messages;
-            let field = if is_alone { missing_cap(wire, fields) } else { None };
+            let is_only_edit = !draft.is_changed() && !peek.has_output_cap_field && wire != Wire::Messages;
+            let field = if is_only_edit { default_cap_field(wire, fields) } else { None };
             match field {
                 Some(field) => draft.add(field, cap),
                 None => cap_output(&mut draft, (wire, fields), cap),
             }
-            added = added.and(caps_added(wire, fields));
+            added = added.union(caps_added(wire, fields));
         }
     }
 
-    let likely = Contents::of_json(endpoint, body).map(|contents| contents.likely());
-    let replies = Replies::new(client, wire, asks_usage).by(target.model).echoing(echo).gathering(gathers);
+    let estimate = MediaRequest::from_json(endpoint, body).map(|contents| contents.estimate());
+    let context = ResponseContext::new(client, wire, wants_usage)
+        .with_model(target.model)
+        .with_echo(echo)
+        .with_gathering(gathers);
     Ok(UpstreamRequest {
         path: (provider.path)(&address)?,
-        headers: (provider.headers)(passing),
+        headers: (provider.headers)(forwarded_headers),
         body: draft.finish(),
         translated,
-        replies: replies.vectors_as(encoding).framed(peek).likely(likely),
-        may_lack: wire == Wire::Responses,
+        response_context: context.with_encoding(encoding).with_framing(peek).with_estimate(estimate),
+        may_fall_back_to_chat: wire == Wire::Responses,
         added,
     })
 }
@@ -183,7 +190,7 @@ pub fn prepare(
 fn clean_messages(draft: &mut Draft, body: &[u8], target: &Target<'_>) {
     let is_claude = target.model.contains("claude");
     if is_claude {
-        foreign::leave_out(draft, body);
+        foreign::sanitize(draft, body);
     }
     if !is_claude || target.schema != Schema::Anthropic {
         billing_line::remove_from_body(draft);
@@ -191,34 +198,38 @@ fn clean_messages(draft: &mut Draft, body: &[u8], target: &Target<'_>) {
 }
 
 /// The fields in a translated chat request that some upstreams reject.
-fn written_by_us(wire: Wire, peek: &Peek, fields: ChatFields) -> Additions {
+fn added_by_translation(wire: Wire, peek: &Peek, fields: ChatFields) -> Additions {
     if wire != Wire::ChatCompletions {
         return Additions::default();
     }
     Additions {
-        usage_option: peek.stream && fields.usage_option,
-        thoughts: fields.thoughts != Thoughts::Never,
+        stream_options: peek.stream && fields.include_usage,
+        reasoning_content: fields.reasoning_replay != ReasoningReplay::Never,
         ..if peek.output_cap.is_some() { caps_added(wire, fields) } else { Additions::default() }
     }
 }
 
 fn caps_added(wire: Wire, fields: ChatFields) -> Additions {
-    let is = |field| wire == Wire::ChatCompletions && fields.cap == Some(field);
-    Additions { newer_cap: is(CapField::Newer), older_cap: is(CapField::Older), ..Additions::default() }
+    let is = |field| wire == Wire::ChatCompletions && fields.max_tokens_field == Some(field);
+    Additions {
+        max_completion_tokens: is(MaxTokensField::MaxCompletionTokens),
+        max_tokens: is(MaxTokensField::MaxTokens),
+        ..Additions::default()
+    }
 }
 
 /// The field in which to add a missing output cap. `None` if the field is nested or the upstream accepts none.
-fn missing_cap(wire: Wire, fields: ChatFields) -> Option<&'static str> {
+fn default_cap_field(wire: Wire, fields: ChatFields) -> Option<&'static str> {
     if wire == Wire::ChatCompletions {
-        return fields.cap.map(CapField::name);
+        return fields.max_tokens_field.map(MaxTokensField::name);
     }
-    wire.endpoint().and_then(|own| output_cap_fields(own).first()).copied()
+    wire.endpoint().and_then(|endpoint| output_cap_fields(endpoint).first()).copied()
 }
 
 impl Target<'_> {
     /// The optional fields that a chat request to this target may contain.
     fn chat_fields(&self) -> ChatFields {
-        self.refuses.and(Additions::taken_out(self.edits)).chat_fields(self.schema, self.model)
+        self.rejected_fields.union(Additions::removed_by(self.edits)).chat_fields(self.schema, self.model)
     }
 
     fn address(&self, wire: Wire, peek: &Peek) -> Address<'_> {
@@ -242,14 +253,14 @@ fn pass_form(
     (peek, target): (&Peek, &Target<'_>),
 ) -> Result<UpstreamRequest, Untranslatable> {
     let provider = providers::provider(target.schema);
-    let wire = (provider.wire)(endpoint).ok_or_else(|| refused(endpoint, target.schema))?;
+    let wire = (provider.wire)(endpoint).ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
     let address = Address { client: Some(client_headers), ..target.address(wire, peek) };
     let mut draft = FormDraft::new(form, body);
     if peek.model != target.model {
         draft.set("model", Bytes::from(target.model.to_owned()));
     }
     draft.mutate(target.edits);
-    let likely = Contents::of_form(endpoint, form, body).likely();
+    let estimate = MediaRequest::from_form(endpoint, form, body).estimate();
     Ok(UpstreamRequest {
         path: (provider.path)(&address)?,
         // The content type contains the boundary.
@@ -260,37 +271,39 @@ fn pass_form(
             .collect(),
         body: draft.finish()?,
         translated: false,
-        replies: Replies::new(wire, wire, peek.asks_usage).by(target.model).likely(Some(likely)),
-        may_lack: false,
+        response_context: ResponseContext::new(wire, wire, peek.wants_usage)
+            .with_model(target.model)
+            .with_estimate(Some(estimate)),
+        may_fall_back_to_chat: false,
         added: Additions::default(),
     })
 }
 
 /// Selects the upstream wire format for a request to `endpoint`.
-fn carrier(endpoint: Endpoint, body: &Bytes, target: &Target<'_>) -> Result<Wire, Untranslatable> {
+fn upstream_wire(endpoint: Endpoint, body: &Bytes, target: &Target<'_>) -> Result<Wire, Untranslatable> {
     let provider = providers::provider(target.schema);
     let client = Wire::of(endpoint);
-    let wire = (provider.wire)(endpoint).ok_or_else(|| refused(endpoint, target.schema))?;
+    let wire = (provider.wire)(endpoint).ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
     let has_responses = (provider.wire)(Endpoint::Responses) == Some(Wire::Responses);
     if endpoint.only_counts() && wire != client {
-        return Ok(counting::at_openai(wire, target.model));
+        return Ok(counting::openai_wire(wire, target.model));
     }
-    Ok(match target.has {
-        Has::ChatOnly if wire == Wire::Responses => Wire::ChatCompletions,
-        Has::Responses if wire == Wire::ChatCompletions && has_responses => {
+    Ok(match target.api_support {
+        ApiSupport::ChatOnly if wire == Wire::Responses => Wire::ChatCompletions,
+        ApiSupport::Responses if wire == Wire::ChatCompletions && has_responses => {
             let deployed =
                 (target.schema == Schema::AzureOpenAi).then(|| openai_chat::deployed_model(target.model));
             let needs =
                 openai_chat::needs_responses(deployed.as_deref().unwrap_or(target.model), client, body);
             if needs { Wire::Responses } else { wire }
         }
-        Has::ChatOnly | Has::Responses => wire,
+        ApiSupport::ChatOnly | ApiSupport::Responses => wire,
     })
 }
 
 /// Encodes the body in the upstream's format, with the data needed for the response. Returns `None` if the formats
 /// cannot be translated.
-fn written(
+fn encode_body(
     (client, wire): (Wire, Wire),
     body: &Bytes,
     peek: &Peek,
@@ -298,15 +311,15 @@ fn written(
 ) -> Option<Result<(Bytes, Echo, Encoding), Untranslatable>> {
     if let Some(codec) = wire.embeddings() {
         let google = providers::gcp_vertex_ai::api(target.project, target.prefix);
-        let wanted = embeddings::Target { model: target.model, google };
-        return Some(embeddings::openai::decode_request(body).and_then(|asked| {
-            let body = (codec.encode_request)(&asked, &wanted)?;
-            Ok((Bytes::from(body), Echo::default(), asked.encoding))
+        let embeddings_target = embeddings::Target { model: target.model, google };
+        return Some(embeddings::openai::decode_request(body).and_then(|request| {
+            let body = (codec.encode_request)(&request, &embeddings_target)?;
+            Ok((Bytes::from(body), Echo::default(), request.encoding))
         }));
     }
     if counting::envelope(client).is_some() {
-        let asked = counting::asked((client, wire), body, peek, target)?;
-        return Some(asked.map(|body| (body, Echo::default(), Encoding::default())));
+        let request = counting::translate_request((client, wire), body, peek, target)?;
+        return Some(request.map(|body| (body, Echo::default(), Encoding::default())));
     }
     let translated = translate((client, wire), body, peek, target)?;
     Some(translated.map(|(body, echo)| (body, echo, Encoding::default())))
@@ -338,17 +351,17 @@ pub(super) fn translate(
     Some((from.decode_request)(body).and_then(|request| {
         // Some dialects have the model and the stream flag in the path instead of the body.
         let mut request = Request { model: peek.model.clone(), stream: peek.stream, ..request };
-        suit(&mut request, wire, (target.schema, target.model))?;
+        adapt(&mut request, wire, (target.schema, target.model))?;
         if client == Wire::Messages && peek.stream {
-            request.echo.input_tokens = roughly(&request);
+            request.echo.input_tokens = rough_input_tokens(&request);
         }
-        let own = own::known(&request.own, wire)?;
-        let body = own::put((to.encode_request)(&request, &encode)?, &own);
+        let extensions = extensions::supported(&request.extensions, wire)?;
+        let body = extensions::apply((to.encode_request)(&request, &encode)?, &extensions);
         Ok((body, request.echo))
     }))
 }
 
-fn refused(endpoint: Endpoint, schema: Schema) -> Untranslatable {
+fn unsupported_endpoint(endpoint: Endpoint, schema: Schema) -> Untranslatable {
     Untranslatable::new(format!(
         "requests to {} are not supported by a backend with schema {}",
         endpoint.path(),
@@ -358,21 +371,21 @@ fn refused(endpoint: Endpoint, schema: Schema) -> Untranslatable {
 
 /// Sets `stream_options.include_usage`, without which completion streams report no usage. Returns whether the body
 /// changed.
-fn ask_for_usage(draft: &mut Draft, wire: Wire) -> bool {
+fn request_usage(draft: &mut Draft, wire: Wire) -> bool {
     if !matches!(wire, Wire::ChatCompletions | Wire::Completions) {
         return false;
     }
-    let asks = || Bytes::from_static(b"true");
+    let json_true = || Bytes::from_static(b"true");
     let mut options = match draft.value("stream_options") {
         Some(options) if options.first() == Some(&b'{') => Draft::read(options),
         _ => Draft::read(Bytes::from_static(b"{}")),
     };
-    let lacks = options.value("include_usage") != Some(asks());
-    if lacks {
-        options.set("include_usage", asks());
+    let is_missing = options.value("include_usage") != Some(json_true());
+    if is_missing {
+        options.set("include_usage", json_true());
         draft.set("stream_options", options.finish().concat());
     }
-    lacks
+    is_missing
 }
 
 /// Lowers every output cap in the body to `cap`, or adds one if there is none.
@@ -386,22 +399,26 @@ fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), cap: u64) {
     let Some(endpoint) = wire.endpoint() else { return };
     let is_given = |draft: &Draft, field: &str| draft.value(field).is_some_and(|value| *value != *b"null");
     // Move the cap to `max_tokens` if the upstream may ignore `max_completion_tokens`.
-    let own = missing_cap(wire, fields);
-    let (newer, older) = (CapField::Newer.name(), CapField::Older.name());
+    let cap_field = default_cap_field(wire, fields);
+    let (newer, older) = (MaxTokensField::MaxCompletionTokens.name(), MaxTokensField::MaxTokens.name());
     if wire == Wire::ChatCompletions
-        && own == Some(older)
+        && cap_field == Some(older)
         && is_given(draft, newer)
         && !is_given(draft, older)
     {
-        let bound = draft.value(newer).unwrap_or_default();
+        let client_cap = draft.value(newer).unwrap_or_default();
         draft.remove(newer);
-        draft.set(older, bound);
+        draft.set(older, client_cap);
     }
     let names = output_cap_fields(endpoint);
     let lowered: Vec<_> = if names.iter().any(|field| is_given(draft, field)) {
-        names.iter().copied().filter(|field| is_given(draft, field) && is_over(draft, field, cap)).collect()
+        names
+            .iter()
+            .copied()
+            .filter(|field| is_given(draft, field) && exceeds_cap(draft, field, cap))
+            .collect()
     } else {
-        own.into_iter().collect()
+        cap_field.into_iter().collect()
     };
     if wire == Wire::Messages && !lowered.is_empty() {
         fit_thinking(draft, cap);
@@ -413,12 +430,12 @@ fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), cap: u64) {
 
 /// Caps the output in Gemini's `generationConfig`. Google accepts both camel case and snake case.
 fn cap_generation(draft: &mut Draft, cap: u64) {
-    let field = gemini::spelled(gemini::CONFIG, |name| draft.value(name).is_some());
+    let field = gemini::spelling_in_use(gemini::CONFIG, |name| draft.value(name).is_some());
     let given = draft.value(field).filter(|config| config.first() == Some(&b'{'));
     let mut config = Draft::read(given.unwrap_or_else(|| Bytes::from_static(b"{}")));
-    let bound = gemini::spelled(gemini::BOUND, |name| config.value(name).is_some());
-    if is_over(&config, bound, cap) {
-        config.set(bound, Bytes::from(cap.to_string()));
+    let cap_field = gemini::spelling_in_use(gemini::OUTPUT_CAP, |name| config.value(name).is_some());
+    if exceeds_cap(&config, cap_field, cap) {
+        config.set(cap_field, Bytes::from(cap.to_string()));
         draft.set(field, config.finish().concat());
     }
 }
@@ -427,22 +444,22 @@ fn cap_generation(draft: &mut Draft, cap: u64) {
 fn cap_inference(draft: &mut Draft, cap: u64) {
     let given = draft.value("inferenceConfig").filter(|config| config.first() == Some(&b'{'));
     let mut config = Draft::read(given.unwrap_or_else(|| Bytes::from_static(b"{}")));
-    if is_over(&config, "maxTokens", cap) {
+    if exceeds_cap(&config, "maxTokens", cap) {
         config.set("maxTokens", Bytes::from(cap.to_string()));
         draft.set("inferenceConfig", config.finish().concat());
     }
 }
 
 /// Whether `field` exceeds `cap`. A missing or invalid value counts as exceeding it, so it cannot bypass the cap.
-fn is_over(draft: &Draft, field: &str, cap: u64) -> bool {
-    let own = draft.value(field).and_then(|value| serde_json::from_slice::<u64>(&value).ok());
-    own.is_none_or(|own| own > cap)
+fn exceeds_cap(draft: &Draft, field: &str, cap: u64) -> bool {
+    let current = draft.value(field).and_then(|value| serde_json::from_slice::<u64>(&value).ok());
+    current.is_none_or(|current| current > cap)
 }
 
 /// Lowers the thinking budget below `max_tokens`, as Anthropic requires. Disables thinking if even the min budget does
 /// not fit.
 fn fit_thinking(draft: &mut Draft, max_tokens: u64) {
-    const LEAST_BUDGET: u64 = 1024;
+    const MIN_BUDGET: u64 = 1024;
     let Some(thinking) = draft.value("thinking") else {
         return;
     };
@@ -451,7 +468,7 @@ fn fit_thinking(draft: &mut Draft, max_tokens: u64) {
     if budget.is_none_or(|budget| budget < max_tokens) {
         return;
     }
-    if max_tokens > LEAST_BUDGET {
+    if max_tokens > MIN_BUDGET {
         thinking.set("budget_tokens", Bytes::from((max_tokens - 1).to_string()));
         draft.set("thinking", thinking.finish().concat());
     } else {

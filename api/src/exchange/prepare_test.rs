@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use super::{Additions, Has, Target, UpstreamRequest, belongs_to, prepare};
+use super::{Additions, ApiSupport, Target, UpstreamRequest, belongs_to, prepare};
 use crate::edit::BodyEdits;
 use crate::endpoint::Endpoint::{self, ChatCompletions, Completions, Embeddings, Messages, Responses};
 use crate::endpoint::Schema::{Anthropic, AwsAnthropic, AwsBedrock, AzureOpenAi, OpenAi};
@@ -16,10 +16,11 @@ struct Asked<'a> {
     model: &'a str,
     set: &'a [(&'a str, &'a str)],
     cap: Option<u64>,
-    has: Has,
+    has: ApiSupport,
 }
 
-const PLAIN: Asked<'_> = Asked { schema: OpenAi, model: "m", set: &[], cap: None, has: Has::Responses };
+const PLAIN: Asked<'_> =
+    Asked { schema: OpenAi, model: "m", set: &[], cap: None, has: ApiSupport::Responses };
 
 fn prepared(endpoint: Endpoint, body: &Bytes, asked: &Asked<'_>) -> Result<UpstreamRequest, Untranslatable> {
     let set = asked.set.iter().map(|(field, value)| ((*field).to_owned(), (*value).to_owned())).collect();
@@ -31,8 +32,8 @@ fn prepared(endpoint: Endpoint, body: &Bytes, asked: &Asked<'_>) -> Result<Upstr
         model: asked.model,
         edits: &BodyEdits::new(set, Vec::new()).unwrap(),
         output_cap: asked.cap,
-        has: asked.has,
-        refuses: Additions::default(),
+        api_support: asked.has,
+        rejected_fields: Additions::default(),
         gathers: false,
     };
     let peek = peek(endpoint, body).unwrap();
@@ -51,8 +52,8 @@ fn operators_take_out_what_is_added() {
             model: "m",
             edits: &BodyEdits::new(Vec::new(), removed).unwrap(),
             output_cap: Some(9),
-            has: Has::Responses,
-            refuses: Additions::default(),
+            api_support: ApiSupport::Responses,
+            rejected_fields: Additions::default(),
             gathers: false,
         };
         let body = Bytes::from_static(br#"{"model":"m","stream":true}"#);
@@ -178,8 +179,8 @@ fn betas_stand_in_bedrocks_body() {
         model: "m",
         edits: &edits,
         output_cap: None,
-        has: Has::Responses,
-        refuses: Additions::default(),
+        api_support: ApiSupport::Responses,
+        rejected_fields: Additions::default(),
         gathers: false,
     };
     #[rustfmt::skip]
@@ -258,21 +259,25 @@ fn which_of_openais_paths_carries_a_request() {
     #[rustfmt::skip]
     let cases = [
         // endpoint      model      has              members                                               path        why
-        (Responses,      "m",       Has::Responses,  r#""input":"x""#.to_owned(),                          responses),
-        (Responses,      "m",       Has::ChatOnly,   r#""input":"x""#.to_owned(),                          chat),
-        (Messages,       "gpt-5.6", Has::Responses,  format!(r#""messages":[],{TOOLS}"#),                  responses), // it thinks unasked
-        (Messages,       "gpt-5.6", Has::ChatOnly,   format!(r#""messages":[],{TOOLS}"#),                  chat),
-        (Messages,       "gpt-5.6", Has::Responses,  format!(r#""messages":[],{TOOLS},"thinking":{{"type":"disabled"}}"#), chat),
-        (Messages,       "gpt-5.6", Has::Responses,  format!(r#""messages":[],{TOOLS},"stop_sequences":["x"]"#), chat),
-        (Messages,       "gpt-5.6", Has::Responses,  r#""messages":[]"#.to_owned(),                        chat),
-        (Messages,       "gpt-5.2", Has::Responses,  format!(r#""messages":[],{TOOLS}"#),                  chat),
-        (ChatCompletions, "gpt-5.6", Has::Responses, format!(r#""messages":[],{FUNCTIONS}"#),              chat),      // not asked for thought
-        (ChatCompletions, "gpt-5.6", Has::Responses, format!(r#""messages":[],{FUNCTIONS},"reasoning_effort":"low""#), responses),
-        (ChatCompletions, "gpt-5.6", Has::Responses, format!(r#""messages":[],{FUNCTIONS},"reasoning_effort":"low","n":2"#), chat), // can't be translated
+        (Responses,      "m",       ApiSupport::Responses,  r#""input":"x""#.to_owned(),                          responses),
+        (Responses,      "m",       ApiSupport::ChatOnly,   r#""input":"x""#.to_owned(),                          chat),
+        (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS}"#),                  responses), // it thinks unasked
+        (Messages,       "gpt-5.6", ApiSupport::ChatOnly,   format!(r#""messages":[],{TOOLS}"#),                  chat),
+        (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS},"thinking":{{"type":"disabled"}}"#), chat),
+        (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS},"stop_sequences":["x"]"#), chat),
+        (Messages,       "gpt-5.6", ApiSupport::Responses,  r#""messages":[]"#.to_owned(),                        chat),
+        (Messages,       "gpt-5.2", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS}"#),                  chat),
+        (ChatCompletions, "gpt-5.6", ApiSupport::Responses, format!(r#""messages":[],{FUNCTIONS}"#),              chat),      // not asked for thought
+        (ChatCompletions, "gpt-5.6", ApiSupport::Responses, format!(r#""messages":[],{FUNCTIONS},"reasoning_effort":"low""#), responses),
+        (ChatCompletions, "gpt-5.6", ApiSupport::Responses, format!(r#""messages":[],{FUNCTIONS},"reasoning_effort":"low","n":2"#), chat), // can't be translated
     ];
     for (endpoint, model, has, members, path) in cases {
         let body = Bytes::from(format!(r#"{{"model":"m",{members}}}"#));
         let request = prepared(endpoint, &body, &Asked { model, has, ..PLAIN }).unwrap();
-        assert_eq!((&*request.path, request.may_lack), (path, path == responses), "{model}: {members}");
+        assert_eq!(
+            (&*request.path, request.may_fall_back_to_chat),
+            (path, path == responses),
+            "{model}: {members}"
+        );
     }
 }

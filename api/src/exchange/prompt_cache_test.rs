@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::pairs_test::{BACKENDS, Backend, CLIENTS, history_field, message};
-use crate::dialects::dice::Dice;
+use crate::dialects::random::SeededRng;
 use crate::endpoint::Endpoint::{self, ChatCompletions, CohereChat, GenerateContent, Messages, Responses};
 use crate::endpoint::Schema;
 
@@ -91,13 +91,13 @@ fn the_billing_line_passes_through_to_anthropic_only() {
 /// A client that only ever appends to its conversation.
 struct Agent {
     client: Endpoint,
-    dice: Dice,
+    dice: SeededRng,
     history: Vec<Value>,
 }
 
 impl Agent {
     fn requests(client: Endpoint, seed: u64) -> Vec<Value> {
-        let mut agent = Self { client, dice: Dice::new(seed), history: Vec::new() };
+        let mut agent = Self { client, dice: SeededRng::new(seed), history: Vec::new() };
         agent.ask();
         let requests = (0..TURNS).map(|turn| {
             let mut request = agent.request(turn);

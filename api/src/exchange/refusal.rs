@@ -18,7 +18,7 @@ const CONTEXT_OVERFLOW: &str = "context_length_exceeded";
 const PROMPT_TOO_LONG: &str = "prompt is too long";
 
 /// Message fragments that indicate an exceeded context window, for upstreams that have no error code for it.
-const OVERFLOWS: [&str; 14] = [
+const OVERFLOW_MESSAGES: [&str; 14] = [
     PROMPT_TOO_LONG,
     "exceed context limit",
     "exceeds the context window",             // OpenAI Responses
@@ -36,61 +36,65 @@ const OVERFLOWS: [&str; 14] = [
 ];
 
 /// Credential and billing errors that some providers report with status 400, and the status that each one means.
-const OF_KEYS: [(&[u8], StatusCode); 3] = [
+const CREDENTIAL_ERRORS: [(&[u8], StatusCode); 3] = [
     (b"API_KEY_INVALID", StatusCode::UNAUTHORIZED), // Gemini
     (b"credit balance is too low", StatusCode::PAYMENT_REQUIRED), // Anthropic
     (b"reached your specified API usage limits", StatusCode::PAYMENT_REQUIRED),
 ];
 
 /// Corrects the status of an upstream error that reports a credential or billing problem as 400.
-pub fn meant(status: StatusCode, body: &[u8]) -> StatusCode {
-    let of_key = || OF_KEYS.iter().find(|(words, _)| memmem::find(body, words).is_some());
-    let of_key = if status == StatusCode::BAD_REQUEST { of_key() } else { None };
-    of_key.map_or(status, |(_, meant)| *meant)
+pub fn effective_status(status: StatusCode, body: &[u8]) -> StatusCode {
+    let credential_error =
+        || CREDENTIAL_ERRORS.iter().find(|(phrase, _)| memmem::find(body, phrase).is_some());
+    let credential_error = if status == StatusCode::BAD_REQUEST { credential_error() } else { None };
+    credential_error.map_or(status, |(_, corrected)| *corrected)
 }
 
 /// Whether an error body, message or code says that the prompt exceeds the model's context window.
 pub fn exceeds_context(error: &[u8]) -> bool {
-    OVERFLOWS.iter().chain([&CONTEXT_OVERFLOW]).any(|words| memmem::find(error, words.as_bytes()).is_some())
+    OVERFLOW_MESSAGES
+        .iter()
+        .chain([&CONTEXT_OVERFLOW])
+        .any(|phrase| memmem::find(error, phrase.as_bytes()).is_some())
 }
 
 /// The dialects of the upstream and the client.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Between {
+pub(super) struct DialectPair {
     /// `None` if the upstream's format is not a client dialect.
     pub(super) upstream: Option<Dialect>,
     pub(super) client: Dialect,
 }
 
 /// Builds the error body for the client. The upstream's body is kept if it is already in the client's format.
-pub(super) fn render(between: Between, status: StatusCode, body: Bytes, request_id: &str) -> Bytes {
-    let Ok(answer) = serde_json::from_slice::<Value>(&body) else {
-        return not_json(status, &body).render(between.client, request_id);
+pub(super) fn render(dialects: DialectPair, status: StatusCode, body: Bytes, request_id: &str) -> Bytes {
+    let Ok(json) = serde_json::from_slice::<Value>(&body) else {
+        return from_non_json(status, &body).render(dialects.client, request_id);
     };
-    let is_known = between.upstream == Some(between.client) && has_shape(between.client, &answer);
-    if is_known && !hides_overflow(between.client, &answer) {
+    let is_known = dialects.upstream == Some(dialects.client) && matches_dialect(dialects.client, &json);
+    if is_known && !is_unrecognized_overflow(dialects.client, &json) {
         return body;
     }
     // For streaming requests, Google wraps the error in an array.
-    let answer = answer.get(0).unwrap_or(&answer);
-    restated(between.client, status, answer).render(between.client, request_id)
+    let json = json.get(0).unwrap_or(&json);
+    to_api_error(dialects.client, status, json).render(dialects.client, request_id)
 }
 
-fn has_shape(dialect: Dialect, answer: &Value) -> bool {
-    let has_message = answer["error"]["message"].is_string();
+fn matches_dialect(dialect: Dialect, json: &Value) -> bool {
+    let has_message = json["error"]["message"].is_string();
     match dialect {
         Dialect::OpenAi => has_message,
-        Dialect::Anthropic => has_message && answer["type"] == "error" && answer["error"]["type"].is_string(),
-        Dialect::Gemini => has_message && answer["error"]["status"].is_string(),
-        Dialect::Cohere => answer["message"].is_string(),
+        Dialect::Anthropic => has_message && json["type"] == "error" && json["error"]["type"].is_string(),
+        Dialect::Gemini => has_message && json["error"]["status"].is_string(),
+        Dialect::Cohere => json["message"].is_string(),
     }
 }
 
 /// Whether the error reports an exceeded context window in a form that this dialect's clients do not recognize.
-fn hides_overflow(dialect: Dialect, answer: &Value) -> bool {
-    let message = answer["error"]["message"].as_str().unwrap_or_default();
+fn is_unrecognized_overflow(dialect: Dialect, json: &Value) -> bool {
+    let message = json["error"]["message"].as_str().unwrap_or_default();
     let is_known = match dialect {
-        Dialect::OpenAi => answer["error"]["code"] == CONTEXT_OVERFLOW,
+        Dialect::OpenAi => json["error"]["code"] == CONTEXT_OVERFLOW,
         Dialect::Anthropic => message.contains(PROMPT_TOO_LONG),
         Dialect::Gemini | Dialect::Cohere => true,
     };
@@ -98,15 +102,15 @@ fn hides_overflow(dialect: Dialect, answer: &Value) -> bool {
 }
 
 fn is_overflow(message: &str) -> bool {
-    OVERFLOWS.iter().any(|words| message.contains(words))
+    OVERFLOW_MESSAGES.iter().any(|phrase| message.contains(phrase))
 }
 
-fn restated(client: Dialect, status: StatusCode, answer: &Value) -> ApiError {
-    let message = message(answer).map_or_else(|| format!("the upstream returned {status}"), Cow::into_owned);
-    let code = answer["error"]["code"].as_str().map(str::to_owned);
+fn to_api_error(client: Dialect, status: StatusCode, json: &Value) -> ApiError {
+    let message = message(json).map_or_else(|| format!("the upstream returned {status}"), Cow::into_owned);
+    let code = json["error"]["code"].as_str().map(str::to_owned);
     let kind = match code.as_deref() {
         Some("insufficient_quota") => ErrorKind::QuotaExhausted,
-        _ => ErrorKind::of_status(status),
+        _ => ErrorKind::from_status(status),
     };
     let overflow = code.as_deref() == Some(CONTEXT_OVERFLOW) || is_overflow(&message);
     // Anthropic's clients compact the conversation when they see this phrase.
@@ -123,37 +127,37 @@ fn restated(client: Dialect, status: StatusCode, answer: &Value) -> ApiError {
     } else {
         code
     };
-    let param = answer["error"]["param"].as_str().map(str::to_owned);
+    let param = json["error"]["param"].as_str().map(str::to_owned);
     ApiError { status, kind, message, code, param }
 }
 
 /// Extracts the error message from the locations that OpenAI- and Anthropic-compatible servers use.
-fn message(answer: &Value) -> Option<Cow<'_, str>> {
-    let error = &answer["error"];
-    let places = [&error["message"], error, &answer["message"], &answer["Message"], &answer["detail"]];
-    let texts = places.into_iter().find_map(Value::as_str).filter(|message| !message.is_empty());
+fn message(json: &Value) -> Option<Cow<'_, str>> {
+    let error = &json["error"];
+    let candidates = [&error["message"], error, &json["message"], &json["Message"], &json["detail"]];
+    let texts = candidates.into_iter().find_map(Value::as_str).filter(|message| !message.is_empty());
     let details = || {
-        let places =
-            [&answer["detail"], &answer["message"]["detail"], &error["message"]["detail"], &error["detail"]];
-        places.into_iter().find_map(details)
+        let candidates =
+            [&json["detail"], &json["message"]["detail"], &error["message"]["detail"], &error["detail"]];
+        candidates.into_iter().find_map(details)
     };
     texts.map(Cow::Borrowed).or_else(|| details().map(Cow::Owned))
 }
 
 /// Formats the validation errors of FastAPI servers (vLLM, Mistral): `[{loc: [body, store], msg: …}]`.
 fn details(list: &Value) -> Option<String> {
-    let said = list.as_array()?.iter().filter_map(|one| {
-        let place = one["loc"].as_array().into_iter().flatten().filter(|step| *step != "body");
-        let place = place.map(|step| step.as_str().map_or_else(|| step.to_string(), str::to_owned));
-        let place = place.collect::<Vec<_>>().join(".");
-        let why = one["msg"].as_str().or(one["type"].as_str())?;
-        Some(if place.is_empty() { why.to_owned() } else { format!("{place}: {why}") })
+    let messages = list.as_array()?.iter().filter_map(|item| {
+        let path = item["loc"].as_array().into_iter().flatten().filter(|step| *step != "body");
+        let path = path.map(|step| step.as_str().map_or_else(|| step.to_string(), str::to_owned));
+        let path = path.collect::<Vec<_>>().join(".");
+        let reason = item["msg"].as_str().or(item["type"].as_str())?;
+        Some(if path.is_empty() { reason.to_owned() } else { format!("{path}: {reason}") })
     });
-    let said = said.collect::<Vec<_>>().join("; ");
-    (!said.is_empty()).then_some(said)
+    let messages = messages.collect::<Vec<_>>().join("; ");
+    (!messages.is_empty()).then_some(messages)
 }
 
-fn not_json(status: StatusCode, body: &[u8]) -> ApiError {
+fn from_non_json(status: StatusCode, body: &[u8]) -> ApiError {
     let text = String::from_utf8_lossy(body);
     let text = text.trim();
     let message = match text.char_indices().nth(EXCERPT_CHARS) {
@@ -161,7 +165,7 @@ fn not_json(status: StatusCode, body: &[u8]) -> ApiError {
         Some((end, _)) => format!("the upstream returned {status}: {}…", &text[..end]),
         None => format!("the upstream returned {status}: {text}"),
     };
-    ApiError { status, kind: ErrorKind::of_status(status), message, code: None, param: None }
+    ApiError { status, kind: ErrorKind::from_status(status), message, code: None, param: None }
 }
 
 #[cfg(test)]
@@ -169,7 +173,7 @@ mod tests {
     use bytes::Bytes;
     use http::StatusCode;
 
-    use super::{Between, render};
+    use super::{DialectPair, render};
     use crate::endpoint::Dialect::{self, Anthropic, Cohere, OpenAi};
 
     #[test]
@@ -206,7 +210,7 @@ mod tests {
         ];
         for (upstream, client, status, body, expected) in cases {
             let status = StatusCode::from_u16(status).unwrap();
-            let rendered = render(Between { upstream, client }, status, Bytes::from(body), "r");
+            let rendered = render(DialectPair { upstream, client }, status, Bytes::from(body), "r");
             assert_eq!(std::str::from_utf8(&rendered).unwrap(), expected, "{body}");
         }
     }
@@ -224,14 +228,14 @@ mod tests {
         ];
         for (status, body, expected) in rows {
             let status = StatusCode::from_u16(status).unwrap();
-            assert_eq!(super::meant(status, body).as_u16(), expected, "{status}");
+            assert_eq!(super::effective_status(status, body).as_u16(), expected, "{status}");
         }
     }
 
     #[test]
     fn what_is_not_json_is_cut_short() {
-        let between = Between { upstream: Some(OpenAi), client: OpenAi };
-        let rendered = render(between, StatusCode::BAD_GATEWAY, Bytes::from("é".repeat(100_000)), "r");
+        let dialects = DialectPair { upstream: Some(OpenAi), client: OpenAi };
+        let rendered = render(dialects, StatusCode::BAD_GATEWAY, Bytes::from("é".repeat(100_000)), "r");
         assert!(rendered.len() < 1_000, "{}", rendered.len());
         serde_json::from_slice::<serde_json::Value>(&rendered).unwrap();
     }

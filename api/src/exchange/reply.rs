@@ -7,11 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
+use super::body_buffer::BodyBuffer;
 use super::client_stream::ClientStream;
-use super::kept::Kept;
-use super::refusal::{self, Between};
+use super::refusal::{self, DialectPair};
 use super::translation::TranslatedStream;
-use crate::bound::media::Likely;
+use crate::bound::media::MediaEstimate;
 use crate::canonical::{Echo, Usage};
 use crate::dialects::EncoderOptions;
 use crate::dialects::embeddings::Encoding;
@@ -22,23 +22,23 @@ use crate::framing::bedrock_events::BedrockEvents;
 use crate::framing::json_list::JsonList;
 use crate::gather::Gather;
 use crate::passthrough::{
-    Kind, PassStream, UsageChunk, Watch, WatchChoices, WatchCohere, WatchGenerated, WatchMedia,
-    WatchMessages, WatchResponses, ends, whole,
+    ChoicesObserver, CohereObserver, GeminiObserver, Kind, MediaObserver, MessagesObserver,
+    PassthroughStream, ResponsesObserver, StreamObserver, UsageChunk, head_tail, unstreamed,
 };
 use crate::peek::Peek;
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// The max size of an unstreamed response that is buffered for parsing.
-const KEPT_LIMIT_BYTES: usize = 64 * 1024 * 1024;
+const MAX_BUFFERED_BYTES: usize = 64 * 1024 * 1024;
 
 /// Everything needed to process the response to one `UpstreamRequest`. Cheap to clone.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
-pub struct Replies {
+pub struct ResponseContext {
     client: Wire,
     upstream: Wire,
-    asks_usage: bool,
+    wants_usage: bool,
     now_s: u64,
     /// The response ID and model to use if the upstream reports none.
     id: String,
@@ -49,7 +49,7 @@ pub struct Replies {
     encoding: Encoding,
     /// The input token count from the response headers.
     input_tokens: Option<u64>,
-    likely: Option<Likely>,
+    estimate: Option<MediaEstimate>,
     as_list: bool,
     /// Stream events are aggregated, because the client wants an unstreamed response.
     gathers: bool,
@@ -71,39 +71,39 @@ pub enum Mode {
 }
 
 /// Meters and, if needed, translates one response on its way to the client.
-pub struct Reply {
-    replies: Replies,
+pub struct ResponseProcessor {
+    context: ResponseContext,
     /// Converts Bedrock's binary frames to server-sent events first.
     frames: Option<BedrockEvents>,
-    body: Body,
+    body: BodyState,
     /// Encodes the output as a JSON array, if the client requested that.
     list: Option<JsonList>,
-    seen: Seen,
+    stats: ResponseStats,
     /// The response to the client has ended, so nothing more may be sent.
-    over: bool,
+    finished: bool,
 }
 
-enum Body {
-    Pass(Kept),
-    Collect(Kept),
+enum BodyState {
+    Pass(BodyBuffer),
+    Collect(BodyBuffer),
     Gather(Box<Gather>),
-    Stream(PassStream),
+    Stream(PassthroughStream),
     Translate(Box<TranslatedStream>),
 }
 
-impl Replies {
-    pub(super) fn new(client: Wire, upstream: Wire, asks_usage: bool) -> Self {
+impl ResponseContext {
+    pub(super) fn new(client: Wire, upstream: Wire, wants_usage: bool) -> Self {
         Self {
             client,
             upstream,
-            asks_usage,
+            wants_usage,
             now_s: 0,
             id: String::new(),
             model: String::new(),
             echo: Arc::default(),
             encoding: Encoding::default(),
             input_tokens: None,
-            likely: None,
+            estimate: None,
             as_list: false,
             gathers: false,
             wants_stream: false,
@@ -116,92 +116,94 @@ impl Replies {
     }
 
     /// Sets the requested model.
-    pub(super) fn by(self, model: &str) -> Self {
+    pub(super) fn with_model(self, model: &str) -> Self {
         Self { model: model.to_owned(), ..self }
     }
 
     /// Sets the request data needed to encode the response.
-    pub(super) fn echoing(self, echo: Echo) -> Self {
+    pub(super) fn with_echo(self, echo: Echo) -> Self {
         Self { echo: Arc::new(echo), ..self }
     }
 
     /// Sets the embedding encoding.
-    pub(super) fn vectors_as(self, encoding: Encoding) -> Self {
+    pub(super) fn with_encoding(self, encoding: Encoding) -> Self {
         Self { encoding, ..self }
     }
 
     /// Reads the response headers. For some models, Bedrock reports input tokens only there.
     #[must_use]
-    pub fn headed(self, headers: &HeaderMap) -> Self {
+    pub fn with_headers(self, headers: &HeaderMap) -> Self {
         let count = headers.get("x-amzn-bedrock-input-token-count").and_then(|count| count.to_str().ok());
         Self { input_tokens: count.and_then(|count| count.parse().ok()), ..self }
     }
 
     /// Sets whether the upstream streams, and the client's stream format.
-    pub(super) fn framed(self, peek: &Peek) -> Self {
+    pub(super) fn with_framing(self, peek: &Peek) -> Self {
         Self { as_list: peek.as_list, wants_stream: peek.stream, ..self }
     }
 
     /// Sets whether the upstream's stream is aggregated into one response.
-    pub(super) fn gathering(self, gathers: bool) -> Self {
+    pub(super) fn with_gathering(self, gathers: bool) -> Self {
         Self { gathers, ..self }
     }
 
     /// Sets the usage estimate that applies if the provider reports none.
-    pub(super) fn likely(self, likely: Option<Likely>) -> Self {
-        Self { likely, ..self }
+    pub(super) fn with_estimate(self, estimate: Option<MediaEstimate>) -> Self {
+        Self { estimate, ..self }
     }
 
     /// Sets the creation time, in Unix seconds, to use if the upstream reports none.
     #[must_use]
-    pub fn at(self, now_s: u64) -> Self {
+    pub fn with_time(self, now_s: u64) -> Self {
         Self { now_s, ..self }
     }
 
     /// Sets the response ID to use if the upstream reports none.
     #[must_use]
-    pub fn named(self, id: &str) -> Self {
+    pub fn with_id(self, id: &str) -> Self {
         Self { id: id.to_owned(), ..self }
     }
 
     /// A finished processor for a response that the gateway built itself.
-    pub(super) fn made(&self, seen: Seen) -> Reply {
-        let body = Body::Collect(Kept::up_to(0));
-        Reply { replies: self.clone(), frames: None, list: None, body, seen, over: true }
+    pub(super) fn local_response(&self, stats: ResponseStats) -> ResponseProcessor {
+        let body = BodyState::Collect(BodyBuffer::with_limit(0));
+        ResponseProcessor { context: self.clone(), frames: None, list: None, body, stats, finished: true }
     }
 
     /// Starts processing a successful response with this content type.
-    pub fn begin_as(&self, content_type: &str) -> Reply {
+    pub fn begin_as(&self, content_type: &str) -> ResponseProcessor {
         match Framing::of(content_type) {
             None => self.begin(false),
             Some(Framing::ServerSentEvents) => self.begin(true),
             Some(Framing::AwsEventStream) => {
-                Reply { frames: Some(BedrockEvents::default()), ..self.begin(true) }
+                ResponseProcessor { frames: Some(BedrockEvents::default()), ..self.begin(true) }
             }
         }
     }
 
     /// Starts processing a successful response. `streaming` means that its content type is `text/event-stream`.
-    pub fn begin(&self, streaming: bool) -> Reply {
+    pub fn begin(&self, streaming: bool) -> ResponseProcessor {
         let body = match streaming {
-            true if self.gathers => Gather::new(self.upstream).map(|gather| Body::Gather(Box::new(gather))),
+            true if self.gathers => {
+                Gather::new(self.upstream).map(|gather| BodyState::Gather(Box::new(gather)))
+            }
             true => self.stream(),
             false => None,
         };
         let body = body.unwrap_or_else(|| {
             if self.client == self.upstream {
                 // An audio body contains no usage, so it is not buffered.
-                let most = if self.upstream == Wire::Speech { 0 } else { KEPT_LIMIT_BYTES };
-                Body::Pass(Kept::up_to(most))
+                let max_bytes = if self.upstream == Wire::Speech { 0 } else { MAX_BUFFERED_BYTES };
+                BodyState::Pass(BodyBuffer::with_limit(max_bytes))
             } else {
-                Body::Collect(Kept::up_to(KEPT_LIMIT_BYTES))
+                BodyState::Collect(BodyBuffer::with_limit(MAX_BUFFERED_BYTES))
             }
         });
         let free = self.client.endpoint().is_some_and(Endpoint::only_counts);
-        let seen = Seen { free, likely: self.likely, ..Seen::default() };
-        let is_stream = matches!(body, Body::Stream(_) | Body::Translate(_));
+        let stats = ResponseStats { free, estimate: self.estimate, ..ResponseStats::default() };
+        let is_stream = matches!(body, BodyState::Stream(_) | BodyState::Translate(_));
         let list = (self.as_list && is_stream).then(JsonList::new);
-        Reply { replies: self.clone(), frames: None, body, list, seen, over: false }
+        ResponseProcessor { context: self.clone(), frames: None, body, list, stats, finished: false }
     }
 
     /// Converts an upstream's error body to the client's dialect, keeping `status`. JSON in the client's dialect is
@@ -209,35 +211,35 @@ impl Replies {
     #[expect(clippy::missing_panics_doc, reason = "every client format has a dialect")]
     pub fn error(&self, status: StatusCode, body: Bytes, request_id: &str) -> Bytes {
         let client = self.client.dialect().expect("every client format has a dialect");
-        let between = Between { upstream: self.upstream.dialect(), client };
-        refusal::render(between, status, body, request_id)
+        let dialects = DialectPair { upstream: self.upstream.dialect(), client };
+        refusal::render(dialects, status, body, request_id)
     }
 
     /// Returns `None` if the format does not support streaming.
-    fn stream(&self) -> Option<Body> {
+    fn stream(&self) -> Option<BodyState> {
         if self.client == self.upstream {
-            return Some(Body::Stream(PassStream::new(self.watch(self.client)?)));
+            return Some(BodyState::Stream(PassthroughStream::new(self.observer(self.client)?)));
         }
         let echo = Arc::clone(&self.echo);
-        let options = EncoderOptions { show_usage: self.asks_usage, created_s: self.now_s, echo };
+        let options = EncoderOptions { show_usage: self.wants_usage, created_s: self.now_s, echo };
         let stream = TranslatedStream::new(self.upstream, self.client, &options)?;
-        Some(Body::Translate(Box::new(stream.named(&self.id, &self.model))))
+        Some(BodyState::Translate(Box::new(stream.with_defaults(&self.id, &self.model))))
     }
 
-    fn watch(&self, wire: Wire) -> Option<Box<dyn Watch + Send>> {
-        let usage_chunk = if self.asks_usage { UsageChunk::Shown } else { UsageChunk::Hidden };
+    fn observer(&self, wire: Wire) -> Option<Box<dyn StreamObserver + Send>> {
+        let usage_chunk = if self.wants_usage { UsageChunk::Shown } else { UsageChunk::Hidden };
         match wire {
-            Wire::ChatCompletions => Some(Box::new(WatchChoices::new(Kind::Chat, usage_chunk))),
-            Wire::Completions => Some(Box::new(WatchChoices::new(Kind::Completions, usage_chunk))),
-            Wire::Responses => Some(Box::new(WatchResponses::default())),
-            Wire::Messages => Some(Box::new(WatchMessages::default())),
-            Wire::GenerateContent => Some(Box::new(WatchGenerated::default())),
-            Wire::CohereChat => Some(Box::new(WatchCohere::default())),
+            Wire::ChatCompletions => Some(Box::new(ChoicesObserver::new(Kind::Chat, usage_chunk))),
+            Wire::Completions => Some(Box::new(ChoicesObserver::new(Kind::Completions, usage_chunk))),
+            Wire::Responses => Some(Box::new(ResponsesObserver::default())),
+            Wire::Messages => Some(Box::new(MessagesObserver::default())),
+            Wire::GenerateContent => Some(Box::new(GeminiObserver::default())),
+            Wire::CohereChat => Some(Box::new(CohereObserver::default())),
             Wire::ImageGenerations
             | Wire::ImageEdits
             | Wire::Speech
             | Wire::Transcriptions
-            | Wire::Translations => Some(Box::new(WatchMedia)),
+            | Wire::Translations => Some(Box::new(MediaObserver)),
             Wire::Embeddings
             | Wire::InputTokens
             | Wire::CountTokens
@@ -256,14 +258,14 @@ impl Replies {
     }
 }
 
-impl Reply {
+impl ResponseProcessor {
     /// How this response is delivered. The mode never changes.
     pub fn mode(&self) -> Mode {
         match self.body {
-            Body::Pass(_) => Mode::Pass,
-            Body::Collect(_) => Mode::Collect,
-            Body::Gather(_) => Mode::Gather,
-            Body::Stream(_) | Body::Translate(_) => Mode::Stream,
+            BodyState::Pass(_) => Mode::Pass,
+            BodyState::Collect(_) => Mode::Collect,
+            BodyState::Gather(_) => Mode::Gather,
+            BodyState::Stream(_) | BodyState::Translate(_) => Mode::Stream,
         }
     }
 
@@ -278,20 +280,20 @@ impl Reply {
 
     /// The format of the client's stream. None unless the response is streamed.
     pub fn client_stream(&self) -> Option<ClientStream> {
-        let stream = ClientStream { wire: self.replies.client, as_list: self.replies.as_list };
+        let stream = ClientStream { wire: self.context.client, as_list: self.context.as_list };
         (self.mode() == Mode::Stream).then_some(stream)
     }
 
     /// Processes a chunk with arbitrary boundaries and pushes the output for the client. If the upstream's data is
     /// malformed, returns an error, after which the caller must call `fail`.
     pub fn feed(&mut self, chunk: Bytes, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
-        self.listed(out, |reply, out| reply.feed_events(chunk, out))
+        self.write_framed(out, |processor, out| processor.feed_events(chunk, out))
     }
 
     /// Handles the end of the upstream's body. If a stream lacks its terminal event, returns an error, after which the
     /// caller must call `fail`.
     pub fn finish(&mut self, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
-        self.listed(out, Self::finish_events)?;
+        self.write_framed(out, Self::finish_events)?;
         self.close(out);
         Ok(())
     }
@@ -300,8 +302,8 @@ impl Reply {
     /// ended or the response is not streamed. In that case, use `ApiError::render` if nothing has been sent, and abort
     /// a partly sent body.
     pub fn fail(&mut self, error: &ApiError, request_id: &str, out: &mut Vec<Bytes>) {
-        let _no_event_is_too_large = self.listed(out, |reply, out| {
-            reply.fail_events(error, request_id, out);
+        let _cannot_fail = self.write_framed(out, |processor, out| {
+            processor.fail_events(error, request_id, out);
             Ok(())
         });
         self.close(out);
@@ -309,21 +311,21 @@ impl Reply {
 
     /// Ends a started stream early because its budget is exhausted. Sends finish reason `length` or the dialect's
     /// equivalent, and a usage event if the client requested one.
-    pub fn land(&mut self, usage: &Usage, out: &mut Vec<Bytes>) {
-        let _no_event_is_too_large = self.listed(out, |reply, out| {
-            reply.land_events(usage, out);
+    pub fn truncate(&mut self, usage: &Usage, out: &mut Vec<Bytes>) {
+        let _cannot_fail = self.write_framed(out, |processor, out| {
+            processor.truncate_events(usage, out);
             Ok(())
         });
         self.close(out);
     }
 
     /// Usage and progress of the response so far.
-    pub fn seen(&self) -> &Seen {
-        &self.seen
+    pub fn stats(&self) -> &ResponseStats {
+        &self.stats
     }
 
     /// Calls `write` and converts its events to JSON array elements if the client requested that format.
-    fn listed(
+    fn write_framed(
         &mut self,
         out: &mut Vec<Bytes>,
         write: impl FnOnce(&mut Self, &mut Vec<Bytes>) -> Result<(), Malformed>,
@@ -333,8 +335,8 @@ impl Reply {
         }
         let mut events = Vec::new();
         let written = write(self, &mut events);
-        let listed = self.list.as_mut().map_or(Ok(()), |list| list.extend(&events, out));
-        written.and(listed)
+        let converted = self.list.as_mut().map_or(Ok(()), |list| list.extend(&events, out));
+        written.and(converted)
     }
 
     fn close(&mut self, out: &mut Vec<Bytes>) {
@@ -344,103 +346,106 @@ impl Reply {
     }
 
     fn feed_events(&mut self, chunk: Bytes, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
-        if self.over {
+        if self.finished {
             return Ok(());
         }
         let Some(frames) = &mut self.frames else {
-            return self.take(chunk, out);
+            return self.feed_body(chunk, out);
         };
         let mut events = Vec::new();
-        let whole = frames.feed(&chunk, &mut events);
+        let decoded = frames.feed(&chunk, &mut events);
         if !events.is_empty() {
-            self.take(Bytes::from(events), out)?;
+            self.feed_body(Bytes::from(events), out)?;
         }
         // Framing errors after the terminal event do not affect the client.
-        if self.seen.complete || self.seen.failed { Ok(()) } else { whole }
+        if self.stats.complete || self.stats.failed { Ok(()) } else { decoded }
     }
 
-    fn take(&mut self, chunk: Bytes, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
+    fn feed_body(&mut self, chunk: Bytes, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
         match &mut self.body {
-            Body::Pass(kept) => {
-                kept.keep(&chunk);
+            BodyState::Pass(buffer) => {
+                buffer.push(&chunk);
                 out.push(chunk);
                 Ok(())
             }
-            Body::Collect(kept) => {
-                kept.keep(&chunk);
-                if kept.is_over() { Err(too_large()) } else { Ok(()) }
+            BodyState::Collect(buffer) => {
+                buffer.push(&chunk);
+                if buffer.is_over_limit() { Err(too_large()) } else { Ok(()) }
             }
-            Body::Gather(gather) => gather.feed(&chunk, &mut self.seen),
-            Body::Stream(stream) => stream.feed(&chunk, &mut self.seen, out),
-            Body::Translate(stream) => stream.feed(&chunk, &mut self.seen, out),
+            BodyState::Gather(gather) => gather.feed(&chunk, &mut self.stats),
+            BodyState::Stream(stream) => stream.feed(&chunk, &mut self.stats, out),
+            BodyState::Translate(stream) => stream.feed(&chunk, &mut self.stats, out),
         }
     }
 
     fn finish_events(&mut self, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
-        if self.over {
+        if self.finished {
             return Ok(());
         }
-        if let Some(frames) = self.frames.as_ref().filter(|_| !self.seen.complete && !self.seen.failed) {
+        if let Some(frames) = self.frames.as_ref().filter(|_| !self.stats.complete && !self.stats.failed) {
             frames.finish()?;
         }
         match &mut self.body {
-            Body::Pass(kept) => match kept.take() {
-                Some(body) => whole::note(self.replies.client, &body, &mut self.seen)?,
-                None => ends::note_tail(self.replies.client, &kept.tail(), &mut self.seen),
+            BodyState::Pass(buffer) => match buffer.take() {
+                Some(body) => unstreamed::record(self.context.client, &body, &mut self.stats)?,
+                None => head_tail::record_tail(self.context.client, &buffer.tail(), &mut self.stats),
             },
-            Body::Collect(kept) => {
-                let body = kept.take().ok_or_else(too_large)?;
-                out.push(self.replies.translate(&body, &mut self.seen)?);
+            BodyState::Collect(buffer) => {
+                let body = buffer.take().ok_or_else(too_large)?;
+                out.push(self.context.translate(&body, &mut self.stats)?);
             }
-            Body::Gather(gather) => {
-                let body = gather.finish(&mut self.seen)?;
-                out.push(self.replies.gathered(body)?);
+            BodyState::Gather(gather) => {
+                let body = gather.finish(&mut self.stats)?;
+                out.push(self.context.translate_gathered(body)?);
             }
-            Body::Stream(stream) => stream.finish(&mut self.seen, out)?,
-            Body::Translate(stream) => stream.finish(&mut self.seen, out)?,
+            BodyState::Stream(stream) => stream.finish(&mut self.stats, out)?,
+            BodyState::Translate(stream) => stream.finish(&mut self.stats, out)?,
         }
-        self.over = true;
+        self.finished = true;
         Ok(())
     }
 
     fn fail_events(&mut self, error: &ApiError, request_id: &str, out: &mut Vec<Bytes>) {
-        if self.over || self.seen.complete || self.seen.failed {
-            self.over = true;
+        if self.finished || self.stats.complete || self.stats.failed {
+            self.finished = true;
             return;
         }
-        self.over = true;
+        self.finished = true;
         let event = match &mut self.body {
-            Body::Pass(_) | Body::Collect(_) | Body::Gather(_) => None,
-            Body::Stream(stream) => Some(stream.watch().error(error, request_id)),
+            BodyState::Pass(_) | BodyState::Collect(_) | BodyState::Gather(_) => None,
+            BodyState::Stream(stream) => Some(stream.observer().error(error, request_id)),
             // Responses API events have sequence numbers, which the encoder tracks.
-            Body::Translate(stream) if self.replies.client == Wire::Responses => Some(stream.fail(error)),
-            Body::Translate(_) => {
-                self.replies.watch(self.replies.client).map(|watch| watch.error(error, request_id))
+            BodyState::Translate(stream) if self.context.client == Wire::Responses => {
+                Some(stream.fail(error))
+            }
+            BodyState::Translate(_) => {
+                self.context.observer(self.context.client).map(|observer| observer.error(error, request_id))
             }
         };
         out.extend(event);
     }
 
-    fn land_events(&mut self, usage: &Usage, out: &mut Vec<Bytes>) {
-        if self.over || self.seen.complete || self.seen.failed {
-            self.over = true;
+    fn truncate_events(&mut self, usage: &Usage, out: &mut Vec<Bytes>) {
+        if self.finished || self.stats.complete || self.stats.failed {
+            self.finished = true;
             return;
         }
-        self.over = true;
+        self.finished = true;
         match &mut self.body {
-            Body::Pass(_) | Body::Collect(_) => {}
-            Body::Gather(gather) => {
-                let landed = gather.land(usage, &mut self.seen).and_then(|()| gather.finish(&mut self.seen));
+            BodyState::Pass(_) | BodyState::Collect(_) => {}
+            BodyState::Gather(gather) => {
+                let truncated =
+                    gather.truncate(usage, &mut self.stats).and_then(|()| gather.finish(&mut self.stats));
                 // The provider's final usage has not arrived, so the response must not count as complete.
-                self.seen.complete = false;
-                out.extend(landed.and_then(|body| self.replies.gathered(body)).ok());
+                self.stats.complete = false;
+                out.extend(truncated.and_then(|body| self.context.translate_gathered(body)).ok());
             }
-            Body::Stream(stream) => out.push(stream.watch().landing(usage, &self.seen)),
-            Body::Translate(stream) => out.push(stream.land(usage)),
+            BodyState::Stream(stream) => out.push(stream.observer().truncation_events(usage, &self.stats)),
+            BodyState::Translate(stream) => out.push(stream.truncate(usage)),
         }
     }
 }
 
 fn too_large() -> Malformed {
-    Malformed::new(format!("the upstream's response exceeds the limit of {KEPT_LIMIT_BYTES} bytes"))
+    Malformed::new(format!("the upstream's response exceeds the limit of {MAX_BUFFERED_BYTES} bytes"))
 }

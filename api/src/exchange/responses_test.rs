@@ -6,13 +6,13 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use super::Replies;
+use super::ResponseContext;
 use super::streams_test::{CHAT, CHAT_FIGURES, events, pass_cut};
 use crate::error::{ApiError, ErrorKind};
 use crate::wire::Wire;
 
-fn from(upstream: Wire) -> super::Reply {
-    Replies::new(Wire::Responses, upstream, false).begin(true)
+fn from(upstream: Wire) -> super::ResponseProcessor {
+    ResponseContext::new(Wire::Responses, upstream, false).begin(true)
 }
 
 #[test]
@@ -51,14 +51,14 @@ fn streams_are_the_same_wherever_they_are_cut() {
 #[test]
 fn the_gateway_can_end_them() {
     let begun: String = CHAT.split_inclusive("\n\n").take(2).collect();
-    let ended = |end: &dyn Fn(&mut super::Reply, &mut Vec<Bytes>)| {
+    let ended = |end: &dyn Fn(&mut super::ResponseProcessor, &mut Vec<Bytes>)| {
         let mut reply = from(Wire::ChatCompletions);
         let mut out = Vec::new();
         reply.feed(Bytes::from(begun.clone()), &mut out).unwrap();
         end(&mut reply, &mut out);
         events(&out)
     };
-    let landed = ended(&|reply, out| reply.land(&CHAT_FIGURES, out));
+    let landed = ended(&|reply, out| reply.truncate(&CHAT_FIGURES, out));
     let (name, data) = landed.last().unwrap();
     let response = &data["response"];
     assert_eq!(name, "response.incomplete");
@@ -66,7 +66,7 @@ fn the_gateway_can_end_them() {
     assert_eq!(response["output"][1]["content"][0]["text"], "Hé\n", "what was said so far: {response}");
     assert_eq!(response["usage"]["output_tokens"], 4);
 
-    let error = ApiError::of_kind(ErrorKind::Upstream, "gone".to_owned());
+    let error = ApiError::from_kind(ErrorKind::Upstream, "gone".to_owned());
     let failed = ended(&|reply, out| reply.fail(&error, "r", out));
     let last: Vec<&str> = failed[failed.len() - 2..].iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(last, ["error", "response.failed"]);

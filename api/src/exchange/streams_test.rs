@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{Mode, Replies, Reply, Seen};
+use super::{Mode, ResponseContext, ResponseProcessor, ResponseStats};
 use crate::canonical::Usage;
 use crate::error::{ApiError, ErrorKind};
 use crate::framing::sse::Splitter;
@@ -88,26 +88,29 @@ pub(super) const CHAT_FIGURES: Usage = Usage {
     total: 13,
 };
 
-fn begin(wire: Wire, asks_usage: bool) -> Reply {
-    Replies::new(wire, wire, asks_usage).begin(true)
+fn begin(wire: Wire, asks_usage: bool) -> ResponseProcessor {
+    ResponseContext::new(wire, wire, asks_usage).begin(true)
 }
 
 /// What left and what was seen; the end may be an error.
-pub(super) fn pass(mut reply: Reply, chunks: &[&[u8]]) -> (String, Seen, Result<(), String>) {
+pub(super) fn pass(
+    mut reply: ResponseProcessor,
+    chunks: &[&[u8]],
+) -> (String, ResponseStats, Result<(), String>) {
     let mut out = Vec::new();
     let mut fed = Ok(());
     for chunk in chunks {
         fed = fed.and_then(|()| reply.feed(Bytes::copy_from_slice(chunk), &mut out));
     }
     let ended = fed.and_then(|()| reply.finish(&mut out)).map_err(|malformed| malformed.message);
-    (String::from_utf8(out.concat()).unwrap(), reply.seen().clone(), ended)
+    (String::from_utf8(out.concat()).unwrap(), reply.stats().clone(), ended)
 }
 
 /// The same wherever it is cut.
 pub(super) fn pass_cut<S: AsRef<[u8]> + ?Sized>(
-    begin: impl Fn() -> Reply,
+    begin: impl Fn() -> ResponseProcessor,
     stream: &S,
-) -> (String, Seen, Result<(), String>) {
+) -> (String, ResponseStats, Result<(), String>) {
     let bytes = stream.as_ref();
     let whole = pass(begin(), &[bytes]);
     assert_eq!(pass(begin(), &bytes.chunks(1).collect::<Vec<_>>()), whole, "byte by byte");
@@ -117,16 +120,16 @@ pub(super) fn pass_cut<S: AsRef<[u8]> + ?Sized>(
     whole
 }
 
-fn seen(usage: Option<Usage>, output: (u64, u64)) -> Seen {
-    Seen {
+fn seen(usage: Option<Usage>, output: (u64, u64)) -> ResponseStats {
+    ResponseStats {
         usage,
         response_model: Some("m-1".to_owned()),
         response_id: None,
         output_bytes: output.0,
         output_events: output.1,
-        written: true,
+        stopped: true,
         complete: true,
-        ..Seen::default()
+        ..ResponseStats::default()
     }
 }
 
@@ -272,7 +275,7 @@ pub(super) fn events(parts: &[Bytes]) -> Vec<(String, Value)> {
 pub(super) fn ended(
     wire: Wire,
     stream: &str,
-    end: impl Fn(&mut Reply, &mut Vec<Bytes>),
+    end: impl Fn(&mut ResponseProcessor, &mut Vec<Bytes>),
 ) -> Vec<(String, Value)> {
     let mut reply = begin(wire, true);
     reply.feed(Bytes::from(stream.to_owned() + "data: {\"half"), &mut Vec::new()).unwrap();
@@ -289,7 +292,7 @@ pub(super) fn ended(
 
 #[test]
 fn failing_says_so_in_the_protocol() {
-    let fail = |reply: &mut Reply, out: &mut Vec<Bytes>| {
+    let fail = |reply: &mut ResponseProcessor, out: &mut Vec<Bytes>| {
         let error = ApiError {
             status: StatusCode::BAD_GATEWAY,
             kind: ErrorKind::Upstream,
@@ -317,7 +320,7 @@ fn failing_says_so_in_the_protocol() {
 
 #[test]
 fn landing_is_tidy() {
-    let land = |reply: &mut Reply, out: &mut Vec<Bytes>| reply.land(&CHAT_FIGURES, out);
+    let land = |reply: &mut ResponseProcessor, out: &mut Vec<Bytes>| reply.truncate(&CHAT_FIGURES, out);
     let chat: String = CHAT.split_inclusive("\n\n").take(2).collect();
     let usage = json!({
         "prompt_tokens": 9, "completion_tokens": 4, "total_tokens": 13,
@@ -366,6 +369,12 @@ fn landing_is_tidy() {
 fn streams_have_a_mode() {
     assert_eq!(begin(Wire::Messages, true).mode(), Mode::Stream);
     assert_eq!(begin(Wire::Embeddings, true).mode(), Mode::Pass, "embeddings have no streams");
-    assert_eq!(Replies::new(Wire::Messages, Wire::ChatCompletions, false).begin(true).mode(), Mode::Stream);
-    assert_eq!(Replies::new(Wire::Messages, Wire::ChatCompletions, false).begin(false).mode(), Mode::Collect);
+    assert_eq!(
+        ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(true).mode(),
+        Mode::Stream
+    );
+    assert_eq!(
+        ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(false).mode(),
+        Mode::Collect
+    );
 }

@@ -10,7 +10,7 @@ use crate::error::{ApiError, Malformed};
 use crate::framing::sse::Splitter;
 use crate::modalities;
 use crate::searches;
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// The translation state of one stream.
@@ -47,19 +47,19 @@ impl TranslatedStream {
     }
 
     /// Sets the response ID and model to use if the upstream reports none.
-    pub(super) fn named(self, id: &str, model: &str) -> Self {
+    pub(super) fn with_defaults(self, id: &str, model: &str) -> Self {
         Self { id: id.to_owned(), model: model.to_owned(), ..self }
     }
 
     pub(super) fn feed(
         &mut self,
         chunk: &Bytes,
-        seen: &mut Seen,
+        stats: &mut ResponseStats,
         out: &mut Vec<Bytes>,
     ) -> Result<(), Malformed> {
         // Translated events are rarely more than twice as long.
         let mut text = Vec::with_capacity(2 * chunk.len());
-        let read = self.read(chunk, seen, &mut text);
+        let read = self.read(chunk, stats, &mut text);
         if !text.is_empty() {
             out.push(Bytes::from(text));
         }
@@ -67,23 +67,27 @@ impl TranslatedStream {
     }
 
     /// Handles the end of the upstream's body.
-    pub(super) fn finish(&mut self, seen: &mut Seen, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
+    pub(super) fn finish(
+        &mut self,
+        stats: &mut ResponseStats,
+        out: &mut Vec<Bytes>,
+    ) -> Result<(), Malformed> {
         // Terminate a last event that lacks its blank line. An event that was cut short fails to parse.
-        let rest = self.feed(&Bytes::from_static(b"\n\n"), seen, out);
-        if seen.complete || seen.failed {
+        let rest = self.feed(&Bytes::from_static(b"\n\n"), stats, out);
+        if stats.complete || stats.failed {
             return Ok(());
         }
         rest?;
-        if self.stopped && self.may_lack_end() {
+        if self.stopped && self.is_end_optional() {
             out.push(self.write(&[Event::Ended]));
-            seen.complete = true;
+            stats.complete = true;
             return Ok(());
         }
         Err(Malformed::new("the upstream ended its stream before its last event"))
     }
 
     /// Encodes the events that end the response with a max-tokens stop reason.
-    pub(super) fn land(&mut self, usage: &Usage) -> Bytes {
+    pub(super) fn truncate(&mut self, usage: &Usage) -> Bytes {
         let stop = Stop { reason: StopReason::MaxTokens, sequence: None };
         self.write(&[Event::Usage(*usage), Event::Stopped(stop), Event::Ended])
     }
@@ -95,7 +99,7 @@ impl TranslatedStream {
 
     /// Whether the terminal event is optional. Some OpenAI-compatible servers omit `[DONE]`, and Google has no terminal
     /// event.
-    fn may_lack_end(&self) -> bool {
+    fn is_end_optional(&self) -> bool {
         match self.upstream {
             // After Bedrock's `messageStop`, only the usage metadata can be missing.
             Wire::ChatCompletions | Wire::GenerateContent | Wire::Converse => true,
@@ -132,65 +136,65 @@ impl TranslatedStream {
         Bytes::from(text)
     }
 
-    fn read(&mut self, chunk: &[u8], seen: &mut Seen, text: &mut Vec<u8>) -> Result<(), Malformed> {
+    fn read(&mut self, chunk: &[u8], stats: &mut ResponseStats, text: &mut Vec<u8>) -> Result<(), Malformed> {
         let mut at = 0;
         // Ignore everything after the terminal event or an error event.
-        while !seen.complete
-            && !seen.failed
+        while !stats.complete
+            && !stats.failed
             && let Some(event) = self.splitter.next(chunk, &mut at)?
         {
             if event.data.is_empty() {
                 continue;
             }
-            searches::note(self.upstream, &event.data, seen);
-            modalities::note(self.upstream, &event.data, seen);
+            searches::record(self.upstream, &event.data, stats);
+            modalities::record(self.upstream, &event.data, stats);
             self.decoder.decode(event.name, &event.data, &mut self.events)?;
-            let before = seen.output_bytes;
+            let before = stats.output_bytes;
             for mut event in self.events.drain(..) {
                 self.stopped |= matches!(event, Event::Stopped(_));
-                note(&event, seen);
+                record_event(&event, stats);
                 if let Event::Started { id, model, usage, .. } = &mut event {
-                    fill(id, &self.id);
-                    fill(model, &self.model);
+                    set_if_empty(id, &self.id);
+                    set_if_empty(model, &self.model);
                     // Clients that display context usage read it from the first event.
                     let input = self.echo.input_tokens;
                     usage.get_or_insert(Usage { input, total: input, ..Usage::default() });
                 }
                 if let Event::ToolCallStarted { name, .. } = &mut event {
-                    self.echo.call_by_own_name(name);
+                    self.echo.restore_tool_name(name);
                 }
                 self.encoder.encode(&event, text);
             }
-            seen.output_events += u64::from(seen.output_bytes > before);
+            stats.output_events += u64::from(stats.output_bytes > before);
         }
         Ok(())
     }
 }
 
-fn fill(said: &mut String, otherwise: &str) {
-    if said.is_empty() {
-        otherwise.clone_into(said);
+fn set_if_empty(value: &mut String, default: &str) {
+    if value.is_empty() {
+        default.clone_into(value);
     }
 }
 
-fn note(event: &Event, seen: &mut Seen) {
+fn record_event(event: &Event, stats: &mut ResponseStats) {
     match event {
         Event::Started { model, usage, .. } => {
-            seen.answered_by(model);
-            seen.usage = usage.or(seen.usage);
+            stats.record_model(model);
+            stats.usage = usage.or(stats.usage);
         }
         Event::Text(text) | Event::Thinking(text) | Event::ToolCallArguments { text, .. } => {
-            seen.output_bytes += text.len() as u64;
+            stats.output_bytes += text.len() as u64;
         }
-        Event::Usage(usage) => seen.usage = Some(*usage),
-        Event::Stopped(_) => seen.written = true,
-        Event::Ended => seen.complete = true,
-        Event::Failed { message, kind } => seen.fail(|| ApiError::of_kind(*kind, message.clone())),
+        Event::Usage(usage) => stats.usage = Some(*usage),
+        Event::Stopped(_) => stats.stopped = true,
+        Event::Ended => stats.complete = true,
+        Event::Failed { message, kind } => stats.fail(|| ApiError::from_kind(*kind, message.clone())),
         // Base64 is not text: the tokens of an image are in the usage.
-        Event::Image(_) => seen.has_other_output = true,
+        Event::Image(_) => stats.has_other_output = true,
         Event::Signature(_)
         | Event::RedactedThinking { .. }
-        | Event::Chosen(_)
+        | Event::Logprobs(_)
         | Event::ToolCallStarted { .. } => {}
     }
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::streams_test::{
     CHAT, CHAT_FIGURES, CHAT_USAGE, DONE, MESSAGES, MESSAGES_END, MESSAGES_START, events, pass_cut,
 };
-use super::{Additions, Has, Mode, Replies, Reply, Target, belongs_to, prepare};
+use super::{Additions, ApiSupport, Mode, ResponseContext, ResponseProcessor, Target, belongs_to, prepare};
 use crate::canonical::Usage;
 use crate::edit::BodyEdits;
 use crate::endpoint::{Dialect, Endpoint, Schema};
@@ -17,14 +17,14 @@ use crate::peek::peek;
 use crate::wire::Wire;
 
 /// Begins a reply.
-type Begin = fn() -> Reply;
+type Begin = fn() -> ResponseProcessor;
 
-fn to_messages() -> Reply {
-    Replies::new(Wire::Messages, Wire::ChatCompletions, false).begin(true)
+fn to_messages() -> ResponseProcessor {
+    ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(true)
 }
 
-fn to_chat() -> Reply {
-    Replies::new(Wire::ChatCompletions, Wire::Messages, true).begin(true)
+fn to_chat() -> ResponseProcessor {
+    ResponseContext::new(Wire::ChatCompletions, Wire::Messages, true).begin(true)
 }
 
 fn names(stream: &str) -> Vec<String> {
@@ -122,7 +122,7 @@ fn the_gateway_can_end_them() {
         (to_chat,     [MESSAGES_START, MESSAGES].concat(), r#""finish_reason":"length""#),
     ];
     for (to, stream, landed) in cases {
-        let ended = |end: &dyn Fn(&mut Reply, &mut Vec<Bytes>)| {
+        let ended = |end: &dyn Fn(&mut ResponseProcessor, &mut Vec<Bytes>)| {
             let mut reply = to();
             reply.feed(Bytes::from(stream.clone()), &mut Vec::new()).unwrap();
             let mut out = Vec::new();
@@ -134,7 +134,7 @@ fn the_gateway_can_end_them() {
             failure.contains("gone") && !failure.contains("DONE") && !failure.contains("_stop"),
             "{failure}"
         );
-        let landing = ended(&|reply, out| reply.land(&CHAT_FIGURES, out));
+        let landing = ended(&|reply, out| reply.truncate(&CHAT_FIGURES, out));
         assert!(landing.contains(landed), "{landing}");
         assert!(landing.ends_with("[DONE]\n\n") || landing.contains("message_stop"), "{landing}");
     }
@@ -142,7 +142,7 @@ fn the_gateway_can_end_them() {
 
 #[test]
 fn whole_answers_are_collected() {
-    let mut reply = Replies::new(Wire::Messages, Wire::ChatCompletions, false).begin(false);
+    let mut reply = ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(false);
     assert_eq!(reply.mode(), Mode::Collect);
     let answer = r#"{"id":"c","model":"m-1","choices":[{"index":0,"message":{"role":"assistant","content":"Hello"},"finish_reason":"stop"}],"usage":{"prompt_tokens":9,"completion_tokens":4}}"#;
     let mut out = Vec::new();
@@ -156,18 +156,18 @@ fn whole_answers_are_collected() {
         (&message["type"], &message["content"][0]["text"]),
         (&Value::from("message"), &Value::from("Hello"))
     );
-    assert_eq!((reply.seen().output_bytes, reply.seen().complete), (5, true));
-    assert_eq!(reply.seen().usage.map(|usage| (usage.input, usage.output)), Some((9, 4)));
+    assert_eq!((reply.stats().output_bytes, reply.stats().complete), (5, true));
+    assert_eq!(reply.stats().usage.map(|usage| (usage.input, usage.output)), Some((9, 4)));
 
-    let mut reply = Replies::new(Wire::Messages, Wire::ChatCompletions, false).begin(false);
+    let mut reply = ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(false);
     reply.feed(Bytes::from(answer[..50].to_owned()), &mut out).unwrap();
     assert!(reply.finish(&mut out).is_err(), "cut short");
-    assert!(!reply.seen().complete);
+    assert!(!reply.stats().complete);
 }
 
 #[test]
 fn chats_are_dated_where_the_upstream_sends_no_time() {
-    let replies = Replies::new(Wire::ChatCompletions, Wire::Messages, false).at(1_700_000_000);
+    let replies = ResponseContext::new(Wire::ChatCompletions, Wire::Messages, false).with_time(1_700_000_000);
     let start = r#"event: message_start
 data: {"type":"message_start","message":{"id":"m","type":"message","role":"assistant","model":"c","content":[],"usage":{"input_tokens":1,"output_tokens":1}}}
 
@@ -197,8 +197,8 @@ fn translated_requests() {
             model: "up",
             edits: &edits,
             output_cap: Some(50),
-            has: Has::Responses,
-            refuses: Additions::default(),
+            api_support: ApiSupport::Responses,
+            rejected_fields: Additions::default(),
             gathers: false,
         };
         let peek = peek(endpoint, body.as_bytes()).unwrap();

@@ -34,7 +34,7 @@ impl<'a> FormDraft<'a> {
         for (field, value) in edits.set() {
             let text = match serde_json::from_slice::<Option<String>>(value) {
                 Ok(text) => text.map(Bytes::from),
-                Err(_no_text) => Some(value.clone()),
+                Err(_not_a_string) => Some(value.clone()),
             };
             self.change(field, text);
         }
@@ -46,18 +46,18 @@ impl<'a> FormDraft<'a> {
             return Ok(Segments::from(self.body.clone()));
         }
         let mut out = Segments::default();
-        let mut placed = vec![false; self.changes.len()];
+        let mut applied = vec![false; self.changes.len()];
         let mut kept_from = 0;
         for part in &self.form.parts {
             let Some(at) = self.changes.iter().position(|(field, _)| *field == part.name) else { continue };
-            out.push(self.body.slice(kept_from..part.whole.start));
-            kept_from = part.whole.end;
-            if !std::mem::replace(&mut placed[at], true) {
+            out.push(self.body.slice(kept_from..part.range.start));
+            kept_from = part.range.end;
+            if !std::mem::replace(&mut applied[at], true) {
                 self.write(at, &mut out)?;
             }
         }
         out.push(self.body.slice(kept_from..self.form.end));
-        for at in (0..self.changes.len()).filter(|at| !placed[*at]) {
+        for at in (0..self.changes.len()).filter(|at| !applied[*at]) {
             self.write(at, &mut out)?;
         }
         out.push(self.body.slice(self.form.end..));
@@ -79,8 +79,8 @@ impl<'a> FormDraft<'a> {
         }
         // Escape the name as browsers do.
         let name = field.replace('"', "%22").replace('\r', "%0D").replace('\n', "%0A");
-        let head = format!("--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n");
-        out.push(Bytes::from(head));
+        let headers = format!("--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n");
+        out.push(Bytes::from(headers));
         out.push(text.clone());
         out.push(Bytes::from_static(b"\r\n"));
         Ok(())

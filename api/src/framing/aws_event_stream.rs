@@ -18,7 +18,7 @@ const PRELUDE_BYTES: usize = 12;
 const TRAILER_BYTES: usize = 4;
 
 /// Buffer capacity retained between chunks, so that one large frame does not hold memory for the rest of the stream.
-const KEPT_ROOM_BYTES: usize = 16 * 1024;
+const RETAINED_CAPACITY_BYTES: usize = 16 * 1024;
 
 /// One frame.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,40 +42,40 @@ pub(crate) enum Kind<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Splitter {
     /// Received bytes. The first `consumed` bytes have already been returned as frames.
-    kept: Vec<u8>,
-    handed_out: usize,
+    buffer: Vec<u8>,
+    consumed: usize,
 }
 
 impl Splitter {
     /// Appends a chunk with arbitrary boundaries.
     pub(crate) fn feed(&mut self, chunk: &[u8]) {
-        self.kept.drain(..std::mem::take(&mut self.handed_out));
-        if self.kept.is_empty() {
-            self.kept.shrink_to(KEPT_ROOM_BYTES);
+        self.buffer.drain(..std::mem::take(&mut self.consumed));
+        if self.buffer.is_empty() {
+            self.buffer.shrink_to(RETAINED_CAPACITY_BYTES);
         }
-        self.kept.extend_from_slice(chunk);
+        self.buffer.extend_from_slice(chunk);
     }
 
     /// Returns the next frame if it is complete.
     pub(crate) fn next(&mut self) -> Result<Option<Message<'_>>, Malformed> {
-        let left = &self.kept[self.handed_out..];
-        let Some(prelude) = left.first_chunk::<PRELUDE_BYTES>() else {
+        let remaining = &self.buffer[self.consumed..];
+        let Some(prelude) = remaining.first_chunk::<PRELUDE_BYTES>() else {
             return Ok(None);
         };
         let Lengths { total, headers } = lengths(prelude)?;
-        let Some(frame) = left.get(..total) else {
+        let Some(frame) = remaining.get(..total) else {
             return Ok(None);
         };
         let (checked, checksum) = frame.split_at(total - TRAILER_BYTES);
         check("message", checked, checksum)?;
         let (headers, payload) = checked[PRELUDE_BYTES..].split_at(headers);
-        self.handed_out += total;
+        self.consumed += total;
         Ok(Some(Message { kind: kind(headers)?, payload }))
     }
 
     /// Whether no partial frame is buffered.
     pub(crate) fn is_between_frames(&self) -> bool {
-        self.handed_out == self.kept.len()
+        self.consumed == self.buffer.len()
     }
 }
 
@@ -116,7 +116,7 @@ fn kind(mut headers: &[u8]) -> Result<Kind<'_>, Malformed> {
     let (mut message_type, mut event, mut exception) = ("event", "", "");
     let (mut code, mut message) = ("", "");
     while !headers.is_empty() {
-        let (name, value) = header(&mut headers).ok_or_else(torn)?;
+        let (name, value) = header(&mut headers).ok_or_else(invalid_headers)?;
         match name {
             b":message-type" => message_type = value,
             b":event-type" => event = value,
@@ -180,7 +180,7 @@ fn take<'a>(bytes: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
     Some(taken)
 }
 
-fn torn() -> Malformed {
+fn invalid_headers() -> Malformed {
     Malformed::new("the upstream sent an event whose headers cannot be read")
 }
 

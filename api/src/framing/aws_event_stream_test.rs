@@ -158,5 +158,5 @@ fn memory_does_not_grow() {
         splitter.feed(&one);
         assert!(splitter.next().unwrap().is_some() && splitter.next().unwrap().is_none());
     }
-    assert!(splitter.kept.capacity() < 64 * 1024, "{}", splitter.kept.capacity());
+    assert!(splitter.buffer.capacity() < 64 * 1024, "{}", splitter.buffer.capacity());
 }

@@ -55,7 +55,7 @@ struct Typed<'a> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Described<'a> {
+struct ExceptionBody<'a> {
     #[serde(borrow, alias = "Message")]
     message: Text<'a>,
 }
@@ -63,21 +63,21 @@ struct Described<'a> {
 fn rewrite(message: &Message<'_>, out: &mut Vec<u8>) -> Result<(), Malformed> {
     match message.kind {
         Kind::Event("chunk") => {
-            let event = inner(message.payload)?;
+            let event = decode_chunk(message.payload)?;
             let name = serde_json::from_slice::<Typed<'_>>(&event).map(|read| read.r#type.0.into_owned());
             write(&name.unwrap_or_default(), &event, out);
         }
         Kind::Event(name) => write(name, message.payload, out),
         Kind::Exception(name) => {
-            let described: Described<'_> = serde_json::from_slice(message.payload).unwrap_or_default();
-            fail(name, &described.message, out);
+            let exception: ExceptionBody<'_> = serde_json::from_slice(message.payload).unwrap_or_default();
+            fail(name, &exception.message, out);
         }
         Kind::Error { code, message } => fail(code, message, out),
     }
     Ok(())
 }
 
-fn inner(payload: &[u8]) -> Result<Vec<u8>, Malformed> {
+fn decode_chunk(payload: &[u8]) -> Result<Vec<u8>, Malformed> {
     let chunk: Chunk<'_> = serde_json::from_slice(payload)
         .map_err(|error| Malformed::new(format!("the upstream sent a chunk without `bytes`: {error}")))?;
     BASE64_STANDARD

@@ -15,7 +15,7 @@ use crate::error::Malformed;
 pub(crate) const EVENT_LIMIT_BYTES: usize = 64 * 1024 * 1024;
 
 /// Buffer capacity retained between events, so that one large event does not hold memory for the rest of the stream.
-const KEPT_ROOM_BYTES: usize = 16 * 1024;
+const RETAINED_CAPACITY_BYTES: usize = 16 * 1024;
 
 /// One block of the stream. Blocks without data, such as comments, are also returned, so that the caller knows where
 /// each block ends.
@@ -34,14 +34,14 @@ pub(crate) struct Splitter {
     /// The start of an incomplete event.
     pending: Vec<u8>,
     /// `pending` has been returned and must be cleared.
-    spent: bool,
+    consumed: bool,
     /// No block has been returned yet, so a byte order mark is allowed.
     first: bool,
 }
 
 impl Splitter {
     pub(crate) fn new() -> Self {
-        Self { scan: Scan::default(), pending: Vec::new(), spent: false, first: true }
+        Self { scan: Scan::default(), pending: Vec::new(), consumed: false, first: true }
     }
 
     /// Returns the next event in `chunk` from offset `at`, and advances `at` past it. At the end of the chunk, buffers
@@ -60,15 +60,15 @@ impl Splitter {
         chunk: &'a [u8],
         at: &mut usize,
     ) -> Result<Option<(&'a [u8], bool)>, Malformed> {
-        if std::mem::take(&mut self.spent) {
+        if std::mem::take(&mut self.consumed) {
             self.pending.clear();
-            self.pending.shrink_to(KEPT_ROOM_BYTES);
+            self.pending.shrink_to(RETAINED_CAPACITY_BYTES);
         }
         let start = *at;
         let end = self.scan.block_end(chunk, at);
         let part = &chunk[start..*at];
         if !self.pending.is_empty() || !end {
-            self.remember(part)?;
+            self.buffer_partial(part)?;
         }
         if !end {
             return Ok(None);
@@ -77,7 +77,7 @@ impl Splitter {
         if self.pending.is_empty() {
             return Ok(Some((part, first)));
         }
-        self.spent = true;
+        self.consumed = true;
         Ok(Some((&self.pending, first)))
     }
 
@@ -94,7 +94,7 @@ impl Splitter {
 
     /// Whether no partial block is buffered.
     pub(crate) fn is_between_blocks(&self) -> bool {
-        self.spent || self.pending.is_empty()
+        self.consumed || self.pending.is_empty()
     }
 
     /// Returns the unterminated last event at the end of the stream. The standard discards it, but some servers omit
@@ -103,7 +103,7 @@ impl Splitter {
         (!self.is_between_blocks()).then(|| block(&self.pending, self.first))
     }
 
-    fn remember(&mut self, part: &[u8]) -> Result<(), Malformed> {
+    fn buffer_partial(&mut self, part: &[u8]) -> Result<(), Malformed> {
         let length = self.pending.len() + part.len();
         if length > EVENT_LIMIT_BYTES {
             return Err(Malformed::new(format!(

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::update;
 
 /// Members that some servers repeat in every chunk. They are replaced, not concatenated.
-const WHOLE: [&str; 4] = ["id", "role", "type", "object"];
+const REPLACED_MEMBERS: [&str; 4] = ["id", "role", "type", "object"];
 
 /// A chat completion that is being aggregated.
 #[derive(Default)]
@@ -18,32 +18,32 @@ pub(super) struct Completion {
 }
 
 impl Completion {
-    pub(super) fn take(&mut self, mut chunk: Map<String, Value>) {
+    pub(super) fn push(&mut self, mut chunk: Map<String, Value>) {
         if let Some(Value::Array(choices)) = chunk.remove("choices") {
             for choice in choices {
-                self.choose(choice);
+                self.push_choice(choice);
             }
         }
         update(&mut self.members, chunk);
     }
 
-    fn choose(&mut self, choice: Value) {
+    fn push_choice(&mut self, choice: Value) {
         let Value::Object(mut choice) = choice else { return };
         let index = choice.get("index").and_then(Value::as_u64).unwrap_or(0);
-        let known = self.choices.entry(index).or_default();
+        let merged = self.choices.entry(index).or_default();
         if let Some(delta) = choice.remove("delta").filter(Value::is_object) {
-            join(
-                known.entry("message").or_insert_with(|| json!({"role": "assistant", "content": null})),
+            merge(
+                merged.entry("message").or_insert_with(|| json!({"role": "assistant", "content": null})),
                 delta,
             );
         }
         if let Some(logprobs) = choice.remove("logprobs").filter(Value::is_object) {
-            join(known.entry("logprobs").or_insert(Value::Null), logprobs);
+            merge(merged.entry("logprobs").or_insert(Value::Null), logprobs);
         }
-        update(known, choice);
+        update(merged, choice);
     }
 
-    pub(super) fn whole(mut self) -> Option<Value> {
+    pub(super) fn finish(mut self) -> Option<Value> {
         if self.choices.is_empty() {
             return None;
         }
@@ -65,34 +65,34 @@ impl Completion {
 }
 
 /// Merges a delta into the accumulated value.
-fn join(known: &mut Value, piece: Value) {
-    match (known, piece) {
-        (Value::Object(known), Value::Object(piece)) => {
-            for (name, value) in piece {
-                let Some(before) = known.get_mut(&name) else {
-                    known.insert(name, value);
+fn merge(merged: &mut Value, delta: Value) {
+    match (merged, delta) {
+        (Value::Object(merged), Value::Object(delta)) => {
+            for (name, value) in delta {
+                let Some(before) = merged.get_mut(&name) else {
+                    merged.insert(name, value);
                     continue;
                 };
                 match (before, value) {
                     (_, Value::Null) => {}
-                    (Value::String(text), Value::String(more)) if !WHOLE.contains(&&*name) => {
+                    (Value::String(text), Value::String(more)) if !REPLACED_MEMBERS.contains(&&*name) => {
                         text.push_str(&more);
                     }
-                    (before @ (Value::Object(_) | Value::Array(_)), value) => join(before, value),
+                    (before @ (Value::Object(_) | Value::Array(_)), value) => merge(before, value),
                     (before, value) => *before = value,
                 }
             }
         }
-        (Value::Array(known), Value::Array(pieces)) => {
-            for piece in pieces {
-                let index = piece.get("index").filter(|index| index.is_u64()).cloned();
-                let same = |one: &&mut Value| index.is_some() && one.get("index") == index.as_ref();
-                match known.iter_mut().find(same) {
-                    Some(one) => join(one, piece),
-                    None => known.push(piece),
+        (Value::Array(merged), Value::Array(deltas)) => {
+            for delta in deltas {
+                let index = delta.get("index").filter(|index| index.is_u64()).cloned();
+                let same = |element: &&mut Value| index.is_some() && element.get("index") == index.as_ref();
+                match merged.iter_mut().find(same) {
+                    Some(element) => merge(element, delta),
+                    None => merged.push(delta),
                 }
             }
         }
-        (known, piece) => *known = piece,
+        (merged, delta) => *merged = delta,
     }
 }

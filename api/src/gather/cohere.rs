@@ -19,7 +19,7 @@ pub(super) struct Chat {
 }
 
 impl Chat {
-    pub(super) fn take(&mut self, mut event: Map<String, Value>) {
+    pub(super) fn push(&mut self, mut event: Map<String, Value>) {
         let index = event.get("index").and_then(Value::as_u64).unwrap_or(0);
         if let Some(id) = event.remove("id").filter(Value::is_string) {
             self.members.insert("id".to_owned(), id);
@@ -30,28 +30,28 @@ impl Chat {
         update(&mut self.members, delta);
         let Some(Value::Object(mut message)) = message else { return };
         if let Some(Value::Object(content)) = message.remove("content") {
-            grow(self.contents.entry(index).or_default(), content);
+            merge(self.contents.entry(index).or_default(), content);
         }
         match message.remove("tool_calls") {
             Some(call) if call["id"].is_string() => drop(self.calls.insert(index, call)),
-            Some(Value::Object(piece)) => self.argue(index, &piece),
+            Some(Value::Object(fragment)) => self.append_arguments(index, &fragment),
             Some(_) | None => {}
         }
         self.citations.extend(message.remove("citations").filter(Value::is_object));
         message.retain(|_, value| value.is_string());
-        grow(&mut self.message, message);
+        merge(&mut self.message, message);
     }
 
-    fn argue(&mut self, index: u64, piece: &Map<String, Value>) {
+    fn append_arguments(&mut self, index: u64, fragment: &Map<String, Value>) {
         let function = self.calls.get_mut(&index).and_then(|call| call["function"].as_object_mut());
-        let more = piece.get("function").and_then(|function| function["arguments"].as_str());
+        let more = fragment.get("function").and_then(|function| function["arguments"].as_str());
         if let (Some(function), Some(more)) = (function, more) {
             append(function, "arguments", more);
         }
     }
 
     /// Returns `None` if the response never started.
-    pub(super) fn whole(mut self) -> Option<Value> {
+    pub(super) fn finish(mut self) -> Option<Value> {
         if self.members.is_empty() {
             return None;
         }
@@ -74,11 +74,11 @@ impl Chat {
 }
 
 /// Merges a delta. Strings are concatenated, except `type` and `role`.
-fn grow(known: &mut Map<String, Value>, pieces: Map<String, Value>) {
-    for (name, piece) in pieces {
-        match piece.as_str() {
-            Some(more) if !matches!(&*name, "type" | "role") => append(known, &name, more),
-            Some(_) | None => drop(known.insert(name, piece)),
+fn merge(merged: &mut Map<String, Value>, fragments: Map<String, Value>) {
+    for (name, fragment) in fragments {
+        match fragment.as_str() {
+            Some(more) if !matches!(&*name, "type" | "role") => append(merged, &name, more),
+            Some(_) | None => drop(merged.insert(name, fragment)),
         }
     }
 }

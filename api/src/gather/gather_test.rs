@@ -12,13 +12,13 @@ fn events(events: &[Value]) -> String {
 }
 
 /// Put together from a stream that is cut into pieces of so many bytes; landed where a usage is given.
-fn gathered(wire: Wire, stream: &str, piece: usize, landed: Option<Usage>) -> (Value, Seen) {
-    let (mut gather, mut seen) = (Gather::new(wire).unwrap(), Seen::default());
+fn gathered(wire: Wire, stream: &str, piece: usize, landed: Option<Usage>) -> (Value, ResponseStats) {
+    let (mut gather, mut seen) = (Gather::new(wire).unwrap(), ResponseStats::default());
     for piece in stream.as_bytes().chunks(piece) {
         gather.feed(piece, &mut seen).unwrap();
     }
     if let Some(usage) = landed {
-        gather.land(&usage, &mut seen).unwrap();
+        gather.truncate(&usage, &mut seen).unwrap();
     }
     let whole = gather.finish(&mut seen).unwrap();
     (serde_json::from_slice(&whole).unwrap(), seen)
@@ -219,7 +219,7 @@ fn what_is_ended_early_says_so_in_its_own_words() {
 
 #[test]
 fn half_a_stream_is_no_answer() {
-    let (mut gather, mut seen) = (Gather::new(Wire::ChatCompletions).unwrap(), Seen::default());
+    let (mut gather, mut seen) = (Gather::new(Wire::ChatCompletions).unwrap(), ResponseStats::default());
     gather.feed(&chat().as_bytes()[..400], &mut seen).unwrap();
     assert!(gather.finish(&mut seen).is_err());
 }

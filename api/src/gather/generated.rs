@@ -22,19 +22,19 @@ struct Candidate {
 }
 
 impl Generated {
-    pub(super) fn take(&mut self, mut chunk: Map<String, Value>) {
+    pub(super) fn push(&mut self, mut chunk: Map<String, Value>) {
         if let Some(Value::Array(candidates)) = chunk.remove("candidates") {
             for candidate in candidates {
                 let Value::Object(candidate) = candidate else { continue };
                 let index = candidate.get("index").and_then(Value::as_u64).unwrap_or(0);
-                self.candidates.entry(index).or_default().take(candidate);
+                self.candidates.entry(index).or_default().push(candidate);
             }
         }
         update(&mut self.members, chunk);
     }
 
-    pub(super) fn whole(mut self) -> Option<Value> {
-        let candidates: Vec<Value> = self.candidates.into_values().map(Candidate::whole).collect();
+    pub(super) fn finish(mut self) -> Option<Value> {
+        let candidates: Vec<Value> = self.candidates.into_values().map(Candidate::finish).collect();
         if !candidates.is_empty() {
             self.members.insert("candidates".to_owned(), Value::Array(candidates));
         }
@@ -43,12 +43,12 @@ impl Generated {
 }
 
 impl Candidate {
-    fn take(&mut self, mut newer: Map<String, Value>) {
+    fn push(&mut self, mut newer: Map<String, Value>) {
         if let Some(Value::Object(mut content)) = newer.remove("content") {
             self.role = content.remove("role").or(self.role.take());
             if let Some(Value::Array(parts)) = content.remove("parts") {
                 for part in parts {
-                    self.add(part);
+                    self.push_part(part);
                 }
             }
         }
@@ -56,19 +56,19 @@ impl Candidate {
     }
 
     /// Appends a part, or merges it with the previous one if both are plain text with the same `thought` flag.
-    fn add(&mut self, part: Value) {
+    fn push_part(&mut self, part: Value) {
         let kind = |part: &Value| {
             let others = part.as_object()?.keys().filter(|name| !matches!(name.as_str(), "text" | "thought"));
             (part["text"].is_string() && others.count() == 0).then(|| part["thought"] == true)
         };
-        let goes_on = kind(&part).is_some() && self.parts.last().and_then(kind) == kind(&part);
+        let continues = kind(&part).is_some() && self.parts.last().and_then(kind) == kind(&part);
         match self.parts.last_mut().and_then(Value::as_object_mut) {
-            Some(last) if goes_on => append(last, "text", part["text"].as_str().unwrap_or_default()),
+            Some(last) if continues => append(last, "text", part["text"].as_str().unwrap_or_default()),
             _ => self.parts.push(part),
         }
     }
 
-    fn whole(mut self) -> Value {
+    fn finish(mut self) -> Value {
         let role = self.role.unwrap_or_else(|| json!("model"));
         self.members.insert("content".to_owned(), json!({"parts": self.parts, "role": role}));
         Value::Object(self.members)

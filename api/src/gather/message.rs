@@ -16,7 +16,7 @@ pub(super) struct Message {
 }
 
 impl Message {
-    pub(super) fn take(&mut self, mut event: Map<String, Value>) {
+    pub(super) fn push(&mut self, mut event: Map<String, Value>) {
         let index = event.get("index").and_then(Value::as_u64).unwrap_or(0);
         let mut part = |name: &str| match event.remove(name) {
             Some(Value::Object(part)) => part,
@@ -25,19 +25,19 @@ impl Message {
         match part_of(&mut part) {
             Part::Message(message) => update(&mut self.members, message),
             Part::Block(block) => drop(self.blocks.insert(index, block)),
-            Part::Delta(delta) if delta.contains_key("type") => self.grow(index, &delta),
+            Part::Delta(delta) if delta.contains_key("type") => self.apply_delta(index, &delta),
             Part::Delta(delta) => update(&mut self.members, delta),
             Part::Nothing => {}
         }
         let usage = part("usage");
         if !usage.is_empty()
-            && let Value::Object(known) = self.members.entry("usage").or_insert_with(|| json!({}))
+            && let Value::Object(merged) = self.members.entry("usage").or_insert_with(|| json!({}))
         {
-            update(known, usage);
+            update(merged, usage);
         }
     }
 
-    fn grow(&mut self, index: u64, delta: &Map<String, Value>) {
+    fn apply_delta(&mut self, index: u64, delta: &Map<String, Value>) {
         let block =
             self.blocks.entry(index).or_insert_with(|| Map::from_iter([("type".to_owned(), json!("text"))]));
         for (name, value) in delta {
@@ -46,8 +46,8 @@ impl Message {
                 ("text" | "thinking" | "signature", Value::String(more)) => append(block, name, more),
                 ("citation", value) => {
                     let citations = block.entry("citations").or_insert_with(|| json!([]));
-                    if let Value::Array(known) = citations {
-                        known.push(value.clone());
+                    if let Value::Array(merged) = citations {
+                        merged.push(value.clone());
                     } else {
                         *citations = json!([value]);
                     }
@@ -57,7 +57,7 @@ impl Message {
         }
     }
 
-    pub(super) fn whole(mut self) -> Option<Value> {
+    pub(super) fn finish(mut self) -> Option<Value> {
         if self.members.is_empty() && self.blocks.is_empty() {
             return None;
         }

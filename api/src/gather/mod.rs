@@ -19,9 +19,10 @@ use crate::canonical::Usage;
 use crate::error::Malformed;
 use crate::framing::sse::Splitter;
 use crate::passthrough::{
-    Kind, UsageChunk, Watch, WatchChoices, WatchCohere, WatchGenerated, WatchMessages, WatchResponses,
+    ChoicesObserver, CohereObserver, GeminiObserver, Kind, MessagesObserver, ResponsesObserver,
+    StreamObserver, UsageChunk,
 };
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// Whether streams in this format can be aggregated.
@@ -35,11 +36,11 @@ pub(crate) const fn can_gather(wire: Wire) -> bool {
 /// Meters a stream and aggregates its events.
 pub(crate) struct Gather {
     splitter: Splitter,
-    watch: Box<dyn Watch + Send>,
-    answer: Answer,
+    observer: Box<dyn StreamObserver + Send>,
+    response: PartialResponse,
 }
 
-enum Answer {
+enum PartialResponse {
     Choices(choices::Completion),
     Message(message::Message),
     Generated(generated::Generated),
@@ -51,88 +52,90 @@ enum Answer {
 impl Gather {
     /// Returns `None` if the format cannot be aggregated.
     pub(crate) fn new(wire: Wire) -> Option<Self> {
-        let (watch, answer): (Box<dyn Watch + Send>, _) = if wire == Wire::ChatCompletions {
-            let watch = WatchChoices::new(Kind::Chat, UsageChunk::Shown);
-            (Box::new(watch), Answer::Choices(choices::Completion::default()))
+        let (observer, partial): (Box<dyn StreamObserver + Send>, _) = if wire == Wire::ChatCompletions {
+            let observer = ChoicesObserver::new(Kind::Chat, UsageChunk::Shown);
+            (Box::new(observer), PartialResponse::Choices(choices::Completion::default()))
         } else if wire == Wire::Messages {
-            (Box::new(WatchMessages::default()), Answer::Message(message::Message::default()))
+            (Box::new(MessagesObserver::default()), PartialResponse::Message(message::Message::default()))
         } else if wire == Wire::GenerateContent {
-            (Box::new(WatchGenerated::default()), Answer::Generated(generated::Generated::default()))
+            (Box::new(GeminiObserver::default()), PartialResponse::Generated(generated::Generated::default()))
         } else if wire == Wire::CohereChat {
-            (Box::new(WatchCohere::default()), Answer::Cohere(cohere::Chat::default()))
+            (Box::new(CohereObserver::default()), PartialResponse::Cohere(cohere::Chat::default()))
         } else if wire == Wire::Responses {
-            (Box::new(WatchResponses::default()), Answer::Response(None))
+            (Box::new(ResponsesObserver::default()), PartialResponse::Response(None))
         } else {
             return None;
         };
-        Some(Self { splitter: Splitter::new(), watch, answer })
+        Some(Self { splitter: Splitter::new(), observer, response: partial })
     }
 
     /// Processes a chunk with arbitrary boundaries.
-    pub(crate) fn feed(&mut self, chunk: &[u8], seen: &mut Seen) -> Result<(), Malformed> {
+    pub(crate) fn feed(&mut self, chunk: &[u8], stats: &mut ResponseStats) -> Result<(), Malformed> {
         let mut at = 0;
         while let Some(event) = self.splitter.next(chunk, &mut at)? {
             if !event.data.is_empty() {
-                self.watch.observe(&event, seen);
-                self.answer.take(&event.data);
+                self.observer.observe(&event, stats);
+                self.response.push(&event.data);
             }
         }
         Ok(())
     }
 
     /// Ends the response with a max-tokens stop reason, keeping the output so far.
-    pub(crate) fn land(&mut self, usage: &Usage, seen: &mut Seen) -> Result<(), Malformed> {
-        let end = self.watch.landing(usage, seen);
+    pub(crate) fn truncate(&mut self, usage: &Usage, stats: &mut ResponseStats) -> Result<(), Malformed> {
+        let end = self.observer.truncation_events(usage, stats);
         self.splitter = Splitter::new(); // The old splitter may hold a partial event.
-        self.feed(&end, seen)
+        self.feed(&end, stats)
     }
 
     /// Returns the aggregated response after the upstream's body has ended.
-    pub(crate) fn finish(&mut self, seen: &mut Seen) -> Result<Bytes, Malformed> {
-        self.feed(b"\n\n", seen)?; // Terminates a last event that lacks its blank line.
-        if !seen.complete && self.watch.missing_end().is_none() {
+    pub(crate) fn finish(&mut self, stats: &mut ResponseStats) -> Result<Bytes, Malformed> {
+        self.feed(b"\n\n", stats)?; // Terminates a last event that lacks its blank line.
+        if !stats.complete && self.observer.missing_end().is_none() {
             return Err(Malformed::new("the upstream ended its stream before its last event"));
         }
-        seen.complete = true;
-        let answer = std::mem::replace(&mut self.answer, Answer::Response(None));
-        let whole = answer.whole().ok_or_else(|| Malformed::new("the upstream's stream has no response"))?;
-        Ok(Bytes::from(whole.to_string()))
+        stats.complete = true;
+        let partial = std::mem::replace(&mut self.response, PartialResponse::Response(None));
+        let complete =
+            partial.finish().ok_or_else(|| Malformed::new("the upstream's stream has no response"))?;
+        Ok(Bytes::from(complete.to_string()))
     }
 }
 
-impl Answer {
-    fn take(&mut self, data: &[u8]) {
+impl PartialResponse {
+    fn push(&mut self, data: &[u8]) {
         // `[DONE]` and unparsable events have been metered, but are not part of the response.
         let Ok(Value::Object(mut event)) = serde_json::from_slice(data) else { return };
         match self {
-            Self::Choices(completion) => completion.take(event),
-            Self::Message(message) => message.take(event),
-            Self::Generated(generated) => generated.take(event),
-            Self::Cohere(chat) => chat.take(event),
+            Self::Choices(completion) => completion.push(event),
+            Self::Message(message) => message.push(event),
+            Self::Generated(generated) => generated.push(event),
+            Self::Cohere(chat) => chat.push(event),
             Self::Response(last) => {
-                let whole = event.remove("response").filter(|response| response["status"] != "in_progress");
-                *last = whole.or(last.take());
+                let complete =
+                    event.remove("response").filter(|response| response["status"] != "in_progress");
+                *last = complete.or(last.take());
             }
         }
     }
 
     /// Returns `None` if the response never started.
-    fn whole(self) -> Option<Value> {
+    fn finish(self) -> Option<Value> {
         match self {
-            Self::Choices(completion) => completion.whole(),
-            Self::Message(message) => message.whole(),
-            Self::Generated(generated) => generated.whole(),
-            Self::Cohere(chat) => chat.whole(),
+            Self::Choices(completion) => completion.finish(),
+            Self::Message(message) => message.finish(),
+            Self::Generated(generated) => generated.finish(),
+            Self::Cohere(chat) => chat.finish(),
             Self::Response(last) => last,
         }
     }
 }
 
 /// Overwrites members with newer values. A null does not overwrite an existing value.
-fn update(known: &mut Map<String, Value>, newer: Map<String, Value>) {
+fn update(merged: &mut Map<String, Value>, newer: Map<String, Value>) {
     for (name, value) in newer {
-        if !value.is_null() || !known.contains_key(&name) {
-            known.insert(name, value);
+        if !value.is_null() || !merged.contains_key(&name) {
+            merged.insert(name, value);
         }
     }
 }

@@ -30,7 +30,7 @@ impl Fields {
 
     /// A member's value.
     pub fn get(&self, name: &str) -> Option<&RawValue> {
-        self.0.iter().find(|(known, _)| known == name).map(|(_, value)| &**value)
+        self.0.iter().find(|(existing, _)| existing == name).map(|(_, value)| &**value)
     }
 
     /// A member's value, if it is a string.
@@ -66,15 +66,15 @@ impl Fields {
     /// Replaces a member in place, or appends it.
     pub fn set(&mut self, name: &str, value: &(impl Serialize + ?Sized)) {
         let value = raw(value);
-        match self.0.iter_mut().find(|(known, _)| known == name) {
-            Some((_, known)) => *known = value,
+        match self.0.iter_mut().find(|(existing, _)| existing == name) {
+            Some((_, existing)) => *existing = value,
             None => self.0.push((name.to_owned(), value)),
         }
     }
 
     /// Removes a member.
     pub fn remove(&mut self, name: &str) {
-        self.0.retain(|(known, _)| known != name);
+        self.0.retain(|(existing, _)| existing != name);
     }
 
     /// Edits a string member, if present.
@@ -95,12 +95,12 @@ impl Fields {
     /// Edits each object in an array member, or the member itself if it is an object.
     pub fn edit_each(&mut self, name: &str, change: impl Fn(&mut Self)) {
         let Some(list) = self.list(name) else { return self.edit(name, change) };
-        let changed = list.into_iter().map(|one| match Self::read(&one) {
+        let changed = list.into_iter().map(|element| match Self::read(&element) {
             Some(mut object) => {
                 change(&mut object);
                 raw(&object)
             }
-            None => one,
+            None => element,
         });
         self.set(name, &changed.collect::<Vec<_>>());
     }
@@ -118,13 +118,13 @@ impl Serialize for Fields {
 
 impl<'de> Deserialize<'de> for Fields {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Members)
+        deserializer.deserialize_map(FieldsVisitor)
     }
 }
 
-struct Members;
+struct FieldsVisitor;
 
-impl<'de> Visitor<'de> for Members {
+impl<'de> Visitor<'de> for FieldsVisitor {
     type Value = Fields;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -136,7 +136,7 @@ impl<'de> Visitor<'de> for Members {
         while let Some((name, value)) = map.next_entry::<String, Box<RawValue>>()? {
             // Parsers disagree on which duplicate wins, so the server could see a different value than the gateway
             // checked.
-            if members.iter().any(|(known, _)| *known == name) {
+            if members.iter().any(|(existing, _)| *existing == name) {
                 return Err(de::Error::custom(format_args!("`{name}` is given twice")));
             }
             members.push((name, value));

@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::fields::{Fields, raw};
-use super::list_of;
+use super::list_member;
 use super::naming::Naming;
 
 /// One page of a server's list result.
@@ -23,14 +23,14 @@ pub struct Page {
 
 impl Page {
     /// Parses a server's list result, keeping the entries that `is_visible` accepts.
-    pub fn read(method: &str, result: &Fields, naming: &Naming, shows: impl Fn(&str) -> bool) -> Self {
-        let list = list_of(method).and_then(|member| result.list(member)).unwrap_or_default();
+    pub fn read(method: &str, result: &Fields, naming: &Naming, is_visible: impl Fn(&str) -> bool) -> Self {
+        let list = list_member(method).and_then(|member| result.list(member)).unwrap_or_default();
         let entries = list.into_iter().filter_map(|entry| {
             let mut entry = Fields::read(&entry)?;
-            if !shows(&Naming::entry_name(method, &entry)) {
+            if !is_visible(&Naming::entry_name(method, &entry)) {
                 return None;
             }
-            naming.entry(method, &mut entry);
+            naming.rewrite_entry(method, &mut entry);
             Some(raw(&entry))
         });
         Self {
@@ -43,13 +43,13 @@ impl Page {
 }
 
 /// Merges pages into one list result. `is_complete` means that every server responded.
-pub fn listed(method: &str, pages: Vec<Page>, (is_stateless, is_whole): (bool, bool)) -> Fields {
+pub fn merge_pages(method: &str, pages: Vec<Page>, (is_stateless, is_complete): (bool, bool)) -> Fields {
     let mut result = Fields::default();
     let next = if let [one] = &pages[..] { one.next.clone() } else { None };
-    let ttl_ms = pages.iter().map(|page| page.ttl_ms.unwrap_or(0)).min().filter(|_| is_whole);
+    let ttl_ms = pages.iter().map(|page| page.ttl_ms.unwrap_or(0)).min().filter(|_| is_complete);
     let is_public = !pages.is_empty() && pages.iter().all(|page| page.is_public);
     let entries: Vec<_> = pages.into_iter().flat_map(|page| page.entries).collect();
-    if let Some(member) = list_of(method) {
+    if let Some(member) = list_member(method) {
         result.set(member, &entries);
     }
     if let Some(next) = next {
@@ -64,71 +64,71 @@ pub fn listed(method: &str, pages: Vec<Page>, (is_stateless, is_whole): (bool, b
 }
 
 /// Adds the members that the stateless protocol requires in a result.
-pub(super) fn as_stateless(method: &str, result: &mut Fields) {
+pub(super) fn add_stateless_fields(method: &str, result: &mut Fields) {
     result.set("resultType", "complete");
-    if list_of(method).is_some() || method == "resources/read" {
+    if list_member(method).is_some() || method == "resources/read" {
         result.set("ttlMs", &0);
         result.set("cacheScope", "private");
     }
 }
 
 /// Merges the servers' `initialize` results into the result for the client.
-pub fn initialized(version: &str, told: &[(&str, Fields)]) -> Fields {
+pub fn initialize_result(version: &str, results: &[(&str, Fields)]) -> Fields {
     let mut result = Fields::default();
     result.set("protocolVersion", version);
-    result.set("capabilities", &capabilities(told));
-    result.set("serverInfo", &us());
-    instructions(told, &mut result);
+    result.set("capabilities", &capabilities(results));
+    result.set("serverInfo", &server_info());
+    merge_instructions(results, &mut result);
     result
 }
 
 /// Merges the servers' results into a `server/discover` result.
-pub fn discovered(versions: &[String], told: &[(&str, Fields)]) -> Fields {
+pub fn discover_result(versions: &[String], results: &[(&str, Fields)]) -> Fields {
     let mut result = Fields::default();
     result.set("supportedVersions", versions);
-    result.set("capabilities", &capabilities(told));
-    instructions(told, &mut result);
+    result.set("capabilities", &capabilities(results));
+    merge_instructions(results, &mut result);
     result.set("resultType", "complete");
-    let ttl_ms = told.iter().map(|(_, result)| result.number("ttlMs").unwrap_or(0)).min();
+    let ttl_ms = results.iter().map(|(_, result)| result.number("ttlMs").unwrap_or(0)).min();
     result.set("ttlMs", &ttl_ms.unwrap_or(0));
     result.set("cacheScope", "private");
-    result.set("_meta", &json!({"io.modelcontextprotocol/serverInfo": us()}));
+    result.set("_meta", &json!({"io.modelcontextprotocol/serverInfo": server_info()}));
     result
 }
 
-fn us() -> impl Serialize {
+fn server_info() -> impl Serialize {
     json!({"name": "tollgate", "version": env!("CARGO_PKG_VERSION")})
 }
 
 /// The union of the servers' capabilities.
-fn capabilities(told: &[(&str, Fields)]) -> Value {
+fn capabilities(results: &[(&str, Fields)]) -> Value {
     let mut all = json!({});
-    for (_, result) in told {
-        let own = result.get("capabilities").and_then(|own| serde_json::from_str(own.get()).ok());
-        join(&mut all, own.unwrap_or_default());
+    for (_, result) in results {
+        let other = result.get("capabilities").and_then(|other| serde_json::from_str(other.get()).ok());
+        merge_capabilities(&mut all, other.unwrap_or_default());
     }
     all
 }
 
-fn join(all: &mut Value, own: Value) {
-    match (all, own) {
-        (Value::Object(all), Value::Object(own)) => {
-            for (name, value) in own {
-                join(all.entry(name).or_insert(Value::Null), value);
+fn merge_capabilities(all: &mut Value, other: Value) {
+    match (all, other) {
+        (Value::Object(all), Value::Object(other)) => {
+            for (name, value) in other {
+                merge_capabilities(all.entry(name).or_insert(Value::Null), value);
             }
         }
-        (all @ (Value::Null | Value::Bool(false)), own) if !own.is_null() => *all = own,
+        (all @ (Value::Null | Value::Bool(false)), other) if !other.is_null() => *all = other,
         _ => {}
     }
 }
 
 /// Sets `instructions`. With several servers, each server's text gets its name as a heading.
-fn instructions(told: &[(&str, Fields)], result: &mut Fields) {
-    let said = told.iter().filter_map(|(server, result)| Some((server, result.text("instructions")?)));
-    let said: Vec<_> = said.filter(|(_, text)| !text.is_empty()).collect();
-    let text = match &said[..] {
+fn merge_instructions(results: &[(&str, Fields)], result: &mut Fields) {
+    let texts = results.iter().filter_map(|(server, result)| Some((server, result.text("instructions")?)));
+    let texts: Vec<_> = texts.filter(|(_, text)| !text.is_empty()).collect();
+    let text = match &texts[..] {
         [] => return,
-        [(_, text)] if told.len() == 1 => text.clone(),
+        [(_, text)] if results.len() == 1 => text.clone(),
         several => several
             .iter()
             .map(|(server, text)| format!("# {server}\n{text}"))
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn what_one_can_do_all_can() {
-        let told = [
+        let results = [
             (
                 "a",
                 fields(
@@ -161,7 +161,7 @@ mod tests {
             ),
             ("c", fields("{}")),
         ];
-        let result = initialized("2025-11-25", &told);
+        let result = initialize_result("2025-11-25", &results);
         let value: Value = serde_json::to_value(&result).unwrap();
         let want = json!({"tools": {"listChanged": true}, "logging": {}, "resources": {"subscribe": true}});
         assert_eq!(value["capabilities"], want);
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_list_is_as_fresh_and_as_public_as_its_parts() {
-        let naming = Naming { server: "a".to_owned(), place: 0, is_prefixed: true, is_plain: false };
+        let naming = Naming { server: "a".to_owned(), index: 0, is_prefixed: true, is_passthrough: false };
         let page = |text: &str| Page::read("tools/list", &fields(text), &naming, |name| name != "hidden");
         let (long, short) = (
             page(r#"{"tools":[{"name":"x"},{"name":"hidden"}],"ttlMs":9000,"cacheScope":"public"}"#),
@@ -182,8 +182,8 @@ mod tests {
             (vec![long.clone(), short], true,  r#"{"tools":[{"name":"a__x"},{"name":"a__y"}],"resultType":"complete","ttlMs":500,"cacheScope":"private"}"#),
             (vec![long],                false, r#"{"tools":[{"name":"a__x"}],"resultType":"complete","ttlMs":0,"cacheScope":"public"}"#),
         ];
-        for (pages, is_whole, want) in rows {
-            let result = listed("tools/list", pages, (true, is_whole));
+        for (pages, is_complete, want) in rows {
+            let result = merge_pages("tools/list", pages, (true, is_complete));
             assert_eq!(serde_json::to_string(&result).unwrap(), want);
         }
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::fault::Fault;
+use super::error::JsonRpcError;
 use super::fields::{Fields, raw};
 
 /// A validated JSON-RPC message. Unknown members are preserved.
@@ -28,52 +28,57 @@ pub enum Kind {
         method: String,
     },
     /// A response to a request.
-    Answer,
+    Response,
 }
 
 impl Message {
     /// Parses and validates a message.
-    pub fn read(body: &[u8]) -> Result<Self, Fault> {
+    pub fn read(body: &[u8]) -> Result<Self, JsonRpcError> {
         if body.trim_ascii_start().first() == Some(&b'[') {
-            return Err(Fault::invalid("JSON-RPC batches are not supported; send one message per request"));
+            return Err(JsonRpcError::invalid(
+                "JSON-RPC batches are not supported; send one message per request",
+            ));
         }
         let fields: Fields = serde_json::from_slice(body).map_err(|error| match error.classify() {
             serde_json::error::Category::Data => {
-                Fault::invalid(format!("a message must be a JSON object: {error}"))
+                JsonRpcError::invalid(format!("a message must be a JSON object: {error}"))
             }
             serde_json::error::Category::Io
             | serde_json::error::Category::Syntax
-            | serde_json::error::Category::Eof => Fault::unreadable(format!("Parse error: {error}")),
+            | serde_json::error::Category::Eof => JsonRpcError::parse_error(format!("Parse error: {error}")),
         })?;
         if fields.text("jsonrpc").as_deref() != Some("2.0") {
-            return Err(Fault::invalid("`jsonrpc` must be \"2.0\""));
+            return Err(JsonRpcError::invalid("`jsonrpc` must be \"2.0\""));
         }
         let is_id = |id: &RawValue| {
             id.get().starts_with(['"', '-']) || id.get().starts_with(|c: char| c.is_ascii_digit())
         };
         // The error response to an unparsable request has a null ID.
-        let is_lost = fields.get("error").is_some() && fields.get("method").is_none();
+        let is_error_response = fields.get("error").is_some() && fields.get("method").is_none();
         let has_id = match fields.get("id") {
-            Some(id) if is_lost && id.get() == "null" => true,
-            Some(id) if !is_id(id) => return Err(Fault::invalid("`id` must be a string or a number")),
+            Some(id) if is_error_response && id.get() == "null" => true,
+            Some(id) if !is_id(id) => return Err(JsonRpcError::invalid("`id` must be a string or a number")),
             id => id.is_some(),
         };
         let kind = match (fields.get("method"), has_id) {
-            (None, true) if fields.get("result").is_some() != fields.get("error").is_some() => Kind::Answer,
-            (None, _) => return Err(Fault::invalid("expected `method`, or `id` with `result` or `error`")),
+            (None, true) if fields.get("result").is_some() != fields.get("error").is_some() => Kind::Response,
+            (None, _) => {
+                return Err(JsonRpcError::invalid("expected `method`, or `id` with `result` or `error`"));
+            }
             (Some(_), has_id) => {
-                let method =
-                    fields.text("method").ok_or_else(|| Fault::invalid("`method` must be a string"))?;
+                let method = fields
+                    .text("method")
+                    .ok_or_else(|| JsonRpcError::invalid("`method` must be a string"))?;
                 if has_id { Kind::Request { method } } else { Kind::Notification { method } }
             }
         };
         let params = match fields.get("params") {
             Some(params) if params.get() != "null" => Fields::read(params)
-                .ok_or_else(|| Fault::invalid("`params` must be an object without duplicate keys"))?,
+                .ok_or_else(|| JsonRpcError::invalid("`params` must be an object without duplicate keys"))?,
             Some(_) | None => Fields::default(),
         };
-        if let Some(name) = fields.names().chain(params.names()).find(|name| is_misspelt(name)) {
-            return Err(Fault::invalid(format!("`{name}` has the wrong letter case")));
+        if let Some(name) = fields.names().chain(params.names()).find(|name| has_wrong_case(name)) {
+            return Err(JsonRpcError::invalid(format!("`{name}` has the wrong letter case")));
         }
         Ok(Self { fields, kind })
     }
@@ -97,7 +102,7 @@ impl Message {
     pub fn method(&self) -> &str {
         match &self.kind {
             Kind::Request { method } | Kind::Notification { method } => method,
-            Kind::Answer => "",
+            Kind::Response => "",
         }
     }
 
@@ -127,7 +132,7 @@ impl Message {
     }
 
     /// The `result` of a success response.
-    pub fn outcome(&self) -> Option<Fields> {
+    pub fn result_fields(&self) -> Option<Fields> {
         self.fields.object("result")
     }
 
@@ -149,9 +154,9 @@ impl Message {
 
 /// Whether `name` differs only in case from a member that the gateway inspects. Some servers match names
 /// case-insensitively, and could see a different value than the gateway checked.
-fn is_misspelt(name: &str) -> bool {
-    const LOOKED_AT: [&str; 8] = ["id", "method", "params", "name", "uri", "ref", "taskId", "_meta"];
-    LOOKED_AT.iter().any(|known| known.eq_ignore_ascii_case(name) && *known != name)
+fn has_wrong_case(name: &str) -> bool {
+    const INSPECTED: [&str; 8] = ["id", "method", "params", "name", "uri", "ref", "taskId", "_meta"];
+    INSPECTED.iter().any(|known| known.eq_ignore_ascii_case(name) && *known != name)
 }
 
 /// Whether two IDs are equal as JSON values, regardless of escaping.
@@ -173,9 +178,9 @@ mod tests {
             (r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#,                     request("ping")),
             (r#"{"jsonrpc":"2.0","id":"a","method":"ping","params":null}"#,     request("ping")),
             (r#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#,       notification("notifications/initialized")),
-            (r#"{"jsonrpc":"2.0","id":1,"result":{}}"#,                         Ok(Kind::Answer)),
-            (r#"{"jsonrpc":"2.0","id":1,"error":{"code":-1,"message":"no"}}"#,  Ok(Kind::Answer)),
-            (r#"{"jsonrpc":"2.0","id":null,"error":{"code":-1,"message":"no"}}"#, Ok(Kind::Answer)),
+            (r#"{"jsonrpc":"2.0","id":1,"result":{}}"#,                         Ok(Kind::Response)),
+            (r#"{"jsonrpc":"2.0","id":1,"error":{"code":-1,"message":"no"}}"#,  Ok(Kind::Response)),
+            (r#"{"jsonrpc":"2.0","id":null,"error":{"code":-1,"message":"no"}}"#, Ok(Kind::Response)),
             (r#"[{"jsonrpc":"2.0","id":1,"method":"ping"}]"#,                   Err(-32_600)),
             (r#"{"id":1,"method":"ping"}"#,                                     Err(-32_600)),
             (r#"{"jsonrpc":"2.0","id":null,"method":"ping"}"#,                  Err(-32_600)),

@@ -8,18 +8,18 @@
 //! client ◀ Relay ─── Naming::rewrite_for_client ── server     merge: combines the results of several servers
 //! ```
 
-mod fault;
+mod error;
+mod event_cursor;
 mod fields;
-mod marks;
 mod merge;
 mod message;
 mod naming;
 mod relay;
 
-pub use fault::{Fault, REFUSED, UNKNOWN_METHOD};
+pub use error::{JsonRpcError, REFUSED, UNKNOWN_METHOD};
+pub use event_cursor::EventCursor;
 pub use fields::Fields;
-pub use marks::Marks;
-pub use merge::{Page, discovered, initialized, listed};
+pub use merge::{Page, discover_result, initialize_result, merge_pages};
 pub use message::{Kind, Message, is_same_id};
 pub use naming::{Naming, Subject};
 pub use relay::{ACKNOWLEDGED, Block, LISTEN, Reader, Relay};
@@ -33,7 +33,7 @@ pub const CLIENT_META: &str = "io.modelcontextprotocol/clientInfo";
 /// The newest version, and the first without sessions.
 pub const STATELESS: &str = "2026-07-28";
 /// The supported versions that use sessions, newest first.
-pub const WITH_SESSIONS: [&str; 3] = ["2025-11-25", "2025-06-18", "2025-03-26"];
+pub const SESSION_VERSIONS: [&str; 3] = ["2025-11-25", "2025-06-18", "2025-03-26"];
 
 /// Whether a protocol version is stateless. Versions are dates, so they compare as strings.
 pub fn is_stateless(version: &str) -> bool {
@@ -41,7 +41,7 @@ pub fn is_stateless(version: &str) -> bool {
 }
 
 /// The result member that contains the entries of a list method, or `None` for other methods.
-pub fn list_of(method: &str) -> Option<&'static str> {
+pub fn list_member(method: &str) -> Option<&'static str> {
     match method {
         "tools/list" => Some("tools"),
         "prompts/list" => Some("prompts"),

@@ -3,13 +3,13 @@
 use serde_json::value::RawValue;
 
 use super::fields::{Fields, raw};
-use super::list_of;
+use super::list_member;
 use super::message::{Kind, Message};
 
 /// Separates the server name from a tool name, prompt name or task ID.
-const BETWEEN: &str = "__";
+const SEPARATOR: &str = "__";
 /// The URI scheme of MCP Apps resources. It must be preserved, because hosts recognize these resources by it.
-const PAGE: &str = "ui://";
+const UI_SCHEME: &str = "ui://";
 /// The `_meta` key that identifies the task to which a message belongs.
 const TASK_META: &str = "io.modelcontextprotocol/related-task";
 
@@ -32,11 +32,11 @@ pub struct Naming {
     /// The server's name.
     pub server: String,
     /// The server's index in the route.
-    pub place: usize,
+    pub index: usize,
     /// Tool and prompt names are prefixed with the server's name.
     pub is_prefixed: bool,
     /// The route has only this server and uses no prefix, so nothing is rewritten.
-    pub is_plain: bool,
+    pub is_passthrough: bool,
 }
 
 impl Subject {
@@ -50,8 +50,8 @@ impl Subject {
                 params.text("uri").map(Self::Resource)
             }
             "completion/complete" => {
-                let what = params.object("ref")?;
-                what.text("uri").map(Self::Resource).or_else(|| what.text("name").map(Self::Prompt))
+                let reference = params.object("ref")?;
+                reference.text("uri").map(Self::Resource).or_else(|| reference.text("name").map(Self::Prompt))
             }
             "tasks/get" | "tasks/result" | "tasks/cancel" | "tasks/update" => {
                 params.text("taskId").map(Self::Task)
@@ -61,7 +61,7 @@ impl Subject {
     }
 
     /// Whether requests with this method must have a subject.
-    pub fn is_needed(method: &str) -> bool {
+    pub fn is_required(method: &str) -> bool {
         matches!(method, "tools/call" | "prompts/get" | "resources/read")
     }
 
@@ -76,20 +76,20 @@ impl Subject {
 impl Naming {
     /// Converts a client-facing subject to the server's form. Returns `None` if it belongs to another server. A server
     /// without a prefix can own any tool.
-    pub fn inner(&self, subject: &Subject) -> Option<Subject> {
-        if self.is_plain {
+    pub fn server_subject(&self, subject: &Subject) -> Option<Subject> {
+        if self.is_passthrough {
             return Some(subject.clone());
         }
-        let after = |text: &str, between: &str| {
-            Some(text.strip_prefix(&self.server)?.strip_prefix(between)?.to_owned())
+        let after = |text: &str, separator: &str| {
+            Some(text.strip_prefix(&self.server)?.strip_prefix(separator)?.to_owned())
         };
-        let name = |text: &String| if self.is_prefixed { after(text, BETWEEN) } else { Some(text.clone()) };
+        let name = |text: &String| if self.is_prefixed { after(text, SEPARATOR) } else { Some(text.clone()) };
         match subject {
             Subject::Tool(text) => name(text).map(Subject::Tool),
             Subject::Prompt(text) => name(text).map(Subject::Prompt),
-            Subject::Task(text) => after(text, BETWEEN).map(Subject::Task),
-            Subject::Resource(text) => match text.strip_prefix(PAGE) {
-                Some(rest) => after(rest, "/").map(|rest| format!("{PAGE}{rest}")),
+            Subject::Task(text) => after(text, SEPARATOR).map(Subject::Task),
+            Subject::Resource(text) => match text.strip_prefix(UI_SCHEME) {
+                Some(rest) => after(rest, "/").map(|rest| format!("{UI_SCHEME}{rest}")),
                 None => after(text, "+"),
             }
             .map(Subject::Resource),
@@ -97,52 +97,53 @@ impl Naming {
     }
 
     /// Replaces the subject of a request with the server's form of it.
-    pub fn inward(&self, message: &mut Message, inner: &Subject) {
-        if self.is_plain {
+    pub fn rewrite_for_server(&self, message: &mut Message, subject: &Subject) {
+        if self.is_passthrough {
             return;
         }
-        let place = match inner {
+        let member = match subject {
             Subject::Tool(_) | Subject::Prompt(_) => "name",
             Subject::Resource(_) => "uri",
             Subject::Task(_) => "taskId",
         };
         if message.method() == "completion/complete" {
-            message.edit_params(|params| params.edit("ref", |what| what.set(place, inner.text())));
+            message
+                .edit_params(|params| params.edit("ref", |reference| reference.set(member, subject.text())));
         } else {
-            message.edit_params(|params| params.set(place, inner.text()));
+            message.edit_params(|params| params.set(member, subject.text()));
         }
     }
 
     /// Rewrites a server's message to use client-facing names and IDs. For a response, `request_method` is the method
     /// of its request.
-    pub fn outward(&self, message: &mut Message, asked: &str) {
-        if self.is_plain {
+    pub fn rewrite_for_client(&self, message: &mut Message, request_method: &str) {
+        if self.is_passthrough {
             return;
         }
         match message.kind() {
-            Kind::Answer => message.edit_result(|result| self.result(asked, result)),
+            Kind::Response => message.edit_result(|result| self.rewrite_result(request_method, result)),
             Kind::Request { .. } => {
-                if let Some(id) = message.id().map(|id| self.outer_id(id)) {
+                if let Some(id) = message.id().map(|id| self.client_id(id)) {
                     message.set_id(&id);
                 }
                 message.edit_params(|params| {
                     params.edit("_meta", |meta| {
-                        if let Some(token) = meta.get("progressToken").map(|token| self.outer_id(token)) {
+                        if let Some(token) = meta.get("progressToken").map(|token| self.client_id(token)) {
                             meta.set("progressToken", &token);
                         }
-                        self.related_task(meta);
+                        self.rewrite_related_task(meta);
                     });
                 });
             }
             Kind::Notification { method } => match method.as_str() {
                 "notifications/resources/updated" => {
-                    message.edit_params(|params| params.edit_text("uri", |uri| self.uri(uri)));
+                    message.edit_params(|params| params.edit_text("uri", |uri| self.client_uri(uri)));
                 }
                 "notifications/tasks/status" | "notifications/tasks" => {
-                    message.edit_params(|params| params.edit_text("taskId", |id| self.task(id)));
+                    message.edit_params(|params| params.edit_text("taskId", |id| self.client_task_id(id)));
                 }
                 "notifications/cancelled" => message.edit_params(|params| {
-                    if let Some(id) = params.get("requestId").map(|id| self.outer_id(id)) {
+                    if let Some(id) = params.get("requestId").map(|id| self.client_id(id)) {
                         params.set("requestId", &id);
                     }
                 }),
@@ -162,81 +163,82 @@ impl Naming {
     }
 
     /// Rewrites a list entry to use client-facing names.
-    pub fn entry(&self, method: &str, entry: &mut Fields) {
-        if self.is_plain {
+    pub fn rewrite_entry(&self, method: &str, entry: &mut Fields) {
+        if self.is_passthrough {
             return;
         }
         match method {
             "tools/list" => {
-                entry.edit_text("name", |name| self.name(name));
+                entry.edit_text("name", |name| self.client_name(name));
                 entry.edit("_meta", |meta| {
-                    meta.edit("ui", |page| page.edit_text("resourceUri", |uri| self.uri(uri)));
-                    meta.edit_text("ui/resourceUri", |uri| self.uri(uri));
+                    meta.edit("ui", |page| page.edit_text("resourceUri", |uri| self.client_uri(uri)));
+                    meta.edit_text("ui/resourceUri", |uri| self.client_uri(uri));
                 });
             }
-            "prompts/list" => entry.edit_text("name", |name| self.name(name)),
-            "resources/templates/list" => entry.edit_text("uriTemplate", |uri| self.uri(uri)),
-            _ => entry.edit_text("uri", |uri| self.uri(uri)),
+            "prompts/list" => entry.edit_text("name", |name| self.client_name(name)),
+            "resources/templates/list" => entry.edit_text("uriTemplate", |uri| self.client_uri(uri)),
+            _ => entry.edit_text("uri", |uri| self.client_uri(uri)),
         }
     }
 
     /// Splits the ID of a client's response into the server index and the server's request ID.
-    pub fn inner_id(id: &RawValue) -> Option<(usize, Box<RawValue>)> {
+    pub fn server_id(id: &RawValue) -> Option<(usize, Box<RawValue>)> {
         let text: String = serde_json::from_str(id.get()).ok()?;
-        let (place, id) = text.split_once(':')?;
+        let (index, id) = text.split_once(':')?;
         let id = RawValue::from_string(id.to_owned()).ok()?;
-        Some((place.parse().ok()?, id))
+        Some((index.parse().ok()?, id))
     }
 
-    fn outer_id(&self, id: &RawValue) -> Box<RawValue> {
-        raw(&format!("{}:{id}", self.place))
+    fn client_id(&self, id: &RawValue) -> Box<RawValue> {
+        raw(&format!("{}:{id}", self.index))
     }
 
-    fn name(&self, name: &str) -> String {
-        if self.is_prefixed { format!("{}{BETWEEN}{name}", self.server) } else { name.to_owned() }
+    fn client_name(&self, name: &str) -> String {
+        if self.is_prefixed { format!("{}{SEPARATOR}{name}", self.server) } else { name.to_owned() }
     }
 
-    fn task(&self, id: &str) -> String {
-        format!("{}{BETWEEN}{id}", self.server)
+    fn client_task_id(&self, id: &str) -> String {
+        format!("{}{SEPARATOR}{id}", self.server)
     }
 
-    fn uri(&self, uri: &str) -> String {
-        match uri.strip_prefix(PAGE) {
-            Some(rest) => format!("{PAGE}{}/{rest}", self.server),
+    fn client_uri(&self, uri: &str) -> String {
+        match uri.strip_prefix(UI_SCHEME) {
+            Some(rest) => format!("{UI_SCHEME}{}/{rest}", self.server),
             None => format!("{}+{uri}", self.server),
         }
     }
 
-    fn result(&self, asked: &str, result: &mut Fields) {
-        result.edit("_meta", |meta| self.related_task(meta));
-        if let Some(member) = list_of(asked) {
-            return result.edit_each(member, |entry| self.entry(asked, entry));
+    fn rewrite_result(&self, request_method: &str, result: &mut Fields) {
+        result.edit("_meta", |meta| self.rewrite_related_task(meta));
+        if let Some(member) = list_member(request_method) {
+            return result.edit_each(member, |entry| self.rewrite_entry(request_method, entry));
         }
-        match asked {
+        match request_method {
             "tools/call" | "tasks/result" => {
-                result.edit_each("content", |block| self.block(block));
-                result.edit("task", |task| task.edit_text("taskId", |id| self.task(id)));
-                result.edit_text("taskId", |id| self.task(id));
+                result.edit_each("content", |block| self.rewrite_block(block));
+                result.edit("task", |task| task.edit_text("taskId", |id| self.client_task_id(id)));
+                result.edit_text("taskId", |id| self.client_task_id(id));
             }
-            "tasks/get" | "tasks/cancel" => result.edit_text("taskId", |id| self.task(id)),
+            "tasks/get" | "tasks/cancel" => result.edit_text("taskId", |id| self.client_task_id(id)),
             "prompts/get" => result.edit_each("messages", |message| {
-                message.edit_each("content", |block| self.block(block));
+                message.edit_each("content", |block| self.rewrite_block(block));
             }),
             "resources/read" => {
-                result.edit_each("contents", |contents| contents.edit_text("uri", |uri| self.uri(uri)));
+                result
+                    .edit_each("contents", |contents| contents.edit_text("uri", |uri| self.client_uri(uri)));
             }
             _ => {}
         }
     }
 
     /// Rewrites a content block, which can link to a resource or embed one.
-    fn block(&self, block: &mut Fields) {
-        block.edit_text("uri", |uri| self.uri(uri));
-        block.edit("resource", |resource| resource.edit_text("uri", |uri| self.uri(uri)));
+    fn rewrite_block(&self, block: &mut Fields) {
+        block.edit_text("uri", |uri| self.client_uri(uri));
+        block.edit("resource", |resource| resource.edit_text("uri", |uri| self.client_uri(uri)));
     }
 
-    fn related_task(&self, meta: &mut Fields) {
-        meta.edit(TASK_META, |task| task.edit_text("taskId", |id| self.task(id)));
+    fn rewrite_related_task(&self, meta: &mut Fields) {
+        meta.edit(TASK_META, |task| task.edit_text("taskId", |id| self.client_task_id(id)));
     }
 }
 
@@ -245,7 +247,7 @@ mod tests {
     use super::*;
 
     const FILES: fn(bool) -> Naming =
-        |is_prefixed| Naming { server: "files".to_owned(), place: 1, is_prefixed, is_plain: false };
+        |is_prefixed| Naming { server: "files".to_owned(), index: 1, is_prefixed, is_passthrough: false };
 
     #[test]
     fn names_lead_back_to_their_server() {
@@ -264,7 +266,7 @@ mod tests {
             (uri("file:///etc/hosts"),          None,                         true),
         ];
         for (outside, inside, is_prefixed) in rows {
-            assert_eq!(FILES(is_prefixed).inner(&outside), inside, "{outside:?}");
+            assert_eq!(FILES(is_prefixed).server_subject(&outside), inside, "{outside:?}");
         }
     }
 
@@ -288,7 +290,7 @@ mod tests {
         for (asked, inside, outside) in rows {
             let whole = |text: &str| text.replacen('{', r#"{"jsonrpc":"2.0","#, 1);
             let mut message = Message::read(whole(inside).as_bytes()).unwrap();
-            FILES(true).outward(&mut message, asked);
+            FILES(true).rewrite_for_client(&mut message, asked);
             assert_eq!(String::from_utf8(message.to_json()).unwrap(), whole(outside));
         }
     }
@@ -297,9 +299,9 @@ mod tests {
     fn an_answer_finds_the_server_that_asked() {
         for id in ["7", "\"a:b\"", "\"\\\"\""] {
             let id = RawValue::from_string(id.to_owned()).unwrap();
-            let (place, back) = Naming::inner_id(&FILES(true).outer_id(&id)).unwrap();
+            let (place, back) = Naming::server_id(&FILES(true).client_id(&id)).unwrap();
             assert_eq!((place, back.get()), (1, id.get()));
         }
-        assert!(Naming::inner_id(&raw("7")).is_none());
+        assert!(Naming::server_id(&raw("7")).is_none());
     }
 }

@@ -2,8 +2,8 @@
 
 use std::io::Write as _;
 
-use super::marks::Marks;
-use super::merge::as_stateless;
+use super::event_cursor::EventCursor;
+use super::merge::add_stateless_fields;
 use super::message::{Kind, Message};
 use super::naming::Naming;
 use crate::error::Malformed;
@@ -88,60 +88,65 @@ pub struct Relay {
     reader: Reader,
     naming: Naming,
     /// The method and ID of the request that the stream responds to, or `None` for a server-initiated stream.
-    asked: Option<(String, Box<RawValue>)>,
+    request: Option<(String, Box<RawValue>)>,
     /// The client is stateless, but the server uses sessions.
     becomes_stateless: bool,
     /// The client wants the server's log notifications.
-    hears_log: bool,
+    wants_logs: bool,
     /// The ID of a stateless client's subscription.
     subscription: Option<Box<RawValue>>,
     /// The server has sent a `list_changed` notification.
-    pub has_changed: bool,
+    pub list_changed: bool,
     /// The number of progress notifications received.
     pub progress: u64,
 }
 
 impl Relay {
     /// Creates a relay for one stream.
-    pub fn new(naming: Naming, asked: Option<(String, Box<RawValue>)>) -> Self {
+    pub fn new(naming: Naming, request: Option<(String, Box<RawValue>)>) -> Self {
         Self {
             reader: Reader::default(),
             naming,
-            asked,
+            request,
             becomes_stateless: false,
-            hears_log: false,
+            wants_logs: false,
             subscription: None,
             progress: 0,
-            has_changed: false,
+            list_changed: false,
         }
     }
 
     /// Configures conversion from a server with sessions to a stateless client.
     #[must_use]
-    pub fn becoming_stateless(self, becomes_stateless: bool, hears_log: bool) -> Self {
-        Self { becomes_stateless, hears_log, ..self }
+    pub fn with_stateless_client(self, becomes_stateless: bool, wants_logs: bool) -> Self {
+        Self { becomes_stateless, wants_logs, ..self }
     }
 
     /// Sets the subscription ID, which is the ID of a stateless client's listen request to a server with sessions.
     #[must_use]
-    pub fn subscribed(self, id: Box<RawValue>) -> Self {
+    pub fn with_subscription(self, id: Box<RawValue>) -> Self {
         Self { subscription: Some(id), ..self }
     }
 
     /// Whether all messages are forwarded unchanged.
-    pub fn changes_nothing(&self) -> bool {
-        self.naming.is_plain && !self.becomes_stateless && self.subscription.is_none()
+    pub fn is_passthrough(&self) -> bool {
+        self.naming.is_passthrough && !self.becomes_stateless && self.subscription.is_none()
     }
 
     /// Processes a chunk and appends the output for the client to `out`.
-    pub fn feed(&mut self, chunk: &[u8], marks: &mut Marks, out: &mut Vec<u8>) -> Result<(), Malformed> {
+    pub fn feed(
+        &mut self,
+        chunk: &[u8],
+        cursor: &mut EventCursor,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Malformed> {
         for Block { id, retry, data } in self.reader.feed(chunk)? {
             let id = id.map(|id| {
-                if self.naming.is_plain {
+                if self.naming.is_passthrough {
                     return id;
                 }
-                marks.heard.insert(self.naming.place, id);
-                marks.write()
+                cursor.last_ids.insert(self.naming.index, id);
+                cursor.encode()
             });
             if data.is_empty() {
                 Block { id, retry, data }.write(out);
@@ -155,20 +160,21 @@ impl Relay {
     /// Rewrites one message for the client, or returns `None` to drop it. An unparsable message is forwarded unchanged.
     pub fn message(&mut self, data: Vec<u8>) -> Option<Vec<u8>> {
         let Ok(mut message) = Message::read(&data) else { return Some(data) };
-        let asked = self.asked.as_ref().map_or("", |(method, _)| method);
-        self.has_changed |= message.method().ends_with("/list_changed");
+        let request_method = self.request.as_ref().map_or("", |(method, _)| method);
+        self.list_changed |= message.method().ends_with("/list_changed");
         self.progress += u64::from(message.method() == "notifications/progress");
-        if self.changes_nothing() {
+        if self.is_passthrough() {
             return Some(data);
         }
-        if asked == LISTEN && (*message.kind() == Kind::Answer || message.method() == ACKNOWLEDGED) {
+        if request_method == LISTEN && (*message.kind() == Kind::Response || message.method() == ACKNOWLEDGED)
+        {
             // The subscription spans several servers: it is already acknowledged, and outlives this stream.
             return None;
         }
-        if self.becomes_stateless && !self.hears_log && message.method() == "notifications/message" {
+        if self.becomes_stateless && !self.wants_logs && message.method() == "notifications/message" {
             return None;
         }
-        self.naming.outward(&mut message, asked);
+        self.naming.rewrite_for_client(&mut message, request_method);
         if let Some(id) = &self.subscription {
             let mut params = message.params();
             let mut meta = params.object("_meta").unwrap_or_default();
@@ -177,7 +183,7 @@ impl Relay {
             message.set_params(&params);
         }
         if self.becomes_stateless {
-            message.edit_result(|result| as_stateless(asked, result));
+            message.edit_result(|result| add_stateless_fields(request_method, result));
         }
         Some(message.to_json())
     }
@@ -200,11 +206,12 @@ mod tests {
             "id: a2.2\nevent: message\ndata: {\"jsonrpc\":\"2.0\",\"id\":\"2:3\",\"method\":\"ping\"}\n\n",
             "event: message\ndata: {\"jsonrpc\":\"2.0\",\"id\":\"a\",\"result\":{}}\n\n",
         );
-        let naming = Naming { server: "x".to_owned(), place: 2, is_prefixed: true, is_plain: false };
+        let naming = Naming { server: "x".to_owned(), index: 2, is_prefixed: true, is_passthrough: false };
         for size in [1, 2, 7, stream.len()] {
             let id = RawValue::from_string("\"a\"".to_owned()).unwrap();
             let mut relay = Relay::new(naming.clone(), Some(("tools/call".to_owned(), id)));
-            let (mut out, mut marks) = (Vec::new(), Marks { is_answer: true, ..Marks::default() });
+            let (mut out, mut marks) =
+                (Vec::new(), EventCursor { is_response: true, ..EventCursor::default() });
             for chunk in stream.as_bytes().chunks(size) {
                 relay.feed(chunk, &mut marks, &mut out).unwrap();
             }

@@ -7,16 +7,16 @@ use serde::Deserialize;
 use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde_json::{Value, json};
 
-use super::tokens::{self, Groqs, OpenAiTokens};
-use super::{Fate, Watch, written};
+use super::tokens::{self, GroqMetadata, OpenAiTokens};
+use super::{EventAction, StreamObserver, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
 use crate::canonical::Usage;
 use crate::endpoint::Dialect;
 use crate::error::ApiError;
 use crate::framing::sse::Event;
 use crate::modalities;
-use crate::seen::Seen;
-use crate::terms::Word;
+use crate::stats::ResponseStats;
+use crate::terms::TermValue;
 use crate::wire::Wire;
 
 /// The data of the terminal event.
@@ -39,7 +39,7 @@ pub(crate) enum UsageChunk {
 }
 
 /// Observes a chat or legacy completions stream.
-pub(crate) struct WatchChoices {
+pub(crate) struct ChoicesObserver {
     kind: Kind,
     usage_chunk: UsageChunk,
     /// Copied from the first chunk that has an ID, for use in chunks that the gateway generates.
@@ -50,12 +50,12 @@ pub(crate) struct WatchChoices {
     finished: u128,
 }
 
-impl WatchChoices {
+impl ChoicesObserver {
     pub(crate) fn new(kind: Kind, usage_chunk: UsageChunk) -> Self {
         Self { kind, usage_chunk, id: String::new(), created: 0, started: 0, finished: 0 }
     }
 
-    fn chunk(&self, seen: &Seen, choices: &Value) -> Value {
+    fn chunk(&self, stats: &ResponseStats, choices: &Value) -> Value {
         json!({
             "id": self.id,
             "object": match self.kind {
@@ -63,7 +63,7 @@ impl WatchChoices {
                 Kind::Completions => "text_completion",
             },
             "created": self.created,
-            "model": seen.response_model,
+            "model": stats.response_model,
             "choices": choices,
         })
     }
@@ -79,15 +79,15 @@ impl WatchChoices {
     }
 }
 
-impl Watch for WatchChoices {
-    fn observe(&mut self, event: &Event<'_>, seen: &mut Seen) -> Fate {
+impl StreamObserver for ChoicesObserver {
+    fn observe(&mut self, event: &Event<'_>, stats: &mut ResponseStats) -> EventAction {
         if *event.data == *DONE {
-            seen.complete = true;
-            return Fate::Pass;
+            stats.complete = true;
+            return EventAction::Pass;
         }
         let Ok(chunk) = serde_json::from_slice::<Chunk<'_>>(&event.data) else {
-            seen.count_unread(&event.data);
-            return Fate::Pass;
+            stats.record_unparsed(&event.data);
+            return EventAction::Pass;
         };
         if self.id.is_empty() {
             self.id.push_str(&chunk.id);
@@ -95,32 +95,34 @@ impl Watch for WatchChoices {
         }
         self.started |= chunk.choices.started;
         self.finished |= chunk.choices.finished;
-        seen.written = self.all_finished();
-        seen.has_other_output |= chunk.choices.has_audio;
-        let bears_usage = chunk.bears_usage();
-        let fate = match self.usage_chunk {
-            UsageChunk::Hidden if bears_usage && chunk.choices.is_empty_list && !chunk.error.0 => Fate::Hide,
-            UsageChunk::Hidden | UsageChunk::Shown => Fate::Pass,
+        stats.stopped = self.all_finished();
+        stats.has_other_output |= chunk.choices.has_audio;
+        let has_usage = chunk.has_usage();
+        let action = match self.usage_chunk {
+            UsageChunk::Hidden if has_usage && chunk.choices.is_empty_list && !chunk.error.0 => {
+                EventAction::Hide
+            }
+            UsageChunk::Hidden | UsageChunk::Shown => EventAction::Pass,
         };
-        chunk.note(seen);
-        if bears_usage {
-            modalities::note(Wire::ChatCompletions, &event.data, seen);
+        chunk.record(stats);
+        if has_usage {
+            modalities::record(Wire::ChatCompletions, &event.data, stats);
         }
         if chunk.error.0 {
-            seen.fail(|| ApiError::of_event(&event.data));
+            stats.fail(|| ApiError::from_event(&event.data));
         }
-        fate
+        action
     }
 
     fn missing_end(&self) -> Option<Bytes> {
-        self.all_finished().then(|| written("", DONE))
+        self.all_finished().then(|| encode_event("", DONE))
     }
 
     fn error(&self, error: &ApiError, request_id: &str) -> Bytes {
-        written("", &error.render(Dialect::OpenAi, request_id))
+        encode_event("", &error.render(Dialect::OpenAi, request_id))
     }
 
-    fn landing(&self, usage: &Usage, seen: &Seen) -> Bytes {
+    fn truncation_events(&self, usage: &Usage, stats: &ResponseStats) -> Bytes {
         let choices: Vec<_> = self
             .open_choices()
             .map(|index| match self.kind {
@@ -134,15 +136,15 @@ impl Watch for WatchChoices {
             .collect();
         let mut events = Vec::new();
         if !choices.is_empty() {
-            let chunk = self.chunk(seen, &choices.into());
-            events.extend_from_slice(&written("", chunk.to_string().as_bytes()));
+            let chunk = self.chunk(stats, &choices.into());
+            events.extend_from_slice(&encode_event("", chunk.to_string().as_bytes()));
         }
         if self.usage_chunk == UsageChunk::Shown {
-            let mut chunk = self.chunk(seen, &json!([]));
-            chunk["usage"] = tokens::of_choices(usage);
-            events.extend_from_slice(&written("", chunk.to_string().as_bytes()));
+            let mut chunk = self.chunk(stats, &json!([]));
+            chunk["usage"] = tokens::completions_usage(usage);
+            events.extend_from_slice(&encode_event("", chunk.to_string().as_bytes()));
         }
-        events.extend_from_slice(&written("", DONE));
+        events.extend_from_slice(&encode_event("", DONE));
         Bytes::from(events)
     }
 }
@@ -159,24 +161,24 @@ pub(super) struct Chunk<'a> {
     #[serde(default)]
     choices: Choices,
     usage: Option<OpenAiTokens>,
-    x_groq: Option<Groqs>,
-    service_tier: Option<Word>,
+    x_groq: Option<GroqMetadata>,
+    service_tier: Option<TermValue>,
     #[serde(default)]
     error: Present,
 }
 
 impl Chunk<'_> {
-    pub(super) fn bears_usage(&self) -> bool {
+    pub(super) fn has_usage(&self) -> bool {
         self.usage.is_some()
     }
 
-    pub(super) fn note(&self, seen: &mut Seen) {
-        seen.answered_by(&self.model);
-        seen.served_at(self.service_tier);
-        seen.count(self.choices.output_bytes);
-        seen.failed |= self.error.0;
+    pub(super) fn record(&self, stats: &mut ResponseStats) {
+        stats.record_model(&self.model);
+        stats.record_tier(self.service_tier);
+        stats.record_output(self.choices.output_bytes);
+        stats.failed |= self.error.0;
         if let Some(usage) = self.usage.or_else(|| self.x_groq?.usage) {
-            seen.usage = Some(usage.usage());
+            stats.usage = Some(usage.usage());
         }
     }
 }
@@ -196,8 +198,8 @@ struct Choices {
 #[derive(Default)]
 struct Choice {
     index: Count,
-    delta: Option<Said>,
-    message: Option<Said>,
+    delta: Option<ChoiceMessage>,
+    message: Option<ChoiceMessage>,
     /// Legacy completions only.
     text: TextBytes,
     finish_reason: Present,
@@ -206,7 +208,7 @@ struct Choice {
 /// A message or a message delta.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Said {
+struct ChoiceMessage {
     content: TextBytes,
     refusal: TextBytes,
     /// Two names for the same text. Some servers send both.
@@ -237,12 +239,13 @@ struct ToolCalls(u64);
 
 impl Choice {
     fn output_bytes(&self) -> u64 {
-        let said = |said: &Option<Said>| said.as_ref().map_or(0, Said::output_bytes);
-        self.text.0 + said(&self.delta) + said(&self.message)
+        let message =
+            |message: &Option<ChoiceMessage>| message.as_ref().map_or(0, ChoiceMessage::output_bytes);
+        self.text.0 + message(&self.delta) + message(&self.message)
     }
 }
 
-impl Said {
+impl ChoiceMessage {
     fn output_bytes(&self) -> u64 {
         let reasoning = self.reasoning.0.max(self.reasoning_content.0);
         let call = self.function_call.as_ref().map_or(0, Call::output_bytes);

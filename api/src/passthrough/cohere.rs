@@ -3,46 +3,46 @@
 use bytes::Bytes;
 use serde::Deserialize;
 
-use super::whole::Part;
-use super::{Fate, Watch, choices, written};
+use super::unstreamed::Part;
+use super::{EventAction, StreamObserver, choices, encode_event};
 use crate::borrowed::{Count, Text, TextBytes};
 use crate::canonical::{StopReason, Usage};
 use crate::dialects;
-use crate::dialects::cohere_chat::{End, EndWritten, UsageRead};
+use crate::dialects::cohere_chat::{MessageEndRead, MessageEndWritten, UsageRead};
 use crate::error::ApiError;
 use crate::framing::sse::Event;
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 
 /// Observes a Cohere chat stream.
 #[derive(Default)]
-pub(crate) struct WatchCohere {
+pub(crate) struct CohereObserver {
     /// The name of the event that closes the open block, and the block's index.
     open: Option<(&'static str, u64)>,
 }
 
-impl Watch for WatchCohere {
-    fn observe(&mut self, event: &Event<'_>, seen: &mut Seen) -> Fate {
-        let Ok(step) = serde_json::from_slice::<Step<'_>>(&event.data) else {
+impl StreamObserver for CohereObserver {
+    fn observe(&mut self, event: &Event<'_>, stats: &mut ResponseStats) -> EventAction {
+        let Ok(parsed) = serde_json::from_slice::<StreamEvent<'_>>(&event.data) else {
             if *event.data != *choices::DONE {
-                seen.count_unread(&event.data);
+                stats.record_unparsed(&event.data);
             }
-            return Fate::Pass;
+            return EventAction::Pass;
         };
-        let index = step.index.0.unwrap_or(0);
-        match &*step.r#type {
+        let index = parsed.index.0.unwrap_or(0);
+        match &*parsed.r#type {
             "content-delta" | "tool-plan-delta" | "tool-call-delta" => {
-                seen.count(step.delta.map_or(0, |delta| delta.message.0));
+                stats.record_output(parsed.delta.map_or(0, |delta| delta.message.0));
             }
             "content-start" => self.open = Some(("content-end", index)),
             "tool-call-start" => self.open = Some(("tool-call-end", index)),
             "content-end" | "tool-call-end" => self.open = None,
-            EndWritten::NAME => {
-                let last: Last<'_> = serde_json::from_slice(&event.data).unwrap_or_default();
-                last.note(seen);
+            MessageEndWritten::NAME => {
+                let last: EndEvent<'_> = serde_json::from_slice(&event.data).unwrap_or_default();
+                last.record(stats);
             }
             _ => {}
         }
-        Fate::Pass
+        EventAction::Pass
     }
 
     fn missing_end(&self) -> Option<Bytes> {
@@ -50,25 +50,25 @@ impl Watch for WatchCohere {
     }
 
     fn error(&self, error: &ApiError, _request_id: &str) -> Bytes {
-        end(&EndWritten::failed(&error.message, error.kind))
+        end(&MessageEndWritten::failed(&error.message, error.kind))
     }
 
-    fn landing(&self, usage: &Usage, _seen: &Seen) -> Bytes {
+    fn truncation_events(&self, usage: &Usage, _stats: &ResponseStats) -> Bytes {
         let close = self.open.map(|(name, index)| {
-            written(name, serde_json::json!({"type": name, "index": index}).to_string().as_bytes())
+            encode_event(name, serde_json::json!({"type": name, "index": index}).to_string().as_bytes())
         });
-        let last = end(&EndWritten::new(StopReason::MaxTokens, *usage));
+        let last = end(&MessageEndWritten::new(StopReason::MaxTokens, *usage));
         Bytes::from([close.unwrap_or_default(), last].concat())
     }
 }
 
-fn end(end: &EndWritten<'_>) -> Bytes {
-    written(EndWritten::NAME, &dialects::written(end))
+fn end(end: &MessageEndWritten<'_>) -> Bytes {
+    encode_event(MessageEndWritten::NAME, &dialects::to_json(end))
 }
 
 /// The fields that are read from every event.
 #[derive(Deserialize)]
-struct Step<'a> {
+struct StreamEvent<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
     #[serde(default)]
@@ -85,25 +85,25 @@ struct Delta {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Last<'a> {
+struct EndEvent<'a> {
     #[serde(borrow)]
-    delta: End<'a>,
+    delta: MessageEndRead<'a>,
 }
 
-impl Last<'_> {
-    fn note(&self, seen: &mut Seen) {
-        seen.written = true;
-        seen.usage = self.delta.usage.map(Usage::from).or(seen.usage);
+impl EndEvent<'_> {
+    fn record(&self, stats: &mut ResponseStats) {
+        stats.stopped = true;
+        stats.usage = self.delta.usage.map(Usage::from).or(stats.usage);
         match self.delta.failure() {
-            Some((kind, message)) => seen.fail(|| ApiError::of_kind(kind, message.to_owned())),
-            None => seen.complete = true,
+            Some((kind, message)) => stats.fail(|| ApiError::from_kind(kind, message.to_owned())),
+            None => stats.complete = true,
         }
     }
 }
 
 /// The metered fields of a complete response.
 #[derive(Deserialize)]
-pub(super) struct Answer {
+pub(super) struct ChatResponse {
     #[serde(default)]
     message: Message,
     usage: Option<UsageRead>,
@@ -129,12 +129,12 @@ struct Function {
     arguments: TextBytes,
 }
 
-impl Answer {
-    pub(super) fn note(&self, seen: &mut Seen) {
+impl ChatResponse {
+    pub(super) fn record(&self, stats: &mut ResponseStats) {
         let Message { tool_plan, content, tool_calls } = &self.message;
-        let said: u64 = content.iter().flatten().map(Part::output_bytes).sum();
-        let asked: u64 = tool_calls.iter().flatten().map(|call| call.function.arguments.0).sum();
-        seen.count(tool_plan.0 + said + asked);
-        seen.usage = self.usage.map(Usage::from);
+        let content_bytes: u64 = content.iter().flatten().map(Part::output_bytes).sum();
+        let argument_bytes: u64 = tool_calls.iter().flatten().map(|call| call.function.arguments.0).sum();
+        stats.record_output(tool_plan.0 + content_bytes + argument_bytes);
+        stats.usage = self.usage.map(Usage::from);
     }
 }

@@ -5,11 +5,11 @@ use serde::Deserialize;
 use crate::borrowed::TextBytes;
 use crate::canonical::Usage;
 use crate::dialects::bedrock_converse::UsageRead;
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 
 /// The metered fields of a response.
 #[derive(Deserialize)]
-pub(super) struct Answer {
+pub(super) struct ConverseResponse {
     output: Option<Output>,
     usage: Option<UsageRead>,
 }
@@ -30,13 +30,13 @@ struct Message {
 #[serde(default, rename_all = "camelCase")]
 struct Block {
     text: TextBytes,
-    reasoning_content: Option<Thought>,
+    reasoning_content: Option<ReasoningContent>,
     tool_use: Option<ToolUse>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Thought {
+struct ReasoningContent {
     reasoning_text: Option<Text>,
 }
 
@@ -52,21 +52,24 @@ struct ToolUse {
     input: TextBytes,
 }
 
-impl Answer {
-    pub(super) fn note(&self, seen: &mut Seen) {
+impl ConverseResponse {
+    pub(super) fn record(&self, stats: &mut ResponseStats) {
         let message = self.output.as_ref().and_then(|output| output.message.as_ref());
-        seen.count(message.iter().flat_map(|message| &message.content).map(Block::output_bytes).sum());
+        stats.record_output(
+            message.iter().flat_map(|message| &message.content).map(Block::output_bytes).sum(),
+        );
         if let Some(usage) = &self.usage {
-            seen.usage = Some(Usage::from(usage));
+            stats.usage = Some(Usage::from(usage));
         }
     }
 }
 
 impl Block {
     fn output_bytes(&self) -> u64 {
-        let thought = self.reasoning_content.as_ref().and_then(|thought| thought.reasoning_text.as_ref());
+        let reasoning =
+            self.reasoning_content.as_ref().and_then(|reasoning| reasoning.reasoning_text.as_ref());
         self.text.0
-            + thought.map_or(0, |thought| thought.text.0)
+            + reasoning.map_or(0, |reasoning| reasoning.text.0)
             + self.tool_use.as_ref().map_or(0, |call| call.input.0)
     }
 }

@@ -4,60 +4,60 @@
 use bytes::Bytes;
 use serde::Deserialize;
 
-use super::{Fate, Watch, written};
+use super::{EventAction, StreamObserver, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
 use crate::canonical::Usage;
 use crate::dialects;
-use crate::dialects::gemini::{AnswerWritten, CandidateWritten, UsageRead, UsageWritten};
+use crate::dialects::gemini::{CandidateWritten, ResponseWritten, UsageRead, UsageWritten};
 use crate::endpoint::Dialect;
 use crate::error::ApiError;
 use crate::framing::sse::Event;
 use crate::modalities;
 use crate::searches;
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// Observes a Gemini stream.
 #[derive(Default)]
-pub(crate) struct WatchGenerated {
+pub(crate) struct GeminiObserver {
     id: String,
     /// Bitsets of the candidates that have started and finished.
-    begun: u128,
+    started: u128,
     finished: u128,
 }
 
 /// Records the stats of a complete response.
-pub(super) fn note(body: &[u8], seen: &mut Seen) -> serde_json::Result<()> {
-    serde_json::from_slice::<Chunk<'_>>(body).map(|answer| answer.note(seen))
+pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> serde_json::Result<()> {
+    serde_json::from_slice::<Chunk<'_>>(body).map(|response| response.record(stats))
 }
 
-impl Watch for WatchGenerated {
-    fn observe(&mut self, event: &Event<'_>, seen: &mut Seen) -> Fate {
+impl StreamObserver for GeminiObserver {
+    fn observe(&mut self, event: &Event<'_>, stats: &mut ResponseStats) -> EventAction {
         let Ok(chunk) = serde_json::from_slice::<Chunk<'_>>(&event.data) else {
-            seen.count_unread(&event.data);
-            return Fate::Pass;
+            stats.record_unparsed(&event.data);
+            return EventAction::Pass;
         };
         if chunk.error.0 {
-            seen.fail(|| ApiError::of_event(&event.data));
+            stats.fail(|| ApiError::from_event(&event.data));
         }
         if self.id.is_empty() {
             self.id.push_str(&chunk.response_id);
         }
         for candidate in chunk.candidates.iter().flatten() {
             let bit = 1_u128.checked_shl(candidate.index()).unwrap_or(0);
-            self.begun |= bit;
-            seen.has_other_output |= candidate.parts().any(|part| part.inline_data.0);
+            self.started |= bit;
+            stats.has_other_output |= candidate.parts().any(|part| part.inline_data.0);
             self.finished |= if candidate.finish_reason.0 { bit } else { 0 };
         }
-        let declined = chunk.prompt_feedback.as_ref().is_some_and(|feedback| feedback.block_reason.0);
-        if declined && chunk.candidates.as_ref().is_none_or(Vec::is_empty) {
-            (self.begun, self.finished) = (1, 1);
+        let is_blocked = chunk.prompt_feedback.as_ref().is_some_and(|feedback| feedback.block_reason.0);
+        if is_blocked && chunk.candidates.as_ref().is_none_or(Vec::is_empty) {
+            (self.started, self.finished) = (1, 1);
         }
-        seen.written = self.all_finished();
-        chunk.note(seen);
-        searches::note(Wire::GenerateContent, &event.data, seen);
-        modalities::note(Wire::GenerateContent, &event.data, seen);
-        Fate::Pass
+        stats.stopped = self.all_finished();
+        chunk.record(stats);
+        searches::record(Wire::GenerateContent, &event.data, stats);
+        modalities::record(Wire::GenerateContent, &event.data, stats);
+        EventAction::Pass
     }
 
     /// The stream is complete once every candidate has a finish reason.
@@ -66,29 +66,29 @@ impl Watch for WatchGenerated {
     }
 
     fn error(&self, error: &ApiError, request_id: &str) -> Bytes {
-        written("", &error.render(Dialect::Gemini, request_id))
+        encode_event("", &error.render(Dialect::Gemini, request_id))
     }
 
-    fn landing(&self, usage: &Usage, seen: &Seen) -> Bytes {
-        let open = if self.begun == 0 { 1 } else { self.begun & !self.finished };
+    fn truncation_events(&self, usage: &Usage, stats: &ResponseStats) -> Bytes {
+        let open = if self.started == 0 { 1 } else { self.started & !self.finished };
         let candidate = |index| CandidateWritten {
             finish_reason: Some("MAX_TOKENS"),
             index,
             ..CandidateWritten::of(Vec::new())
         };
-        let answer = AnswerWritten {
+        let response = ResponseWritten {
             candidates: (0..u128::BITS).filter(|index| open >> index & 1 == 1).map(candidate).collect(),
             usage_metadata: Some(UsageWritten::from(*usage)),
-            model_version: seen.response_model.as_deref().unwrap_or_default(),
+            model_version: stats.response_model.as_deref().unwrap_or_default(),
             response_id: &self.id,
         };
-        written("", &dialects::written(&answer))
+        encode_event("", &dialects::to_json(&response))
     }
 }
 
-impl WatchGenerated {
+impl GeminiObserver {
     const fn all_finished(&self) -> bool {
-        self.begun != 0 && self.begun == self.finished
+        self.started != 0 && self.started == self.finished
     }
 }
 
@@ -167,9 +167,9 @@ impl Part {
 }
 
 impl Chunk<'_> {
-    fn note(&self, seen: &mut Seen) {
-        seen.answered_by(&self.model_version);
-        seen.count(self.candidates.iter().flatten().map(Candidate::output_bytes).sum());
-        seen.usage = self.usage_metadata.and_then(|usage| usage.usage()).or(seen.usage);
+    fn record(&self, stats: &mut ResponseStats) {
+        stats.record_model(&self.model_version);
+        stats.record_output(self.candidates.iter().flatten().map(Candidate::output_bytes).sum());
+        stats.usage = self.usage_metadata.and_then(|usage| usage.usage()).or(stats.usage);
     }
 }

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use super::choices::DONE;
 use super::tokens::OpenAiTokens;
-use super::{Fate, Watch, written};
+use super::{EventAction, StreamObserver, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
 use crate::bound::media;
 use crate::canonical::Usage;
@@ -18,34 +18,34 @@ use crate::endpoint::Dialect;
 use crate::error::{ApiError, ErrorKind};
 use crate::framing::sse::Event;
 use crate::modalities;
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 
 /// Observes a speech, transcription or image stream.
-pub(crate) struct WatchMedia;
+pub(crate) struct MediaObserver;
 
-impl Watch for WatchMedia {
-    fn observe(&mut self, event: &Event<'_>, seen: &mut Seen) -> Fate {
+impl StreamObserver for MediaObserver {
+    fn observe(&mut self, event: &Event<'_>, stats: &mut ResponseStats) -> EventAction {
         // Some servers stream transcripts in the chat format, which ends with `[DONE]`.
         if *event.data == *DONE {
-            seen.complete = true;
-            return Fate::Pass;
+            stats.complete = true;
+            return EventAction::Pass;
         }
-        let Ok(step) = serde_json::from_slice::<Step<'_>>(&event.data) else {
-            seen.count_unread(&event.data);
-            return Fate::Pass;
+        let Ok(parsed) = serde_json::from_slice::<StreamEvent<'_>>(&event.data) else {
+            stats.record_unparsed(&event.data);
+            return EventAction::Pass;
         };
-        if step.error.0 || &*step.r#type == "error" {
-            seen.fail(|| ApiError::of_event(&event.data));
-            return Fate::Pass;
+        if parsed.error.0 || &*parsed.r#type == "error" {
+            stats.fail(|| ApiError::from_event(&event.data));
+            return EventAction::Pass;
         }
-        seen.answered_by(&step.model);
-        seen.output_bytes += step.delta.0 + step.choices.0;
-        seen.output_events += 1;
-        if let Some(usage) = step.usage {
-            note_usage(usage, seen);
+        stats.record_model(&parsed.model);
+        stats.output_bytes += parsed.delta.0 + parsed.choices.0;
+        stats.output_events += 1;
+        if let Some(usage) = parsed.usage {
+            record_usage(usage, stats);
         }
-        seen.complete |= step.r#type.ends_with(".done") || step.r#type.ends_with(".completed");
-        Fate::Pass
+        stats.complete |= parsed.r#type.ends_with(".done") || parsed.r#type.ends_with(".completed");
+        EventAction::Pass
     }
 
     fn missing_end(&self) -> Option<Bytes> {
@@ -53,57 +53,59 @@ impl Watch for WatchMedia {
     }
 
     fn error(&self, error: &ApiError, request_id: &str) -> Bytes {
-        written("", &error.render(Dialect::OpenAi, request_id))
+        encode_event("", &error.render(Dialect::OpenAi, request_id))
     }
 
     /// Media output cannot be capped, so its full cost is reserved in advance. If the budget still runs out, the client
     /// gets an error.
-    fn landing(&self, _usage: &Usage, _seen: &Seen) -> Bytes {
+    fn truncation_events(&self, _usage: &Usage, _stats: &ResponseStats) -> Bytes {
         let message = "the budget for this request is exhausted".to_owned();
-        self.error(&ApiError::of_kind(ErrorKind::QuotaExhausted, message), "")
+        self.error(&ApiError::from_kind(ErrorKind::QuotaExhausted, message), "")
     }
 }
 
 /// Records a complete transcript, which is JSON or plain text (`text`, `srt`, `vtt`).
-pub(super) fn note_transcript(body: &[u8], seen: &mut Seen) -> serde_json::Result<()> {
+pub(super) fn record_transcript(body: &[u8], stats: &mut ResponseStats) -> serde_json::Result<()> {
     if body.trim_ascii_start().first() != Some(&b'{') {
-        seen.count(body.len() as u64);
+        stats.record_output(body.len() as u64);
         return Ok(());
     }
     let transcript: Transcript<'_> = serde_json::from_slice(body)?;
-    seen.answered_by(&transcript.model);
-    seen.count(transcript.text.0);
-    seen.failed |= transcript.error.0;
-    note_seconds(transcript.duration, seen);
+    stats.record_model(&transcript.model);
+    stats.record_output(transcript.text.0);
+    stats.failed |= transcript.error.0;
+    record_seconds(transcript.duration, stats);
     if let Some(usage) = transcript.usage {
-        note_usage(usage, seen);
+        record_usage(usage, stats);
     }
     Ok(())
 }
 
 /// Records usage that is given in tokens or in seconds of audio.
-fn note_usage(raw: &RawValue, seen: &mut Seen) {
-    if let Ok(Time { seconds: seconds @ Count(Some(_)) }) = serde_json::from_str(raw.get()) {
-        return note_seconds(seconds, seen);
+fn record_usage(raw: &RawValue, stats: &mut ResponseStats) {
+    if let Ok(DurationUsage { seconds: seconds @ Count(Some(_)) }) = serde_json::from_str(raw.get()) {
+        return record_seconds(seconds, stats);
     }
     let Ok(tokens) = serde_json::from_str::<OpenAiTokens>(raw.get()) else { return };
     let usage = tokens.usage();
     // With several images, each one reports its usage separately.
-    let by_modality = modalities::of_usage(raw.get().as_bytes());
-    (seen.usage, seen.modalities) = match seen.usage {
-        Some(before) if seen.complete => (Some(plus(&before, &usage)), seen.modalities.plus(by_modality)),
+    let by_modality = modalities::from_openai_usage(raw.get().as_bytes());
+    (stats.usage, stats.modalities) = match stats.usage {
+        Some(before) if stats.complete => {
+            (Some(add_usage(&before, &usage)), stats.modalities.plus(by_modality))
+        }
         Some(_) | None => (Some(usage), by_modality),
     };
 }
 
-fn note_seconds(seconds: Count, seen: &mut Seen) {
+fn record_seconds(seconds: Count, stats: &mut ResponseStats) {
     if let Count(Some(seconds)) = seconds {
-        let output = seen.likely.map_or(0, |likely| likely.output);
-        seen.likely = Some(media::Likely { input: media::heard(seconds), output });
+        let output = stats.estimate.map_or(0, |estimate| estimate.output);
+        stats.estimate = Some(media::MediaEstimate { input: media::audio_tokens(seconds), output });
     }
 }
 
-fn plus(one: &Usage, other: &Usage) -> Usage {
+fn add_usage(one: &Usage, other: &Usage) -> Usage {
     Usage {
         input: one.input.saturating_add(other.input),
         cached_input: one.cached_input.saturating_add(other.cached_input),
@@ -117,7 +119,7 @@ fn plus(one: &Usage, other: &Usage) -> Usage {
 
 /// The metered fields of an event.
 #[derive(Deserialize)]
-struct Step<'a> {
+struct StreamEvent<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
     #[serde(borrow, default)]
@@ -149,7 +151,7 @@ struct Transcript<'a> {
 }
 
 #[derive(Deserialize)]
-struct Time {
+struct DurationUsage {
     #[serde(default)]
     seconds: Count,
 }
@@ -157,15 +159,15 @@ struct Time {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bound::media::Likely;
+    use crate::bound::media::MediaEstimate;
     use crate::framing::sse::Splitter;
 
     /// Usage, likely input, bytes of text, whether it is complete.
     type Noted = (Option<(u64, u64)>, Option<u64>, u64, bool);
 
-    fn noted(seen: &Seen) -> Noted {
-        let usage = seen.usage.map(|usage| (usage.input, usage.output));
-        (usage, seen.likely.map(|likely| likely.input), seen.output_bytes, seen.complete)
+    fn noted(stats: &ResponseStats) -> Noted {
+        let usage = stats.usage.map(|usage| (usage.input, usage.output));
+        (usage, stats.estimate.map(|estimate| estimate.input), stats.output_bytes, stats.complete)
     }
 
     #[test]
@@ -180,11 +182,14 @@ mod tests {
             ("",                                                                            (None, Some(5), 0, false)),    // silence
         ];
         for (body, expected) in rows {
-            let mut seen = Seen { likely: Some(Likely { input: 5, output: 0 }), ..Seen::default() };
-            note_transcript(body.as_bytes(), &mut seen).unwrap();
-            assert_eq!(noted(&seen), expected, "{body}");
+            let mut stats = ResponseStats {
+                estimate: Some(MediaEstimate { input: 5, output: 0 }),
+                ..ResponseStats::default()
+            };
+            record_transcript(body.as_bytes(), &mut stats).unwrap();
+            assert_eq!(noted(&stats), expected, "{body}");
         }
-        assert!(note_transcript(br#"{"text":"ab"#, &mut Seen::default()).unwrap_err().is_eof());
+        assert!(record_transcript(br#"{"text":"ab"#, &mut ResponseStats::default()).unwrap_err().is_eof());
     }
 
     #[test]
@@ -200,13 +205,13 @@ mod tests {
             (vec![r#"{"choices":[{"delta":{"content":"ab"}}]}"#.into(), "[DONE]".into()],               (None, None, 2, true),         "as vLLM has it"),
         ];
         for (events, expected, why) in rows {
-            let (mut seen, mut splitter) = (Seen::default(), Splitter::new());
+            let (mut stats, mut splitter) = (ResponseStats::default(), Splitter::new());
             for data in events {
                 let (text, mut at) = (format!("data: {data}\n\n"), 0);
                 let event = splitter.next(text.as_bytes(), &mut at).unwrap().unwrap();
-                WatchMedia.observe(&event, &mut seen);
+                MediaObserver.observe(&event, &mut stats);
             }
-            assert_eq!(noted(&seen), expected, "{why}");
+            assert_eq!(noted(&stats), expected, "{why}");
         }
     }
 }

@@ -5,55 +5,55 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::tokens::{self, AnthropicTokens};
-use super::{Fate, Typed, Watch, written};
+use super::{EventAction, StreamObserver, Typed, encode_event};
 use crate::borrowed::{Count, Text, TextBytes};
 use crate::canonical::Usage;
 use crate::endpoint::Dialect;
 use crate::error::ApiError;
 use crate::framing::sse::Event;
 use crate::searches;
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 use crate::wire::Wire;
 
 /// Observes a Messages stream. Accepts streams without `message_start`, which some servers omit.
 #[derive(Default)]
-pub(crate) struct WatchMessages {
+pub(crate) struct MessagesObserver {
     tokens: AnthropicTokens,
     /// The index of the unfinished block. Blocks do not overlap.
     open_block: Option<u64>,
 }
 
-impl Watch for WatchMessages {
-    fn observe(&mut self, event: &Event<'_>, seen: &mut Seen) -> Fate {
-        let Ok(step) = serde_json::from_slice::<Step<'_>>(&event.data) else {
-            seen.count_unread(&event.data);
-            return Fate::Pass;
+impl StreamObserver for MessagesObserver {
+    fn observe(&mut self, event: &Event<'_>, stats: &mut ResponseStats) -> EventAction {
+        let Ok(parsed) = serde_json::from_slice::<StreamEvent<'_>>(&event.data) else {
+            stats.record_unparsed(&event.data);
+            return EventAction::Pass;
         };
-        if step.usage.is_some() || step.message.is_some() {
-            searches::note(Wire::Messages, &event.data, seen);
+        if parsed.usage.is_some() || parsed.message.is_some() {
+            searches::record(Wire::Messages, &event.data, stats);
         }
-        match &*step.r#type {
-            "content_block_delta" => seen.count(step.delta.unwrap_or_default().output_bytes()),
+        match &*parsed.r#type {
+            "content_block_delta" => stats.record_output(parsed.delta.unwrap_or_default().output_bytes()),
             "content_block_start" => {
-                self.open_block = Some(step.index.0.unwrap_or(0));
-                seen.has_other_output |= !seen.has_output()
-                    && step.content_block.is_some_and(|block| block.r#type.ends_with("tool_use"));
+                self.open_block = Some(parsed.index.0.unwrap_or(0));
+                stats.has_other_output |= !stats.has_output()
+                    && parsed.content_block.is_some_and(|block| block.r#type.ends_with("tool_use"));
             }
             "content_block_stop" => self.open_block = None,
             "message_start" => {
-                let message = step.message.unwrap_or_default();
-                seen.answered_by(&message.model);
-                self.report(message.usage, seen);
+                let message = parsed.message.unwrap_or_default();
+                stats.record_model(&message.model);
+                self.record_usage(message.usage, stats);
             }
             "message_delta" => {
-                seen.written = true;
-                self.report(step.usage, seen);
+                stats.stopped = true;
+                self.record_usage(parsed.usage, stats);
             }
-            "message_stop" => seen.complete = true,
-            "error" => seen.fail(|| ApiError::of_event(&event.data)),
+            "message_stop" => stats.complete = true,
+            "error" => stats.fail(|| ApiError::from_event(&event.data)),
             _ => {}
         }
-        Fate::Pass
+        EventAction::Pass
     }
 
     fn missing_end(&self) -> Option<Bytes> {
@@ -61,14 +61,14 @@ impl Watch for WatchMessages {
     }
 
     fn error(&self, error: &ApiError, request_id: &str) -> Bytes {
-        written("error", &error.render(Dialect::Anthropic, request_id))
+        encode_event("error", &error.render(Dialect::Anthropic, request_id))
     }
 
-    fn landing(&self, usage: &Usage, _seen: &Seen) -> Bytes {
+    fn truncation_events(&self, usage: &Usage, _stats: &ResponseStats) -> Bytes {
         let mut events = Vec::new();
         let mut write = |event: serde_json::Value| {
             let name = event["type"].as_str().unwrap_or_default();
-            events.extend_from_slice(&written(name, event.to_string().as_bytes()));
+            events.extend_from_slice(&encode_event(name, event.to_string().as_bytes()));
         };
         if let Some(index) = self.open_block {
             write(json!({"type": "content_block_stop", "index": index}));
@@ -76,26 +76,26 @@ impl Watch for WatchMessages {
         write(json!({
             "type": "message_delta",
             "delta": {"stop_reason": "max_tokens", "stop_sequence": null},
-            "usage": tokens::of_message(usage),
+            "usage": tokens::messages_usage(usage),
         }));
         write(json!({"type": "message_stop"}));
         Bytes::from(events)
     }
 }
 
-impl WatchMessages {
-    fn report(&mut self, usage: Option<AnthropicTokens>, seen: &mut Seen) {
+impl MessagesObserver {
+    fn record_usage(&mut self, usage: Option<AnthropicTokens>, stats: &mut ResponseStats) {
         if let Some(usage) = usage {
             self.tokens.update(&usage);
-            seen.usage = Some(self.tokens.usage());
-            seen.terms = self.tokens.terms();
+            stats.usage = Some(self.tokens.usage());
+            stats.terms = self.tokens.terms();
         }
     }
 }
 
 /// The metered fields of an event.
 #[derive(Deserialize)]
-struct Step<'a> {
+struct StreamEvent<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
     #[serde(default)]

@@ -14,40 +14,40 @@ use crate::borrowed::Text;
 use crate::canonical::Usage;
 use crate::error::{ApiError, Malformed};
 use crate::framing::sse::{Event, Splitter};
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 
 mod choices;
 mod cohere;
 mod converse;
-pub(crate) mod ends;
 mod generated;
+pub(crate) mod head_tail;
 mod media;
 mod messages;
 mod output;
 mod reranked;
 mod responses;
 mod tokens;
-pub(crate) mod whole;
+pub(crate) mod unstreamed;
 
-pub(crate) use choices::{Kind, UsageChunk, WatchChoices};
-pub(crate) use cohere::WatchCohere;
-pub(crate) use generated::WatchGenerated;
-pub(crate) use media::WatchMedia;
-pub(crate) use messages::WatchMessages;
-pub(crate) use responses::WatchResponses;
-pub(crate) use tokens::{Groqs, OpenAiTokens};
+pub(crate) use choices::{ChoicesObserver, Kind, UsageChunk};
+pub(crate) use cohere::CohereObserver;
+pub(crate) use generated::GeminiObserver;
+pub(crate) use media::MediaObserver;
+pub(crate) use messages::MessagesObserver;
+pub(crate) use responses::ResponsesObserver;
+pub(crate) use tokens::{GroqMetadata, OpenAiTokens};
 
 /// Whether an event is forwarded to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum EventAction {
     Pass,
     Hide,
 }
 
 /// Meters the events of one wire format, and encodes the events with which the gateway ends a stream.
-pub(crate) trait Watch {
+pub(crate) trait StreamObserver {
     /// Records an event that has data.
-    fn observe(&mut self, event: &Event<'_>, seen: &mut Seen) -> Fate;
+    fn observe(&mut self, event: &Event<'_>, stats: &mut ResponseStats) -> EventAction;
 
     /// Called if the upstream ends without a terminal event. Returns the bytes that complete the stream, or `None` if
     /// more than that event is missing.
@@ -57,7 +57,7 @@ pub(crate) trait Watch {
     fn error(&self, error: &ApiError, request_id: &str) -> Bytes;
 
     /// Encodes the events that end the response with a max-tokens stop reason.
-    fn landing(&self, usage: &Usage, seen: &Seen) -> Bytes;
+    fn truncation_events(&self, usage: &Usage, stats: &ResponseStats) -> Bytes;
 }
 
 /// An object of which only the type is read.
@@ -68,76 +68,81 @@ struct Typed<'a> {
 }
 
 /// The state of one passthrough stream.
-pub(crate) struct PassStream {
+pub(crate) struct PassthroughStream {
     splitter: Splitter,
-    watch: Box<dyn Watch + Send>,
+    observer: Box<dyn StreamObserver + Send>,
     /// The start of an incomplete event.
-    held: Vec<Bytes>,
+    pending: Vec<Bytes>,
     /// The action for the last event. It also applies to a trailing LF in the next chunk.
-    last: Fate,
+    last_action: EventAction,
 }
 
-impl PassStream {
-    pub(crate) fn new(watch: Box<dyn Watch + Send>) -> Self {
-        Self { splitter: Splitter::new(), watch, held: Vec::new(), last: Fate::Pass }
+impl PassthroughStream {
+    pub(crate) fn new(observer: Box<dyn StreamObserver + Send>) -> Self {
+        Self { splitter: Splitter::new(), observer, pending: Vec::new(), last_action: EventAction::Pass }
     }
 
-    pub(crate) fn watch(&self) -> &dyn Watch {
-        &*self.watch
+    pub(crate) fn observer(&self) -> &dyn StreamObserver {
+        &*self.observer
     }
 
     pub(crate) fn feed(
         &mut self,
         chunk: &Bytes,
-        seen: &mut Seen,
+        stats: &mut ResponseStats,
         out: &mut Vec<Bytes>,
     ) -> Result<(), Malformed> {
         let mut at = self.splitter.block_start(chunk);
-        let mut leaves_from = match self.last {
-            Fate::Pass => 0,
-            Fate::Hide => at,
+        let mut forward_from = match self.last_action {
+            EventAction::Pass => 0,
+            EventAction::Hide => at,
         };
         let mut start = at;
         while let Some(event) = self.splitter.next(chunk, &mut at)? {
-            self.last = if event.data.is_empty() { Fate::Pass } else { self.watch.observe(&event, seen) };
-            match self.last {
-                Fate::Pass => out.append(&mut self.held),
-                Fate::Hide => {
-                    self.held.clear();
-                    push(out, chunk.slice(leaves_from..start));
-                    leaves_from = at;
+            self.last_action =
+                if event.data.is_empty() { EventAction::Pass } else { self.observer.observe(&event, stats) };
+            match self.last_action {
+                EventAction::Pass => out.append(&mut self.pending),
+                EventAction::Hide => {
+                    self.pending.clear();
+                    push(out, chunk.slice(forward_from..start));
+                    forward_from = at;
                 }
             }
             start = at;
         }
-        push(out, chunk.slice(leaves_from..start));
-        push(&mut self.held, chunk.slice(start..));
+        push(out, chunk.slice(forward_from..start));
+        push(&mut self.pending, chunk.slice(start..));
         Ok(())
     }
 
     /// Handles the end of the upstream's body.
-    pub(crate) fn finish(&mut self, seen: &mut Seen, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
-        let mut torn = false;
+    pub(crate) fn finish(
+        &mut self,
+        stats: &mut ResponseStats,
+        out: &mut Vec<Bytes>,
+    ) -> Result<(), Malformed> {
+        let mut is_truncated = false;
         if let Some(last) = self.splitter.rest().filter(|last| !last.data.is_empty()) {
-            torn = !is_whole(&last.data);
-            if !torn && self.watch.observe(&last, seen) == Fate::Pass {
-                out.append(&mut self.held);
+            is_truncated = !is_complete(&last.data);
+            if !is_truncated && self.observer.observe(&last, stats) == EventAction::Pass {
+                out.append(&mut self.pending);
                 out.push(Bytes::from_static(b"\n\n"));
             }
         }
-        if seen.complete || seen.failed {
+        if stats.complete || stats.failed {
             return Ok(());
         }
-        let end = self.watch.missing_end().filter(|_| !torn);
+        let end = self.observer.missing_end().filter(|_| !is_truncated);
         let end = end.ok_or_else(|| Malformed::new("the upstream ended its stream before its last event"))?;
         push(out, end);
-        seen.complete = true;
+        stats.complete = true;
         Ok(())
     }
 }
 
 /// Whether an unterminated event lacks only its blank line.
-fn is_whole(data: &[u8]) -> bool {
+fn is_complete(data: &[u8]) -> bool {
     data == choices::DONE || serde_json::from_slice::<serde::de::IgnoredAny>(data).is_ok()
 }
 
@@ -148,7 +153,7 @@ fn push(parts: &mut Vec<Bytes>, part: Bytes) {
 }
 
 /// Encodes a server-sent event. `data` must have no line breaks, which is true of serde_json's output.
-fn written(name: &str, data: &[u8]) -> Bytes {
+fn encode_event(name: &str, data: &[u8]) -> Bytes {
     let mut event = Vec::with_capacity(name.len() + data.len() + 16);
     if !name.is_empty() {
         event.extend_from_slice(b"event: ");

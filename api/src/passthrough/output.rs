@@ -7,14 +7,14 @@ use serde_json::value::RawValue;
 use crate::edit::Draft;
 
 /// Longer output is not retained, and a terminal event from the gateway then has empty output.
-const KEPT_OUTPUT_LIMIT_BYTES: usize = 256 * 1024;
+const MAX_RETAINED_OUTPUT_BYTES: usize = 256 * 1024;
 
 /// The completed output items and the message in progress.
 #[derive(Default)]
 pub(super) struct Output {
     done: Vec<Bytes>,
     /// The item in progress.
-    begun: Option<Bytes>,
+    current: Option<Bytes>,
     /// The text of that item, JSON-escaped and without quotes.
     text: String,
     length: usize,
@@ -23,36 +23,36 @@ pub(super) struct Output {
 impl Output {
     pub(super) fn begin(&mut self, item: &RawValue) {
         self.text.clear();
-        self.begun = self.keep(item);
+        self.current = self.retain_item(item);
     }
 
     /// Appends `delta`, a JSON string. Escaped strings can be concatenated without decoding.
-    pub(super) fn say(&mut self, delta: &RawValue) {
+    pub(super) fn push_text(&mut self, delta: &RawValue) {
         let inner = delta.get().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or_default();
         self.length += inner.len();
-        if self.is_kept() {
+        if self.is_within_limit() {
             self.text.push_str(inner);
         }
     }
 
     pub(super) fn finish(&mut self, item: &RawValue) {
-        (self.begun, self.text) = (None, String::new());
-        let item = self.keep(item);
+        (self.current, self.text) = (None, String::new());
+        let item = self.retain_item(item);
         self.done.extend(item);
     }
 
     /// The output as a JSON array, with the item in progress marked as incomplete.
     pub(super) fn so_far(&self) -> Bytes {
-        if !self.is_kept() {
+        if !self.is_within_limit() {
             return Bytes::from_static(b"[]");
         }
         let mut items = self.done.clone();
-        if let Some(begun) = self.begun.clone().filter(|_| !self.text.is_empty()) {
+        if let Some(current) = self.current.clone().filter(|_| !self.text.is_empty()) {
             let content = format!(
                 r#"[{{"type":"output_text","text":"{}","annotations":[],"logprobs":[]}}]"#,
                 self.text
             );
-            let mut item = Draft::read(begun);
+            let mut item = Draft::read(current);
             item.set("status", Bytes::from_static(br#""incomplete""#));
             item.set("content", Bytes::from(content));
             items.push(item.finish().concat());
@@ -68,13 +68,13 @@ impl Output {
         Bytes::from(list)
     }
 
-    fn keep(&mut self, item: &RawValue) -> Option<Bytes> {
+    fn retain_item(&mut self, item: &RawValue) -> Option<Bytes> {
         self.length += item.get().len();
-        self.is_kept().then(|| Bytes::copy_from_slice(item.get().as_bytes()))
+        self.is_within_limit().then(|| Bytes::copy_from_slice(item.get().as_bytes()))
     }
 
-    fn is_kept(&self) -> bool {
-        self.length <= KEPT_OUTPUT_LIMIT_BYTES
+    fn is_within_limit(&self) -> bool {
+        self.length <= MAX_RETAINED_OUTPUT_BYTES
     }
 }
 
@@ -100,12 +100,12 @@ mod tests {
         assert_eq!(so_far(&output), json!([first]), "nothing is said yet");
         // A character may come in two halves.
         for delta in [r#""a \"b\"\n""#, r#""\ud83e""#, r#""\udd80""#] {
-            output.say(&RawValue::from_string(delta.to_owned()).unwrap());
+            output.push_text(&RawValue::from_string(delta.to_owned()).unwrap());
         }
         let part = json!({"type": "output_text", "text": "a \"b\"\n🦀", "annotations": [], "logprobs": []});
         let message = json!({"type": "message", "id": "msg", "status": "incomplete", "content": [part]});
         assert_eq!(so_far(&output), json!([first, message]));
-        output.say(&raw(&json!("x".repeat(KEPT_OUTPUT_LIMIT_BYTES))));
+        output.push_text(&raw(&json!("x".repeat(MAX_RETAINED_OUTPUT_BYTES))));
         assert_eq!(so_far(&output), json!([]), "too long to be kept");
     }
 }

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use crate::canonical::Usage;
-use crate::seen::Seen;
+use crate::stats::ResponseStats;
 
 #[derive(Deserialize)]
 pub(super) struct Ranking {
@@ -24,22 +24,22 @@ struct Tokens {
 }
 
 impl Ranking {
-    pub(super) fn note(&self, seen: &mut Seen) {
+    pub(super) fn record(&self, stats: &mut ResponseStats) {
         let Some(meta) = &self.meta else { return };
-        let said = [&meta.tokens, &meta.billed_units].into_iter().flatten();
-        let Some(tokens) = said.into_iter().find(|tokens| tokens.input_tokens.is_some()) else { return };
-        let (input, output) = (whole(tokens.input_tokens), whole(tokens.output_tokens));
-        seen.usage = Some(Usage { input, output, total: input.saturating_add(output), ..Usage::default() });
+        let reported = [&meta.tokens, &meta.billed_units].into_iter().flatten();
+        let Some(tokens) = reported.into_iter().find(|tokens| tokens.input_tokens.is_some()) else { return };
+        let (input, output) = (to_integer(tokens.input_tokens), to_integer(tokens.output_tokens));
+        stats.usage = Some(Usage { input, output, total: input.saturating_add(output), ..Usage::default() });
     }
 }
 
 /// Converts a count to an integer. Cohere's schema allows fractions, but they never occur.
-fn whole(count: Option<f64>) -> u64 {
+fn to_integer(count: Option<f64>) -> u64 {
     let count = count.unwrap_or(0.0).ceil();
     // Negative values and NaN become 0, and values that are too large become `u64::MAX`.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
-    let whole = count as u64;
-    whole
+    let integer = count as u64;
+    integer
 }
 
 #[cfg(test)]
@@ -55,9 +55,9 @@ mod tests {
             (r#"{"results":[]}"#, None),
         ];
         for (body, input) in rows {
-            let mut seen = Seen::default();
-            serde_json::from_str::<Ranking>(body).unwrap().note(&mut seen);
-            assert_eq!(seen.usage.map(|usage| usage.input), input, "{body}");
+            let mut stats = ResponseStats::default();
+            serde_json::from_str::<Ranking>(body).unwrap().record(&mut stats);
+            assert_eq!(stats.usage.map(|usage| usage.input), input, "{body}");
         }
     }
 }

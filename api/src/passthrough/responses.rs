@@ -8,68 +8,68 @@ use serde_json::{Value, json};
 
 use super::output::Output;
 use super::tokens::{self, OpenAiTokens};
-use super::{Fate, Typed, Watch, written};
+use super::{EventAction, StreamObserver, Typed, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
 use crate::canonical::Usage;
 use crate::edit::Draft;
 use crate::error::{ApiError, OpenAiError};
 use crate::framing::sse::Event;
 use crate::searches;
-use crate::seen::Seen;
-use crate::terms::Word;
+use crate::stats::ResponseStats;
+use crate::terms::TermValue;
 use crate::wire::Wire;
 
 /// The response object repeats the request's instructions and tools. A larger one is not retained.
-const KEPT_RESPONSE_LIMIT_BYTES: usize = 256 * 1024;
+const MAX_RETAINED_RESPONSE_BYTES: usize = 256 * 1024;
 
 /// Observes a Responses API stream.
 #[derive(Default)]
-pub(crate) struct WatchResponses {
+pub(crate) struct ResponsesObserver {
     /// The first response object, for a terminal event that the gateway generates.
-    begun: Bytes,
+    initial_response: Bytes,
     /// The sequence number for an event that the gateway generates. Some servers do not number their events.
     next_sequence: u64,
     output: Output,
 }
 
-impl Watch for WatchResponses {
-    fn observe(&mut self, event: &Event<'_>, seen: &mut Seen) -> Fate {
-        let Ok(step) = serde_json::from_slice::<Step<'_>>(&event.data) else {
-            seen.count_unread(&event.data);
-            return Fate::Pass;
+impl StreamObserver for ResponsesObserver {
+    fn observe(&mut self, event: &Event<'_>, stats: &mut ResponseStats) -> EventAction {
+        let Ok(parsed) = serde_json::from_slice::<StreamEvent<'_>>(&event.data) else {
+            stats.record_unparsed(&event.data);
+            return EventAction::Pass;
         };
-        self.next_sequence = step.sequence_number.0.unwrap_or(self.next_sequence).saturating_add(1);
-        seen.count(step.output_bytes());
-        if !seen.has_output() {
-            seen.has_other_output = step.has_other_output();
+        self.next_sequence = parsed.sequence_number.0.unwrap_or(self.next_sequence).saturating_add(1);
+        stats.record_output(parsed.output_bytes());
+        if !stats.has_output() {
+            stats.has_other_output = parsed.has_other_output();
         }
-        if step.item.is_some() || step.response.is_some() {
-            searches::note(Wire::Responses, &event.data, seen);
+        if parsed.item.is_some() || parsed.response.is_some() {
+            searches::record(Wire::Responses, &event.data, stats);
         }
-        if let Some(response) = step.response {
-            if self.begun.is_empty() && response.get().len() <= KEPT_RESPONSE_LIMIT_BYTES {
-                self.begun = Bytes::copy_from_slice(response.get().as_bytes());
+        if let Some(response) = parsed.response {
+            if self.initial_response.is_empty() && response.get().len() <= MAX_RETAINED_RESPONSE_BYTES {
+                self.initial_response = Bytes::copy_from_slice(response.get().as_bytes());
             }
             if let Ok(response) = serde_json::from_str::<Response<'_>>(response.get()) {
-                response.note(seen);
+                response.record(stats);
             }
         }
-        match (&*step.r#type, step.delta, step.item) {
-            ("response.output_text.delta", Some(delta), _) => self.output.say(delta),
+        match (&*parsed.r#type, parsed.delta, parsed.item) {
+            ("response.output_text.delta", Some(delta), _) => self.output.push_text(delta),
             ("response.output_item.added", _, Some(item)) => self.output.begin(item),
             ("response.output_item.done", _, Some(item)) => self.output.finish(item),
             _ => {}
         }
-        match &*step.r#type {
-            "response.completed" | "response.incomplete" => (seen.written, seen.complete) = (true, true),
+        match &*parsed.r#type {
+            "response.completed" | "response.incomplete" => (stats.stopped, stats.complete) = (true, true),
             "response.failed" => {
-                seen.complete = true;
-                seen.fail(|| ApiError::of_event(&event.data));
+                stats.complete = true;
+                stats.fail(|| ApiError::from_event(&event.data));
             }
-            "error" => seen.fail(|| ApiError::of_event(&event.data)),
+            "error" => stats.fail(|| ApiError::from_event(&event.data)),
             _ => {}
         }
-        Fate::Pass
+        EventAction::Pass
     }
 
     fn missing_end(&self) -> Option<Bytes> {
@@ -77,30 +77,30 @@ impl Watch for WatchResponses {
     }
 
     fn error(&self, error: &ApiError, _request_id: &str) -> Bytes {
-        let words = OpenAiError::of(error);
+        let openai_error = OpenAiError::of(error);
         let event = json!({
             "type": "error",
-            "code": words.code,
+            "code": openai_error.code,
             "message": error.message,
             "param": error.param,
             "sequence_number": self.next_sequence,
         });
-        written("error", event.to_string().as_bytes())
+        encode_event("error", event.to_string().as_bytes())
     }
 
-    fn landing(&self, usage: &Usage, seen: &Seen) -> Bytes {
-        let begun = if self.begun.is_empty() {
-            let response = json!({"object": "response", "model": seen.response_model, "output": []});
+    fn truncation_events(&self, usage: &Usage, stats: &ResponseStats) -> Bytes {
+        let initial = if self.initial_response.is_empty() {
+            let response = json!({"object": "response", "model": stats.response_model, "output": []});
             Bytes::from(response.to_string())
         } else {
-            self.begun.clone()
+            self.initial_response.clone()
         };
-        let mut response = Draft::read(begun);
+        let mut response = Draft::read(initial);
         let details = json!({"reason": "max_output_tokens"});
         for (field, value) in [
             ("status", Value::from("incomplete")),
             ("incomplete_details", details),
-            ("usage", tokens::of_response(usage)),
+            ("usage", tokens::responses_usage(usage)),
         ] {
             response.set(field, Bytes::from(value.to_string()));
         }
@@ -108,13 +108,13 @@ impl Watch for WatchResponses {
         let mut event = Draft::read(Bytes::from_static(br#"{"type":"response.incomplete"}"#));
         event.set("sequence_number", Bytes::from(self.next_sequence.to_string()));
         event.set("response", response.finish().concat());
-        written("response.incomplete", &event.finish().concat())
+        encode_event("response.incomplete", &event.finish().concat())
     }
 }
 
 /// The metered fields of an event.
 #[derive(Deserialize)]
-struct Step<'a> {
+struct StreamEvent<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
     #[serde(default)]
@@ -127,7 +127,7 @@ struct Step<'a> {
     response: Option<&'a RawValue>,
 }
 
-impl Step<'_> {
+impl StreamEvent<'_> {
     /// Messages and reasoning items open empty; any other item is a call, which may have side effects.
     fn has_other_output(&self) -> bool {
         let item = self.item.and_then(|item| serde_json::from_str::<Typed<'_>>(item.get()).ok());
@@ -156,22 +156,22 @@ pub(super) struct Response<'a> {
     #[serde(borrow, default)]
     model: Text<'a>,
     usage: Option<OpenAiTokens>,
-    service_tier: Option<Word>,
+    service_tier: Option<TermValue>,
     #[serde(default)]
     error: Present,
 }
 
 impl Response<'_> {
-    pub(super) fn note(&self, seen: &mut Seen) {
-        seen.answered_by(&self.model);
-        seen.works_on = matches!(&*self.status, "queued" | "in_progress");
-        if seen.response_id.is_none() && self.id.starts_with("resp") {
-            seen.response_id = Some(self.id.0.clone().into_owned());
+    pub(super) fn record(&self, stats: &mut ResponseStats) {
+        stats.record_model(&self.model);
+        stats.in_background = matches!(&*self.status, "queued" | "in_progress");
+        if stats.response_id.is_none() && self.id.starts_with("resp") {
+            stats.response_id = Some(self.id.0.clone().into_owned());
         }
-        seen.served_at(self.service_tier);
-        seen.failed |= self.error.0;
+        stats.record_tier(self.service_tier);
+        stats.failed |= self.error.0;
         if let Some(usage) = &self.usage {
-            seen.usage = Some(usage.usage());
+            stats.usage = Some(usage.usage());
         }
     }
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::borrowed::Count;
 use crate::canonical::Usage;
-use crate::terms::{Terms, Word};
+use crate::terms::{BillingTerms, TermValue};
 
 /// Usage in OpenAI's format: `prompt_tokens` and `completion_tokens`, or `input_tokens` and `output_tokens` in the
 /// Responses API. Some compatible servers report cached tokens in their own fields.
@@ -30,7 +30,7 @@ pub(crate) struct OpenAiTokens {
 /// The `x_groq` member of Groq's last chunk, which contains the usage if the client did not request it.
 /// <https://console.groq.com/docs/api-reference#chat-create>
 #[derive(Clone, Copy, Debug, Deserialize)]
-pub(crate) struct Groqs {
+pub(crate) struct GroqMetadata {
     pub(crate) usage: Option<OpenAiTokens>,
 }
 
@@ -49,19 +49,25 @@ struct OutputDetails {
 
 impl OpenAiTokens {
     pub(crate) fn usage(&self) -> Usage {
-        let read = self.prompt_tokens_details.or(self.input_tokens_details).unwrap_or_default();
-        let written = self.completion_tokens_details.or(self.output_tokens_details).unwrap_or_default();
+        let input_details = self.prompt_tokens_details.or(self.input_tokens_details).unwrap_or_default();
+        let output_details =
+            self.completion_tokens_details.or(self.output_tokens_details).unwrap_or_default();
         let input = first([self.prompt_tokens, self.input_tokens]);
         let reported = first([self.completion_tokens, self.output_tokens]);
-        let reasoning = first([written.reasoning_tokens]);
+        let reasoning = first([output_details.reasoning_tokens]);
         let total = self.total_tokens.0;
         // Some servers exclude reasoning from the completion tokens. The total reveals this.
-        let beside = reasoning > 0 && total == Some(input.saturating_add(reported).saturating_add(reasoning));
-        let output = if beside { reported.saturating_add(reasoning) } else { reported };
+        let excludes_reasoning =
+            reasoning > 0 && total == Some(input.saturating_add(reported).saturating_add(reasoning));
+        let output = if excludes_reasoning { reported.saturating_add(reasoning) } else { reported };
         Usage {
             input,
-            cached_input: first([read.cached_tokens, self.prompt_cache_hit_tokens, self.cached_tokens]),
-            cache_creation_input: first([read.cache_write_tokens]),
+            cached_input: first([
+                input_details.cached_tokens,
+                self.prompt_cache_hit_tokens,
+                self.cached_tokens,
+            ]),
+            cache_creation_input: first([input_details.cache_write_tokens]),
             hour_cache_input: 0,
             output,
             reasoning,
@@ -81,9 +87,9 @@ pub(super) struct AnthropicTokens {
     cache_creation_input_tokens: Count,
     cache_creation: Option<CacheCreation>,
     output_tokens_details: Option<ThinkingDetails>,
-    service_tier: Option<Word>,
-    speed: Option<Word>,
-    inference_geo: Option<Word>,
+    service_tier: Option<TermValue>,
+    speed: Option<TermValue>,
+    inference_geo: Option<TermValue>,
 }
 
 /// Cache writes by cache lifetime.
@@ -117,11 +123,11 @@ impl AnthropicTokens {
     }
 
     /// The billing terms, or `None` if the usage reports none.
-    pub(super) fn terms(&self) -> Option<Terms> {
+    pub(super) fn terms(&self) -> Option<BillingTerms> {
         let Self { service_tier, speed, inference_geo, .. } = *self;
         let tier = speed.unwrap_or_default().or(service_tier.unwrap_or_default());
-        let is_said = service_tier.or(speed).or(inference_geo).is_some();
-        is_said.then_some(Terms { tier, geo: inference_geo.unwrap_or_default() })
+        let is_reported = service_tier.or(speed).or(inference_geo).is_some();
+        is_reported.then_some(BillingTerms { tier, geo: inference_geo.unwrap_or_default() })
     }
 
     pub(super) fn usage(&self) -> Usage {
@@ -144,7 +150,7 @@ impl AnthropicTokens {
 }
 
 /// Encodes usage for chat and legacy completions.
-pub(super) fn of_choices(usage: &Usage) -> Value {
+pub(super) fn completions_usage(usage: &Usage) -> Value {
     json!({
         "prompt_tokens": usage.input,
         "completion_tokens": usage.output,
@@ -158,7 +164,7 @@ pub(super) fn of_choices(usage: &Usage) -> Value {
 }
 
 /// Encodes usage for the Responses API.
-pub(super) fn of_response(usage: &Usage) -> Value {
+pub(super) fn responses_usage(usage: &Usage) -> Value {
     json!({
         "input_tokens": usage.input,
         "input_tokens_details": {
@@ -172,7 +178,7 @@ pub(super) fn of_response(usage: &Usage) -> Value {
 }
 
 /// Encodes usage for Anthropic's `message_delta`.
-pub(super) fn of_message(usage: &Usage) -> Value {
+pub(super) fn messages_usage(usage: &Usage) -> Value {
     let uncached = usage.input.saturating_sub(usage.cached_input).saturating_sub(usage.cache_creation_input);
     json!({
         "input_tokens": uncached,

@@ -5,7 +5,7 @@
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{Named, Peek, excerpt};
+use super::{PathParams, Peek, excerpt};
 use crate::borrowed::Text;
 use crate::error::Malformed;
 
@@ -15,28 +15,28 @@ pub(crate) type Spellings = [&'static str; 2];
 /// The generation config.
 pub(crate) const CONFIG: Spellings = ["generationConfig", "generation_config"];
 /// The output cap within the generation config.
-pub(crate) const BOUND: Spellings = ["maxOutputTokens", "max_output_tokens"];
+pub(crate) const OUTPUT_CAP: Spellings = ["maxOutputTokens", "max_output_tokens"];
 
 /// Returns the snake case name if it is present, otherwise the camel case name.
-pub(crate) fn spelled(spellings: Spellings, is_there: impl Fn(&str) -> bool) -> &'static str {
-    if is_there(spellings[1]) { spellings[1] } else { spellings[0] }
+pub(crate) fn spelling_in_use(spellings: Spellings, is_present: impl Fn(&str) -> bool) -> &'static str {
+    if is_present(spellings[1]) { spellings[1] } else { spellings[0] }
 }
 
 /// See `peek_gemini`.
-pub(super) fn peek(Named { model, stream }: &Named, text: &str) -> Result<Peek, Malformed> {
+pub(super) fn peek(PathParams { model, stream }: &PathParams, text: &str) -> Result<Peek, Malformed> {
     if model.is_empty() {
         return Err(Malformed::at("model", "the path must name a model"));
     }
     let config = member(text, CONFIG, "")?;
-    let bound = match config.filter(|config| config.get() != "null") {
-        Some(config) => member(config.get(), BOUND, CONFIG[0])?,
+    let cap = match config.filter(|config| config.get() != "null") {
+        Some(config) => member(config.get(), OUTPUT_CAP, CONFIG[0])?,
         None => None,
     };
-    let output_cap = match bound.filter(|bound| bound.get() != "null") {
-        Some(bound) => Some(serde_json::from_str(bound.get()).map_err(|_| {
-            let path = format!("{}.{}", CONFIG[0], BOUND[0]);
-            let came = excerpt(bound.get());
-            let message = format!("`{path}` must be a non-negative integer, not `{came}`");
+    let output_cap = match cap.filter(|cap| cap.get() != "null") {
+        Some(cap) => Some(serde_json::from_str(cap.get()).map_err(|_| {
+            let path = format!("{}.{}", CONFIG[0], OUTPUT_CAP[0]);
+            let actual = excerpt(cap.get());
+            let message = format!("`{path}` must be a non-negative integer, not `{actual}`");
             Malformed::at(path, message)
         })?),
         None => None,
@@ -48,11 +48,11 @@ pub(super) fn peek(Named { model, stream }: &Named, text: &str) -> Result<Peek, 
 /// messages.
 fn member<'a>(object: &'a str, names: Spellings, path: &str) -> Result<Option<&'a RawValue>, Malformed> {
     let mut reader = serde_json::Deserializer::from_str(object);
-    let read = reader.deserialize_map(Look(names)).and_then(|found| reader.end().map(|()| found));
+    let read = reader.deserialize_map(MemberVisitor(names)).and_then(|found| reader.end().map(|()| found));
     let found = read.map_err(|error| {
         let expected = if error.is_data() { "a JSON object" } else { "valid JSON" };
-        let what = if path.is_empty() { "the body".to_owned() } else { format!("`{path}`") };
-        let message = format!("{what} is not {expected}: {error}");
+        let subject = if path.is_empty() { "the body".to_owned() } else { format!("`{path}`") };
+        let message = format!("{subject} is not {expected}: {error}");
         Malformed { message, param: Some(path.to_owned()).filter(|path| !path.is_empty()) }
     })?;
     match found.as_slice() {
@@ -67,9 +67,9 @@ fn member<'a>(object: &'a str, names: Spellings, path: &str) -> Result<Option<&'
 }
 
 /// Collects the values of all members with either spelling.
-struct Look(Spellings);
+struct MemberVisitor(Spellings);
 
-impl<'de> Visitor<'de> for Look {
+impl<'de> Visitor<'de> for MemberVisitor {
     type Value = Vec<&'de RawValue>;
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

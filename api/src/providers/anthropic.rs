@@ -9,11 +9,16 @@ use crate::edit::Draft;
 use crate::endpoint::Endpoint;
 use crate::wire::Wire;
 
-pub(super) const PROVIDER: Provider =
-    Provider { name: "anthropic", wire, path: |address| Ok(address.below("/v1")), headers, body: |_, _| {} };
+pub(super) const PROVIDER: Provider = Provider {
+    name: "anthropic",
+    wire,
+    path: |address| Ok(address.prefixed_path("/v1")),
+    headers,
+    body: |_, _| {},
+};
 
 /// Beta name prefixes, each with the body field that is rejected without that beta.
-const OF_BETAS: [(&str, &str); 5] = [
+const BETA_FIELDS: [(&str, &str); 5] = [
     ("context-management-", "context_management"),
     ("mcp-client-", "mcp_servers"),
     ("fast-mode-", "speed"),
@@ -22,8 +27,8 @@ const OF_BETAS: [(&str, &str); 5] = [
 ];
 
 /// Removes the body field that requires `beta`.
-pub(crate) fn leave_out(draft: &mut Draft, beta: &str) {
-    let field = OF_BETAS.iter().find(|(name, _)| beta.starts_with(name)).map(|(_, field)| *field);
+pub(crate) fn remove_beta_field(draft: &mut Draft, beta: &str) {
+    let field = BETA_FIELDS.iter().find(|(name, _)| beta.starts_with(name)).map(|(_, field)| *field);
     if let Some(field) = field.filter(|field| draft.value(field).is_some()) {
         draft.remove(field);
     }
@@ -32,7 +37,7 @@ pub(crate) fn leave_out(draft: &mut Draft, beta: &str) {
 const VERSION: HeaderName = HeaderName::from_static("anthropic-version");
 
 /// The API version of translated requests, and the default if the client sends none.
-const OUR_VERSION: HeaderValue = HeaderValue::from_static("2023-06-01");
+const DEFAULT_VERSION: HeaderValue = HeaderValue::from_static("2023-06-01");
 
 fn wire(endpoint: Endpoint) -> Option<Wire> {
     match endpoint {
@@ -58,7 +63,7 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
 }
 
 fn headers(client: Option<&HeaderMap>) -> Vec<(HeaderName, HeaderValue)> {
-    let says_one = client.is_some_and(|client| client.contains_key(VERSION));
-    let version = (!says_one).then_some((VERSION, OUR_VERSION));
+    let has_version = client.is_some_and(|client| client.contains_key(VERSION));
+    let version = (!has_version).then_some((VERSION, DEFAULT_VERSION));
     iter::once(JSON).chain(version).collect()
 }

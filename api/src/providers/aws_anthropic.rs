@@ -61,21 +61,21 @@ fn body(draft: &mut Draft, address: &Address<'_>) {
     draft.remove("stream");
     let version = address.version.filter(|version| !version.is_empty()).unwrap_or(VERSION);
     draft.set("anthropic_version", json(&version));
-    let given = address.client.map(given).unwrap_or_default();
-    let betas = known(&given);
-    for beta in given.iter().filter(|beta| !BETAS.contains(beta) && **beta != ADVANCED_TOOL_USE) {
-        anthropic::leave_out(draft, beta);
+    let requested = address.client.map(requested_betas).unwrap_or_default();
+    let betas = supported_betas(&requested);
+    for beta in requested.iter().filter(|beta| !BETAS.contains(beta) && **beta != ADVANCED_TOOL_USE) {
+        anthropic::remove_beta_field(draft, beta);
     }
     if !betas.is_empty() {
         draft.set("anthropic_beta", json(&betas));
     }
     if address.wire == Wire::CountInvoke {
-        seal(draft);
+        wrap_for_counting(draft);
     }
 }
 
 /// Wraps a token counting request. Bedrock expects a complete InvokeModel body in base64.
-fn seal(draft: &mut Draft) {
+fn wrap_for_counting(draft: &mut Draft) {
     // That body must have a `max_tokens` greater than its thinking budget.
     let thinking: serde_json::Value = draft
         .value("thinking")
@@ -87,14 +87,14 @@ fn seal(draft: &mut Draft) {
     *draft = Draft::read(Bytes::from(body.to_string()));
 }
 
-fn given(client: &HeaderMap) -> Vec<&str> {
-    let named = client.get_all("anthropic-beta").iter().filter_map(|value| value.to_str().ok());
-    named.flat_map(|value| value.split(',')).map(str::trim).collect()
+fn requested_betas(client: &HeaderMap) -> Vec<&str> {
+    let values = client.get_all("anthropic-beta").iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).map(str::trim).collect()
 }
 
-fn known<'a>(given: &[&'a str]) -> Vec<&'a str> {
+fn supported_betas<'a>(requested: &[&'a str]) -> Vec<&'a str> {
     let mut betas: Vec<&str> = Vec::new();
-    for name in given.iter().copied() {
+    for name in requested.iter().copied() {
         let name = if name == ADVANCED_TOOL_USE { "tool-search-tool-2025-10-19" } else { name };
         if BETAS.contains(&name) && !betas.contains(&name) {
             betas.push(name);

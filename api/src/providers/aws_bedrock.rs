@@ -47,18 +47,17 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
 }
 
 /// The path of a model operation, given the names of its unstreamed and streamed variants.
-pub(super) fn model_path(address: &Address<'_>, [whole, stream]: [&str; 2]) -> String {
-    let operation = if address.stream { stream } else { whole };
+pub(super) fn model_path(address: &Address<'_>, [unstreamed, stream]: [&str; 2]) -> String {
+    let operation = if address.stream { stream } else { unstreamed };
     format!("{}/model/{}/{operation}", address.root(""), encoded(address.model))
 }
 
 /// The token counting path. It requires a model ID, not a cross-region inference profile.
 pub(super) fn counting_path(address: &Address<'_>) -> String {
-    let named =
-        address.model.rsplit_once(":inference-profile/").map_or(address.model, |(_, profile)| profile);
-    let model = match named.split_once('.') {
+    let name = address.model.rsplit_once(":inference-profile/").map_or(address.model, |(_, profile)| profile);
+    let model = match name.split_once('.') {
         Some((region, model)) if REGIONS.contains(&region) => model,
-        Some(_) | None => named,
+        Some(_) | None => name,
     };
     model_path(&Address { model, ..*address }, ["count-tokens"; 2])
 }

@@ -10,6 +10,6 @@ pub(super) const PROVIDER: Provider = Provider {
         let is_supported = |wire: &Wire| matches!(wire, Wire::ChatCompletions | Wire::Responses);
         (openai::PROVIDER.wire)(endpoint).filter(is_supported)
     },
-    path: |address| Ok(address.below("/openai/v1")),
+    path: |address| Ok(address.prefixed_path("/openai/v1")),
     ..openai::PROVIDER
 };

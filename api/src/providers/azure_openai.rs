@@ -24,10 +24,10 @@ fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
     })?;
     let (endpoint, version) = (address.wire.path(), encoded(version));
     // These endpoints take the model from the body instead of the path.
-    let of_model = if matches!(address.wire, Wire::Responses | Wire::InputTokens) {
+    let deployment = if matches!(address.wire, Wire::Responses | Wire::InputTokens) {
         String::new()
     } else {
         format!("/deployments/{}", encoded(address.model))
     };
-    Ok(format!("/openai{of_model}{endpoint}?api-version={version}"))
+    Ok(format!("/openai{deployment}{endpoint}?api-version={version}"))
 }

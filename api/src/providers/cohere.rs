@@ -8,7 +8,7 @@ use crate::wire::Wire;
 pub(super) const PROVIDER: Provider = Provider {
     name: "cohere",
     wire,
-    path: |address| Ok(address.below("/v2")),
+    path: |address| Ok(address.prefixed_path("/v2")),
     headers: |_| vec![JSON],
     body: |_, _| {},
 };

@@ -2,7 +2,7 @@
 //! (`v1beta`) or Vertex AI express mode (`v1/publishers/google`).
 
 use super::{Address, JSON, Project, Provider, encoded};
-use crate::dialects::embeddings::google::{Api, Call};
+use crate::dialects::embeddings::google::{Api, EmbedMethod};
 use crate::endpoint::Endpoint;
 use crate::error::Untranslatable;
 use crate::wire::Wire;
@@ -42,7 +42,7 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
 fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
     // Without `alt=sse`, Google streams one JSON array.
     let verb = if address.wire == Wire::GoogleEmbeddings {
-        Call::of(api(address.project, address.prefix), address.model).verb()
+        EmbedMethod::of(api(address.project, address.prefix), address.model).verb()
     } else if address.wire == Wire::CountContents {
         "countTokens"
     } else if address.stream {

@@ -80,7 +80,7 @@ pub struct Project<'a> {
 
 impl Address<'_> {
     /// The endpoint's path under the configured prefix, or under `default_prefix`.
-    fn below(&self, default_prefix: &str) -> String {
+    fn prefixed_path(&self, default_prefix: &str) -> String {
         format!("{}{}", self.root(default_prefix), self.wire.path())
     }
 
@@ -96,7 +96,7 @@ const JSON: (HeaderName, HeaderValue) = (header::CONTENT_TYPE, HeaderValue::from
 
 /// The characters to percent-encode so that a name remains one path segment or query value.
 #[rustfmt::skip]
-const OUTSIDE_NAMES: &AsciiSet = &CONTROLS
+const RESERVED_CHARS: &AsciiSet = &CONTROLS
     .add(b' ').add(b'"').add(b'#').add(b'%').add(b'&').add(b'+').add(b'/').add(b';').add(b'<').add(b'=')
     .add(b'>').add(b'?').add(b'[').add(b'\\').add(b']').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
 
@@ -106,7 +106,7 @@ fn encoded(text: &str) -> String {
         // Unencoded, these would be relative path segments.
         "." => "%2E".to_owned(),
         ".." => "%2E%2E".to_owned(),
-        _ => utf8_percent_encode(text, OUTSIDE_NAMES).to_string(),
+        _ => utf8_percent_encode(text, RESERVED_CHARS).to_string(),
     }
 }
 

@@ -9,7 +9,7 @@ pub(super) const PROVIDER: Provider = Provider {
     wire,
     path: |address| {
         if address.wire != Wire::Tokenize {
-            return Ok(address.below("/v1"));
+            return Ok(address.prefixed_path("/v1"));
         }
         // vLLM serves `/tokenize` outside the version prefix.
         let root = address.root("/v1");

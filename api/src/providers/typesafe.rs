@@ -7,7 +7,7 @@ use crate::wire::Wire;
 pub(super) const PROVIDER: Provider = Provider {
     name: "typesafe",
     wire: |endpoint| (endpoint == Endpoint::SystemOne).then_some(Wire::SystemOne),
-    path: |address| Ok(address.below("/v1")),
+    path: |address| Ok(address.prefixed_path("/v1")),
     headers: |_| vec![JSON],
     body: |_, _| {},
 };

@@ -7,7 +7,7 @@ use http::HeaderMap;
 use serde_json::{Value, json};
 use tollgate_api::edit::BodyEdits;
 use tollgate_api::endpoint::{Endpoint, Schema};
-use tollgate_api::exchange::{Additions, Has, Replies, Target, prepare};
+use tollgate_api::exchange::{Additions, ApiSupport, ResponseContext, Target, prepare};
 use tollgate_api::peek::{Peek, peek};
 
 /// Every golden file.
@@ -49,7 +49,7 @@ impl Corpus {
 }
 
 /// How answers are read, for each endpoint and schema that go together.
-pub(crate) fn exchanges() -> Vec<(Endpoint, Schema, Replies)> {
+pub(crate) fn exchanges() -> Vec<(Endpoint, Schema, ResponseContext)> {
     let said = json!([{"role": "user", "content": "Hello?"}]);
     let bodies = [
         json!({"model": "m", "stream": true, "max_tokens": 9, "messages": said}),
@@ -68,13 +68,13 @@ pub(crate) fn exchanges() -> Vec<(Endpoint, Schema, Replies)> {
     found
 }
 
-fn replies(endpoint: Endpoint, schema: Schema, body: &Value) -> Option<Replies> {
+fn replies(endpoint: Endpoint, schema: Schema, body: &Value) -> Option<ResponseContext> {
     let body = Bytes::from(body.to_string());
     let named = Peek { model: "m".to_owned(), stream: true, ..Peek::default() };
     let peeked = peek(endpoint, &body).unwrap_or(named);
     let edits = BodyEdits::default();
     let target = target(schema, &edits, None);
-    prepare(endpoint, &HeaderMap::new(), &body, &peeked, &target).ok().map(|request| request.replies)
+    prepare(endpoint, &HeaderMap::new(), &body, &peeked, &target).ok().map(|request| request.response_context)
 }
 
 pub(crate) fn target(schema: Schema, edits: &BodyEdits, output_cap: Option<u64>) -> Target<'_> {
@@ -87,8 +87,8 @@ pub(crate) fn target(schema: Schema, edits: &BodyEdits, output_cap: Option<u64>)
         model: "other",
         edits,
         output_cap,
-        has: Has::Responses,
-        refuses: Additions::default(),
+        api_support: ApiSupport::Responses,
+        rejected_fields: Additions::default(),
         gathers: false,
     }
 }

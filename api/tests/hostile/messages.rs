@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use serde_json::value::RawValue;
-use tollgate_api::mcp::{Kind, Marks, Message, Naming, Page, Relay, Subject, list_of};
+use tollgate_api::mcp::{EventCursor, Kind, Message, Naming, Page, Relay, Subject, list_member};
 
 use super::mutate;
 use super::play;
@@ -39,7 +39,7 @@ const MESSAGES: [(&str, &str); 9] = [
 ];
 
 fn naming(is_prefixed: bool) -> Naming {
-    Naming { server: "files".to_owned(), place: 3, is_prefixed, is_plain: false }
+    Naming { server: "files".to_owned(), index: 3, is_prefixed, is_passthrough: false }
 }
 
 #[test]
@@ -61,23 +61,23 @@ fn messages() {
             );
         }
         let naming = naming(dice.below(2) == 0);
-        if let Some(inner) = Subject::of(&message).and_then(|subject| naming.inner(&subject)) {
+        if let Some(inner) = Subject::of(&message).and_then(|subject| naming.server_subject(&subject)) {
             let mut there = message.clone();
-            naming.inward(&mut there, &inner);
+            naming.rewrite_for_server(&mut there, &inner);
             assert_eq!(Subject::of(&there), Some(inner), "a server is asked by its own names");
         }
-        if let (Some(_), Some(result)) = (list_of(asked), message.outcome()) {
+        if let (Some(_), Some(result)) = (list_member(asked), message.result_fields()) {
             let page = Page::read(asked, &result, &naming, |_| true);
             for entry in page.entries {
                 let Ok(entry) = serde_json::from_str::<Value>(entry.get()) else { continue };
                 let name = entry["name"].as_str().map(|name| Subject::Tool(name.to_owned()));
-                assert!(name.is_none_or(|name| naming.inner(&name).is_some()), "{entry}");
+                assert!(name.is_none_or(|name| naming.server_subject(&name).is_some()), "{entry}");
             }
         }
         let mut out = message.clone();
-        naming.outward(&mut out, asked);
+        naming.rewrite_for_client(&mut out, asked);
         if let (Kind::Request { .. }, Some(id), Some(outer)) = (message.kind(), message.id(), out.id()) {
-            let (place, back) = Naming::inner_id(outer).unwrap();
+            let (place, back) = Naming::server_id(outer).unwrap();
             assert_eq!((place, back.get()), (3, id.get()));
         }
     });
@@ -94,12 +94,12 @@ fn streams_of_messages() {
         let read = |size: usize| {
             let id = RawValue::from_string("1".to_owned()).unwrap();
             let mut relay = Relay::new(naming(true), Some(("tools/call".to_owned(), id)));
-            let (mut out, mut marks) = (Vec::new(), Marks::default());
+            let (mut out, mut marks) = (Vec::new(), EventCursor::default());
             for chunk in stream.chunks(size) {
                 relay.feed(chunk, &mut marks, &mut out).unwrap();
             }
-            let told = marks.write();
-            assert_eq!(Marks::read(&told), Some(marks), "{told}");
+            let told = marks.encode();
+            assert_eq!(EventCursor::decode(&told), Some(marks), "{told}");
             String::from_utf8_lossy(&out).into_owned()
         };
         let whole = read(stream.len().max(1));

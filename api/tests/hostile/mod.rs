@@ -26,7 +26,7 @@ use tollgate_api::bound::bound;
 use tollgate_api::edit::BodyEdits;
 use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::error::{ApiError, ErrorKind};
-use tollgate_api::exchange::{Replies, Seen, UpstreamRequest, prepare};
+use tollgate_api::exchange::{ResponseContext, ResponseStats, UpstreamRequest, prepare};
 use tollgate_api::peek::{Peek, peek};
 
 use corpus::{Corpus, frames};
@@ -36,7 +36,7 @@ use mutate::Dice;
 static MEMORY: Cap<System> = Cap::new(System, usize::MAX);
 
 /// The readers take answers of 64 MiB and events of 8, kept in pieces and then in one. More is without bound.
-const MOST_MEMORY_BYTES: usize = 400 * 1024 * 1024;
+const MAX_MEMORY_BYTES: usize = 400 * 1024 * 1024;
 /// Without a wish.
 const ROUNDS: u64 = 300;
 
@@ -62,7 +62,7 @@ fn play(what: &str, mut round: impl FnMut(&mut Dice)) {
         let _say = Say(what, seed);
         round(&mut Dice(seed));
     }
-    assert!(MEMORY.max_allocated() < MOST_MEMORY_BYTES, "{what}: {} bytes at once", MEMORY.max_allocated());
+    assert!(MEMORY.max_allocated() < MAX_MEMORY_BYTES, "{what}: {} bytes at once", MEMORY.max_allocated());
 }
 
 #[test]
@@ -185,12 +185,12 @@ fn cut(dice: &mut Dice, body: &Bytes) -> Vec<Bytes> {
 #[derive(Debug, PartialEq)]
 struct Outcome {
     text: String,
-    seen: Seen,
+    seen: ResponseStats,
     fault: Option<String>,
 }
 
 /// Reads an answer as a server does: a fault ends it with the client's own error.
-fn read(replies: &Replies, content_type: &str, pieces: impl IntoIterator<Item = Bytes>) -> Outcome {
+fn read(replies: &ResponseContext, content_type: &str, pieces: impl IntoIterator<Item = Bytes>) -> Outcome {
     let mut reply = replies.begin_as(content_type);
     let mut out = Vec::new();
     let fed = pieces.into_iter().try_for_each(|piece| reply.feed(piece, &mut out));
@@ -205,7 +205,7 @@ fn read(replies: &Replies, content_type: &str, pieces: impl IntoIterator<Item = 
         };
         reply.fail(&error, "id", &mut out);
     }
-    Outcome { text: String::from_utf8_lossy(&out.concat()).into_owned(), seen: reply.seen().clone(), fault }
+    Outcome { text: String::from_utf8_lossy(&out.concat()).into_owned(), seen: reply.stats().clone(), fault }
 }
 
 #[test]
@@ -225,5 +225,5 @@ fn an_answer_without_end_is_not_kept_without_end() {
             assert!(kept <= 65 * 1024 * 1024, "{endpoint:?} from {schema:?}, {content_type}: {kept}");
         }
     }
-    assert!(MEMORY.max_allocated() < MOST_MEMORY_BYTES, "{} bytes at once", MEMORY.max_allocated());
+    assert!(MEMORY.max_allocated() < MAX_MEMORY_BYTES, "{} bytes at once", MEMORY.max_allocated());
 }

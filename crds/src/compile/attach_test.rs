@@ -3,7 +3,7 @@
 
 use http::HeaderMap;
 
-use crate::{Entrance, Protocol, compile, parse};
+use crate::{InboundPort, Protocol, compile, parse};
 
 const GATEWAY: &str = "
 apiVersion: gateway.networking.k8s.io/v1
@@ -73,13 +73,13 @@ fn the_narrowest_listener_is_asked_alone() {
         ("a.example.com",   &["of-exact"],               "the exact name"),
     ];
     for (host, models, why) in rows {
-        let entrance = |port, is_own| Entrance { port, protocol: Protocol::Http, is_own };
+        let entrance = |port, is_own| InboundPort { port, protocol: Protocol::Http, is_node_address: is_own };
         let serves = |entrance, model: &&&str| {
             let headers: HeaderMap =
                 [(http::HeaderName::from_static("x-ai-eg-model"), model.parse().unwrap())]
                     .into_iter()
                     .collect();
-            let door = snapshot.door(entrance, host).unwrap();
+            let door = snapshot.find_listener(entrance, host).unwrap();
             snapshot.routes.find(door, host, model, &headers).is_some()
         };
         let mut want = models.to_vec();
@@ -92,13 +92,13 @@ fn the_narrowest_listener_is_asked_alone() {
         }
         assert!(serves(entrance(81, false), &&"of-other"), "{host}: ports are apart");
         assert!(!serves(entrance(80, false), &&"of-other"), "{host}: ports are apart");
-        let door = snapshot.door(entrance(80, false), host).unwrap();
+        let door = snapshot.find_listener(entrance(80, false), host).unwrap();
         let listed: Vec<String> =
             snapshot.routes.models(door, host).into_iter().map(|model| model.id).collect();
         assert_eq!(listed, models, "{host}: the list of models says the same");
-        assert_eq!(snapshot.door(entrance(82, false), host), None, "nobody listens there");
-        let tls = Entrance { protocol: Protocol::Https, ..entrance(80, true) };
-        assert_eq!(snapshot.door(tls, host), None, "nor by TLS");
+        assert_eq!(snapshot.find_listener(entrance(82, false), host), None, "nobody listens there");
+        let tls = InboundPort { protocol: Protocol::Https, ..entrance(80, true) };
+        assert_eq!(snapshot.find_listener(tls, host), None, "nor by TLS");
     }
 }
 

@@ -4,7 +4,7 @@ use super::certificates::{self, secret};
 use super::index::Index;
 use super::oidc;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AI_GROUP, AwsCredentials, AwsCredentialsFile, AwsOidcExchangeToken, OidcExchangeToken,
 };
@@ -22,19 +22,19 @@ pub(super) fn read(
 ) -> Option<Aws> {
     let AwsCredentials { region, credentials_file, oidc_exchange_token } = credentials?;
     let source = match (credentials_file, oidc_exchange_token) {
-        (None, None) => AwsSource::Surroundings,
-        (Some(file), None) => AwsSource::Keys(of_file(index, loaded, file, problems)?),
+        (None, None) => AwsSource::DefaultChain,
+        (Some(file), None) => AwsSource::Keys(keys_from_secret(index, loaded, file, problems)?),
         (None, Some(token)) => federated(index, loaded, token, problems)?,
         (Some(_), Some(_)) => {
-            let what = "either credentialsFile or oidcExchangeToken, not both";
-            problems.push(loaded.problem("spec.awsCredentials.credentialsFile", "", what));
+            let expected = "either credentialsFile or oidcExchangeToken, not both";
+            problems.push(loaded.problem("spec.awsCredentials.credentialsFile", "", expected));
             return None;
         }
     };
     Some(Aws { region: region.clone(), service: None, source })
 }
 
-fn of_file(
+fn keys_from_secret(
     index: &Index<'_>,
     loaded: &Loaded,
     file: &AwsCredentialsFile,
@@ -44,13 +44,18 @@ fn of_file(
     let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
     let keys = secret(index, from, secret_ref).and_then(|secret| {
         let file = certificates::text(secret, SECRET_KEY, problems)?;
-        keys(file.expose(), profile).map_err(|what| {
-            certificates::unusable(secret.loaded, &secret.spec.field(SECRET_KEY), what, problems)
+        keys(file.expose(), profile).map_err(|expected| {
+            certificates::report_invalid(
+                secret.loaded,
+                &secret.spec.field_path(SECRET_KEY),
+                expected,
+                problems,
+            )
         })
     });
-    keys.map_err(|what| {
+    keys.map_err(|expected| {
         let field = "spec.awsCredentials.credentialsFile.secretRef";
-        problems.push(loaded.problem(field, shown(&secret_ref.name), what));
+        problems.push(loaded.problem(field, excerpt(&secret_ref.name), expected));
     })
     .ok()
 }
@@ -72,7 +77,7 @@ fn federated(
 /// Errors never quote the file, because its content is secret.
 pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
     let mut found = false;
-    let mut inside = false;
+    let mut in_profile = false;
     let (mut id, mut secret, mut token) = (None, None, None);
     for line in file.trim_start_matches('\u{feff}').lines().map(str::trim) {
         if line.is_empty() || line.starts_with(['#', ';']) {
@@ -80,11 +85,11 @@ pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
         }
         if let Some(name) = line.strip_prefix('[').and_then(|line| line.split(']').next()) {
             let name = name.trim();
-            inside = name.strip_prefix("profile ").map_or(name, str::trim) == profile;
-            found |= inside;
+            in_profile = name.strip_prefix("profile ").map_or(name, str::trim) == profile;
+            found |= in_profile;
             continue;
         }
-        let Some((name, value)) = line.split_once('=').filter(|_| inside) else {
+        let Some((name, value)) = line.split_once('=').filter(|_| in_profile) else {
             continue;
         };
         let value = Some(value.trim().to_owned()).filter(|value| !value.is_empty());
@@ -95,21 +100,21 @@ pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
             _ => {}
         }
     }
-    let lacks = |name: &str| format!("profile {profile} to have {name}");
+    let missing = |name: &str| format!("profile {profile} to have {name}");
     if !found {
         return Err(format!("a credentials file with the profile [{profile}]"));
     }
     let keys = AwsKeys {
-        access_key_id: id.ok_or_else(|| lacks("aws_access_key_id"))?,
-        secret_access_key: Sensitive::new(secret.ok_or_else(|| lacks("aws_secret_access_key"))?),
+        access_key_id: id.ok_or_else(|| missing("aws_access_key_id"))?,
+        secret_access_key: Sensitive::new(secret.ok_or_else(|| missing("aws_secret_access_key"))?),
         session_token: token.map(Sensitive::new),
     };
     let token = keys.session_token.iter().map(Sensitive::expose);
-    let fits = |text: &str| http::HeaderValue::from_str(text).is_ok();
-    if fits(&keys.access_key_id) && token.into_iter().all(fits) {
+    let is_header_value = |text: &str| http::HeaderValue::from_str(text).is_ok();
+    if is_header_value(&keys.access_key_id) && token.into_iter().all(is_header_value) {
         Ok(keys)
     } else {
-        Err(lacks("keys that are valid HTTP header values"))
+        Err(missing("keys that are valid HTTP header values"))
     }
 }
 

@@ -4,9 +4,9 @@ use super::certificates::{self, secret};
 use super::index::Index;
 use super::oidc;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{AI_GROUP, AzureCredentials, SecretReference};
-use crate::snapshot::{AzureApp, AzureProof, Sensitive};
+use crate::snapshot::{AzureApp, AzureAppCredential, Sensitive};
 
 /// The Secret key that holds the application's client secret.
 const SECRET_KEY: &str = "client-secret";
@@ -19,25 +19,27 @@ pub(super) fn read(
     problems: &mut Vec<Problem>,
 ) -> Option<AzureApp> {
     let AzureCredentials { client_id, tenant_id, client_secret_ref, oidc_exchange_token } = credentials?;
-    let in_a_path = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-    if !in_a_path(tenant_id) {
-        let what = "a tenant ID or domain of letters, digits, `-`, `.` and `_`";
-        problems.push(loaded.problem("spec.azureCredentials.tenantID", shown(tenant_id), what));
+    let is_path_safe = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+    if !is_path_safe(tenant_id) {
+        let expected = "a tenant ID or domain of letters, digits, `-`, `.` and `_`";
+        problems.push(loaded.problem("spec.azureCredentials.tenantID", excerpt(tenant_id), expected));
         return None;
     }
-    let proof = match (client_secret_ref, oidc_exchange_token) {
-        (Some(reference), None) => AzureProof::Secret(own_secret(index, loaded, reference, problems)?),
+    let credential = match (client_secret_ref, oidc_exchange_token) {
+        (Some(reference), None) => {
+            AzureAppCredential::Secret(client_secret(index, loaded, reference, problems)?)
+        }
         (None, Some(exchange)) => {
             let path = "spec.azureCredentials.oidcExchangeToken";
-            AzureProof::Federated(oidc::read(index, loaded, (path, exchange), problems)?)
+            AzureAppCredential::Federated(oidc::read(index, loaded, (path, exchange), problems)?)
         }
         // Schema validation already rejects these cases.
         (None, None) | (Some(_), Some(_)) => return None,
     };
-    Some(AzureApp { tenant: tenant_id.clone(), client_id: client_id.clone(), proof })
+    Some(AzureApp { tenant: tenant_id.clone(), client_id: client_id.clone(), credential })
 }
 
-fn own_secret(
+fn client_secret(
     index: &Index<'_>,
     loaded: &Loaded,
     reference: &SecretReference,
@@ -46,9 +48,9 @@ fn own_secret(
     let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
     let read =
         secret(index, from, reference).and_then(|secret| certificates::text(secret, SECRET_KEY, problems));
-    read.map_err(|what| {
+    read.map_err(|expected| {
         let field = "spec.azureCredentials.clientSecretRef";
-        problems.push(loaded.problem(field, shown(&reference.name), what));
+        problems.push(loaded.problem(field, excerpt(&reference.name), expected));
     })
     .ok()
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use tollgate_api::endpoint::Schema;
 
-use super::credentials::{self, Proof, Shown};
+use super::credentials::{self, BackendAuth, ConfiguredCredential};
 use super::edits::{self, Edits};
-use super::endpoints::{Site, Sites};
+use super::endpoints::{Upstream, UpstreamResolver};
 use super::index::{Entry, Index, pool_name};
 use super::pools;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AiServiceBackendSpec, BackendRef, FilterMode, HeaderValueFilter, InferencePoolSpec, SchemaName,
     VersionedSchema,
@@ -20,21 +20,21 @@ use crate::snapshot::{Backend, BetaFilter, Egress, ResourceName};
 
 /// A backend whose egress (direct or through a proxy) is not resolved yet.
 #[derive(Debug)]
-pub(super) struct Prepared<'a> {
+pub(super) struct PreparedBackend<'a> {
     name: ResourceName,
     pub(super) loaded: &'a Loaded,
     schema: Schema,
     version: Option<String>,
     prefix: Option<String>,
-    site: Site,
-    proof: Option<Proof>,
+    upstream: Upstream,
+    auth: Option<BackendAuth>,
     edits: Edits,
     betas: Vec<BetaFilter>,
 }
 
 /// A backend that route rules can use.
 #[derive(Debug)]
-pub(super) struct Usable {
+pub(super) struct UsableBackend {
     pub(super) backend: Arc<Backend>,
     pub(super) edits: Edits,
     pub(super) fallback: bool,
@@ -42,28 +42,30 @@ pub(super) struct Usable {
 
 /// Prepares every AIServiceBackend and referenced InferencePool that is safe to call, and reports the others.
 pub(super) fn prepare<'a>(
-    (index, sites): (&Index<'a>, &Sites<'a, '_>),
+    (index, upstreams): (&Index<'a>, &UpstreamResolver<'a, '_>),
     problems: &mut Vec<Problem>,
-) -> BTreeMap<ResourceName, Prepared<'a>> {
-    let proofs = credentials::compile(index, problems);
+) -> BTreeMap<ResourceName, PreparedBackend<'a>> {
+    let auth_by_backend = credentials::compile(index, problems);
     let mut prepared = BTreeMap::new();
     for entry in index.service_backends.iter() {
-        let proof = proofs.get(&entry.loaded.name).cloned();
-        if let Some(backend) = prepare_one(sites, entry, proof, problems) {
+        let auth = auth_by_backend.get(&entry.loaded.name).cloned();
+        if let Some(backend) = prepare_one(upstreams, entry, auth, problems) {
             prepared.insert(entry.loaded.name.clone(), backend);
         }
     }
-    for pool in pools_of(index) {
+    for pool in referenced_pools(index) {
         let name = pool_name(&pool.loaded.name);
-        let site = pools::site((index, sites), pool, problems);
-        let backend = site.and_then(|site| of_pool(pool.loaded, site, proofs.get(&name).cloned(), problems));
+        let upstream = pools::resolve((index, upstreams), pool, problems);
+        let backend = upstream.and_then(|upstream| {
+            prepare_pool(pool.loaded, upstream, auth_by_backend.get(&name).cloned(), problems)
+        });
         prepared.extend(backend.map(|backend| (name, backend)));
     }
     prepared
 }
 
 /// The InferencePools that routes refer to. Other pools and their pods are ignored.
-fn pools_of<'a>(index: &Index<'a>) -> Vec<Entry<'a, InferencePoolSpec>> {
+fn referenced_pools<'a>(index: &Index<'a>) -> Vec<Entry<'a, InferencePoolSpec>> {
     let mut names = BTreeSet::new();
     for route in index.routes.iter() {
         let references = route.spec.rules.iter().flat_map(|rule| &rule.backend_refs);
@@ -86,37 +88,37 @@ pub(super) fn backend_name(route: &Loaded, reference: &BackendRef) -> ResourceNa
 }
 
 /// Prepares an InferencePool. Its model servers use the OpenAI dialect.
-fn of_pool<'a>(
+fn prepare_pool<'a>(
     loaded: &'a Loaded,
-    site: Site,
-    proof: Option<Proof>,
+    upstream: Upstream,
+    auth: Option<BackendAuth>,
     problems: &mut Vec<Problem>,
-) -> Option<Prepared<'a>> {
-    if matches!(proof, Some(Proof::Unusable)) {
-        problems.push(loaded.problem("", "", WITHOUT_PROOF));
+) -> Option<PreparedBackend<'a>> {
+    if matches!(auth, Some(BackendAuth::Unusable)) {
+        problems.push(loaded.problem("", "", EXPECTED_VALID_POLICY));
         return None;
     }
     let name = pool_name(&loaded.name);
     let (schema, edits) = (Schema::OpenAi, Edits::default());
     let betas = Vec::new();
-    Some(Prepared { name, loaded, schema, version: None, prefix: None, site, proof, edits, betas })
+    Some(PreparedBackend { name, loaded, schema, version: None, prefix: None, upstream, auth, edits, betas })
 }
 
 /// The problem text for a backend whose BackendSecurityPolicy is invalid.
-const WITHOUT_PROOF: &str =
+const EXPECTED_VALID_POLICY: &str =
     "a valid BackendSecurityPolicy (the backend is disabled until its policy is fixed)";
 
 fn prepare_one<'a>(
-    sites: &Sites<'_, '_>,
+    upstreams: &UpstreamResolver<'_, '_>,
     entry: Entry<'a, AiServiceBackendSpec>,
-    proof: Option<Proof>,
+    auth: Option<BackendAuth>,
     problems: &mut Vec<Problem>,
-) -> Option<Prepared<'a>> {
+) -> Option<PreparedBackend<'a>> {
     let AiServiceBackendSpec { schema, backend_ref, header_mutation, body_mutation, header_value_filters } =
         entry.spec;
     let VersionedSchema { name, version, prefix } = schema;
     let loaded = entry.loaded;
-    let schema = spoken(*name);
+    let schema = api_schema(*name);
     let betas = betas(loaded, schema, header_value_filters, problems);
     let version = match (schema, version) {
         (
@@ -129,35 +131,35 @@ fn prepare_one<'a>(
             | Schema::TypeSafe,
             Some(_),
         ) => {
-            let what =
+            let expected =
                 "no version (only AzureOpenAI, AWSAnthropic and GCPAnthropic use it; set a path with prefix)";
-            problems.push(loaded.not_honoured("spec.schema.version", what));
+            problems.push(loaded.not_honoured("spec.schema.version", expected));
             None
         }
         (_, version) => version.clone(),
     };
     let edits = edits::read(loaded, "spec", (header_mutation.as_ref(), body_mutation.as_ref()), problems);
-    let site = sites.find(loaded, backend_ref, problems);
-    if let Err(what) = &site {
-        problems.push(loaded.problem("spec.backendRef", shown(&backend_ref.name), what.clone()));
+    let upstream = upstreams.resolve(loaded, backend_ref, problems);
+    if let Err(expected) = &upstream {
+        problems.push(loaded.problem("spec.backendRef", excerpt(&backend_ref.name), expected.clone()));
     }
-    if matches!(proof, Some(Proof::Unusable)) {
-        problems.push(loaded.problem("", "", WITHOUT_PROOF));
+    if matches!(auth, Some(BackendAuth::Unusable)) {
+        problems.push(loaded.problem("", "", EXPECTED_VALID_POLICY));
         return None;
     }
-    if lacks_project(schema, prefix.as_deref(), proof.as_ref()) {
-        let what = "a BackendSecurityPolicy of type GCPCredentials that sets the project and region (the backend is disabled without it)";
-        problems.push(loaded.problem("spec.schema.name", format!("{name:?}"), what));
+    if lacks_project(schema, prefix.as_deref(), auth.as_ref()) {
+        let expected = "a BackendSecurityPolicy of type GCPCredentials that sets the project and region (the backend is disabled without it)";
+        problems.push(loaded.problem("spec.schema.name", format!("{name:?}"), expected));
         return None;
     }
-    Some(Prepared {
+    Some(PreparedBackend {
         name: loaded.name.clone(),
         loaded,
         schema,
         version,
         prefix: prefix.clone(),
-        site: site.ok()?,
-        proof,
+        upstream: upstream.ok()?,
+        auth,
         edits: edits?,
         betas,
     })
@@ -181,23 +183,23 @@ fn betas(
         | Schema::TypeSafe => false,
     };
     if !filters.is_empty() && !has_betas {
-        let what = "no filters (anthropic-beta is only sent to backends that use the Anthropic API)";
-        problems.push(loaded.not_honoured("spec.headerValueFilters", what));
+        let expected = "no filters (anthropic-beta is only sent to backends that use the Anthropic API)";
+        problems.push(loaded.not_honoured("spec.headerValueFilters", expected));
         return Vec::new();
     }
     let filter = |HeaderValueFilter { name: _, mode, values }: &HeaderValueFilter| match mode {
-        FilterMode::Allowlist => BetaFilter::Only(values.clone()),
-        FilterMode::Denylist => BetaFilter::Without(values.clone()),
+        FilterMode::Allowlist => BetaFilter::Allow(values.clone()),
+        FilterMode::Denylist => BetaFilter::Deny(values.clone()),
     };
     filters.iter().map(filter).collect()
 }
 
 /// Whether the backend needs a GCP project and has none. Gemini with an API key and a `prefix` needs no project.
-fn lacks_project(schema: Schema, prefix: Option<&str>, proof: Option<&Proof>) -> bool {
-    let named = matches!(proof, Some(Proof::Usable { shown, .. }) if matches!(**shown, Shown::Google(_)));
+fn lacks_project(schema: Schema, prefix: Option<&str>, auth: Option<&BackendAuth>) -> bool {
+    let has_project = matches!(auth, Some(BackendAuth::Usable { configured, .. }) if matches!(**configured, ConfiguredCredential::Google(_)));
     match schema {
-        Schema::GcpVertexAi => !named && prefix.is_none(),
-        Schema::GcpAnthropic => !named,
+        Schema::GcpVertexAi => !has_project && prefix.is_none(),
+        Schema::GcpAnthropic => !has_project,
         Schema::OpenAi
         | Schema::AzureOpenAi
         | Schema::Anthropic
@@ -210,7 +212,7 @@ fn lacks_project(schema: Schema, prefix: Option<&str>, proof: Option<&Proof>) ->
 }
 
 /// Converts a resource's schema name to the API schema.
-pub(super) fn spoken(name: SchemaName) -> Schema {
+pub(super) fn api_schema(name: SchemaName) -> Schema {
     match name {
         SchemaName::OpenAI => Schema::OpenAi,
         SchemaName::AzureOpenAI => Schema::AzureOpenAi,
@@ -225,22 +227,23 @@ pub(super) fn spoken(name: SchemaName) -> Schema {
     }
 }
 
-impl Prepared<'_> {
+impl PreparedBackend<'_> {
     /// Builds the backend with its resolved egress.
-    pub(super) fn finish(self, egress: Egress) -> Usable {
-        let Self { name, loaded, schema, version, prefix, site, proof, edits, betas } = self;
-        let Site { endpoints, mut localities, tls, h2, fallback, picking } = site;
+    pub(super) fn finish(self, egress: Egress) -> UsableBackend {
+        let Self { name, loaded, schema, version, prefix, upstream, auth, edits, betas } = self;
+        let Upstream { endpoints, mut localities, tls, h2, fallback, picking } = upstream;
         localities.resize_with(endpoints.len(), Default::default);
-        let localities = localities.into_iter().map(|own| own.or_labelled(&loaded.metadata.labels)).collect();
+        let localities =
+            localities.into_iter().map(|own| own.or_from_labels(&loaded.metadata.labels)).collect();
         let (mut credential, mut google, mut aws, mut azure) = (None, None, None, None);
         let mut credential_override = None;
-        if let Some(Proof::Usable { shown, own }) = proof {
+        if let Some(BackendAuth::Usable { configured, credential_override: own }) = auth {
             credential_override = own;
-            match *shown {
-                Shown::Key(shown) => credential = Some(shown),
-                Shown::Google(shown) => google = Some(shown),
-                Shown::Aws(shown) => aws = Some(shown),
-                Shown::Azure(shown) => azure = Some(shown),
+            match *configured {
+                ConfiguredCredential::Key(configured) => credential = Some(configured),
+                ConfiguredCredential::Google(configured) => google = Some(configured),
+                ConfiguredCredential::Aws(configured) => aws = Some(configured),
+                ConfiguredCredential::Azure(configured) => azure = Some(configured),
             }
         }
         let backend = Backend {
@@ -256,11 +259,11 @@ impl Prepared<'_> {
             google,
             aws,
             azure,
-            picking,
+            load_balancing: picking,
             credential_override,
             egress,
-            betas,
+            beta_filters: betas,
         };
-        Usable { backend: Arc::new(backend), edits, fallback }
+        UsableBackend { backend: Arc::new(backend), edits, fallback }
     }
 }

@@ -11,7 +11,7 @@ use rustls::{CertificateError, Error, RootCertStore};
 use super::grants::{Grants, Reference};
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{GATEWAY_GROUP, ListenerTls, SecretContent, SecretReference, TlsMode};
 use crate::snapshot::{ResourceName, Sensitive};
 
@@ -33,24 +33,24 @@ pub(super) fn read(
     }
     if frontend_validation.is_some() {
         // Ignoring this field would admit clients that the operator wants verified.
-        let what = "no frontendValidation (client certificate validation is not supported, so the listener is not opened)";
-        problems.push(loaded.problem(&format!("{path}.tls.frontendValidation"), "", what));
+        let expected = "no frontendValidation (client certificate validation is not supported, so the listener is not opened)";
+        problems.push(loaded.problem(&format!("{path}.tls.frontendValidation"), "", expected));
         return None;
     }
     if !options.is_empty() {
         problems.push(loaded.not_honoured(&format!("{path}.tls.options"), "no options (none are supported)"));
     }
     let mut found = Vec::new();
-    for (at, reference) in certificate_refs.iter().enumerate() {
-        let field = format!("{path}.tls.certificateRefs[{at}]");
+    for (i, reference) in certificate_refs.iter().enumerate() {
+        let field = format!("{path}.tls.certificateRefs[{i}]");
         match certificate(index, loaded, reference, problems) {
             Ok(certificate) => found.push(certificate),
-            Err(what) => problems.push(loaded.problem(&field, shown(&reference.name), what)),
+            Err(expected) => problems.push(loaded.problem(&field, excerpt(&reference.name), expected)),
         }
     }
     if found.is_empty() {
-        let what = "at least one valid certificate (the listener is not opened)";
-        problems.push(loaded.problem(&format!("{path}.tls.certificateRefs"), "", what));
+        let expected = "at least one valid certificate (the listener is not opened)";
+        problems.push(loaded.problem(&format!("{path}.tls.certificateRefs"), "", expected));
         return None;
     }
     Some(found)
@@ -65,20 +65,24 @@ fn certificate(
     let from = (GATEWAY_GROUP, "Gateway", loaded.name.namespace.as_str());
     let secret = secret(index, from, reference)?;
     if secret.spec.secret_type.as_deref() != Some("kubernetes.io/tls") {
-        let what = "a Secret of type kubernetes.io/tls".to_owned();
+        let expected = "a Secret of type kubernetes.io/tls".to_owned();
         // If the Secret holds no certificate, the reference is wrong, not the Secret.
-        let is_meant = secret.spec.has(CHAIN);
-        return Err(if is_meant { unusable(secret.loaded, "type", what, problems) } else { what });
+        let has_certificate = secret.spec.contains_key(CHAIN);
+        return Err(if has_certificate {
+            report_invalid(secret.loaded, "type", expected, problems)
+        } else {
+            expected
+        });
     }
     let chain = text(secret, CHAIN, problems)?;
     let key = text(secret, KEY, problems)?;
-    certified(chain.expose(), key.expose())
-        .map(Arc::new)
-        .map_err(|(name, what)| unusable(secret.loaded, &secret.spec.field(name), what, problems))
+    certified_key(chain.expose(), key.expose()).map(Arc::new).map_err(|(name, expected)| {
+        report_invalid(secret.loaded, &secret.spec.field_path(name), expected, problems)
+    })
 }
 
 /// Parses and matches a certificate chain and private key. An error names the invalid Secret key, never its content.
-fn certified(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, (&'static str, String)> {
+fn certified_key(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, (&'static str, String)> {
     let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let Some(chain) = chain.ok().filter(|chain| !chain.is_empty()) else {
         return Err((CHAIN, "a PEM certificate chain, server certificate first".to_owned()));
@@ -90,17 +94,17 @@ fn certified(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, (&'static s
     let certified = CertifiedKey::new(chain, key);
     match certified.keys_match() {
         Ok(()) => Ok(certified),
-        Err(Error::InvalidCertificate(CertificateError::Other(_))) if holds_its_key(&certified) => {
+        Err(Error::InvalidCertificate(CertificateError::Other(_))) if contains_public_key(&certified) => {
             Ok(certified)
         }
-        Err(Error::InvalidCertificate(why)) => Err((CHAIN, format!("valid certificates ({why})"))),
+        Err(Error::InvalidCertificate(reason)) => Err((CHAIN, format!("valid certificates ({reason})"))),
         Err(_) => Err((KEY, format!("the private key that matches the first certificate in {CHAIN}"))),
     }
 }
 
 /// Whether the certificate contains the bytes of the public key. This accepts certificates that rustls rejects but
 /// other clients trust, such as the X.509 v1 certificates that `openssl x509` creates without extensions.
-fn holds_its_key(certified: &CertifiedKey) -> bool {
+fn contains_public_key(certified: &CertifiedKey) -> bool {
     let (Ok(certificate), Some(key)) = (certified.end_entity_cert(), certified.key.public_key()) else {
         return false;
     };
@@ -108,7 +112,7 @@ fn holds_its_key(certified: &CertifiedKey) -> bool {
 }
 
 /// Whether `pem` holds at least one certificate, and all of them are usable as root CAs.
-pub(super) fn are_authorities(pem: &str) -> bool {
+pub(super) fn are_ca_certificates(pem: &str) -> bool {
     let mut roots = RootCertStore::empty();
     let all = CertificateDer::pem_slice_iter(pem.as_bytes())
         .all(|certificate| certificate.is_ok_and(|certificate| roots.add(certificate).is_ok()));
@@ -122,16 +126,16 @@ pub(super) fn text(
     problems: &mut Vec<Problem>,
 ) -> Result<Sensitive, String> {
     let Entry { loaded, spec } = secret;
-    spec.text(key).map_err(|why| {
-        let what =
-            format!("a valid value for a key that another resource refers to ({key} {})", why.expected());
-        unusable(loaded, &spec.field(key), what, problems)
+    spec.text(key).map_err(|reason| {
+        let expected =
+            format!("a valid value for a key that another resource refers to ({key} {})", reason.expected());
+        report_invalid(loaded, &spec.field_path(key), expected, problems)
     })
 }
 
 /// Reports invalid content once, on the resource that holds it, so that its last valid version can stay in use.
 /// Returns the `expected` text for the resources that refer to it.
-pub(super) fn unusable(
+pub(super) fn report_invalid(
     loaded: &Loaded,
     field: &str,
     expected: impl Into<String>,
@@ -156,8 +160,8 @@ pub(super) fn secret<'a>(
     }
     let target = ResourceName::new(namespace.as_ref().map_or(from.2, |namespace| namespace), &**name);
     let reference = Reference { from, to: ("", "Secret"), target: &target };
-    if !index.grants.permit(reference) {
-        return Err(Grants::wanted(reference));
+    if !index.grants.permits(reference) {
+        return Err(Grants::expected_grant(reference));
     }
     index.secret(&target)
 }
@@ -187,16 +191,16 @@ mod tests {
             (&version_1, &other, Some(CHAIN), "another's key, but nothing says more than that it can't be read"),
             (&cut,       &key,   Some(CHAIN), "no client can read it"),
         ];
-        for (certificate, key, at_fault, why) in cases {
+        for (certificate, key, at_fault, reason) in cases {
             let body = BASE64_STANDARD.encode(certificate);
             let pem = format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n");
-            let found = certified(&pem, key).err();
-            assert_eq!(found.as_ref().map(|(name, _)| *name), at_fault, "{why}: {found:?}");
+            let found = certified_key(&pem, key).err();
+            assert_eq!(found.as_ref().map(|(name, _)| *name), at_fault, "{reason}: {found:?}");
         }
     }
 
     fn swapped(bytes: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
-        let at = bytes.windows(old.len()).position(|some| some == old).unwrap();
-        [&bytes[..at], new, &bytes[at + old.len()..]].concat()
+        let i = bytes.windows(old.len()).position(|some| some == old).unwrap();
+        [&bytes[..i], new, &bytes[i + old.len()..]].concat()
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{CostType, LlmRequestCost};
 use crate::snapshot::{Cost, Expression, Measure};
 
@@ -21,7 +21,7 @@ pub(super) fn compile(
         if compiled.iter().any(|earlier| earlier.metadata_key == *metadata_key) {
             let field = format!("{path}.metadataKey");
             let problem = loaded.not_honoured(&field, "a unique metadataKey (the first entry applies)");
-            problems.push(Problem { value: shown(metadata_key), ..problem });
+            problems.push(Problem { value: excerpt(metadata_key), ..problem });
             continue;
         }
         let measure = match cost_type {
@@ -36,16 +36,16 @@ pub(super) fn compile(
                 match Expression::compile(text) {
                     Ok(expression) => Measure::Cel(Arc::new(expression)),
                     Err(error) => {
-                        let what = format!("a CEL expression that returns an integer ({error})");
-                        problems.push(loaded.problem(&format!("{path}.cel"), shown(text), what));
+                        let expected = format!("a CEL expression that returns an integer ({error})");
+                        problems.push(loaded.problem(&format!("{path}.cel"), excerpt(text), expected));
                         continue;
                     }
                 }
             }
         };
         if *cost_type != CostType::Cel && cel.is_some() {
-            let what = "no expression (cel is only used with type CEL)";
-            problems.push(loaded.not_honoured(&format!("{path}.cel"), what));
+            let expected = "no expression (cel is only used with type CEL)";
+            problems.push(loaded.not_honoured(&format!("{path}.cel"), expected));
         }
         compiled.push(Cost { metadata_key: metadata_key.clone(), measure });
     }
@@ -53,7 +53,8 @@ pub(super) fn compile(
 }
 
 /// Returns the route's costs, plus the Gateway's costs whose keys the route does not define.
-pub(super) fn merge(own: &[Cost], of_gateway: &[Cost]) -> Vec<Cost> {
-    let is_other = |cost: &&Cost| own.iter().all(|one| one.metadata_key != cost.metadata_key);
-    own.iter().chain(of_gateway.iter().filter(is_other)).cloned().collect()
+pub(super) fn merge(route_costs: &[Cost], gateway_costs: &[Cost]) -> Vec<Cost> {
+    let is_other =
+        |cost: &&Cost| route_costs.iter().all(|existing| existing.metadata_key != cost.metadata_key);
+    route_costs.iter().chain(gateway_costs.iter().filter(is_other)).cloned().collect()
 }

@@ -14,7 +14,7 @@ use super::google;
 use super::index::{self, Index, pool_name};
 use super::keys;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AI_GROUP, BackendSecurityPolicySpec, CredentialSource, DynamicMetadata, PolicyType, RequestHeaders,
     SecretKey,
@@ -28,14 +28,14 @@ const AZURE_HEADER: &str = "x-aigw-azure-access-token";
 
 /// The default prefix of the request headers for AWS keys. It is followed by `access-key-id`, `secret-access-key` or
 /// `session-token`.
-const AWS_HEADERS: &str = "x-aigw-aws-";
+const AWS_HEADER_PREFIX: &str = "x-aigw-aws-";
 
 /// A compiled BackendSecurityPolicy.
 #[derive(Clone, Debug)]
-pub(super) enum Proof {
+pub(super) enum BackendAuth {
     Usable {
-        shown: Box<Shown>,
-        own: Option<CredentialOverride>,
+        configured: Box<ConfiguredCredential>,
+        credential_override: Option<CredentialOverride>,
     },
     /// The policy is invalid, and its problems have been reported.
     Unusable,
@@ -43,7 +43,7 @@ pub(super) enum Proof {
 
 /// The credential that authenticates the gateway to an upstream.
 #[derive(Clone, Debug)]
-pub(super) enum Shown {
+pub(super) enum ConfiguredCredential {
     Key(Credential),
     Google(Google),
     Aws(Aws),
@@ -51,38 +51,39 @@ pub(super) enum Shown {
 }
 
 /// Compiles every policy and keys the result by target backend.
-pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMap<ResourceName, Proof> {
-    let unusable = index.without_credential.iter().map(|name| (name.clone(), Proof::Unusable));
-    let mut by_backend: BTreeMap<ResourceName, Proof> = unusable.collect();
+pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMap<ResourceName, BackendAuth> {
+    let unusable = index.without_credential.iter().map(|name| (name.clone(), BackendAuth::Unusable));
+    let mut by_backend: BTreeMap<ResourceName, BackendAuth> = unusable.collect();
     for policy in index.security_policies.iter() {
-        let proof = proof(index, policy, problems);
-        for (at, target) in policy.spec.target_refs.iter().enumerate() {
-            let field = format!("spec.targetRefs[{at}]");
+        let auth = compile_policy(index, policy, problems);
+        for (i, target) in policy.spec.target_refs.iter().enumerate() {
+            let field = format!("spec.targetRefs[{i}]");
             let name = ResourceName::new(&*policy.loaded.name.namespace, &*target.name);
-            let (is_there, backend) = if &*target.group == AI_GROUP {
+            let (exists, backend) = if &*target.group == AI_GROUP {
                 (index.service_backends.find(&name).is_some(), name.clone())
             } else {
                 (index.pools.find(&name).is_some(), pool_name(&name))
             };
-            let complaint = if !is_there {
+            let error = if !exists {
                 Some(index.missing(&target.kind, &name))
-            } else if let Entry::Vacant(place) = by_backend.entry(backend) {
-                place.insert(proof.clone());
+            } else if let Entry::Vacant(vacant) = by_backend.entry(backend) {
+                vacant.insert(auth.clone());
                 None
             } else {
                 Some("a backend without another BackendSecurityPolicy (the first policy applies)".to_owned())
             };
-            problems.extend(complaint.map(|what| policy.loaded.problem(&field, shown(&target.name), what)));
+            problems
+                .extend(error.map(|expected| policy.loaded.problem(&field, excerpt(&target.name), expected)));
         }
     }
     by_backend
 }
 
-fn proof(
+fn compile_policy(
     index: &Index<'_>,
     policy: index::Entry<'_, BackendSecurityPolicySpec>,
     problems: &mut Vec<Problem>,
-) -> Proof {
+) -> BackendAuth {
     let BackendSecurityPolicySpec {
         target_refs: _,
         policy_type,
@@ -108,29 +109,34 @@ fn proof(
         ),
         PolicyType::GcpCredentials => {
             let google = google::read(index, loaded, gcp_credentials.as_ref(), problems);
-            let own = read_override(loaded, credential_override.as_ref(), GOOGLE_HEADER, problems);
-            return Proof::of(google.map(Shown::Google), own);
+            let overrides = read_override(loaded, credential_override.as_ref(), GOOGLE_HEADER, problems);
+            return BackendAuth::new(google.map(ConfiguredCredential::Google), overrides);
         }
         PolicyType::AwsCredentials => {
             let aws = aws::read(index, loaded, aws_credentials.as_ref(), problems);
-            let own = read_override(loaded, credential_override.as_ref(), AWS_HEADERS, problems);
-            return Proof::of(aws.map(Shown::Aws), own);
+            let overrides = read_override(loaded, credential_override.as_ref(), AWS_HEADER_PREFIX, problems);
+            return BackendAuth::new(aws.map(ConfiguredCredential::Aws), overrides);
         }
         PolicyType::AzureCredentials => {
             let app = azure::read(index, loaded, azure_credentials.as_ref(), problems);
-            let own = read_override(loaded, credential_override.as_ref(), AZURE_HEADER, problems);
-            return Proof::of(app.map(Shown::Azure), own);
+            let overrides = read_override(loaded, credential_override.as_ref(), AZURE_HEADER, problems);
+            return BackendAuth::new(app.map(ConfiguredCredential::Azure), overrides);
         }
     };
     let credential = read_key(index, loaded, (field, key.as_ref(), kind), problems);
-    let own = read_override(loaded, credential_override.as_ref(), default_header, problems);
-    Proof::of(credential.map(Shown::Key), own)
+    let overrides = read_override(loaded, credential_override.as_ref(), default_header, problems);
+    BackendAuth::new(credential.map(ConfiguredCredential::Key), overrides)
 }
 
-impl Proof {
-    fn of(shown: Option<Shown>, own: Result<Option<CredentialOverride>, ()>) -> Self {
-        match (shown, own) {
-            (Some(shown), Ok(own)) => Self::Usable { shown: Box::new(shown), own },
+impl BackendAuth {
+    fn new(
+        configured: Option<ConfiguredCredential>,
+        credential_override: Result<Option<CredentialOverride>, ()>,
+    ) -> Self {
+        match (configured, credential_override) {
+            (Some(configured), Ok(credential_override)) => {
+                Self::Usable { configured: Box::new(configured), credential_override }
+            }
             (_, _) => Self::Unusable,
         }
     }
@@ -147,8 +153,8 @@ fn read_key(
     let read = secret(index, from, reference).and_then(|secret| keys::read(secret, problems));
     match read {
         Ok(keys) => Some(Credential { kind, keys }),
-        Err(what) => {
-            problems.push(loaded.problem(&format!("{field}.secretRef"), shown(&reference.name), what));
+        Err(expected) => {
+            problems.push(loaded.problem(&format!("{field}.secretRef"), excerpt(&reference.name), expected));
             None
         }
     }
@@ -166,12 +172,12 @@ fn read_override(
     };
     if let Some(DynamicMetadata { namespace: _, key: _, fallback_to_configured }) = from_dynamic_metadata {
         let field = "spec.credentialOverride.fromDynamicMetadata";
-        let what = "fromRequestHeaders instead (dynamic metadata is not supported)";
+        let expected = "fromRequestHeaders instead (dynamic metadata is not supported)";
         if *fallback_to_configured {
-            problems.push(loaded.not_honoured(field, what));
+            problems.push(loaded.not_honoured(field, expected));
             return Ok(None);
         }
-        problems.push(loaded.problem(field, "", what));
+        problems.push(loaded.problem(field, "", expected));
         return Err(());
     }
     let Some(RequestHeaders { header, fallback_to_configured }) = from_request_headers else {
@@ -180,7 +186,7 @@ fn read_override(
     let name = header.as_ref().map_or(default_header, |header| header);
     let Ok(header) = HeaderName::from_bytes(name.as_bytes()) else {
         let field = "spec.credentialOverride.fromRequestHeaders.header";
-        problems.push(loaded.problem(field, shown(name), "a valid header name"));
+        problems.push(loaded.problem(field, excerpt(name), "a valid header name"));
         return Err(());
     };
     Ok(Some(CredentialOverride { header, fall_back: *fallback_to_configured }))

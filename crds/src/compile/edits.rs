@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 use tollgate_api::edit::BodyEdits;
 
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{BodyMutation, HeaderMutation};
 use crate::snapshot::HeaderEdits;
 
@@ -33,9 +33,9 @@ pub(super) fn read(
     if let Some(BodyMutation { set, remove }) = body {
         for (index, field) in set.iter().enumerate() {
             if let Err(error) = serde_json::from_str::<IgnoredAny>(&field.value) {
-                let at = format!("{path}.bodyMutation.set[{index}].value");
-                let what = format!("a JSON literal, such as \"\\\"text\\\"\" or \"42\" ({error})");
-                problems.push(loaded.problem(&at, shown(&field.value), what));
+                let value_path = format!("{path}.bodyMutation.set[{index}].value");
+                let expected = format!("a JSON literal, such as \"\\\"text\\\"\" or \"42\" ({error})");
+                problems.push(loaded.problem(&value_path, excerpt(&field.value), expected));
             }
             edits.set_fields.push((field.path.clone(), field.value.clone()));
         }
@@ -91,12 +91,12 @@ fn read_headers(
             (Ok(name), Ok(value)) => edits.set.push((name, value)),
             (Err(_), _) => problems.push(loaded.problem(
                 &format!("{path}.set[{index}].name"),
-                shown(&header.name),
+                excerpt(&header.name),
                 "a valid header name",
             )),
             (_, Err(_)) => problems.push(loaded.problem(
                 &format!("{path}.set[{index}].value"),
-                shown(&header.value),
+                excerpt(&header.value),
                 "a valid header value, without control characters",
             )),
         }
@@ -106,7 +106,7 @@ fn read_headers(
             Ok(name) => edits.remove.push(name),
             Err(_) => problems.push(loaded.problem(
                 &format!("{path}.remove[{index}]"),
-                shown(name),
+                excerpt(name),
                 "a valid header name",
             )),
         }

@@ -6,32 +6,32 @@
 use std::collections::BTreeMap;
 
 use super::attach::AttachedRoute;
-use super::backends::{Prepared, target};
+use super::backends::{PreparedBackend, target};
 use super::certificates::{self, secret};
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{AI_GROUP, ForwardProxy, GatewayConfigSpec, SecretReference};
-use crate::snapshot::{Egress, Login, Proxy, ResourceName};
+use crate::snapshot::{Egress, Proxy, ProxyCredentials, ResourceName};
 
 /// GatewayConfig annotation that names the `kubernetes.io/basic-auth` Secret for proxy authentication.
-const SECRET: &str = "tollgate.dev/forward-proxy-secret";
+const SECRET_ANNOTATION: &str = "tollgate.dev/forward-proxy-secret";
 /// AIServiceBackend annotation that overrides the Gateway's proxy.
-const OWN_WAY: &str = "tollgate.dev/forward-proxy";
+const PROXY_ANNOTATION: &str = "tollgate.dev/forward-proxy";
 
 /// Compiles a GatewayConfig's proxy. `Err` means that a problem was reported, and traffic must not bypass the proxy.
-pub(super) fn of_config(
+pub(super) fn config_proxy(
     index: &Index<'_>,
     config: Entry<'_, GatewayConfigSpec>,
     problems: &mut Vec<Problem>,
 ) -> Result<Option<Proxy>, ()> {
     let Entry { loaded, spec } = config;
-    let name = loaded.metadata.annotations.get(SECRET);
-    let field = format!("metadata.annotations[{SECRET}]");
+    let name = loaded.metadata.annotations.get(SECRET_ANNOTATION);
+    let field = format!("metadata.annotations[{SECRET_ANNOTATION}]");
     let Some(ForwardProxy { address }) = &spec.forward_proxy else {
         if let Some(name) = name {
             problems.push(Problem {
-                value: shown(name),
+                value: excerpt(name),
                 ..loaded.not_honoured(&field, "spec.forwardProxy to be set as well")
             });
         }
@@ -39,15 +39,15 @@ pub(super) fn of_config(
     };
     let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     if port.is_none_or(|port| port == 0) {
-        let what = "host:port with a port from 1 to 65535";
-        problems.push(loaded.problem("spec.forwardProxy.address", shown(address), what));
+        let expected = "host:port with a port from 1 to 65535";
+        problems.push(loaded.problem("spec.forwardProxy.address", excerpt(address), expected));
         return Err(());
     }
     let login = name.map(|name| {
         login(index, loaded, name, problems)
-            .map_err(|what| problems.push(loaded.problem(&field, shown(name), what)))
+            .map_err(|expected| problems.push(loaded.problem(&field, excerpt(name), expected)))
     });
-    Ok(Some(Proxy { address: address.clone(), login: login.transpose()? }))
+    Ok(Some(Proxy { address: address.clone(), credentials: login.transpose()? }))
 }
 
 fn login(
@@ -55,69 +55,74 @@ fn login(
     loaded: &Loaded,
     name: &str,
     problems: &mut Vec<Problem>,
-) -> Result<Login, String> {
+) -> Result<ProxyCredentials, String> {
     let from = (AI_GROUP, "GatewayConfig", loaded.name.namespace.as_str());
     let secret = secret(index, from, &SecretReference::local(name))?;
     let user = certificates::text(secret, "username", problems)?;
     let password = certificates::text(secret, "password", problems)?;
     if user.expose().contains(':') {
-        let what = "a user name without a colon, as Basic authentication requires (RFC 7617)";
-        return Err(certificates::unusable(secret.loaded, &secret.spec.field("username"), what, problems));
+        let expected = "a user name without a colon, as Basic authentication requires (RFC 7617)";
+        return Err(certificates::report_invalid(
+            secret.loaded,
+            &secret.spec.field_path("username"),
+            expected,
+            problems,
+        ));
     }
-    Ok(Login { user: user.expose().to_owned(), password })
+    Ok(ProxyCredentials { user: user.expose().to_owned(), password })
 }
 
 /// Resolves each backend's egress from its annotation, or else from the Gateways whose routes use it. If the Gateways
 /// disagree, the first proxy applies, so that no traffic bypasses a configured proxy.
-pub(super) fn of_backends(
+pub(super) fn by_backend(
     routes: &[AttachedRoute<'_>],
-    prepared: &BTreeMap<ResourceName, Prepared<'_>>,
+    prepared: &BTreeMap<ResourceName, PreparedBackend<'_>>,
     problems: &mut Vec<Problem>,
 ) -> BTreeMap<ResourceName, Egress> {
-    let mut wanted: BTreeMap<ResourceName, Vec<&Option<Proxy>>> = BTreeMap::new();
+    let mut proxies_by_backend: BTreeMap<ResourceName, Vec<&Option<Proxy>>> = BTreeMap::new();
     for route in routes {
         for reference in route.spec.rules.iter().flat_map(|rule| &rule.backend_refs) {
             if reference.kind.is_some() {
                 continue; // InferencePool pods are in the cluster and need no proxy.
             }
-            wanted
+            proxies_by_backend
                 .entry(target(route.loaded, reference))
                 .or_default()
-                .extend(route.hangs.iter().map(|hanging| &hanging.gateway.forward_proxy));
+                .extend(route.parents.iter().map(|parent| &parent.gateway.forward_proxy));
         }
     }
-    let mut ways = BTreeMap::new();
-    for (name, wishes) in wanted {
+    let mut egress = BTreeMap::new();
+    for (name, proxies) in proxies_by_backend {
         let Some(backend) = prepared.get(&name) else {
             continue;
         };
-        if let Some(own) = own_way(backend.loaded, problems) {
-            ways.insert(name, own);
+        if let Some(own) = backend_override(backend.loaded, problems) {
+            egress.insert(name, own);
             continue;
         }
-        let first = wishes.iter().find_map(|wish| (*wish).clone());
-        if wishes.iter().any(|wish| **wish != first) {
-            let what =
+        let first = proxies.iter().find_map(|candidate| (*candidate).clone());
+        if proxies.iter().any(|candidate| **candidate != first) {
+            let expected =
                 "the same forward proxy on all Gateways that use this backend (the first proxy applies)";
-            let problem = backend.loaded.not_honoured("", what);
+            let problem = backend.loaded.not_honoured("", expected);
             let value = first.as_ref().map(|proxy| proxy.address.clone()).unwrap_or_default();
             problems.push(Problem { value, ..problem });
         }
-        ways.insert(name, first.map_or(Egress::Straight, Egress::Proxy));
+        egress.insert(name, first.map_or(Egress::Direct, Egress::Proxy));
     }
-    ways
+    egress
 }
 
-fn own_way(loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<Egress> {
-    let own = loaded.metadata.annotations.get(OWN_WAY)?;
+fn backend_override(loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<Egress> {
+    let own = loaded.metadata.annotations.get(PROXY_ANNOTATION)?;
     match own.as_str() {
-        "none" => Some(Egress::Straight),
-        "environment" => Some(Egress::Surroundings),
+        "none" => Some(Egress::Direct),
+        "environment" => Some(Egress::Environment),
         other => {
-            let what =
+            let expected =
                 "`none`, or `environment` to use HTTPS_PROXY and NO_PROXY (the Gateway's setting applies)";
-            let problem = loaded.not_honoured(&format!("metadata.annotations[{OWN_WAY}]"), what);
-            problems.push(Problem { value: shown(other), ..problem });
+            let problem = loaded.not_honoured(&format!("metadata.annotations[{PROXY_ANNOTATION}]"), expected);
+            problems.push(Problem { value: excerpt(other), ..problem });
             None
         }
     }

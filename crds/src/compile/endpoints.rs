@@ -7,45 +7,45 @@ use super::grants::{Grants, Reference};
 use super::index::{Entry, Index};
 use super::pools;
 use super::services;
-use super::tls::{self, Outcome, Target};
+use super::tls::{self, CompiledTls, Target};
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AI_GROUP, BackendEndpoint, BackendObjectReference, BackendSpec, BackendType, ENVOY_GROUP, GATEWAY_GROUP,
-    HttpBackendRef, OWN_GROUP, POOL_GROUP,
+    HttpBackendRef, POOL_GROUP, TOLLGATE_GROUP,
 };
-use crate::snapshot::{Endpoint, Locality, Picking, ResourceName, Roots, UpstreamTls};
+use crate::snapshot::{Endpoint, LoadBalancing, Locality, ResourceName, Roots, UpstreamTls};
 
 /// The endpoints of an upstream and its connection settings.
 #[derive(Clone, Debug)]
-pub(super) struct Site {
+pub(super) struct Upstream {
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) localities: Vec<Locality>,
     pub(super) tls: Option<UpstreamTls>,
     pub(super) h2: bool,
     pub(super) fallback: bool,
-    pub(super) picking: Picking,
+    pub(super) picking: LoadBalancing,
 }
 
-impl Site {
+impl Upstream {
     /// An upstream with default settings: plaintext and round-robin.
-    pub(super) fn at(endpoints: Vec<Endpoint>) -> Self {
+    pub(super) fn new(endpoints: Vec<Endpoint>) -> Self {
         Self {
             endpoints,
             localities: Vec::new(),
             tls: None,
             h2: false,
             fallback: false,
-            picking: Picking::InTurn,
+            picking: LoadBalancing::RoundRobin,
         }
     }
 }
 
 /// Resolves backend references to upstreams and applies BackendTLSPolicies to them.
-pub(super) struct Sites<'a, 'i> {
+pub(super) struct UpstreamResolver<'a, 'i> {
     index: &'i Index<'a>,
-    backends: BTreeMap<&'a ResourceName, Result<Site, ()>>,
-    policies: BTreeMap<Target, Outcome>,
+    backends: BTreeMap<&'a ResourceName, Result<Upstream, ()>>,
+    policies: BTreeMap<Target, CompiledTls>,
 }
 
 /// The `appProtocol` values that select HTTP/2 with prior knowledge.
@@ -53,38 +53,41 @@ pub(super) const H2C: [&str; 2] = ["gateway.envoyproxy.io/h2c", "kubernetes.io/h
 /// The standard HTTPS port.
 const TLS_PORT: u16 = 443;
 
-impl<'a, 'i> Sites<'a, 'i> {
+impl<'a, 'i> UpstreamResolver<'a, 'i> {
     pub(super) fn new(index: &'i Index<'a>, problems: &mut Vec<Problem>) -> Self {
         let policies = tls::policies(index, problems);
         let mut backends = BTreeMap::new();
         for backend in index.backends.iter() {
             let name = &backend.loaded.name;
             if backend.spec.tls.is_some()
-                && policies.keys().any(|(kind, of, _)| (*kind, of) == ("Backend", name))
+                && policies.keys().any(|(kind, target, _)| (*kind, target) == ("Backend", name))
             {
-                let what = "no tls (the BackendTLSPolicy that targets this Backend overrides it)";
-                problems.push(backend.loaded.not_honoured("spec.tls", what));
+                let expected = "no tls (the BackendTLSPolicy that targets this Backend overrides it)";
+                problems.push(backend.loaded.not_honoured("spec.tls", expected));
             }
-            backends.insert(name, site(index, backend, problems));
+            backends.insert(name, compile_backend(index, backend, problems));
         }
         Self { index, backends, policies }
     }
 
     /// Resolves the `spec.backendRef` of an AIServiceBackend.
-    pub(super) fn find(
+    pub(super) fn resolve(
         &self,
         loaded: &Loaded,
         reference: &BackendObjectReference,
         problems: &mut Vec<Problem>,
-    ) -> Result<Site, String> {
+    ) -> Result<Upstream, String> {
         let BackendObjectReference { group, kind, name, namespace, port } = reference;
-        let own = loaded.name.namespace.as_str();
-        let target = ResourceName::new(namespace.as_ref().map_or(own, |namespace| namespace), name);
-        if &**group != OWN_GROUP {
-            let reference =
-                Reference { from: (AI_GROUP, "AIServiceBackend", own), to: (group, kind), target: &target };
-            if !self.index.grants.permit(reference) {
-                return Err(Grants::wanted(reference));
+        let own_ns = loaded.name.namespace.as_str();
+        let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), name);
+        if &**group != TOLLGATE_GROUP {
+            let reference = Reference {
+                from: (AI_GROUP, "AIServiceBackend", own_ns),
+                to: (group, kind),
+                target: &target,
+            };
+            if !self.index.grants.permits(reference) {
+                return Err(Grants::expected_grant(reference));
             }
         }
         match (&**group, &**kind) {
@@ -94,36 +97,36 @@ impl<'a, 'i> Sites<'a, 'i> {
                         loaded.not_honoured("spec.backendRef.port", "no port (the Backend sets its own)"),
                     );
                 }
-                self.of_backend(target)
+                self.resolve_backend(target)
             }
-            ("", "Service") => self.of_service(&target, (*port, loaded)),
-            (OWN_GROUP, "Host") => of_host(name),
+            ("", "Service") => self.resolve_service(&target, (*port, loaded)),
+            (TOLLGATE_GROUP, "Host") => parse_host(name),
             _ => Err(format!(
-                "a Backend of group {ENVOY_GROUP}, a Service of the core group, or a Host of group {OWN_GROUP}"
+                "a Backend of group {ENVOY_GROUP}, a Service of the core group, or a Host of group {TOLLGATE_GROUP}"
             )),
         }
     }
 
     /// Resolves a backend reference of an HTTPRoute.
-    pub(super) fn of_http(
+    pub(super) fn resolve_http(
         &self,
         loaded: &Loaded,
         reference: &HttpBackendRef,
         target: &ResourceName,
         problems: &mut Vec<Problem>,
-    ) -> Result<Site, String> {
+    ) -> Result<Upstream, String> {
         let (group, kind) = (&*reference.group, &*reference.kind);
-        let own = loaded.name.namespace.as_str();
-        let permission = Reference { from: (GATEWAY_GROUP, "HTTPRoute", own), to: (group, kind), target };
-        if !self.index.grants.permit(permission) {
-            return Err(Grants::wanted(permission));
+        let own_ns = loaded.name.namespace.as_str();
+        let permission = Reference { from: (GATEWAY_GROUP, "HTTPRoute", own_ns), to: (group, kind), target };
+        if !self.index.grants.permits(permission) {
+            return Err(Grants::expected_grant(permission));
         }
         match (group, kind) {
-            ("", "Service") => self.of_service(target, (reference.port, loaded)),
-            (ENVOY_GROUP, "Backend") => self.of_backend(target.clone()),
+            ("", "Service") => self.resolve_service(target, (reference.port, loaded)),
+            (ENVOY_GROUP, "Backend") => self.resolve_backend(target.clone()),
             (POOL_GROUP, "InferencePool") => {
                 let pool = self.index.pools.find(target).ok_or_else(|| self.index.missing(kind, target))?;
-                pools::site((self.index, self), pool, problems)
+                pools::resolve((self.index, self), pool, problems)
                     .ok_or_else(|| format!("a valid InferencePool (see the problems reported for {target})"))
             }
             _ => Err(format!(
@@ -133,28 +136,28 @@ impl<'a, 'i> Sites<'a, 'i> {
     }
 
     /// Resolves a backend reference of an MCPRoute.
-    pub(super) fn of_mcp(
+    pub(super) fn resolve_mcp(
         &self,
         (group, kind): (&str, &str),
         target: &ResourceName,
         service: (Option<u16>, &Loaded),
-    ) -> Result<Site, String> {
+    ) -> Result<Upstream, String> {
         match (group, kind) {
-            ("", "Service") => self.of_service(target, service),
-            (ENVOY_GROUP, "Backend") => self.of_backend(target.clone()),
+            ("", "Service") => self.resolve_service(target, service),
+            (ENVOY_GROUP, "Backend") => self.resolve_backend(target.clone()),
             _ => Err(format!("a Service of the core group, or a Backend of group {ENVOY_GROUP}")),
         }
     }
 
-    fn of_backend(&self, name: ResourceName) -> Result<Site, String> {
-        let site = match self.backends.get(&name) {
+    fn resolve_backend(&self, name: ResourceName) -> Result<Upstream, String> {
+        let upstream = match self.backends.get(&name) {
             None => return Err(self.index.missing("Backend", &name)),
             Some(Err(())) => {
                 return Err(format!("a valid Backend (see the problems reported for {name})"));
             }
-            Some(Ok(site)) => site.clone(),
+            Some(Ok(upstream)) => upstream.clone(),
         };
-        let ports: Vec<String> = site
+        let ports: Vec<String> = upstream
             .endpoints
             .iter()
             .filter_map(|endpoint| match endpoint {
@@ -162,24 +165,24 @@ impl<'a, 'i> Sites<'a, 'i> {
                 Endpoint::Unix { .. } => None,
             })
             .collect();
-        self.with_policy(("Backend", name), &ports, site)
+        self.with_policy(("Backend", name), &ports, upstream)
     }
 
     /// Resolves a Service port and applies its BackendTLSPolicy.
-    pub(super) fn of_service(
+    pub(super) fn resolve_service(
         &self,
         name: &ResourceName,
-        (port, of): (Option<u16>, &Loaded),
-    ) -> Result<Site, String> {
+        (port, referrer): (Option<u16>, &Loaded),
+    ) -> Result<Upstream, String> {
         let Some(port) = port else {
             return Err("a port in the reference to a Service".to_owned());
         };
-        let (site, section) = services::site(self.index, name, (port, of))?;
+        let (upstream, section) = services::resolve(self.index, name, (port, referrer))?;
         // Policies for other ports do not apply.
-        let own = [Some(section), Some(port.to_string()), None];
+        let sections = [Some(section), Some(port.to_string()), None];
         let outcome =
-            own.into_iter().find_map(|section| self.policies.get(&("Service", name.clone(), section)));
-        self.under(("Service", name), outcome, site)
+            sections.into_iter().find_map(|section| self.policies.get(&("Service", name.clone(), section)));
+        self.apply_tls(("Service", name), outcome, upstream)
     }
 
     /// Applies the BackendTLSPolicy of a Backend, whose sections are its ports. A policy with a `sectionName` must
@@ -188,43 +191,43 @@ impl<'a, 'i> Sites<'a, 'i> {
         &self,
         (kind, name): (&'static str, ResourceName),
         ports: &[String],
-        site: Site,
-    ) -> Result<Site, String> {
-        let whole = (kind, name.clone(), None);
+        upstream: Upstream,
+    ) -> Result<Upstream, String> {
+        let without_section = (kind, name.clone(), None);
         let sections = self
             .policies
             .range((kind, name.clone(), None)..)
             .take_while(|((k, n, _), _)| *k == kind && *n == name);
-        let mut outcome = self.policies.get(&whole);
-        for ((_, _, section), of_section) in sections {
+        let mut outcome = self.policies.get(&without_section);
+        for ((_, _, section), section_outcome) in sections {
             let Some(section) = section else { continue };
             if !ports.is_empty()
                 && ports.iter().all(|port| port == section)
-                && ports.len() == site.endpoints.len()
+                && ports.len() == upstream.endpoints.len()
             {
-                outcome = Some(of_section);
+                outcome = Some(section_outcome);
             } else {
                 return Err(format!(
                     "a BackendTLSPolicy that covers all endpoints of {kind} {name} (sectionName {section} is not the port of every endpoint)"
                 ));
             }
         }
-        self.under((kind, &name), outcome, site)
+        self.apply_tls((kind, &name), outcome, upstream)
     }
 
     /// Applies a policy's TLS settings. An upstream whose policy is invalid is not used.
-    fn under(
+    fn apply_tls(
         &self,
         (kind, name): (&'static str, &ResourceName),
-        outcome: Option<&Outcome>,
-        site: Site,
-    ) -> Result<Site, String> {
+        outcome: Option<&CompiledTls>,
+        upstream: Upstream,
+    ) -> Result<Upstream, String> {
         match outcome {
             _ if self.index.without_tls.contains(&(kind.to_owned(), name.clone())) => {
                 Err(format!("a valid BackendTLSPolicy for {kind} {name} (its policy was rejected)"))
             }
-            None => Ok(site),
-            Some(Ok(tls)) => Ok(Site { tls: Some(tls.clone()), ..site }),
+            None => Ok(upstream),
+            Some(Ok(tls)) => Ok(Upstream { tls: Some(tls.clone()), ..upstream }),
             Some(Err(())) => Err(format!(
                 "a valid BackendTLSPolicy for {kind} {name} (see the problems reported for its policy)"
             )),
@@ -233,7 +236,7 @@ impl<'a, 'i> Sites<'a, 'i> {
 }
 
 /// Parses `host:port`. Port 443 implies TLS, so that credentials are not sent to it in plaintext.
-fn of_host(address: &str) -> Result<Site, String> {
+fn parse_host(address: &str) -> Result<Upstream, String> {
     let expected = || "host:port with a port from 1 to 65535".to_owned();
     let (host, port) = address.rsplit_once(':').ok_or_else(expected)?;
     let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(expected)?;
@@ -249,46 +252,50 @@ fn of_host(address: &str) -> Result<Site, String> {
         skip_verify: false,
         offers_h2: true,
     });
-    Ok(Site { tls, ..Site::at(vec![Endpoint::Host { host: bare.to_owned(), port }]) })
+    Ok(Upstream { tls, ..Upstream::new(vec![Endpoint::Host { host: bare.to_owned(), port }]) })
 }
 
-fn site(index: &Index<'_>, backend: Entry<'_, BackendSpec>, problems: &mut Vec<Problem>) -> Result<Site, ()> {
+fn compile_backend(
+    index: &Index<'_>,
+    backend: Entry<'_, BackendSpec>,
+    problems: &mut Vec<Problem>,
+) -> Result<Upstream, ()> {
     let Entry { loaded, spec: BackendSpec { backend_type, endpoints, app_protocols, fallback, tls } } =
         backend;
     if *backend_type == BackendType::DynamicResolver {
-        let what = "Endpoints (dynamic resolution is not supported)";
-        problems.push(loaded.problem("spec.type", "DynamicResolver", what));
+        let expected = "Endpoints (dynamic resolution is not supported)";
+        problems.push(loaded.problem("spec.type", "DynamicResolver", expected));
         return Err(());
     }
     let (mut found, mut localities) = (Vec::new(), Vec::new());
-    for (at, endpoint) in endpoints.iter().flatten().enumerate() {
-        let Some(address) = address(loaded, (at, endpoint), problems) else { continue };
+    for (i, endpoint) in endpoints.iter().flatten().enumerate() {
+        let Some(address) = address(loaded, (i, endpoint), problems) else { continue };
         found.push(address);
         let own = Locality { zone: endpoint.zone.clone().unwrap_or_default(), ..Locality::default() };
-        localities.push(own.or_labelled(&loaded.metadata.labels));
+        localities.push(own.or_from_labels(&loaded.metadata.labels));
     }
     if found.is_empty() {
         problems.push(loaded.problem("spec.endpoints", "", "at least one valid endpoint"));
         return Err(());
     }
     let h2 = app_protocols.iter().any(|protocol| H2C.contains(&protocol.as_str()));
-    for (at, protocol) in app_protocols.iter().enumerate() {
+    for (i, protocol) in app_protocols.iter().enumerate() {
         if !H2C.contains(&protocol.as_str()) {
-            let what = format!("one of {}", H2C.join(", "));
-            problems.push(loaded.not_honoured(&format!("spec.appProtocols[{at}]"), what));
+            let expected = format!("one of {}", H2C.join(", "));
+            problems.push(loaded.not_honoured(&format!("spec.appProtocols[{i}]"), expected));
         }
     }
-    let tls = tls.as_ref().map(|tls| tls::of_backend(index, loaded, tls, problems)).transpose()?;
-    Ok(Site { localities, tls, h2, fallback: fallback.unwrap_or(false), ..Site::at(found) })
+    let tls = tls.as_ref().map(|tls| tls::read_backend_tls(index, loaded, tls, problems)).transpose()?;
+    Ok(Upstream { localities, tls, h2, fallback: fallback.unwrap_or(false), ..Upstream::new(found) })
 }
 
 fn address(
     loaded: &Loaded,
-    (at, endpoint): (usize, &BackendEndpoint),
+    (i, endpoint): (usize, &BackendEndpoint),
     problems: &mut Vec<Problem>,
 ) -> Option<Endpoint> {
     let BackendEndpoint { fqdn, ip, unix, zone: _, hostname } = endpoint;
-    let path = format!("spec.endpoints[{at}]");
+    let path = format!("spec.endpoints[{i}]");
     if hostname.is_some() {
         problems.push(
             loaded
@@ -301,7 +308,7 @@ fn address(
             let Ok(address) = ip.address.parse::<IpAddr>() else {
                 problems.push(loaded.problem(
                     &format!("{path}.ip.address"),
-                    shown(&ip.address),
+                    excerpt(&ip.address),
                     "an IP address",
                 ));
                 return None;

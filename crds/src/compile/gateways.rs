@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use super::attach::created;
+use super::attach::created_at;
 use super::certificates;
-use super::clients::Bounds;
+use super::client_traffic::BodyLimits;
 use super::costs;
 use super::egress;
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AI_GROUP, ExtProc, FromNamespaces, GATEWAY_GROUP, GatewayConfigSpec, GatewayListener, GatewaySpec,
     LabelSelector, Untyped,
 };
-use crate::snapshot::{Cost, Door, HostPattern, Listener, Protocol, Proxy, ResourceName};
+use crate::snapshot::{Cost, HostPattern, Listener, ListenerId, Protocol, Proxy, ResourceName};
 
 /// The annotation by which a Gateway names its GatewayConfig.
 const CONFIG_ANNOTATION: &str = "aigateway.envoyproxy.io/gateway-config";
@@ -28,17 +28,17 @@ pub(super) struct CompiledGateway {
     pub(super) name: ResourceName,
     /// Whether routes that ask for a default Gateway attach to it.
     pub(super) is_default: bool,
-    pub(super) entries: Vec<Way>,
+    pub(super) entries: Vec<CompiledListener>,
     pub(super) costs: Vec<Cost>,
     pub(super) forward_proxy: Option<Proxy>,
 }
 
 /// A listener, and which routes may attach to it.
 #[derive(Debug)]
-pub(super) struct Way {
+pub(super) struct CompiledListener {
     pub(super) listener: Listener,
     /// Unique across all Gateways.
-    pub(super) door: Door,
+    pub(super) id: ListenerId,
     pub(super) allowed: AllowedNamespaces,
     /// The allowed route kinds as (group, kind). Empty allows all kinds.
     kinds: Vec<(String, String)>,
@@ -59,22 +59,23 @@ struct CompiledConfig {
     costs: Vec<Cost>,
     forward_proxy: Option<Proxy>,
     /// The configured forward proxy is invalid.
-    unusable: bool,
+    has_invalid_proxy: bool,
 }
 
-impl Way {
+impl CompiledListener {
     /// Whether routes of a kind may attach. Allowing HTTPRoute also allows the AI route kinds.
-    pub(super) fn takes(&self, (group, kind): (&str, &str)) -> bool {
-        let is_it = |(of, one): &(String, String)| {
-            (of == group && one == kind) || (of == GATEWAY_GROUP && one == "HTTPRoute")
+    pub(super) fn allows_kind(&self, (group, kind): (&str, &str)) -> bool {
+        let is_allowed = |(allowed_group, allowed_kind): &(String, String)| {
+            (allowed_group == group && allowed_kind == kind)
+                || (allowed_group == GATEWAY_GROUP && allowed_kind == "HTTPRoute")
         };
-        self.kinds.is_empty() || self.kinds.iter().any(is_it)
+        self.kinds.is_empty() || self.kinds.iter().any(is_allowed)
     }
 }
 
 impl CompiledGateway {
     pub(super) fn into_listeners(self) -> impl Iterator<Item = Listener> {
-        self.entries.into_iter().map(|way| way.listener)
+        self.entries.into_iter().map(|entry| entry.listener)
     }
 }
 
@@ -82,7 +83,7 @@ impl AllowedNamespaces {
     pub(super) fn contains(&self, index: &Index<'_>, namespace: &str) -> bool {
         match self {
             Self::All => true,
-            Self::Selected(selector) => selector.fits(&index.labels_of(namespace)),
+            Self::Selected(selector) => selector.matches(&index.labels_of(namespace)),
             Self::One(one) => one == namespace,
             Self::None => false,
         }
@@ -92,7 +93,7 @@ impl AllowedNamespaces {
 /// Compiles every Gateway, oldest first. The older Gateway wins a port or hostname conflict.
 pub(super) fn compile(
     index: &Index<'_>,
-    bounds: &Bounds,
+    limits: &BodyLimits,
     problems: &mut Vec<Problem>,
 ) -> Vec<CompiledGateway> {
     let configs: BTreeMap<&ResourceName, CompiledConfig> = index
@@ -100,16 +101,17 @@ pub(super) fn compile(
         .iter()
         .map(|config| (&config.loaded.name, compile_config(index, config, problems)))
         .collect();
-    let mut written: Vec<Entry<'_, GatewaySpec>> = index.gateways.iter().collect();
-    written.sort_by(|a, b| (created(a.loaded), &a.loaded.name).cmp(&(created(b.loaded), &b.loaded.name)));
+    let mut sorted: Vec<Entry<'_, GatewaySpec>> = index.gateways.iter().collect();
+    sorted
+        .sort_by(|a, b| (created_at(a.loaded), &a.loaded.name).cmp(&(created_at(b.loaded), &b.loaded.name)));
     let mut gateways = Vec::new();
-    let mut taken = Taken::default();
-    for gateway in written {
+    let mut claims = PortClaims::default();
+    for gateway in sorted {
         if let Some(mut compiled) = compile_gateway(index, gateway, &configs, problems) {
-            compiled.entries.retain(|way| taken.take(gateway.loaded, &way.listener, problems));
-            for Way { listener, door, .. } in &mut compiled.entries {
-                listener.body_bytes = bounds.of(&listener.gateway, &listener.name);
-                *door = taken.next_door();
+            compiled.entries.retain(|entry| claims.claim(gateway.loaded, &entry.listener, problems));
+            for CompiledListener { listener, id, .. } in &mut compiled.entries {
+                listener.max_body_bytes = limits.for_listener(&listener.gateway, &listener.name);
+                *id = claims.next_id();
             }
             gateways.push(compiled);
         }
@@ -125,18 +127,22 @@ fn compile_config(
     let GatewayConfigSpec { ext_proc, global_llm_request_costs, forward_proxy: _ } = config.spec;
     if let Some(ExtProc { kubernetes, metadata_forwarding_namespaces }) = ext_proc {
         if kubernetes.is_some() {
-            let what = "no container settings (Tollgate runs no ext_proc sidecar)";
-            problems.push(config.loaded.not_honoured("spec.extProc.kubernetes", what));
+            let expected = "no container settings (Tollgate runs no ext_proc sidecar)";
+            problems.push(config.loaded.not_honoured("spec.extProc.kubernetes", expected));
         }
         if !metadata_forwarding_namespaces.is_empty() {
-            let what = "no namespaces (dynamic metadata is not supported)";
-            problems.push(config.loaded.not_honoured("spec.extProc.metadataForwardingNamespaces", what));
+            let expected = "no namespaces (dynamic metadata is not supported)";
+            problems.push(config.loaded.not_honoured("spec.extProc.metadataForwardingNamespaces", expected));
         }
     }
     let costs =
         costs::compile(config.loaded, "spec.globalLLMRequestCosts", global_llm_request_costs, problems);
-    let forward_proxy = egress::of_config(index, config, problems);
-    CompiledConfig { costs, unusable: forward_proxy.is_err(), forward_proxy: forward_proxy.ok().flatten() }
+    let forward_proxy = egress::config_proxy(index, config, problems);
+    CompiledConfig {
+        costs,
+        has_invalid_proxy: forward_proxy.is_err(),
+        forward_proxy: forward_proxy.ok().flatten(),
+    }
 }
 
 fn compile_gateway(
@@ -156,41 +162,41 @@ fn compile_gateway(
         infrastructure,
     } = gateway.spec;
     let loaded = gateway.loaded;
-    report_unread(gateway, problems);
+    report_unsupported(gateway, problems);
     if tls.as_ref().is_some_and(|tls| tls.0.get("frontend").is_some()) {
         // Ignoring this field would admit clients that the operator wants verified.
-        let what = "no frontend TLS settings (client certificate validation is not supported, so the Gateway is not opened)";
-        problems.push(loaded.problem("spec.tls.frontend", "", what));
+        let expected = "no frontend TLS settings (client certificate validation is not supported, so the Gateway is not opened)";
+        problems.push(loaded.problem("spec.tls.frontend", "", expected));
         return None;
     }
-    if index.is_unguarded(&["Gateway"], &loaded.name) {
-        let what = "a valid SecurityPolicy or ClientTrafficPolicy (the Gateway is not opened until its policy is fixed)";
-        problems.push(loaded.problem("", "", what));
+    if index.has_unenforceable_policy(&["Gateway"], &loaded.name) {
+        let expected = "a valid SecurityPolicy or ClientTrafficPolicy (the Gateway is not opened until its policy is fixed)";
+        problems.push(loaded.problem("", "", expected));
         return None;
     }
     let class = ResourceName::new("", &**gateway_class_name);
     // An undefined class is accepted, because files need not define one. The Kubernetes watcher has already dropped
     // Gateways with an unknown class.
     if index.classes.find(&class).is_none() && index.is_rejected("GatewayClass", &class) {
-        let what = index.missing("GatewayClass", &class);
-        problems.push(loaded.problem("spec.gatewayClassName", shown(gateway_class_name), what));
+        let expected = index.missing("GatewayClass", &class);
+        problems.push(loaded.problem("spec.gatewayClassName", excerpt(gateway_class_name), expected));
         return None;
     }
-    let parameters = infrastructure.as_ref().map(|Untyped(wishes)| &wishes["parametersRef"]);
-    if let Some(name) = parameters.and_then(|of| missing_parameters(index, loaded, of)) {
-        let what = "an existing EnvoyProxy or ConfigMap (the Gateway is not opened without it)";
-        problems.push(loaded.problem("spec.infrastructure.parametersRef", shown(&name), what));
+    let parameters = infrastructure.as_ref().map(|Untyped(settings)| &settings["parametersRef"]);
+    if let Some(name) = parameters.and_then(|reference| missing_parameters(index, loaded, reference)) {
+        let expected = "an existing EnvoyProxy or ConfigMap (the Gateway is not opened without it)";
+        problems.push(loaded.problem("spec.infrastructure.parametersRef", excerpt(&name), expected));
         return None;
     }
     let config = find_config(loaded, configs, problems).ok()?;
     let mut entries = Vec::new();
-    for (at, listener) in listeners.iter().enumerate() {
-        entries.extend(compile_listener(index, loaded, (at, listener), problems));
+    for (i, listener) in listeners.iter().enumerate() {
+        entries.extend(compile_listener(index, loaded, (i, listener), problems));
     }
     let (costs, forward_proxy) =
         config.map_or_else(Default::default, |config| (config.costs.clone(), config.forward_proxy.clone()));
-    for way in &mut entries {
-        way.listener.forward_proxy.clone_from(&forward_proxy);
+    for entry in &mut entries {
+        entry.listener.forward_proxy.clone_from(&forward_proxy);
     }
     let is_default = default_scope.as_deref() == Some(ALL);
     Some(CompiledGateway { name: loaded.name.clone(), is_default, entries, costs, forward_proxy })
@@ -199,19 +205,19 @@ fn compile_gateway(
 /// Returns the name in `parametersRef` if the API server has no such object. Files are not checked: they often omit the
 /// object, and it has no effect.
 fn missing_parameters(index: &Index<'_>, loaded: &Loaded, reference: &serde_json::Value) -> Option<String> {
-    let name = reference["name"].as_str().filter(|_| loaded.is_of_api_server())?;
+    let name = reference["name"].as_str().filter(|_| loaded.is_from_api_server())?;
     let target = ResourceName::new(&*loaded.name.namespace, name);
-    let is_there = match reference["kind"].as_str() {
+    let exists = match reference["kind"].as_str() {
         Some("EnvoyProxy") => index.envoy_proxies.find(&target).is_some(),
         Some("ConfigMap") => index.config_map(&target).is_ok(),
         _ => false,
     };
-    (!is_there).then(|| name.to_owned())
+    (!exists).then(|| name.to_owned())
 }
 
-fn report_unread(gateway: Entry<'_, GatewaySpec>, problems: &mut Vec<Problem>) {
+fn report_unsupported(gateway: Entry<'_, GatewaySpec>, problems: &mut Vec<Problem>) {
     let Entry { loaded, spec } = gateway;
-    let unread = [
+    let unsupported = [
         (
             "spec.addresses",
             !spec.addresses.is_empty(),
@@ -226,10 +232,10 @@ fn report_unread(gateway: Entry<'_, GatewaySpec>, problems: &mut Vec<Problem>) {
         ("spec.tls", spec.tls.is_some(), "TLS settings on listeners and backends instead"),
     ];
     problems.extend(
-        unread
+        unsupported
             .into_iter()
             .filter(|(_, set, _)| *set)
-            .map(|(field, _, what)| loaded.not_honoured(field, what)),
+            .map(|(field, _, expected)| loaded.not_honoured(field, expected)),
     );
 }
 
@@ -237,36 +243,36 @@ fn find_config<'c>(
     loaded: &Loaded,
     configs: &'c BTreeMap<&ResourceName, CompiledConfig>,
     problems: &mut Vec<Problem>,
-) -> Result<Option<&'c CompiledConfig>, Unusable> {
+) -> Result<Option<&'c CompiledConfig>, InvalidConfig> {
     let Some(name) = loaded.metadata.annotations.get(CONFIG_ANNOTATION) else { return Ok(None) };
     let found = configs.get(&ResourceName::new(&loaded.name.namespace, name));
     if found.is_none() {
         let field = format!("metadata.annotations[{CONFIG_ANNOTATION}]");
         problems.push(loaded.problem(
             &field,
-            shown(name),
+            excerpt(name),
             "the name of a valid GatewayConfig in the same namespace (the Gateway is not opened without it)",
         ));
     }
-    found.filter(|config| !config.unusable).map(Some).ok_or(Unusable)
+    found.filter(|config| !config.has_invalid_proxy).map(Some).ok_or(InvalidConfig)
 }
 
 /// The Gateway's GatewayConfig is missing or invalid. Serving without it could bypass a proxy or skip charges.
-struct Unusable;
+struct InvalidConfig;
 
 fn compile_listener(
     index: &Index<'_>,
     loaded: &Loaded,
-    (at, written): (usize, &GatewayListener),
+    (i, spec): (usize, &GatewayListener),
     problems: &mut Vec<Problem>,
-) -> Option<Way> {
-    let GatewayListener { name, hostname, port, protocol, tls, allowed_routes } = written;
-    let path = format!("spec.listeners[{at}]");
+) -> Option<CompiledListener> {
+    let GatewayListener { name, hostname, port, protocol, tls, allowed_routes } = spec;
+    let path = format!("spec.listeners[{i}]");
     let protocol = match protocol.as_str() {
         "HTTP" => Protocol::Http,
         "HTTPS" => Protocol::Https,
         other => {
-            problems.push(loaded.problem(&format!("{path}.protocol"), shown(other), "HTTP or HTTPS"));
+            problems.push(loaded.problem(&format!("{path}.protocol"), excerpt(other), "HTTP or HTTPS"));
             return None;
         }
     };
@@ -287,8 +293,9 @@ fn compile_listener(
     for (number, (group, kind)) in kinds.iter().enumerate() {
         if ![(GATEWAY_GROUP, "HTTPRoute"), (AI_GROUP, "AIGatewayRoute")].contains(&(group, kind)) {
             let field = format!("{path}.allowedRoutes.kinds[{number}]");
-            let what = format!("HTTPRoute of group {GATEWAY_GROUP}, or AIGatewayRoute of group {AI_GROUP}");
-            problems.push(loaded.problem(&field, format!("{kind} of {group}"), what));
+            let expected =
+                format!("HTTPRoute of group {GATEWAY_GROUP}, or AIGatewayRoute of group {AI_GROUP}");
+            problems.push(loaded.problem(&field, format!("{kind} of {group}"), expected));
         }
     }
     let listener = Listener {
@@ -299,26 +306,26 @@ fn compile_listener(
         hostname: hostname.as_ref().map(|host| HostPattern::parse(host)),
         certificates,
         forward_proxy: None,
-        body_bytes: None,
+        max_body_bytes: None,
     };
     let namespaces = &allowed_routes.namespaces;
     let allowed = match namespaces.from {
         FromNamespaces::Same => AllowedNamespaces::One(loaded.name.namespace.clone()),
         FromNamespaces::All => AllowedNamespaces::All,
         FromNamespaces::None => AllowedNamespaces::None,
-        FromNamespaces::Selector => select(loaded, &path, namespaces.selector.as_ref(), problems),
+        FromNamespaces::Selector => parse_selector(loaded, &path, namespaces.selector.as_ref(), problems),
     };
-    Some(Way { listener, door: 0, allowed, kinds })
+    Some(CompiledListener { listener, id: 0, allowed, kinds })
 }
 
-fn select(
+fn parse_selector(
     loaded: &Loaded,
     path: &str,
     selector: Option<&serde_json::Map<String, serde_json::Value>>,
     problems: &mut Vec<Problem>,
 ) -> AllowedNamespaces {
-    let written = selector.cloned().map_or(serde_json::Value::Null, serde_json::Value::Object);
-    match serde_json::from_value(written) {
+    let json = selector.cloned().map_or(serde_json::Value::Null, serde_json::Value::Object);
+    match serde_json::from_value(json) {
         Ok(selector) => AllowedNamespaces::Selected(selector),
         Err(error) => {
             let field = format!("{path}.allowedRoutes.namespaces.selector");
@@ -331,31 +338,35 @@ fn select(
 /// Detects listener conflicts across all Gateways: a port has one protocol, and a port and hostname have one listener.
 /// The node derives Gateway status conditions from the first and last words of these problem texts.
 #[derive(Default)]
-struct Taken {
+struct PortClaims {
     protocols: BTreeMap<u16, Protocol>,
     hosts: BTreeMap<(u16, Option<HostPattern>), ResourceName>,
-    doors: Door,
+    listener_count: ListenerId,
 }
 
-impl Taken {
-    fn next_door(&mut self) -> Door {
-        self.doors += 1;
-        self.doors - 1
+impl PortClaims {
+    fn next_id(&mut self) -> ListenerId {
+        self.listener_count += 1;
+        self.listener_count - 1
     }
 
-    fn take(&mut self, loaded: &Loaded, listener: &Listener, problems: &mut Vec<Problem>) -> bool {
+    fn claim(&mut self, loaded: &Loaded, listener: &Listener, problems: &mut Vec<Problem>) -> bool {
         let Listener { port, protocol, hostname, name, .. } = listener;
-        let speaks = self.protocols.entry(*port).or_insert(*protocol);
-        if speaks != protocol {
-            let what = format!("the protocol {speaks}, which an earlier listener uses on port {port}");
-            problems.push(loaded.problem("spec.listeners", format!("{protocol} of listener {name}"), what));
+        let claimed = self.protocols.entry(*port).or_insert(*protocol);
+        if claimed != protocol {
+            let expected = format!("the protocol {claimed}, which an earlier listener uses on port {port}");
+            problems.push(loaded.problem(
+                "spec.listeners",
+                format!("{protocol} of listener {name}"),
+                expected,
+            ));
             return false;
         }
         if let Some(other) = self.hosts.get(&(*port, hostname.clone())) {
-            let whose = if *other == loaded.name { String::new() } else { format!(" of Gateway {other}") };
-            let what =
-                format!("another port or hostname than an earlier listener{whose} uses, for listener {name}");
-            problems.push(loaded.problem("spec.listeners", format!("port {port}"), what));
+            let owner = if *other == loaded.name { String::new() } else { format!(" of Gateway {other}") };
+            let expected =
+                format!("another port or hostname than an earlier listener{owner} uses, for listener {name}");
+            problems.push(loaded.problem("spec.listeners", format!("port {port}"), expected));
             return false;
         }
         self.hosts.insert((*port, hostname.clone()), loaded.name.clone());

@@ -9,7 +9,7 @@ use super::certificates::{self, secret};
 use super::index::Index;
 use super::oidc;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AI_GROUP, GcpCredentials, GcpCredentialsFile, ServiceAccountImpersonation, WorkloadIdentityFederation,
 };
@@ -19,7 +19,7 @@ use crate::snapshot::{Google, GoogleAccount, GoogleFederation, Sensitive, Servic
 const SECRET_KEY: &str = "service_account.json";
 
 /// The token endpoint for a key file that has no `token_uri`.
-const TOKEN_URI: &str = "https://oauth2.googleapis.com/token";
+const DEFAULT_TOKEN_URI: &str = "https://oauth2.googleapis.com/token";
 
 /// The fields of a Google service account key file that Tollgate uses.
 #[derive(Deserialize)]
@@ -41,17 +41,17 @@ pub(super) fn read(
     let GcpCredentials { project_name, region, credentials_file, workload_identity_federation_config } =
         credentials?;
     let account = match (credentials_file, workload_identity_federation_config) {
-        (Some(file), _) => GoogleAccount::Key(of_file(index, loaded, file, problems)?),
+        (Some(file), _) => GoogleAccount::Key(account_from_secret(index, loaded, file, problems)?),
         (None, Some(config)) => {
             let federation = federation(index, loaded, (project_name, config), problems)?;
             GoogleAccount::Federated(Box::new(federation))
         }
-        (None, None) => GoogleAccount::Surroundings,
+        (None, None) => GoogleAccount::ApplicationDefault,
     };
     Some(Google { project: project_name.clone(), region: region.clone(), account })
 }
 
-fn of_file(
+fn account_from_secret(
     index: &Index<'_>,
     loaded: &Loaded,
     GcpCredentialsFile { secret_ref }: &GcpCredentialsFile,
@@ -60,14 +60,19 @@ fn of_file(
     let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
     let account = secret(index, from, secret_ref).and_then(|secret| {
         let file = certificates::text(secret, SECRET_KEY, problems)?;
-        account(file.expose()).map_err(|what| {
-            certificates::unusable(secret.loaded, &secret.spec.field(SECRET_KEY), what, problems)
+        account(file.expose()).map_err(|expected| {
+            certificates::report_invalid(
+                secret.loaded,
+                &secret.spec.field_path(SECRET_KEY),
+                expected,
+                problems,
+            )
         })
     });
     account
-        .map_err(|what| {
+        .map_err(|expected| {
             let field = "spec.gcpCredentials.credentialsFile.secretRef";
-            problems.push(loaded.problem(field, shown(&secret_ref.name), what));
+            problems.push(loaded.problem(field, excerpt(&secret_ref.name), expected));
         })
         .ok()
 }
@@ -101,7 +106,7 @@ fn federation(
                 let field = format!("{path}.serviceAccountImpersonation.serviceAccountName");
                 problems.push(loaded.problem(
                     &field,
-                    shown(name),
+                    excerpt(name),
                     "the name or email address of a service account",
                 ));
                 return None;
@@ -118,8 +123,8 @@ fn federation(
 /// Parses a service account key file. Errors never quote the file, because its content is secret.
 pub fn account(file: &str) -> Result<ServiceAccount, String> {
     let file: KeyFile = serde_json::from_str(file).map_err(|error| {
-        let place = format!("line {}, column {}", error.line(), error.column());
-        format!("a service account key file in JSON (parse error at {place})")
+        let position = format!("line {}, column {}", error.line(), error.column());
+        format!("a service account key file in JSON (parse error at {position})")
     })?;
     let KeyFile { r#type, client_email, private_key, private_key_id, token_uri } = file;
     if r#type != "service_account" {
@@ -129,8 +134,8 @@ pub fn account(file: &str) -> Result<ServiceAccount, String> {
     if !key.is_ok_and(|key| matches!(key, PrivateKeyDer::Pkcs8(_)) && RsaSigningKey::new(&key).is_ok()) {
         return Err("an RSA private_key in PKCS #8 PEM format".to_owned());
     }
-    let token_uri = token_uri.unwrap_or_else(|| TOKEN_URI.to_owned());
-    if !oidc::is_http(&token_uri) {
+    let token_uri = token_uri.unwrap_or_else(|| DEFAULT_TOKEN_URI.to_owned());
+    if !oidc::is_http_url(&token_uri) {
         return Err("a token_uri that begins with https:// or http://".to_owned());
     }
     Ok(ServiceAccount { client_email, private_key_id, private_key: Sensitive::new(private_key), token_uri })

@@ -26,35 +26,35 @@ pub(super) struct Reference<'a> {
 impl<'a> Grants<'a> {
     /// Returns false if a grant with this name already exists.
     pub(super) fn add(&mut self, loaded: &'a Loaded, spec: &'a ReferenceGrantSpec) -> bool {
-        let fresh = self.names.insert(&loaded.name);
-        if fresh {
+        let is_new = self.names.insert(&loaded.name);
+        if is_new {
             self.grants.push((&loaded.name.namespace, spec));
         }
-        fresh
+        is_new
     }
 
     /// Whether the reference stays in one namespace, or a grant in the target's namespace allows it.
-    pub(super) fn permit(&self, reference: Reference<'_>) -> bool {
+    pub(super) fn permits(&self, reference: Reference<'_>) -> bool {
         let Reference { from: (group, kind, namespace), to, target } = reference;
         if namespace == target.namespace {
             return true;
         }
-        self.grants.iter().filter(|(of, _)| *of == target.namespace).any(
-            |(_, ReferenceGrantSpec { from: who, to: what })| {
-                let asked = who
-                    .iter()
-                    .any(|who| &*who.group == group && &*who.kind == kind && &*who.namespace == namespace);
-                let given = what.iter().any(|what| {
-                    let name = what.name.as_ref().is_none_or(|name| **name == *target.name);
-                    &*what.group == to.0 && &*what.kind == to.1 && name
+        self.grants.iter().filter(|(grant_ns, _)| *grant_ns == target.namespace).any(
+            |(_, ReferenceGrantSpec { from: source, to: allowed })| {
+                let from_matches = source.iter().any(|source| {
+                    &*source.group == group && &*source.kind == kind && &*source.namespace == namespace
                 });
-                asked && given
+                let to_matches = allowed.iter().any(|allowed| {
+                    let name = allowed.name.as_ref().is_none_or(|name| **name == *target.name);
+                    &*allowed.group == to.0 && &*allowed.kind == to.1 && name
+                });
+                from_matches && to_matches
             },
         )
     }
 
     /// The `expected` text that describes the missing grant.
-    pub(super) fn wanted(reference: Reference<'_>) -> String {
+    pub(super) fn expected_grant(reference: Reference<'_>) -> String {
         let Reference { from: (_, kind, namespace), to, target } = reference;
         format!(
             "a ReferenceGrant in namespace {} that allows a reference from {kind} in namespace {namespace} to {} {}",

@@ -9,35 +9,35 @@ use std::sync::Arc;
 use http::Method;
 
 use super::attach::AttachedRoute;
-use super::endpoints::{Site, Sites};
+use super::endpoints::{Upstream, UpstreamResolver};
 use super::rules::{read_header, read_timeouts};
-use super::security::Guards;
+use super::security::AccessPolicies;
 use crate::load::Loaded;
-use crate::problem::{FieldError, Problem, shown};
+use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
-    HeaderMatchType, HttpBackendRef, HttpRouteMatch, HttpRouteRule, HttpRouteSpec, PathMatchText,
-    PathMatchType, QueryMatchText,
+    HeaderMatchType, HttpBackendRef, HttpPathMatch, HttpQueryParamMatch, HttpRouteMatch, HttpRouteRule,
+    HttpRouteSpec, PathMatchType,
 };
 use crate::snapshot::{
     Backend, Candidate, Egress, HeaderEdits, HttpChanges, HttpMatch, HttpRule, HttpTable, NewHttpEntry,
-    PathCondition, ResourceName, Rule, TableBuilder, Trying, ValueMatch,
+    PathCondition, ResourceName, RetryPolicy, Rule, TableBuilder, ValueMatch,
 };
 use filters::Filters;
 
 /// The inputs for compiling HTTPRoutes.
 pub(super) struct Context<'a, 'i> {
-    pub(super) sites: &'i Sites<'a, 'i>,
-    pub(super) guards: &'i Guards,
+    pub(super) upstreams: &'i UpstreamResolver<'a, 'i>,
+    pub(super) access_policies: &'i AccessPolicies,
 }
 
 /// Collects the HTTP table entries and backends of HTTPRoutes and MCPRoutes.
 #[derive(Default)]
-pub(super) struct Http {
+pub(super) struct HttpTableBuilder {
     entries: Vec<NewHttpEntry>,
     backends: BTreeMap<ResourceName, Arc<Backend>>,
 }
 
-impl Http {
+impl HttpTableBuilder {
     /// Adds an entry for another route kind.
     pub(super) fn add(&mut self, entry: NewHttpEntry) {
         self.entries.push(entry);
@@ -62,20 +62,20 @@ impl Http {
 pub(super) fn compile(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_, HttpRouteSpec>,
-    (table, http): (&mut TableBuilder, &mut Http),
+    (table, http): (&mut TableBuilder, &mut HttpTableBuilder),
     problems: &mut Vec<Problem>,
 ) {
     let loaded = route.loaded;
     // Parents and hosts were read when the route was attached.
     let HttpRouteSpec { parent_refs: _, hostnames: _, use_default_gateways: _, rules } = route.spec;
-    for (at, rule) in rules.iter().enumerate() {
-        let path = format!("spec.rules[{at}]");
+    for (i, rule) in rules.iter().enumerate() {
+        let path = format!("spec.rules[{i}]");
         let HttpRouteRule { name, matches, filters, backend_refs, timeouts, retry, session_persistence } =
             rule;
-        let unread = [("retry", retry.is_some()), ("sessionPersistence", session_persistence.is_some())];
-        for (field, _) in unread.iter().filter(|(_, is_set)| *is_set) {
-            let what = "no value (HTTPRoutes support neither retries nor session persistence)";
-            problems.push(loaded.not_honoured(&format!("{path}.{field}"), what));
+        let unsupported = [("retry", retry.is_some()), ("sessionPersistence", session_persistence.is_some())];
+        for (field, _) in unsupported.iter().filter(|(_, is_set)| *is_set) {
+            let expected = "no value (HTTPRoutes support neither retries nor session persistence)";
+            problems.push(loaded.not_honoured(&format!("{path}.{field}"), expected));
         }
         let conditions = read_matches(loaded, (&path, matches), problems);
         let read = Filters::read(loaded, (&path, filters), problems);
@@ -95,12 +95,14 @@ pub(super) fn compile(
             None => (None, None),
         };
         let Filters { changes, host, path, redirect } = read.unwrap_or_default();
-        for hanging in &route.hangs {
-            for (access, attachments) in context.guards.apart((&loaded.name, name.as_deref()), hanging) {
+        for parent in &route.parents {
+            for (access, attachments) in
+                context.access_policies.group_by_policy((&loaded.name, name.as_deref()), parent)
+            {
                 let rule = Arc::new(Rule {
                     route: loaded.name.clone(),
                     name: name.as_ref().map(|name| name.to_string()),
-                    gateway: hanging.gateway.name.clone(),
+                    gateway: parent.gateway.name.clone(),
                     models: Vec::new(),
                     any_model: false,
                     access,
@@ -108,7 +110,7 @@ pub(super) fn compile(
                     request_timeout,
                     attempt_timeout,
                     stream_idle_timeout: None,
-                    trying: Trying::default(),
+                    retry_policy: RetryPolicy::default(),
                     costs: Vec::new(),
                     tags: super::tags::read(loaded, problems),
                     index: table.next_index(),
@@ -116,16 +118,17 @@ pub(super) fn compile(
                 table.add_rule(&rule);
                 let rule = Arc::new(HttpRule {
                     rule,
-                    of_candidates: of_candidates.clone(),
+                    candidate_changes: of_candidates.clone(),
                     changes: changes.clone(),
                     host: host.clone(),
                     path: path.clone(),
                     redirect: redirect.clone(),
-                    lost,
+                    invalid_weight: lost,
                     mcp: None,
                 });
                 let entries = conditions.iter().cloned();
-                http.entries.extend(entries.map(|one| (one, Arc::clone(&rule), Arc::clone(&attachments))));
+                http.entries
+                    .extend(entries.map(|matcher| (matcher, Arc::clone(&rule), Arc::clone(&attachments))));
             }
         }
     }
@@ -135,20 +138,20 @@ fn candidate(
     context: &Context<'_, '_>,
     loaded: &Loaded,
     (path, reference): (&str, &HttpBackendRef),
-    http: &mut Http,
+    http: &mut HttpTableBuilder,
     problems: &mut Vec<Problem>,
 ) -> Option<(Candidate, HttpChanges)> {
     let HttpBackendRef { group: _, kind, name, namespace, port, weight, filters } = reference;
-    let own = loaded.name.namespace.as_str();
-    let target = ResourceName::new(namespace.as_ref().map_or(own, |namespace| namespace), &**name);
-    let found = context.sites.of_http(loaded, reference, &target, problems);
-    let site =
-        found.map_err(|what| problems.push(loaded.problem(&format!("{path}.name"), shown(name), what)));
+    let own_ns = loaded.name.namespace.as_str();
+    let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), &**name);
+    let found = context.upstreams.resolve_http(loaded, reference, &target, problems);
+    let upstream = found
+        .map_err(|expected| problems.push(loaded.problem(&format!("{path}.name"), excerpt(name), expected)));
     let filters = Filters::read(loaded, (path, filters), problems);
-    let (site, Filters { changes, host, path: other_path, redirect }) = (site.ok()?, filters?);
+    let (upstream, Filters { changes, host, path: other_path, redirect }) = (upstream.ok()?, filters?);
     if host.is_some() || other_path.is_some() || redirect.is_some() {
-        let what = "only header modifiers (set rewrites and redirects on the rule)";
-        problems.push(loaded.not_honoured(&format!("{path}.filters"), what));
+        let expected = "only header modifiers (set rewrites and redirects on the rule)";
+        problems.push(loaded.not_honoured(&format!("{path}.filters"), expected));
     }
     if *weight == 0 {
         return None;
@@ -158,7 +161,7 @@ fn candidate(
     let name = format!("{}/{}{port}", kind.to_ascii_lowercase(), target.name);
     let name = ResourceName::new(target.namespace, name);
     let candidate = Candidate {
-        backend: http.backend(name, |name| backend(name, site)),
+        backend: http.backend(name, |name| backend(name, upstream)),
         model_override: None,
         is_context_fallback: false,
         weight: *weight,
@@ -170,8 +173,8 @@ fn candidate(
 }
 
 /// Builds a backend that receives requests without translation or credentials.
-pub(super) fn backend(name: ResourceName, site: Site) -> Backend {
-    let Site { endpoints, localities, tls, h2, fallback: _, picking } = site;
+pub(super) fn backend(name: ResourceName, upstream: Upstream) -> Backend {
+    let Upstream { endpoints, localities, tls, h2, fallback: _, picking } = upstream;
     Backend {
         name,
         // Unused, because requests are not translated.
@@ -186,10 +189,10 @@ pub(super) fn backend(name: ResourceName, site: Site) -> Backend {
         google: None,
         aws: None,
         azure: None,
-        picking,
+        load_balancing: picking,
         credential_override: None,
-        egress: Egress::Straight,
-        betas: Vec::new(),
+        egress: Egress::Direct,
+        beta_filters: Vec::new(),
     }
 }
 
@@ -200,51 +203,51 @@ fn read_matches(
     problems: &mut Vec<Problem>,
 ) -> Vec<HttpMatch> {
     if matches.is_empty() {
-        return vec![HttpMatch::everything()];
+        return vec![HttpMatch::match_all()];
     }
-    let read = |(at, one): (usize, &HttpRouteMatch)| match read_match(one) {
+    let read = |(i, matcher): (usize, &HttpRouteMatch)| match read_match(matcher) {
         Ok(read) => Some(read),
-        Err((field, value, what)) => {
-            problems.push(loaded.problem(&format!("{path}.matches[{at}].{field}"), shown(&value), what));
+        Err((field, value, expected)) => {
+            problems.push(loaded.problem(&format!("{path}.matches[{i}].{field}"), excerpt(&value), expected));
             None
         }
     };
     matches.iter().enumerate().filter_map(read).collect()
 }
 
-fn read_match(written: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
-    let HttpRouteMatch { path, headers, query_params, method } = written;
+fn read_match(spec: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
+    let HttpRouteMatch { path, headers, query_params, method } = spec;
     let path = match path {
         None => PathCondition::Prefix(String::new()),
-        Some(PathMatchText { match_type, value }) => {
-            let fault = |what: String| ("path.value".to_owned(), value.clone(), what);
+        Some(HttpPathMatch { match_type, value }) => {
+            let error = |expected: String| ("path.value".to_owned(), value.clone(), expected);
             if *match_type != PathMatchType::RegularExpression && !value.starts_with('/') {
-                return Err(fault("a path that begins with a slash".to_owned()));
+                return Err(error("a path that begins with a slash".to_owned()));
             }
             match match_type {
                 PathMatchType::Exact => PathCondition::Exact(value.clone()),
                 PathMatchType::PathPrefix => PathCondition::Prefix(value.trim_end_matches('/').to_owned()),
                 PathMatchType::RegularExpression => {
-                    PathCondition::Pattern(ValueMatch::anchored(value).map_err(fault)?)
+                    PathCondition::Pattern(ValueMatch::anchored(value).map_err(error)?)
                 }
             }
         }
     };
     let mut conditions = Vec::with_capacity(headers.len());
-    for (at, header) in headers.iter().enumerate() {
+    for (i, header) in headers.iter().enumerate() {
         let condition = read_header(header)
-            .map_err(|(name, what)| (format!("headers[{at}].{name}"), header.value.clone(), what))?;
+            .map_err(|(name, expected)| (format!("headers[{i}].{name}"), header.value.clone(), expected))?;
         // Gateway API: only the first entry of an equivalent name counts.
         if conditions.iter().all(|known: &crate::snapshot::HeaderMatch| known.name != condition.name) {
             conditions.push(condition);
         }
     }
     let mut query = Vec::with_capacity(query_params.len());
-    for (at, QueryMatchText { match_type, name, value }) in query_params.iter().enumerate() {
+    for (i, HttpQueryParamMatch { match_type, name, value }) in query_params.iter().enumerate() {
         let condition = match match_type {
             HeaderMatchType::Exact => ValueMatch::Exact(value.clone()),
             HeaderMatchType::RegularExpression => ValueMatch::pattern(value)
-                .map_err(|what| (format!("queryParams[{at}].value"), value.clone(), what))?,
+                .map_err(|expected| (format!("queryParams[{i}].value"), value.clone(), expected))?,
         };
         query.push((name.to_string(), condition));
     }

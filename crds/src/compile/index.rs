@@ -15,7 +15,7 @@ use crate::resources::{
     Protection, QuotaPolicySpec, RejectedPolicy, Resource, SERVICE_LABEL, SecretContent, SecurityPolicySpec,
     ServiceSpec,
 };
-use crate::snapshot::{Referred, ResourceName, selects};
+use crate::snapshot::{ReferenceSet, ResourceName, labels_match};
 
 /// A resource and its content.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ pub(super) struct Index<'a> {
     namespaces: Entries<'a, NamespaceContent>,
     pods: Entries<'a, PodContent>,
     /// The Secrets, ConfigMaps, Services, slices, namespaces and pods that were looked up.
-    referred: RefCell<Referred>,
+    referred: RefCell<ReferenceSet>,
     pub(super) pools: Entries<'a, InferencePoolSpec>,
     pub(super) traffic_policies: Entries<'a, BackendTrafficPolicySpec>,
     pub(super) client_policies: Entries<'a, ClientTrafficPolicySpec>,
@@ -71,7 +71,7 @@ pub(super) struct Index<'a> {
     pub(super) consumers: Entries<'a, ConsumerSpec>,
     pub(super) budgets: Entries<'a, BudgetSpec>,
     /// Budgets that failed validation.
-    pub(super) unread_budgets: Vec<&'a Loaded>,
+    pub(super) rejected_budgets: Vec<&'a Loaded>,
     pub(super) price_lists: Entries<'a, PriceListSpec>,
     pub(super) grants: Grants<'a>,
     /// The kind and name of each resource that failed validation.
@@ -90,7 +90,7 @@ impl<'a> Index<'a> {
         let mut index = Self::default();
         for loaded in resources {
             let loaded: &Loaded = loaded.borrow();
-            let fresh = match &loaded.resource {
+            let is_new = match &loaded.resource {
                 Resource::GatewayClass(spec) => index.classes.add(loaded, spec),
                 Resource::Gateway(spec) => index.gateways.add(loaded, spec),
                 Resource::AiGatewayRoute(spec) => index.routes.add(loaded, spec),
@@ -122,26 +122,26 @@ impl<'a> Index<'a> {
                 Resource::PriceList(spec) => index.price_lists.add(loaded, spec),
                 Resource::ReferenceGrant(spec) => index.grants.add(loaded, spec),
                 Resource::Rejected => {
-                    index.unread_budgets.extend((loaded.kind == "Budget").then_some(loaded));
+                    index.rejected_budgets.extend((loaded.kind == "Budget").then_some(loaded));
                     index.rejected.insert((loaded.kind, &loaded.name));
                     true
                 }
                 Resource::RejectedPolicy(policy) => {
-                    index.protect(&loaded.name.namespace, policy);
+                    index.disable_targets(&loaded.name.namespace, policy);
                     true
                 }
             };
-            if !fresh {
-                let what = "a name that is unique for this kind (the first resource is used)";
-                problems.push(loaded.problem("metadata.name", loaded.name.to_string(), what));
+            if !is_new {
+                let expected = "a name that is unique for this kind (the first resource is used)";
+                problems.push(loaded.problem("metadata.name", loaded.name.to_string(), expected));
             }
         }
         for class in index.classes.iter() {
             // Any `controllerName` is accepted, and `description` is informational.
             let GatewayClassSpec { controller_name: _, parameters_ref, description: _ } = class.spec;
             if parameters_ref.is_some() {
-                let what = "no parametersRef (GatewayClass parameters are not supported)";
-                problems.push(class.loaded.not_honoured("spec.parametersRef", what));
+                let expected = "no parametersRef (GatewayClass parameters are not supported)";
+                problems.push(class.loaded.not_honoured("spec.parametersRef", expected));
             }
         }
         index
@@ -149,13 +149,13 @@ impl<'a> Index<'a> {
 
     /// Finds a Secret. An error is the `expected` text for the reference.
     pub(super) fn secret(&self, name: &ResourceName) -> Result<Entry<'a, SecretContent>, String> {
-        self.note("Secret", name);
+        self.record_lookup("Secret", name);
         self.secrets.find(name).ok_or_else(|| self.missing("Secret", name))
     }
 
     /// Finds a ConfigMap. An error is the `expected` text for the reference.
     pub(super) fn config_map(&self, name: &ResourceName) -> Result<Entry<'a, ConfigMapContent>, String> {
-        self.note("ConfigMap", name);
+        self.record_lookup("ConfigMap", name);
         self.config_maps.find(name).ok_or_else(|| self.missing("ConfigMap", name))
     }
 
@@ -164,23 +164,23 @@ impl<'a> Index<'a> {
         &self,
         name: &ResourceName,
     ) -> Option<(&'a ServiceSpec, &[&'a EndpointSliceContent])> {
-        self.note("Service", name);
-        self.note("EndpointSlice", name);
+        self.record_lookup("Service", name);
+        self.record_lookup("EndpointSlice", name);
         let service = self.services.find(name)?.spec;
         Some((service, self.slices.get(name).map_or(&[], Vec::as_slice)))
     }
 
     /// Whether Services are visible, judged by `default/kubernetes`, which every API server has.
-    pub(super) fn shows_services(&self) -> bool {
+    pub(super) fn can_list_services(&self) -> bool {
         self.service(&ResourceName::new("default", "kubernetes")).is_some()
     }
 
     /// The labels of a namespace. An undefined namespace has only its name label.
     pub(super) fn labels_of(&self, namespace: &str) -> BTreeMap<String, String> {
         let name = ResourceName::new("", namespace);
-        self.note("Namespace", &name);
-        let written = self.namespaces.find(&name).map(|one| one.loaded.metadata.labels.clone());
-        let mut labels = written.unwrap_or_default();
+        self.record_lookup("Namespace", &name);
+        let defined = self.namespaces.find(&name).map(|found| found.loaded.metadata.labels.clone());
+        let mut labels = defined.unwrap_or_default();
         labels.insert(NAME_LABEL.to_owned(), namespace.to_owned());
         labels
     }
@@ -191,11 +191,11 @@ impl<'a> Index<'a> {
         namespace: &str,
         labels: &BTreeMap<String, String>,
     ) -> Vec<(&'a str, &'a BTreeMap<String, String>)> {
-        self.referred.borrow_mut().note_pods(namespace, labels);
-        let of_it = self.pods.iter().filter(|pod| {
-            pod.loaded.name.namespace == namespace && selects(labels, &pod.loaded.metadata.labels)
+        self.referred.borrow_mut().record_pods(namespace, labels);
+        let matching = self.pods.iter().filter(|pod| {
+            pod.loaded.name.namespace == namespace && labels_match(labels, &pod.loaded.metadata.labels)
         });
-        of_it.filter_map(|pod| Some((pod.spec.ready()?, &pod.loaded.metadata.labels))).collect()
+        matching.filter_map(|pod| Some((pod.spec.ready_address()?, &pod.loaded.metadata.labels))).collect()
     }
 
     /// The rule names of an AIGatewayRoute or HTTPRoute, or `None` if the route does not exist.
@@ -207,8 +207,8 @@ impl<'a> Index<'a> {
         Some(route.spec.rules.iter().filter_map(|rule| rule.name.as_deref()).collect())
     }
 
-    fn note(&self, kind: &'static str, name: &ResourceName) {
-        self.referred.borrow_mut().note(kind, name);
+    fn record_lookup(&self, kind: &'static str, name: &ResourceName) {
+        self.referred.borrow_mut().record(kind, name);
     }
 
     /// Indexes a slice by its Service. The slice's own name is not used, so it never conflicts.
@@ -221,7 +221,7 @@ impl<'a> Index<'a> {
     }
 
     /// The lookups of kinds that matter only when another resource refers to them.
-    pub(super) fn into_referred(self) -> Referred {
+    pub(super) fn into_referred(self) -> ReferenceSet {
         self.referred.into_inner()
     }
 
@@ -238,7 +238,7 @@ impl<'a> Index<'a> {
 
     /// Whether this resource is defined but failed validation.
     pub(super) fn is_rejected(&self, kind: &str, name: &ResourceName) -> bool {
-        self.rejected.iter().any(|(rejected, one)| *rejected == kind && *one == name)
+        self.rejected.iter().any(|(rejected, found)| *rejected == kind && *found == name)
     }
 
     /// Whether any resource of this kind failed validation.
@@ -247,14 +247,14 @@ impl<'a> Index<'a> {
     }
 
     /// Whether the resource has an access policy that cannot be enforced.
-    pub(super) fn is_unguarded(&self, kinds: &[&str], name: &ResourceName) -> bool {
+    pub(super) fn has_unenforceable_policy(&self, kinds: &[&str], name: &ResourceName) -> bool {
         let everything = (String::new(), ResourceName::new(&*name.namespace, ""));
         let named = |kind: &&str| self.without_access.contains(&((*kind).to_owned(), name.clone()));
         self.without_access.contains(&everything) || kinds.iter().any(named)
     }
 
     /// Disables the targets of a policy that cannot be enforced.
-    pub(super) fn protect(&mut self, namespace: &str, policy: &RejectedPolicy) {
+    pub(super) fn disable_targets(&mut self, namespace: &str, policy: &RejectedPolicy) {
         if policy.kind == Protection::Access && policy.targets.is_empty() {
             // The targets are selectors or unreadable, so they could be anything in the namespace.
             self.without_access.insert((String::new(), ResourceName::new(namespace, "")));
@@ -307,7 +307,7 @@ impl<'a, T> Entries<'a, T> {
     }
 
     pub(super) fn find(&self, name: &ResourceName) -> Option<Entry<'a, T>> {
-        self.by_name.get(name).map(|at| self.in_order[*at])
+        self.by_name.get(name).map(|i| self.in_order[*i])
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Entry<'a, T>> {

@@ -10,23 +10,23 @@ use crate::resources::SecretContent;
 use crate::snapshot::ApiKey;
 
 /// The Secret key that holds the first API key.
-const FIRST: &str = "apiKey";
+const FIRST_KEY: &str = "apiKey";
 /// The prefix of the Secret keys that hold additional API keys.
-const FURTHER: &str = "apiKey-";
+const EXTRA_KEY_PREFIX: &str = "apiKey-";
 
 /// Reads all API keys of a Secret in numeric order. An error is the `expected` text for the reference.
 pub(super) fn read(
     secret: Entry<'_, SecretContent>,
     problems: &mut Vec<Problem>,
 ) -> Result<Vec<ApiKey>, String> {
-    let mut names = vec![(1, FIRST)];
+    let mut names = vec![(1, FIRST_KEY)];
     for name in secret.spec.keys() {
-        let Some(rest) = name.strip_prefix(FURTHER) else { continue };
+        let Some(rest) = name.strip_prefix(EXTRA_KEY_PREFIX) else { continue };
         // Accept only the canonical spelling of a number, not `+2` or `02`.
         let number = rest.parse::<u32>().ok().filter(|number| *number > 1 && number.to_string() == rest);
         let Some(number) = number else {
-            let what = "additional keys to be named apiKey-2, apiKey-3 and so on";
-            let problem = secret.loaded.not_honoured(&secret.spec.field(name), what);
+            let expected = "additional keys to be named apiKey-2, apiKey-3 and so on";
+            let problem = secret.loaded.not_honoured(&secret.spec.field_path(name), expected);
             if !problems.contains(&problem) {
                 problems.push(problem);
             }
@@ -38,7 +38,7 @@ pub(super) fn read(
     let mut keys: Vec<ApiKey> = Vec::with_capacity(names.len());
     for (number, name) in names {
         let key = certificates::text(secret, name, problems)?;
-        let what = if key.expose().contains('\n') {
+        let expected = if key.expose().contains('\n') {
             "a single key (put additional keys in apiKey-2, apiKey-3 and so on)"
         } else if HeaderValue::from_str(key.expose()).is_err() {
             "a key that is a valid HTTP header value"
@@ -48,7 +48,12 @@ pub(super) fn read(
             keys.push(ApiKey { number, secret: key });
             continue;
         };
-        return Err(certificates::unusable(secret.loaded, &secret.spec.field(name), what, problems));
+        return Err(certificates::report_invalid(
+            secret.loaded,
+            &secret.spec.field_path(name),
+            expected,
+            problems,
+        ));
     }
     Ok(keys)
 }

@@ -13,7 +13,7 @@ mod aws;
 mod azure;
 mod backends;
 mod certificates;
-mod clients;
+mod client_traffic;
 mod costs;
 mod credentials;
 mod edits;
@@ -36,7 +36,7 @@ mod tags;
 mod targets;
 mod timeouts;
 mod tls;
-mod trying;
+mod traffic_policies;
 
 pub use aws::keys as aws_keys;
 pub use google::account as google_account;
@@ -48,12 +48,12 @@ use std::sync::Arc;
 
 use crate::load::Loaded;
 use crate::problem::Problem;
-use crate::snapshot::{DoorTable, Snapshot, TableBuilder};
+use crate::snapshot::{ListenerTable, Snapshot, TableBuilder};
 
-use endpoints::Sites;
-use http_routes::Http;
+use endpoints::UpstreamResolver;
+use http_routes::HttpTableBuilder;
 use index::Index;
-use trying::Policies;
+use traffic_policies::TrafficPolicies;
 
 /// Compiles resources into a snapshot. It never fails: errors are returned as problems. The same resources in the same
 /// order give the same snapshot and problems.
@@ -63,57 +63,63 @@ use trying::Policies;
 pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
     let mut problems = Vec::new();
     let mut index = Index::new(resources, &mut problems);
-    let guards = security::compile(&mut index, &mut problems);
-    let bounds = clients::compile(&mut index, &mut problems);
-    let gateways = gateways::compile(&index, &bounds, &mut problems);
+    let access_policies = security::compile(&mut index, &mut problems);
+    let body_limits = client_traffic::compile(&mut index, &mut problems);
+    let gateways = gateways::compile(&index, &body_limits, &mut problems);
     let routes = attach::routes(&index, &gateways, &mut problems);
     let http_routes = attach::http_routes(&index, &gateways, &mut problems);
     let mcp_routes = attach::mcp_routes(&index, &gateways, &mut problems);
-    let sites = Sites::new(&index, &mut problems);
-    let prepared = backends::prepare((&index, &sites), &mut problems);
-    let mut ways = egress::of_backends(&routes, &prepared, &mut problems);
+    let upstreams = UpstreamResolver::new(&index, &mut problems);
+    let prepared = backends::prepare((&index, &upstreams), &mut problems);
+    let mut egress_by_backend = egress::by_backend(&routes, &prepared, &mut problems);
     let usable: BTreeMap<_, _> = prepared
         .into_iter()
         .map(|(name, prepared)| {
-            let way = ways.remove(&name).unwrap_or_default();
-            (name, prepared.finish(way))
+            let egress = egress_by_backend.remove(&name).unwrap_or_default();
+            (name, prepared.finish(egress))
         })
         .collect();
     let mut table = TableBuilder::default();
-    let policies = Policies::new(&index);
-    let context = rules::Context { index: &index, backends: &usable, guards: &guards, policies: &policies };
+    let policies = TrafficPolicies::new(&index);
+    let context = rules::Context {
+        index: &index,
+        backends: &usable,
+        access_policies: &access_policies,
+        policies: &policies,
+    };
     for route in &routes {
         rules::compile(&context, route, &mut table, &mut problems);
     }
-    let rejected = resources.iter().map(Borrow::borrow).filter(|one| one.is_rejected());
-    let unattached = routes.iter().filter(|route| route.hangs.is_empty()).map(|route| route.loaded);
+    let rejected = resources.iter().map(Borrow::borrow).filter(|item| item.is_rejected());
+    let unattached = routes.iter().filter(|route| route.parents.is_empty()).map(|route| route.loaded);
     let unserved = rejected.chain(unattached).flat_map(Loaded::model_matches);
-    table.withhold(unserved.filter_map(|one| rules::read_header(&one).ok()));
-    let context = http_routes::Context { sites: &sites, guards: &guards };
-    let mut http = Http::default();
+    table.block_models(unserved.filter_map(|item| rules::read_header(&item).ok()));
+    let context = http_routes::Context { upstreams: &upstreams, access_policies: &access_policies };
+    let mut http = HttpTableBuilder::default();
     for route in &http_routes {
         http_routes::compile(&context, route, (&mut table, &mut http), &mut problems);
     }
-    let context = mcp_routes::Context { index: &index, sites: &sites, guards: &guards };
+    let context =
+        mcp_routes::Context { index: &index, upstreams: &upstreams, access_policies: &access_policies };
     for route in &mcp_routes {
         mcp_routes::compile(&context, route, (&mut table, &mut http), &mut problems);
     }
     let table = table.build();
-    let (http, passed_to) = http.finish();
+    let (http, http_backends) = http.finish();
     let backends = usable.values().map(|usable| Arc::clone(&usable.backend));
-    let backends: Vec<_> = backends.chain(passed_to).collect();
-    let known = quota::Routed { rules: table.rules(), backends: &backends };
-    let quota = quota::compile(&index, known, guards.issuers, &mut problems);
+    let backends: Vec<_> = backends.chain(http_backends).collect();
+    let routed = quota::Routing { rules: table.rules(), backends: &backends };
+    let quota = quota::compile(&index, routed, access_policies.issuers, &mut problems);
     let listeners: Vec<_> =
         gateways.into_iter().flat_map(gateways::CompiledGateway::into_listeners).collect();
     let snapshot = Snapshot {
-        doors: DoorTable::new(&listeners),
+        listener_table: ListenerTable::new(&listeners),
         listeners,
         backends,
         routes: table,
         http,
         quota,
-        referred: index.into_referred(),
+        references: index.into_referred(),
     };
     (snapshot, problems)
 }

@@ -5,14 +5,14 @@ use http::Uri;
 use super::certificates::{self, secret};
 use super::index::Index;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{AI_GROUP, Oidc, OidcExchangeToken, OidcProvider};
 use crate::snapshot::OidcClient;
 
 /// The Secret key that holds the client secret, as in Envoy Gateway.
 const SECRET_KEY: &str = "client-secret";
 /// The only grant type that needs no interactive login.
-const GRANT: &str = "client_credentials";
+const GRANT_TYPE: &str = "client_credentials";
 
 /// Compiles the settings at `path`. Returns `None` and reports a problem if they are invalid.
 pub(super) fn read(
@@ -24,26 +24,26 @@ pub(super) fn read(
     let OidcExchangeToken { oidc, grant_type, aud } = exchange;
     let Oidc { provider: OidcProvider { issuer, token_endpoint }, client_id, client_secret, scopes } = oidc;
     let before = problems.len();
-    if let Some(grant) = grant_type.as_ref().filter(|grant| *grant != GRANT) {
-        problems.push(loaded.problem(&format!("{path}.grantType"), shown(grant), GRANT));
+    if let Some(grant) = grant_type.as_ref().filter(|grant| *grant != GRANT_TYPE) {
+        problems.push(loaded.problem(&format!("{path}.grantType"), excerpt(grant), GRANT_TYPE));
     }
     let urls = [("issuer", Some(issuer)), ("tokenEndpoint", token_endpoint.as_ref())];
     for (name, url) in urls.into_iter().filter_map(|(name, url)| Some((name, url?))) {
-        if !is_http(url) {
+        if !is_http_url(url) {
             let field = format!("{path}.oidc.provider.{name}");
-            problems.push(loaded.problem(&field, shown(url), "a URL that begins with https:// or http://"));
+            problems.push(loaded.problem(&field, excerpt(url), "a URL that begins with https:// or http://"));
         }
     }
     if client_id.is_none() {
-        let what = "a client ID (clientIDRef is not supported)";
-        problems.push(loaded.problem(&format!("{path}.oidc.clientID"), "", what));
+        let expected = "a client ID (clientIDRef is not supported)";
+        problems.push(loaded.problem(&format!("{path}.oidc.clientID"), "", expected));
     }
     let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
     let read = secret(index, from, client_secret)
         .and_then(|secret| certificates::text(secret, SECRET_KEY, problems))
-        .map_err(|what| {
+        .map_err(|expected| {
             let field = format!("{path}.oidc.clientSecret");
-            problems.push(loaded.problem(&field, shown(&client_secret.name), what));
+            problems.push(loaded.problem(&field, excerpt(&client_secret.name), expected));
         });
     let client_secret = read.ok().filter(|_| problems.len() == before)?;
     Some(OidcClient {
@@ -57,7 +57,7 @@ pub(super) fn read(
 }
 
 /// Whether `url` is an HTTP or HTTPS URL with a host.
-pub(super) fn is_http(url: &str) -> bool {
+pub(super) fn is_http_url(url: &str) -> bool {
     let uri = url.parse::<Uri>().ok();
     uri.is_some_and(|uri| uri.host().is_some() && matches!(uri.scheme_str(), Some("http" | "https")))
 }

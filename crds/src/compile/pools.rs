@@ -1,19 +1,19 @@
 //! Resolves InferencePools to their pod endpoints and their endpoint picker.
 
-use super::endpoints::{H2C, Site, Sites};
+use super::endpoints::{H2C, Upstream, UpstreamResolver};
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{EndpointPickerRef, FailureMode, InferencePoolSpec, PodSelector, PortNumber};
-use crate::snapshot::{Endpoint, Locality, Picker, Picking, ResourceName, WhenSilent};
+use crate::snapshot::{Endpoint, LoadBalancing, Locality, Picker, PickerFailureMode, ResourceName};
 
 /// Resolves a pool to one endpoint for each port of each ready pod. Returns `None` and reports a problem if the pool is
 /// invalid.
-pub(super) fn site(
-    (index, sites): (&Index<'_>, &Sites<'_, '_>),
+pub(super) fn resolve(
+    (index, upstreams): (&Index<'_>, &UpstreamResolver<'_, '_>),
     pool: Entry<'_, InferencePoolSpec>,
     problems: &mut Vec<Problem>,
-) -> Option<Site> {
+) -> Option<Upstream> {
     let Entry { loaded, spec } = pool;
     let InferencePoolSpec { selector, target_ports, app_protocol, endpoint_picker_ref } = spec;
     let PodSelector { match_labels } = selector;
@@ -21,37 +21,41 @@ pub(super) fn site(
         None | Some("http") => false,
         Some(protocol) if H2C.contains(&protocol) => true,
         Some(other) => {
-            let what = "http or kubernetes.io/h2c";
-            problems.push(loaded.problem("spec.appProtocol", shown(other), what));
+            let expected = "http or kubernetes.io/h2c";
+            problems.push(loaded.problem("spec.appProtocol", excerpt(other), expected));
             return None;
         }
     };
     let pods = index.ready_pods(&loaded.name.namespace, match_labels);
-    let each = pods.iter().flat_map(|(address, labels)| {
+    let pairs = pods.iter().flat_map(|(address, labels)| {
         let ports = target_ports.iter().map(|PortNumber { number }| *number);
         ports.map(|port| {
-            (Endpoint::Host { host: (*address).to_owned(), port }, Locality::default().or_labelled(labels))
+            (Endpoint::Host { host: (*address).to_owned(), port }, Locality::default().or_from_labels(labels))
         })
     });
-    let (endpoints, localities) = each.unzip();
+    let (endpoints, localities) = pairs.unzip();
     let picking = match endpoint_picker_ref {
-        None => Picking::ByLoad,
-        Some(reference) => match picker(sites, loaded, reference) {
-            Ok(picker) => Picking::Asked(picker),
-            Err((field, value, what)) => {
+        None => LoadBalancing::ByLoad,
+        Some(reference) => match picker(upstreams, loaded, reference) {
+            Ok(picker) => LoadBalancing::External(picker),
+            Err((field, value, expected)) => {
                 let field = format!("spec.endpointPickerRef{field}");
-                problems.push(loaded.problem(&field, shown(&value), what));
+                problems.push(loaded.problem(&field, excerpt(&value), expected));
                 return None;
             }
         },
     };
-    Some(Site { localities, h2, picking, ..Site::at(endpoints) })
+    Some(Upstream { localities, h2, picking, ..Upstream::new(endpoints) })
 }
 
 /// An invalid `endpointPickerRef`: the field, its value, and what was expected.
-type Fault = (&'static str, String, String);
+type PickerRefError = (&'static str, String, String);
 
-fn picker(sites: &Sites<'_, '_>, pool: &Loaded, reference: &EndpointPickerRef) -> Result<Picker, Fault> {
+fn picker(
+    upstreams: &UpstreamResolver<'_, '_>,
+    pool: &Loaded,
+    reference: &EndpointPickerRef,
+) -> Result<Picker, PickerRefError> {
     let EndpointPickerRef { group, kind, name, port, failure_mode } = reference;
     if (&**group, &**kind) != ("", "Service") {
         return Err((
@@ -62,10 +66,12 @@ fn picker(sites: &Sites<'_, '_>, pool: &Loaded, reference: &EndpointPickerRef) -
     }
     let service = ResourceName::new(&*pool.name.namespace, &**name);
     let port = port.as_ref().map(|PortNumber { number }| *number);
-    let site = sites.of_service(&service, (port, pool)).map_err(|what| (".name", name.to_string(), what))?;
-    let when_silent = match failure_mode {
-        FailureMode::FailClose => WhenSilent::Refuse,
-        FailureMode::FailOpen => WhenSilent::Pick,
+    let upstream = upstreams
+        .resolve_service(&service, (port, pool))
+        .map_err(|expected| (".name", name.to_string(), expected))?;
+    let on_failure = match failure_mode {
+        FailureMode::FailClose => PickerFailureMode::FailClose,
+        FailureMode::FailOpen => PickerFailureMode::FailOpen,
     };
-    Ok(Picker { endpoints: site.endpoints, tls: site.tls, when_silent })
+    Ok(Picker { endpoints: upstream.endpoints, tls: upstream.tls, failure_mode: on_failure })
 }

@@ -9,7 +9,7 @@ use tollgate_ratelimit::time::Timestamp;
 
 use super::tests::{folder, read, variables};
 use super::*;
-use crate::snapshot::{KeyRefused, RequestFacts};
+use crate::snapshot::{BudgetRequest, KeyRejection};
 
 fn snapshot(case: &str) -> Snapshot {
     let text = read(&folder("testdata").join(case).join("in.yaml"));
@@ -26,7 +26,7 @@ fn covering(
     let rule = &snapshot.routes.rules()[rule];
     let headers: HeaderMap =
         headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
-    let facts = RequestFacts {
+    let facts = BudgetRequest {
         consumer: None,
         api_key: None,
         model: "house",
@@ -83,7 +83,7 @@ fn buckets_of_a_model_stand_for_each_other() {
     let group = |name: &str| {
         let all = snapshot.quota.budgets.all();
         let kept = all.iter().find(|kept| kept.budget.name == format!("{a}/{name}")).unwrap();
-        (kept.alternatives, kept.by_backend)
+        (kept.alternative_group, kept.depends_on_backend)
     };
     assert_eq!(group("gpt-5/default"), (Some(1), true));
     assert_eq!(group("gpt-5/0"), (Some(1), true), "one of them must have room");
@@ -112,17 +112,17 @@ fn keys_are_found_and_guarded_rules_only_by_who_sees_to_it() {
     let own = snapshot("own_quota").quota.consumers;
     assert_eq!(own.find(b"sk-alice", 0).unwrap().key.as_ref(), "default/alice/laptop");
     assert_eq!(own.find(b"abc", 1_798_761_599).unwrap().consumer.full_name, "default/service");
-    let expired = KeyRefused::Expired { key: "default/service/by-hash".to_owned() };
+    let expired = KeyRejection::Expired { key: "default/service/by-hash".to_owned() };
     assert_eq!(own.find(b"abc", 1_798_761_600), Err(expired), "2027-01-01T00:00:00Z");
 
     let access = snapshot("access");
     let headers = HeaderMap::new();
     assert!(access.routes.find(1, "h", "m", &headers).is_none(), "nobody would ask for the token");
-    let rule = access.routes.find_guarded(1, "h", "m", &headers).unwrap();
+    let rule = access.routes.find_including_protected(1, "h", "m", &headers).unwrap();
     assert_eq!(rule.access.as_ref().unwrap().policy, "default/tokens");
     let keys = access.routes.rules()[1].access.as_ref().unwrap().api_keys.as_ref().unwrap();
     assert_eq!(keys.clients.find(b"sk-b", 0).unwrap().consumer.user.as_deref(), Some("bob"));
     let alice = access.quota.consumers.by_subject("https://id.example.com", "a1").unwrap();
     assert!(Arc::ptr_eq(alice, &access.quota.consumers.all()[0]), "the first who has the subject");
-    assert_eq!(access.quota.issuers.of("https://id.example.com").len(), 1);
+    assert_eq!(access.quota.issuers.find("https://id.example.com").len(), 1);
 }

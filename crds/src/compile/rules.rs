@@ -7,40 +7,40 @@ use std::time::Duration;
 use http::HeaderName;
 
 use super::attach::AttachedRoute;
-use super::backends::{self, Usable};
+use super::backends::{self, UsableBackend};
 use super::costs;
 use super::edits;
 use super::grants::{Grants, Reference};
 use super::index::Index;
 use super::quota::{exact_models, matches_any_model};
-use super::security::Guards;
+use super::security::AccessPolicies;
 use super::timeouts;
-use super::trying::Policies;
+use super::traffic_policies::TrafficPolicies;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AI_GROUP, AiGatewayRouteSpec, BackendRef, GatewayDuration, HeaderMatchType, HttpHeaderMatch, POOL_GROUP,
     RouteMatch, RouteRule, Timeouts,
 };
-use crate::schema::seconds;
+use crate::schema::parse_unix_seconds;
 use crate::snapshot::{
-    Candidate, HeaderMatch, Listing, ModelOverride, NewEntry, ResourceName, Rule, TableBuilder, Trying,
+    Candidate, HeaderMatch, Listing, ModelOverride, NewEntry, ResourceName, RetryPolicy, Rule, TableBuilder,
     ValueMatch,
 };
 
 /// The request timeout of an HTTPRoute whose `timeouts` omit `request`.
-const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
+const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// The default for `modelsOwnedBy`.
-const OWNER: &str = "tollgate";
+const DEFAULT_MODEL_OWNER: &str = "tollgate";
 /// The priority of a Backend with `fallback: true` if the reference sets none.
 const FALLBACK_PRIORITY: u32 = 1;
 
 /// The inputs for compiling rules.
 pub(super) struct Context<'a, 'i> {
     pub(super) index: &'i Index<'a>,
-    pub(super) backends: &'i BTreeMap<ResourceName, Usable>,
-    pub(super) guards: &'i Guards,
-    pub(super) policies: &'i Policies,
+    pub(super) backends: &'i BTreeMap<ResourceName, UsableBackend>,
+    pub(super) access_policies: &'i AccessPolicies,
+    pub(super) policies: &'i TrafficPolicies,
 }
 
 /// Compiles a route's rules into the table. An unattached route is compiled only to report its problems.
@@ -54,8 +54,8 @@ pub(super) fn compile(
     let AiGatewayRouteSpec { parent_refs: _, hostnames: _, rules, llm_request_costs } = route.spec;
     let costs = costs::compile(route.loaded, "spec.llmRequestCosts", llm_request_costs, problems);
     let tags = super::tags::read(route.loaded, problems);
-    for (at, rule) in rules.iter().enumerate() {
-        let path = format!("spec.rules[{at}]");
+    for (i, rule) in rules.iter().enumerate() {
+        let path = format!("spec.rules[{i}]");
         let RouteRule {
             name,
             backend_refs,
@@ -72,18 +72,20 @@ pub(super) fn compile(
         let conditions = read_matches(route, (&path, matches), problems);
         let candidates = candidates(context, route, (&path, backend_refs), &conditions, problems);
         let listing = (!exclude_from_models_endpoint).then(|| Listing {
-            owned_by: models_owned_by.clone().unwrap_or_else(|| OWNER.to_owned()),
-            created_at_s: models_created_at.as_deref().and_then(seconds).unwrap_or(route.created_at_s),
+            owned_by: models_owned_by.clone().unwrap_or_else(|| DEFAULT_MODEL_OWNER.to_owned()),
+            created_at_s: models_created_at
+                .as_deref()
+                .and_then(parse_unix_seconds)
+                .unwrap_or(route.created_at_s),
         });
-        let places = |hanging| context.guards.apart((&route.loaded.name, name.as_deref()), hanging);
-        let places = route.hangs.iter().flat_map(|hanging| {
-            places(hanging)
-                .into_iter()
-                .map(move |(access, attachments)| (hanging.gateway, access, attachments))
+        let groups =
+            |parent| context.access_policies.group_by_policy((&route.loaded.name, name.as_deref()), parent);
+        let groups = route.parents.iter().flat_map(|parent| {
+            groups(parent).into_iter().map(move |(access, attachments)| (parent.gateway, access, attachments))
         });
-        for (gateway, access, attachments) in places {
-            let of_policy = context.policies.of((&route.loaded.name, name.as_deref()), &gateway.name);
-            let timeouts = timeouts::resolve(rule, &of_policy);
+        for (gateway, access, attachments) in groups {
+            let policy = context.policies.for_rule((&route.loaded.name, name.as_deref()), &gateway.name);
+            let timeouts = timeouts::resolve(rule, &policy);
             let compiled = Arc::new(Rule {
                 access,
                 models: exact_models(&conditions),
@@ -95,7 +97,7 @@ pub(super) fn compile(
                 request_timeout: timeouts.request,
                 attempt_timeout: timeouts.attempt,
                 stream_idle_timeout: timeouts.idle,
-                trying: Trying { headers_timeout: timeouts.headers, ..of_policy.trying },
+                retry_policy: RetryPolicy { headers_timeout: timeouts.headers, ..policy.retry_policy },
                 costs: costs::merge(&costs, &gateway.costs),
                 tags: tags.clone(),
                 index: table.next_index(),
@@ -105,7 +107,7 @@ pub(super) fn compile(
                 table.add(NewEntry {
                     rule: Arc::clone(&compiled),
                     headers: headers.clone(),
-                    syntax: route.loaded.match_syntax(at),
+                    syntax: route.loaded.match_syntax(i),
                     attachments: Arc::clone(&attachments),
                     listing: listing.clone(),
                 });
@@ -120,22 +122,22 @@ pub(super) fn read_timeouts(
     Timeouts { request, backend_request }: &Timeouts,
     problems: &mut Vec<Problem>,
 ) -> (Option<Duration>, Option<Duration>) {
-    let whole = request.as_ref().map_or(Some(REQUEST_TIMEOUT), bound);
-    let attempt = backend_request.as_ref().and_then(bound);
-    if let (Some(whole), Some(longer)) =
-        (whole, attempt.filter(|attempt| whole.is_some_and(|whole| *attempt > whole)))
+    let total = request.as_ref().map_or(Some(DEFAULT_REQUEST_TIMEOUT), timeout_limit);
+    let attempt = backend_request.as_ref().and_then(timeout_limit);
+    if let (Some(total), Some(longer)) =
+        (total, attempt.filter(|attempt| total.is_some_and(|total| *attempt > total)))
     {
         let field = format!("{path}.timeouts.backendRequest");
-        let what = format!("at most the request timeout of {whole:?}");
+        let expected = format!("at most the request timeout of {total:?}");
         // The rule is still served. The request timeout just ends the attempt early.
-        problems.push(loaded.not_honoured(&field, format!("{what}, got {longer:?}")));
+        problems.push(loaded.not_honoured(&field, format!("{expected}, got {longer:?}")));
     }
-    (whole, attempt)
+    (total, attempt)
 }
 
 /// Converts a timeout to a limit. `0s` means no limit.
-pub(super) fn bound(duration: &GatewayDuration) -> Option<Duration> {
-    Some(duration.length()).filter(|length| !length.is_zero())
+pub(super) fn timeout_limit(duration: &GatewayDuration) -> Option<Duration> {
+    Some(duration.to_duration()).filter(|length| !length.is_zero())
 }
 
 /// Returns the conditions of each valid match. A rule without matches gets one empty list, which matches everything.
@@ -148,28 +150,28 @@ fn read_matches(
         return vec![Vec::new()];
     }
     let mut all = Vec::new();
-    for (at, RouteMatch { headers }) in matches.iter().enumerate() {
+    for (i, RouteMatch { headers }) in matches.iter().enumerate() {
         let before = problems.len();
         let mut conditions: Vec<HeaderMatch> = Vec::new();
         for (number, header) in headers.iter().enumerate() {
-            let field = format!("{path}.matches[{at}].headers[{number}]");
+            let field = format!("{path}.matches[{i}].headers[{number}]");
             match read_header(header) {
                 Ok(condition) if conditions.iter().any(|other| other.name == condition.name) => {
                     // Gateway API: only the first entry of an equivalent name counts.
-                    let what = "each header name once, ignoring case (the first entry applies)";
-                    problems.push(route.loaded.not_honoured(&format!("{field}.name"), what));
+                    let expected = "each header name once, ignoring case (the first entry applies)";
+                    problems.push(route.loaded.not_honoured(&format!("{field}.name"), expected));
                 }
                 Ok(condition) => conditions.push(condition),
-                Err((name, what)) => {
+                Err((name, expected)) => {
                     let value = if name == "value" { &*header.value } else { &*header.name };
-                    problems.push(route.loaded.problem(&format!("{field}.{name}"), shown(value), what));
+                    problems.push(route.loaded.problem(&format!("{field}.{name}"), excerpt(value), expected));
                 }
             }
         }
         // Without one of its conditions, the match would accept too many requests.
-        let lost =
+        let is_invalid =
             problems[before..].iter().any(|problem| problem.severity == crate::problem::Severity::Rejected);
-        if !lost {
+        if !is_invalid {
             all.push(conditions);
         }
     }
@@ -196,16 +198,18 @@ fn candidates(
     problems: &mut Vec<Problem>,
 ) -> Vec<Candidate> {
     let mut candidates = Vec::new();
-    for (at, reference) in references.iter().enumerate() {
+    for (i, reference) in references.iter().enumerate() {
         candidates.extend(candidate(
             context,
             route,
-            (&format!("{path}.backendRefs[{at}]"), reference),
+            (&format!("{path}.backendRefs[{i}]"), reference),
             conditions,
             problems,
         ));
     }
-    if !references.is_empty() && references.iter().all(|one| one.context_window_fallback == Some(true)) {
+    if !references.is_empty()
+        && references.iter().all(|reference| reference.context_window_fallback == Some(true))
+    {
         let expected = "at least one backend without contextWindowFallback";
         problems.push(route.loaded.problem(&format!("{path}.backendRefs"), "", expected));
     }
@@ -234,16 +238,16 @@ fn candidate(
         context_window_fallback,
     } = reference;
     let loaded = route.loaded;
-    let own = loaded.name.namespace.as_str();
+    let own_ns = loaded.name.namespace.as_str();
     let target = backends::target(loaded, reference);
-    let (to, is_there) = match kind {
+    let (to, exists) = match kind {
         Some(_) => ((POOL_GROUP, "InferencePool"), context.index.pools.find(&target).is_some()),
         None => ((AI_GROUP, "AIServiceBackend"), context.index.service_backends.find(&target).is_some()),
     };
-    let permission = Reference { from: (AI_GROUP, "AIGatewayRoute", own), to, target: &target };
-    let found = if !context.index.grants.permit(permission) {
-        Err(Grants::wanted(permission))
-    } else if !is_there {
+    let permission = Reference { from: (AI_GROUP, "AIGatewayRoute", own_ns), to, target: &target };
+    let found = if !context.index.grants.permits(permission) {
+        Err(Grants::expected_grant(permission))
+    } else if !exists {
         Err(context.index.missing(to.1, &target))
     } else {
         let usable = context.backends.get(&backends::backend_name(loaded, reference));
@@ -252,8 +256,8 @@ fn candidate(
     let edits = edits::read(loaded, path, (header_mutation.as_ref(), body_mutation.as_ref()), problems);
     let usable = match found {
         Ok(usable) => usable,
-        Err(what) => {
-            problems.push(loaded.problem(&format!("{path}.name"), shown(name), what));
+        Err(expected) => {
+            problems.push(loaded.problem(&format!("{path}.name"), excerpt(name), expected));
             return None;
         }
     };

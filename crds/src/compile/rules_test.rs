@@ -118,7 +118,7 @@ fn default_timeouts_never_shorten_explicit_ones() {
             rule.request_timeout,
             rule.attempt_timeout,
             rule.stream_idle_timeout,
-            rule.trying.headers_timeout,
+            rule.retry_policy.headers_timeout,
         ];
         assert_eq!(
             (timeouts.map(|one| one.unwrap_or_default().as_secs()), problems),

@@ -1,7 +1,7 @@
 //! Resolves Services to the ready endpoints of their EndpointSlices. Requests go directly to the endpoints, so each has
 //! its own circuit breaker, and a terminating endpoint gets no new requests.
 
-use super::endpoints::{H2C, Site};
+use super::endpoints::{H2C, Upstream};
 use super::index::Index;
 use crate::load::Loaded;
 use crate::resources::ServicePort;
@@ -9,40 +9,40 @@ use crate::snapshot::{Endpoint, ResourceName};
 
 /// Returns the ready endpoints of a Service port, and the `sectionName` by which policies refer to that port. Falls
 /// back to the Service's DNS name if no EndpointSlices are known.
-pub(super) fn site(
+pub(super) fn resolve(
     index: &Index<'_>,
     name: &ResourceName,
-    (port, of): (u16, &Loaded),
-) -> Result<(Site, String), String> {
-    let by_name = |host: String, h2| Site { h2, ..Site::at(vec![Endpoint::Host { host, port }]) };
+    (port, referrer): (u16, &Loaded),
+) -> Result<(Upstream, String), String> {
+    let by_name = |host: String, h2| Upstream { h2, ..Upstream::new(vec![Endpoint::Host { host, port }]) };
     let host = format!("{}.{}.svc", name.name, name.namespace);
     let Some((spec, slices)) = index.service(name) else {
-        if of.is_of_api_server() && index.shows_services() {
+        if referrer.is_from_api_server() && index.can_list_services() {
             return Err(format!("an existing Service ({name} was not found)"));
         }
         return Ok((by_name(host, false), port.to_string()));
     };
-    if let Some(host) = spec.external() {
+    if let Some(host) = spec.external_host() {
         return Ok((by_name(host.to_owned(), false), port.to_string()));
     }
     let Some(ServicePort { name: section, port: _, app_protocol }) =
-        spec.ports.iter().find(|one| one.port == port)
+        spec.ports.iter().find(|candidate| candidate.port == port)
     else {
-        let ports: Vec<String> = spec.ports.iter().map(|one| one.port.to_string()).collect();
+        let ports: Vec<String> = spec.ports.iter().map(|candidate| candidate.port.to_string()).collect();
         return Err(format!("a port of Service {name} (its ports are {}, not {port})", ports.join(", ")));
     };
     let h2 = app_protocol.as_deref().is_some_and(|protocol| H2C.contains(&protocol));
-    let shown = if section.is_empty() { port.to_string() } else { section.clone() };
+    let section_name = if section.is_empty() { port.to_string() } else { section.clone() };
     if slices.is_empty() {
-        return Ok((by_name(host, h2), shown));
+        return Ok((by_name(host, h2), section_name));
     }
     let mut endpoints: Vec<Endpoint> = slices
         .iter()
-        .flat_map(|slice| slice.ready(section))
+        .flat_map(|slice| slice.ready_addresses(section))
         .map(|(host, port)| Endpoint::Host { host: host.to_owned(), port })
         .collect();
     // An address can appear in two slices while it moves between them.
     endpoints.sort();
     endpoints.dedup();
-    Ok((Site { h2, ..Site::at(endpoints) }, shown))
+    Ok((Upstream { h2, ..Upstream::new(endpoints) }, section_name))
 }

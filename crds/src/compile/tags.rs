@@ -2,22 +2,22 @@
 
 use http::HeaderName;
 
-use crate::snapshot::tags::{MOST_VALUE_BYTES, Tags};
+use crate::snapshot::tags::{MAX_VALUE_BYTES, Tags};
 use crate::{Loaded, Problem};
 
 /// Tags with fixed values: `name=value, …`
-const FIXED: &str = "tollgate.dev/tags";
+const TAGS_ANNOTATION: &str = "tollgate.dev/tags";
 /// Tags whose values come from request headers: `name=header, …`
-const OF_HEADERS: &str = "tollgate.dev/tag-headers";
-const MOST_TAGS: usize = 8;
-const MOST_NAME_BYTES: usize = 32;
+const TAG_HEADERS_ANNOTATION: &str = "tollgate.dev/tag-headers";
+const MAX_TAGS: usize = 8;
+const MAX_NAME_BYTES: usize = 32;
 /// Headers with these suffixes carry credentials, which must not reach the ledger.
-const SECRET: [&str; 5] = ["authorization", "api-key", "cookie", "token", "secret"];
+const CREDENTIAL_SUFFIXES: [&str; 5] = ["authorization", "api-key", "cookie", "token", "secret"];
 
 /// Reads the tags. An invalid tag is reported and skipped, and the route is still served.
 pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> Tags {
     let mut tags = Tags::default();
-    for annotation in [FIXED, OF_HEADERS] {
+    for annotation in [TAGS_ANNOTATION, TAG_HEADERS_ANNOTATION] {
         let pairs = route.metadata.annotations.get(annotation).into_iter().flat_map(|all| all.split(','));
         for pair in pairs.map(str::trim).filter(|pair| !pair.is_empty()) {
             if let Err(expected) = add(&mut tags, annotation, pair) {
@@ -35,21 +35,21 @@ fn add(tags: &mut Tags, annotation: &str, pair: &str) -> Result<(), &'static str
     let (name, value) = pair.split_once('=').ok_or("comma-separated name=value pairs")?;
     let (name, value) = (name.trim(), value.trim());
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    if name.is_empty() || name.len() > MOST_NAME_BYTES || !is_plain {
+    if name.is_empty() || name.len() > MAX_NAME_BYTES || !is_plain {
         return Err("tag names of 1 to 32 letters, digits, `-`, `_` and `.`");
     }
-    if value.is_empty() || value.len() > MOST_VALUE_BYTES {
+    if value.is_empty() || value.len() > MAX_VALUE_BYTES {
         return Err("tag values of 1 to 64 bytes");
     }
-    if tags.0.len() >= MOST_TAGS && !tags.0.contains_key(name) {
+    if tags.0.len() >= MAX_TAGS && !tags.0.contains_key(name) {
         return Err("at most 8 tags");
     }
-    if annotation == FIXED {
+    if annotation == TAGS_ANNOTATION {
         tags.0.entry(name.to_owned()).or_default().value = Some(value.to_owned());
         return Ok(());
     }
     let header: HeaderName = value.parse().map_err(|_| "a valid header name after each `=`")?;
-    if SECRET.iter().any(|ending| header.as_str().ends_with(ending)) {
+    if CREDENTIAL_SUFFIXES.iter().any(|ending| header.as_str().ends_with(ending)) {
         return Err("a header that does not carry credentials");
     }
     tags.0.entry(name.to_owned()).or_default().header = Some(header);
@@ -66,15 +66,19 @@ mod tests {
     fn tags_are_checked_and_clients_cannot_forge_others() {
         let mut tags = Tags::default();
         for wrong in ["a", "=b", "a=", "a b=c", "a=x y", "a=Authorization", "a=x-api-key"] {
-            assert!(add(&mut tags, OF_HEADERS, wrong).is_err(), "{wrong}");
+            assert!(add(&mut tags, TAG_HEADERS_ANNOTATION, wrong).is_err(), "{wrong}");
         }
-        assert_eq!(tags.of(&HeaderMap::new()), "");
-        for (annotation, pair) in [(FIXED, "env = prod"), (FIXED, "app=none"), (OF_HEADERS, "app=X-App")] {
+        assert_eq!(tags.to_json(&HeaderMap::new()), "");
+        for (annotation, pair) in [
+            (TAGS_ANNOTATION, "env = prod"),
+            (TAGS_ANNOTATION, "app=none"),
+            (TAG_HEADERS_ANNOTATION, "app=X-App"),
+        ] {
             add(&mut tags, annotation, pair).unwrap();
         }
-        assert_eq!(tags.of(&HeaderMap::new()), r#"{"app":"none","env":"prod"}"#);
+        assert_eq!(tags.to_json(&HeaderMap::new()), r#"{"app":"none","env":"prod"}"#);
         let sent =
             HeaderMap::from_iter([(HeaderName::from_static("x-app"), r#"a","env":"b"#.parse().unwrap())]);
-        assert_eq!(tags.of(&sent), r#"{"app":"a_,_env_:_b","env":"prod"}"#);
+        assert_eq!(tags.to_json(&sent), r#"{"app":"a_,_env_:_b","env":"prod"}"#);
     }
 }

@@ -8,59 +8,59 @@ use crate::resources::{
 
 /// The `targetRef`, `targetRefs` and `targetSelectors` fields of a policy.
 #[derive(Clone, Copy)]
-pub(super) struct Written<'p> {
-    pub(super) one: Option<&'p PolicyTarget>,
-    pub(super) several: &'p [PolicyTarget],
+pub(super) struct TargetRefs<'p> {
+    pub(super) target_ref: Option<&'p PolicyTarget>,
+    pub(super) target_refs: &'p [PolicyTarget],
     pub(super) selectors: &'p [TargetSelector],
 }
 
-impl Written<'_> {
+impl TargetRefs<'_> {
     /// Whether none of the fields is set. A selector counts even if it currently matches nothing.
     pub(super) fn is_empty(&self) -> bool {
-        self.one.is_none() && self.several.is_empty() && self.selectors.is_empty()
+        self.target_ref.is_none() && self.target_refs.is_empty() && self.selectors.is_empty()
     }
 
     /// Each target with the field that names it.
     pub(super) fn all(&self, index: &Index<'_>, policy: &Loaded) -> Vec<(String, PolicyTarget)> {
-        let one = self.one.iter().map(|target| ("spec.targetRef".to_owned(), (*target).clone()));
-        let several = self.several.iter().enumerate();
-        let several = several.map(|(at, target)| (format!("spec.targetRefs[{at}]"), target.clone()));
-        let selected = self.selectors.iter().enumerate().flat_map(|(at, selector)| {
+        let single = self.target_ref.iter().map(|target| ("spec.targetRef".to_owned(), (*target).clone()));
+        let listed = self.target_refs.iter().enumerate();
+        let listed = listed.map(|(i, target)| (format!("spec.targetRefs[{i}]"), target.clone()));
+        let selected = self.selectors.iter().enumerate().flat_map(|(i, selector)| {
             let found = selector.find(index, &policy.name.namespace);
-            found.into_iter().map(move |target| (format!("spec.targetSelectors[{at}]"), target))
+            found.into_iter().map(move |target| (format!("spec.targetSelectors[{i}]"), target))
         });
-        one.chain(several).chain(selected).collect()
+        single.chain(listed).chain(selected).collect()
     }
 }
 
 impl TargetSelector {
     fn find(&self, index: &Index<'_>, namespace: &str) -> Vec<PolicyTarget> {
         match &*self.kind {
-            "Gateway" => self.among((GATEWAY_GROUP, "Gateway"), &index.gateways, namespace),
-            "HTTPRoute" => self.among((GATEWAY_GROUP, "HTTPRoute"), &index.http_routes, namespace),
-            "AIGatewayRoute" => self.among((AI_GROUP, "AIGatewayRoute"), &index.routes, namespace),
+            "Gateway" => self.select((GATEWAY_GROUP, "Gateway"), &index.gateways, namespace),
+            "HTTPRoute" => self.select((GATEWAY_GROUP, "HTTPRoute"), &index.http_routes, namespace),
+            "AIGatewayRoute" => self.select((AI_GROUP, "AIGatewayRoute"), &index.routes, namespace),
             _ => Vec::new(),
         }
     }
 
-    fn among<T>(
+    fn select<T>(
         &self,
         (group, kind): (&str, &str),
         all: &Entries<'_, T>,
         namespace: &str,
     ) -> Vec<PolicyTarget> {
-        let is_meant = |loaded: &Loaded| loaded.name.namespace == namespace && self.fits(loaded);
+        let is_selected = |loaded: &Loaded| loaded.name.namespace == namespace && self.matches_labels(loaded);
         let target = |loaded: &Loaded| PolicyTarget {
             group: Group(group.to_owned()),
             kind: KindName(kind.to_owned()),
             name: ObjectName(loaded.name.name.clone()),
             section_name: None,
         };
-        all.iter().filter(|one| is_meant(one.loaded)).map(|one| target(one.loaded)).collect()
+        all.iter().filter(|entry| is_selected(entry.loaded)).map(|entry| target(entry.loaded)).collect()
     }
 
-    fn fits(&self, loaded: &Loaded) -> bool {
+    fn matches_labels(&self, loaded: &Loaded) -> bool {
         let Self { match_labels, match_expressions, .. } = self.clone();
-        LabelSelector { match_labels, match_expressions }.fits(&loaded.metadata.labels)
+        LabelSelector { match_labels, match_expressions }.matches(&loaded.metadata.labels)
     }
 }

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use super::rules::bound;
-use super::trying::Patience;
+use super::rules::timeout_limit;
+use super::traffic_policies::TrafficSettings;
 use crate::resources::{GatewayDuration, RouteRule};
 
 /// The default attempt and idle timeout. It equals `DEFAULT_TIMEOUT` in the Python SDKs of OpenAI and Anthropic.
-const SILENCE: Duration = Duration::from_mins(10);
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(10);
 /// The initial timeout for response headers of a non-reasoning request while a fallback is available.
-const HEADERS: Duration = Duration::from_mins(1);
+const DEFAULT_HEADERS_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The resolved timeouts. `None` means no limit.
 pub(super) struct ModelTimeouts {
@@ -21,20 +21,23 @@ pub(super) struct ModelTimeouts {
 }
 
 /// Resolves the timeouts. A default never ends a request earlier than an explicit timeout would.
-pub(super) fn resolve(rule: &RouteRule, policy: &Patience) -> ModelTimeouts {
+pub(super) fn resolve(rule: &RouteRule, policy: &TrafficSettings) -> ModelTimeouts {
     let own = rule.timeouts.as_ref();
     let request = own.and_then(|own| own.request.as_ref()).or(policy.request.as_ref());
     let own_attempt = own.and_then(|own| own.backend_request.as_ref());
-    let attempt = own_attempt.filter(|own| bound(own).is_some()).or(policy.attempt.as_ref()).or(own_attempt);
+    let attempt =
+        own_attempt.filter(|own| timeout_limit(own).is_some()).or(policy.attempt.as_ref()).or(own_attempt);
     let idle = rule.stream_idle_timeout.as_ref().or(policy.idle.as_ref());
 
     let mut explicit = attempt.into_iter().chain(idle);
-    let longest = explicit.try_fold(SILENCE, |longest, one| Some(longest.max(bound(one)?)));
-    let or_default = |set: Option<&GatewayDuration>| set.map_or(longest.filter(|_| request.is_none()), bound);
+    let longest =
+        explicit.try_fold(DEFAULT_TIMEOUT, |longest, timeout| Some(longest.max(timeout_limit(timeout)?)));
+    let or_default =
+        |set: Option<&GatewayDuration>| set.map_or(longest.filter(|_| request.is_none()), timeout_limit);
     ModelTimeouts {
-        request: request.and_then(bound),
+        request: request.and_then(timeout_limit),
         attempt: or_default(attempt),
         idle: or_default(idle),
-        headers: request.or(attempt).or(idle).is_none().then_some(HEADERS),
+        headers: request.or(attempt).or(idle).is_none().then_some(DEFAULT_HEADERS_TIMEOUT),
     }
 }

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, btree_map};
 
-use super::attach::created;
+use super::attach::created_at;
 use super::certificates;
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
-    AltName, BackendTls, BackendTlsPolicySpec, ENVOY_GROUP, LocalReference, Validation, WellKnownAuthorities,
+    AltName, BackendTls, BackendTlsPolicySpec, ENVOY_GROUP, LocalReference, Validation,
+    WellKnownCaCertificates,
 };
 use crate::snapshot::{ResourceName, Roots, UpstreamTls};
 
 /// The ConfigMap or Secret key that holds CA certificates (Gateway API, `caCertificateRefs`).
-const AUTHORITIES: &str = "ca.crt";
+const CA_KEY: &str = "ca.crt";
 
 /// The BackendTLSPolicy option that selects the HTTP versions offered through ALPN.
 const ALPN: &str = "tollgate.dev/alpn";
@@ -24,36 +25,37 @@ const H2: &str = "h2";
 pub(super) type Target = (&'static str, ResourceName, Option<String>);
 
 /// A compiled policy. `Err` means that its problems were reported and its targets are disabled.
-pub(super) type Outcome = Result<UpstreamTls, ()>;
+pub(super) type CompiledTls = Result<UpstreamTls, ()>;
 
 /// Compiles every BackendTLSPolicy, keyed by target. The oldest policy wins a conflict, then the first by name.
-pub(super) fn policies(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMap<Target, Outcome> {
+pub(super) fn policies(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMap<Target, CompiledTls> {
     let mut in_order: Vec<Entry<'_, BackendTlsPolicySpec>> = index.tls_policies.iter().collect();
-    in_order.sort_by(|a, b| (created(a.loaded), &a.loaded.name).cmp(&(created(b.loaded), &b.loaded.name)));
+    in_order
+        .sort_by(|a, b| (created_at(a.loaded), &a.loaded.name).cmp(&(created_at(b.loaded), &b.loaded.name)));
     let mut by_target = BTreeMap::new();
     for policy in in_order {
         let Entry { loaded, spec: BackendTlsPolicySpec { target_refs, validation, options } } = policy;
         let offers_h2 = read_options(loaded, options, problems);
-        let outcome = validated(index, loaded, validation, problems);
+        let outcome = read_validation(index, loaded, validation, problems);
         let outcome = outcome.map(|tls| UpstreamTls { offers_h2, ..tls });
-        for (at, target) in target_refs.iter().enumerate() {
-            let field = format!("spec.targetRefs[{at}]");
+        for (i, target) in target_refs.iter().enumerate() {
+            let field = format!("spec.targetRefs[{i}]");
             let kind = match (&*target.group, &*target.kind) {
                 (ENVOY_GROUP, "Backend") => "Backend",
                 ("", "Service") => "Service",
                 (group, kind) => {
-                    let what = format!("a Backend of group {ENVOY_GROUP} or a Service of the core group");
-                    problems.push(loaded.problem(&field, shown(&format!("{kind} of {group:?}")), what));
+                    let expected = format!("a Backend of group {ENVOY_GROUP} or a Service of the core group");
+                    problems.push(loaded.problem(&field, excerpt(&format!("{kind} of {group:?}")), expected));
                     continue;
                 }
             };
             let section = target.section_name.as_ref().map(|section| section.to_string());
-            let place = (kind, ResourceName::new(&*loaded.name.namespace, &*target.name), section);
-            if let btree_map::Entry::Vacant(vacant) = by_target.entry(place) {
+            let key = (kind, ResourceName::new(&*loaded.name.namespace, &*target.name), section);
+            if let btree_map::Entry::Vacant(vacant) = by_target.entry(key) {
                 vacant.insert(outcome.clone());
             } else {
-                let what = "a target without another BackendTLSPolicy (the older policy applies)";
-                problems.push(loaded.problem(&field, shown(&target.name), what));
+                let expected = "a target without another BackendTLSPolicy (the older policy applies)";
+                problems.push(loaded.problem(&field, excerpt(&target.name), expected));
             }
         }
     }
@@ -68,32 +70,32 @@ fn read_options(loaded: &Loaded, options: &BTreeMap<String, String>, problems: &
             (ALPN, H1) => offers_h2 = false,
             (ALPN, "h2,http/1.1") => {}
             (_, _) => {
-                let what = format!("{ALPN} set to `{H1}` or `h2,{H1}` (no other option is supported)");
-                let problem = loaded.not_honoured(&format!("spec.options[{name}]"), what);
-                problems.push(Problem { value: shown(value), ..problem });
+                let expected = format!("{ALPN} set to `{H1}` or `h2,{H1}` (no other option is supported)");
+                let problem = loaded.not_honoured(&format!("spec.options[{name}]"), expected);
+                problems.push(Problem { value: excerpt(value), ..problem });
             }
         }
     }
     offers_h2
 }
 
-fn validated(
+fn read_validation(
     index: &Index<'_>,
     loaded: &Loaded,
     validation: &Validation,
     problems: &mut Vec<Problem>,
-) -> Outcome {
+) -> CompiledTls {
     let Validation { ca_certificate_refs, well_known_ca_certificates, hostname, subject_alt_names } =
         validation;
     let refs = (!ca_certificate_refs.is_empty()).then_some(ca_certificate_refs.as_slice());
     let roots = roots(index, loaded, ("spec.validation", refs, *well_known_ca_certificates), problems)?;
     let mut alt_names = Vec::new();
-    for (at, name) in subject_alt_names.iter().enumerate() {
+    for (i, name) in subject_alt_names.iter().enumerate() {
         let AltName { name_type: _, hostname, uri } = name;
         let Some(hostname) = hostname else {
             // Skipping the check could accept the wrong server, so the targets are disabled.
-            let field = format!("spec.validation.subjectAltNames[{at}]");
-            let value = shown(uri.as_deref().unwrap_or_default());
+            let field = format!("spec.validation.subjectAltNames[{i}]");
+            let value = excerpt(uri.as_deref().unwrap_or_default());
             problems.push(loaded.problem(&field, value, "type Hostname (URI is not supported)"));
             return Err(());
         };
@@ -104,12 +106,12 @@ fn validated(
 }
 
 /// Compiles the `tls` field of a Backend.
-pub(super) fn of_backend(
+pub(super) fn read_backend_tls(
     index: &Index<'_>,
     loaded: &Loaded,
     tls: &BackendTls,
     problems: &mut Vec<Problem>,
-) -> Outcome {
+) -> CompiledTls {
     let BackendTls {
         ca_certificate_refs,
         well_known_ca_certificates,
@@ -123,30 +125,31 @@ pub(super) fn of_backend(
         signature_algorithms,
         alpn_protocols,
     } = tls;
-    let own = "no value (Tollgate always uses TLS 1.2 or 1.3 with modern cipher suites)";
-    let unread = [
+    let not_configurable = "no value (Tollgate always uses TLS 1.2 or 1.3 with modern cipher suites)";
+    let unsupported = [
         (
             "clientCertificateRef",
             client_certificate_ref.is_some(),
             "no client certificate (mTLS to upstreams is not supported)",
         ),
-        ("minVersion", min_version.is_some(), own),
-        ("maxVersion", max_version.is_some(), own),
-        ("ciphers", ciphers.is_some(), own),
-        ("ecdhCurves", ecdh_curves.is_some(), own),
-        ("signatureAlgorithms", signature_algorithms.is_some(), own),
+        ("minVersion", min_version.is_some(), not_configurable),
+        ("maxVersion", max_version.is_some(), not_configurable),
+        ("ciphers", ciphers.is_some(), not_configurable),
+        ("ecdhCurves", ecdh_curves.is_some(), not_configurable),
+        ("signatureAlgorithms", signature_algorithms.is_some(), not_configurable),
     ];
-    let set = unread.into_iter().filter(|(_, set, _)| *set);
-    problems.extend(set.map(|(name, _, what)| loaded.not_honoured(&format!("spec.tls.{name}"), what)));
+    let set = unsupported.into_iter().filter(|(_, set, _)| *set);
+    problems
+        .extend(set.map(|(name, _, expected)| loaded.not_honoured(&format!("spec.tls.{name}"), expected)));
     let offers_h2 = alpn_protocols.as_ref().is_none_or(|offered| offered.iter().any(|name| name == H2));
     let known = |name: &String| [H1, H2].contains(&name.as_str());
     let without_h1 = |offered: &&Vec<String>| !offered.iter().any(|name| name == H1);
     if let Some(offered) =
         alpn_protocols.as_ref().filter(|offered| !offered.iter().all(known) || without_h1(offered))
     {
-        let what = format!("{H1}, optionally with {H2} (use appProtocols for {H2} only)");
-        let problem = loaded.not_honoured("spec.tls.alpnProtocols", what);
-        problems.push(Problem { value: shown(&offered.join(", ")), ..problem });
+        let expected = format!("{H1}, optionally with {H2} (use appProtocols for {H2} only)");
+        let problem = loaded.not_honoured("spec.tls.alpnProtocols", expected);
+        problems.push(Problem { value: excerpt(&offered.join(", ")), ..problem });
     }
     let skip_verify = insecure_skip_verify.unwrap_or(false);
     let roots = if skip_verify {
@@ -154,7 +157,7 @@ pub(super) fn of_backend(
     } else {
         // Envoy Gateway requires one of the two CA fields. If neither is set, the system roots are the safe default.
         let authorities = match ca_certificate_refs {
-            None => Some(WellKnownAuthorities::System),
+            None => Some(WellKnownCaCertificates::System),
             Some(_) => *well_known_ca_certificates,
         };
         roots(index, loaded, ("spec.tls", ca_certificate_refs.as_deref(), authorities), problems)?
@@ -166,35 +169,35 @@ pub(super) fn of_backend(
 fn roots(
     index: &Index<'_>,
     loaded: &Loaded,
-    (path, refs, well_known): (&str, Option<&[LocalReference]>, Option<WellKnownAuthorities>),
+    (path, refs, well_known): (&str, Option<&[LocalReference]>, Option<WellKnownCaCertificates>),
     problems: &mut Vec<Problem>,
 ) -> Result<Roots, ()> {
-    if let (Some(WellKnownAuthorities::System), None) = (well_known, refs) {
+    if let (Some(WellKnownCaCertificates::System), None) = (well_known, refs) {
         return Ok(Roots::System);
     }
     let mut pem = String::new();
-    for (at, reference) in refs.into_iter().flatten().enumerate() {
-        match authority(index, &loaded.name.namespace, reference, problems) {
+    for (i, reference) in refs.into_iter().flatten().enumerate() {
+        match ca_certificates(index, &loaded.name.namespace, reference, problems) {
             Ok(text) => {
                 pem.push_str(text.trim_end());
                 pem.push('\n');
             }
-            Err(what) => {
-                let field = format!("{path}.caCertificateRefs[{at}]");
-                problems.push(loaded.problem(&field, shown(&reference.name), what));
+            Err(expected) => {
+                let field = format!("{path}.caCertificateRefs[{i}]");
+                problems.push(loaded.problem(&field, excerpt(&reference.name), expected));
             }
         }
     }
     // Trusting only some of the listed CAs is safe, but at least one is required.
     if pem.is_empty() {
-        let what = "at least one valid CA certificate (the backends that need it are disabled)";
-        problems.push(loaded.problem(&format!("{path}.caCertificateRefs"), "", what));
+        let expected = "at least one valid CA certificate (the backends that need it are disabled)";
+        problems.push(loaded.problem(&format!("{path}.caCertificateRefs"), "", expected));
         return Err(());
     }
     Ok(Roots::Pem(pem))
 }
 
-fn authority(
+fn ca_certificates(
     index: &Index<'_>,
     namespace: &str,
     reference: &LocalReference,
@@ -205,18 +208,18 @@ fn authority(
     let (loaded, field, text) = match (&**group, &**kind) {
         ("", "ConfigMap") => {
             let map = index.config_map(&name)?;
-            let text = map.spec.data.get(AUTHORITIES).cloned().unwrap_or_default();
-            (map.loaded, format!("data[{AUTHORITIES}]"), text)
+            let text = map.spec.data.get(CA_KEY).cloned().unwrap_or_default();
+            (map.loaded, format!("data[{CA_KEY}]"), text)
         }
         ("", "Secret") => {
             let secret = index.secret(&name)?;
-            let text = certificates::text(secret, AUTHORITIES, problems)?;
-            (secret.loaded, secret.spec.field(AUTHORITIES), text.expose().to_owned())
+            let text = certificates::text(secret, CA_KEY, problems)?;
+            (secret.loaded, secret.spec.field_path(CA_KEY), text.expose().to_owned())
         }
         _ => return Err("a ConfigMap or a Secret of the core group".to_owned()),
     };
-    if certificates::are_authorities(&text) {
+    if certificates::are_ca_certificates(&text) {
         return Ok(text);
     }
-    Err(certificates::unusable(loaded, &field, "CA certificates in PEM format", problems))
+    Err(certificates::report_invalid(loaded, &field, "CA certificates in PEM format", problems))
 }

@@ -5,7 +5,7 @@
 use serde_json::Value;
 use strsim::osa_distance;
 
-use crate::resources::{Kind, OWN_GROUP, kinds};
+use crate::resources::{Kind, TOLLGATE_GROUP, kinds};
 
 /// Real kinds in one group can be only two edits apart, such as `HTTPRoute` and `TCPRoute`.
 const MAX_KIND_EDITS: usize = 1;
@@ -13,17 +13,18 @@ const MAX_GROUP_EDITS: usize = 2;
 
 /// Returns the supported kind that the object resembles, if any.
 pub(super) fn kind(object: &Value) -> Option<&'static Kind> {
-    let written = object["kind"].as_str().unwrap_or_default();
+    let actual = object["kind"].as_str().unwrap_or_default();
     let group = group(object);
     let in_group = |known: &&Kind| {
         group.is_none_or(|group| {
             // The `apiVersion` may have been copied from the document above.
-            let is_copied = || known.group == OWN_GROUP && kinds().iter().any(|other| other.group == group);
+            let is_copied =
+                || known.group == TOLLGATE_GROUP && kinds().iter().any(|other| other.group == group);
             is_near(group, known.group, MAX_GROUP_EDITS) || is_copied()
         })
     };
     let mut possible = kinds().iter().filter(in_group);
-    let by_name = possible.clone().find(|known| is_near(written, known.kind, MAX_KIND_EDITS));
+    let by_name = possible.clone().find(|known| is_near(actual, known.kind, MAX_KIND_EDITS));
     by_name.or_else(|| possible.find(|known| Some(known.kind) == by_fields(&object["spec"])))
 }
 
@@ -37,7 +38,7 @@ fn by_fields(spec: &Value) -> Option<&'static str> {
     if has("limit") && has("window") { Some("Budget") } else { has("apiKeys").then_some("Consumer") }
 }
 
-fn is_near(written: &str, known: &str, max_edits: usize) -> bool {
-    written.len().abs_diff(known.len()) <= max_edits
-        && osa_distance(&written.to_lowercase(), &known.to_lowercase()) <= max_edits
+fn is_near(actual: &str, known: &str, max_edits: usize) -> bool {
+    actual.len().abs_diff(known.len()) <= max_edits
+        && osa_distance(&actual.to_lowercase(), &known.to_lowercase()) <= max_edits
 }

@@ -24,8 +24,8 @@ impl Lines {
     /// written as in problems: `spec.rules[0].name`, `metadata.annotations[a.b/c]`.
     pub(crate) fn find(&self, path: &str) -> (usize, bool) {
         let mut node = self;
-        for step in steps(path) {
-            match node.child(step) {
+        for segment in segments(path) {
+            match node.child(segment) {
                 Some(child) => node = child,
                 None => return (node.line, false),
             }
@@ -35,53 +35,55 @@ impl Lines {
 
     /// The substituted text of an unquoted variable at exactly this path.
     pub(crate) fn text(&self, path: &str) -> Option<&str> {
-        steps(path).try_fold(self, Self::child)?.text.as_deref().filter(|text| !text.is_empty())
+        segments(path).try_fold(self, Self::child)?.text.as_deref().filter(|text| !text.is_empty())
     }
 
     /// Marks every value as possibly secret.
-    pub(super) fn hide(&mut self) {
+    pub(super) fn mark_secret(&mut self) {
         self.from_variable = true;
         match &mut self.children {
             Children::None => {}
-            Children::Map(fields) => fields.iter_mut().for_each(|(_, child)| child.hide()),
-            Children::List(items) => items.iter_mut().for_each(Self::hide),
+            Children::Map(fields) => fields.iter_mut().for_each(|(_, child)| child.mark_secret()),
+            Children::List(items) => items.iter_mut().for_each(Self::mark_secret),
         }
     }
 
-    fn child(&self, step: &str) -> Option<&Self> {
+    fn child(&self, segment: &str) -> Option<&Self> {
         match &self.children {
             Children::None => None,
-            Children::Map(fields) => fields.iter().find(|(name, _)| name == step).map(|(_, child)| child),
-            Children::List(items) => step.parse().ok().and_then(|index: usize| items.get(index)),
+            Children::Map(fields) => fields.iter().find(|(name, _)| name == segment).map(|(_, child)| child),
+            Children::List(items) => segment.parse().ok().and_then(|index: usize| items.get(index)),
         }
     }
 
     /// Removes and returns a child, to load it as a separate document.
-    pub(super) fn take(&mut self, step: &str) -> Lines {
+    pub(super) fn take(&mut self, segment: &str) -> Lines {
         let found = match &mut self.children {
             Children::None => None,
-            Children::Map(fields) => fields.iter_mut().find(|(name, _)| name == step).map(|(_, child)| child),
-            Children::List(items) => step.parse().ok().and_then(|index: usize| items.get_mut(index)),
+            Children::Map(fields) => {
+                fields.iter_mut().find(|(name, _)| name == segment).map(|(_, child)| child)
+            }
+            Children::List(items) => segment.parse().ok().and_then(|index: usize| items.get_mut(index)),
         };
         found.map(std::mem::take).unwrap_or_default()
     }
 }
 
 /// Splits a path: `a.b[0][c.d]` becomes `a`, `b`, `0`, `c.d`.
-fn steps(path: &str) -> impl Iterator<Item = &str> {
+fn segments(path: &str) -> impl Iterator<Item = &str> {
     let mut rest = path;
     std::iter::from_fn(move || {
         rest = rest.strip_prefix('.').unwrap_or(rest);
         if rest.is_empty() {
             return None;
         }
-        let (step, after) = if let Some(inner) = rest.strip_prefix('[') {
+        let (segment, after) = if let Some(inner) = rest.strip_prefix('[') {
             inner.split_once(']').unwrap_or((inner, ""))
         } else {
             rest.split_at(rest.find(['.', '[']).unwrap_or(rest.len()))
         };
         rest = after;
-        Some(step)
+        Some(segment)
     })
 }
 
@@ -91,8 +93,8 @@ mod tests {
 
     #[test]
     fn paths_are_walked() {
-        let got: Vec<&str> = steps("spec.rules[12].x[a.b/c].y").collect();
+        let got: Vec<&str> = segments("spec.rules[12].x[a.b/c].y").collect();
         assert_eq!(got, ["spec", "rules", "12", "x", "a.b/c", "y"]);
-        assert_eq!(steps("").count(), 0);
+        assert_eq!(segments("").count(), 0);
     }
 }

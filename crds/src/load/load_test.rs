@@ -69,7 +69,7 @@ fn a_fault_in_one_document_leaves_the_others() {
     let names: Vec<_> = loaded.iter().map(|loaded| loaded.name.to_string()).collect();
     assert_eq!(names, ["default/a", "default/b"]);
     assert_eq!(problems.len(), 1);
-    assert_eq!(problems[0].at.as_ref().map(|place| place.line), Some(5));
+    assert_eq!(problems[0].location.as_ref().map(|place| place.line), Some(5));
 }
 
 #[test]

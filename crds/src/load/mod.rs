@@ -6,14 +6,14 @@
 //!
 //! A document that fails at any step becomes a problem. The other documents still load.
 
-mod guard;
 mod intended;
 mod lines;
 mod object;
+mod placeholder;
 mod scalar;
-mod short;
+mod shorthand;
+mod source;
 mod split;
-mod written;
 mod yaml;
 
 use std::cell::RefCell;
@@ -21,14 +21,14 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::problem::{Place, Problem, Severity};
+use crate::problem::{Problem, Severity, SourceLocation};
 use crate::resources::{HttpHeaderMatch, Metadata, Resource, kinds};
 use crate::snapshot::{MatchSyntax, ResourceName};
 
 use lines::Lines;
-use written::Item;
+use source::ListItem;
 
-pub use written::Written;
+pub use source::ResourceSource;
 
 /// A resource after schema validation, with its source location.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub struct Loaded {
     models: Vec<Vec<String>>,
     file: String,
     lines: Lines,
-    written: Written,
+    source: ResourceSource,
 }
 
 /// Parses YAML or JSON text with one or more documents. `variable` resolves `${NAME}`.
@@ -92,31 +92,31 @@ struct Document<'a> {
     text: &'a str,
     first_line: usize,
     /// Set if the document was created from a list item.
-    item: Option<Item>,
+    item: Option<ListItem>,
 }
 
 fn read_document(document: &Document<'_>, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
     let Document { file, label, text, first_line, item } = document;
     let used = RefCell::new(BTreeMap::new());
-    let noted = |name: &str| {
+    let recording_lookup = |name: &str| {
         let value = variables?(name)?;
         used.borrow_mut().insert(name.to_owned(), value.clone());
         Some(value)
     };
-    let read = yaml::read(text, *first_line, variables.is_some().then_some(&noted));
-    let (tree, faults) = read.unwrap_or_else(|fault| (None, vec![fault]));
-    let sound = faults.is_empty() && item.is_none_or(|item| item.sound);
-    let problem = |fault: yaml::DocumentFault| Problem {
+    let read = yaml::read(text, *first_line, variables.is_some().then_some(&recording_lookup));
+    let (tree, errors) = read.unwrap_or_else(|error| (None, vec![error]));
+    let is_complete = errors.is_empty() && item.is_none_or(|item| item.sound);
+    let problem = |error: yaml::DocumentError| Problem {
         resource: label.clone(),
-        field: fault.field,
-        value: fault.value,
-        expected: fault.expected,
+        field: error.field,
+        value: error.value,
+        expected: error.expected,
         severity: Severity::Rejected,
-        at: Some(Place { file: (*file).to_owned(), line: fault.line }),
+        location: Some(SourceLocation { file: (*file).to_owned(), line: error.line }),
     };
-    let mut problems: Vec<Problem> = faults.into_iter().map(problem).collect();
+    let mut problems: Vec<Problem> = errors.into_iter().map(problem).collect();
     let mut loaded = Vec::new();
-    let written = Written {
+    let source = ResourceSource {
         file: (*file).to_owned(),
         line: *first_line,
         label: label.clone(),
@@ -124,15 +124,15 @@ fn read_document(document: &Document<'_>, variables: Variables<'_>) -> (Vec<Load
         variables: variables.is_some().then(|| used.into_inner()),
         item: *item,
     };
-    let origin = object::Origin { file, label: label.clone(), sound, written: &written };
+    let origin = object::Origin { file, label: label.clone(), is_complete, source: &source };
     match tree {
         Some((value, mut lines)) => {
             if item.is_some_and(|item| item.hidden) {
-                lines.hide();
+                lines.mark_secret();
             }
             object::load(&origin, value, lines, &mut loaded, &mut problems);
         }
-        None => loaded.extend(guard::of_text(&origin, text)),
+        None => loaded.extend(placeholder::for_text(&origin, text)),
     }
     (loaded, problems)
 }
@@ -154,11 +154,11 @@ impl Loaded {
 
     /// The header matches that the route's `models` expand to, even if the route is rejected.
     pub(crate) fn model_matches(&self) -> impl Iterator<Item = HttpHeaderMatch> {
-        self.model_names().filter_map(|name| serde_json::from_value(short::header(name)).ok())
+        self.model_names().filter_map(|name| serde_json::from_value(shorthand::header(name)).ok())
     }
 
     /// Whether the object comes from the Kubernetes API server, where everything that it refers to must exist.
-    pub(crate) fn is_of_api_server(&self) -> bool {
+    pub(crate) fn is_from_api_server(&self) -> bool {
         self.file == API_SERVER
     }
 
@@ -168,8 +168,8 @@ impl Loaded {
     }
 
     /// The source text, which can be stored and loaded again.
-    pub fn written(&self) -> &Written {
-        &self.written
+    pub fn source(&self) -> &ResourceSource {
+        &self.source
     }
 
     /// The API group of the kind. Empty for the core group.
@@ -189,7 +189,7 @@ impl Loaded {
             value: if hidden && !value.is_empty() { "[redacted]".to_owned() } else { value },
             expected: expected.into(),
             severity: Severity::Rejected,
-            at: Some(Place { file: self.file.clone(), line }),
+            location: Some(SourceLocation { file: self.file.clone(), line }),
         }
     }
 

@@ -5,16 +5,17 @@ use std::sync::{Arc, LazyLock};
 
 use serde_json::{Map, Value};
 
-use super::guard;
 use super::intended;
 use super::lines::Lines;
-use super::short;
-use super::{Item, Loaded, ResourceName, Written};
-use crate::problem::{Place, Problem, Severity};
+use super::placeholder;
+use super::shorthand;
+use super::{ListItem, Loaded, ResourceName, ResourceSource};
+use crate::problem::{Problem, Severity, SourceLocation};
 use crate::resources::{
-    Definition, Metadata, RejectedPolicy, Resource, definitions, ignored, kinds, metadata_schema,
+    Definition, Metadata, RejectedPolicy, Resource, definitions, kinds, metadata_schema,
+    unsupported_kind_message,
 };
-use crate::schema::{Shape, brief, check};
+use crate::schema::{Shape, check, summarize};
 
 /// The source of a document, used in problems before the object's name is known.
 #[derive(Clone, Debug)]
@@ -23,25 +24,25 @@ pub(super) struct Origin<'a> {
     pub(super) label: String,
     /// False if a variable could not be substituted. That is already reported, so the object only loads as a
     /// placeholder.
-    pub(super) sound: bool,
+    pub(super) is_complete: bool,
     /// The source of the whole document.
-    pub(super) written: &'a Written,
+    pub(super) source: &'a ResourceSource,
 }
 
 /// One version of a supported kind, with its parsed schema.
-struct Known {
+struct KindVersion {
     definition: Arc<Definition>,
     version: &'static str,
     shape: Shape,
 }
 
-static KNOWN: LazyLock<Vec<Known>> = LazyLock::new(|| {
+static KIND_VERSIONS: LazyLock<Vec<KindVersion>> = LazyLock::new(|| {
     let read = |definition: Definition| {
         let definition = Arc::new(definition);
         definition.versions.iter().map(move |version| {
-            let schema = definition.schema_in(version);
+            let schema = definition.schema_for(version);
             let shape = Shape::read(&schema).expect("a test parses every built-in schema");
-            Known { definition: Arc::clone(&definition), version, shape }
+            KindVersion { definition: Arc::clone(&definition), version, shape }
         })
     };
     definitions().into_iter().flat_map(read).collect()
@@ -65,7 +66,7 @@ pub(super) fn load(
         problems.push(origin.problem(
             &lines,
             "",
-            brief(&value),
+            summarize(&value),
             "a mapping with apiVersion, kind and metadata",
         ));
         return;
@@ -77,15 +78,16 @@ pub(super) fn load(
         for (index, item) in items.into_iter().enumerate() {
             let lines = item_lines.take(&index.to_string());
             let label = format!("{} items[{index}]", origin.label);
-            let written = Written {
+            let source = ResourceSource {
                 file: origin.file.to_owned(),
                 line: lines.line,
                 label: label.clone(),
                 text: item.to_string(),
                 variables: None,
-                item: Some(Item { hidden: origin.written.has_variables(), sound: origin.sound }),
+                item: Some(ListItem { hidden: origin.source.has_variables(), sound: origin.is_complete }),
             };
-            let origin = Origin { file: origin.file, label, sound: origin.sound, written: &written };
+            let origin =
+                Origin { file: origin.file, label, is_complete: origin.is_complete, source: &source };
             load_one(&origin, item, lines, loaded, problems);
         }
         return;
@@ -100,23 +102,26 @@ fn load_one(
     loaded: &mut Vec<Loaded>,
     problems: &mut Vec<Problem>,
 ) {
-    let models = if origin.written.variables.is_some() { short::models(&json) } else { Vec::new() };
-    if origin.written.variables.is_some() {
-        short::complete(&mut json, &lines);
+    let models = if origin.source.variables.is_some() { shorthand::models(&json) } else { Vec::new() };
+    if origin.source.variables.is_some() {
+        shorthand::expand(&mut json, &lines);
     }
     let Identified { origin: named, known, metadata, fields } = match identify(origin, &json, &lines) {
         Ok(identified) => identified,
-        Err(faults) => {
-            loaded.extend(guard::of_object(origin, &json, lines).map(|left| Loaded { models, ..left }));
+        Err(errors) => {
+            loaded.extend(
+                placeholder::for_object(origin, &json, lines)
+                    .map(|placeholder| Loaded { models, ..placeholder }),
+            );
             // Errors that follow from an unset variable are not reported again.
-            return problems.extend(faults.into_iter().filter(|_| origin.sound));
+            return problems.extend(errors.into_iter().filter(|_| origin.is_complete));
         }
     };
     let resource = match content(&named, &lines, known, fields) {
-        Ok(resource) if origin.sound => resource,
+        Ok(resource) if origin.is_complete => resource,
         Ok(_) => rejected(known, &json),
-        Err(faults) => {
-            problems.extend(faults.into_iter().filter(|_| origin.sound));
+        Err(errors) => {
+            problems.extend(errors.into_iter().filter(|_| origin.is_complete));
             rejected(known, &json)
         }
     };
@@ -126,14 +131,14 @@ fn load_one(
         None => DEFAULT_NAMESPACE.to_owned(),
     };
     let name = ResourceName { namespace, name: metadata.name.clone() };
-    let (kind, file, written) = (known.definition.kind, origin.file.to_owned(), origin.written.clone());
-    loaded.push(Loaded { resource, kind, name, json, metadata, models, file, lines, written });
+    let (kind, file, source) = (known.definition.kind, origin.file.to_owned(), origin.source.clone());
+    loaded.push(Loaded { resource, kind, name, json, metadata, models, file, lines, source });
 }
 
 /// An object with a supported kind and valid metadata.
 struct Identified<'a> {
     origin: Origin<'a>,
-    known: &'static Known,
+    known: &'static KindVersion,
     metadata: Metadata,
     /// The remaining fields.
     fields: Map<String, Value>,
@@ -144,34 +149,34 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
         return Err(vec![origin.problem(
             lines,
             "",
-            brief(json),
+            summarize(json),
             "a mapping with apiVersion, kind and metadata",
         )]);
     };
     if let Some(problem) = mistyped(origin, json, lines) {
         return Err(vec![problem]);
     }
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     let mut text = |name: &str| match fields.remove(name) {
         Some(Value::String(text)) if !text.is_empty() => text,
         other => {
-            let value = other.as_ref().map(brief).unwrap_or_default();
-            faults.push(origin.problem(lines, name, value, &format!("{name} to be a non-empty string")));
+            let value = other.as_ref().map(summarize).unwrap_or_default();
+            errors.push(origin.problem(lines, name, value, &format!("{name} to be a non-empty string")));
             String::new()
         }
     };
     let (api_version, kind) = (text("apiVersion"), text("kind"));
-    if !faults.is_empty() {
-        return Err(faults);
+    if !errors.is_empty() {
+        return Err(errors);
     }
     let status = fields.remove("status");
     let origin = origin.named(&kind, fields.get("metadata"));
     let known = find(&origin, lines, &api_version, &kind)?;
     let metadata = match metadata(&origin, lines, fields.remove("metadata")) {
         Ok(metadata) => metadata,
-        Err(mut faults) => {
-            faults.extend(content(&origin, lines, known, fields).err().into_iter().flatten());
-            return Err(faults);
+        Err(mut errors) => {
+            errors.extend(content(&origin, lines, known, fields).err().into_iter().flatten());
+            return Err(errors);
         }
     };
     fields.extend(
@@ -182,7 +187,7 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
 
 /// Reports a mistyped `kind` or group. Kinds that belong to another project are not reported here.
 fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem> {
-    let written = |field: &str| json.get(field).map(brief).unwrap_or_default();
+    let actual = |field: &str| json.get(field).map(summarize).unwrap_or_default();
     let group = intended::group(json);
     if kinds()
         .iter()
@@ -194,18 +199,18 @@ fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem>
         let names: Vec<_> = kinds().iter().map(|known| known.kind).collect();
         let expected = format!("one of {}", names.join(", "));
         let is_short_form = json.get("apiVersion").is_none() && json["kind"].is_string();
-        return is_short_form.then(|| origin.problem(lines, "kind", written("kind"), &expected));
+        return is_short_form.then(|| origin.problem(lines, "kind", actual("kind"), &expected));
     };
     let origin = origin.named(intended.kind, json.get("metadata"));
     Some(if json["kind"] == intended.kind {
-        origin.problem(lines, "apiVersion", written("apiVersion"), &intended.api_version())
+        origin.problem(lines, "apiVersion", actual("apiVersion"), &intended.api_version())
     } else {
-        origin.problem(lines, "kind", written("kind"), intended.kind)
+        origin.problem(lines, "kind", actual("kind"), intended.kind)
     })
 }
 
 /// The placeholder for an invalid resource. A policy keeps its targets, so that they can be disabled.
-fn rejected(known: &Known, json: &Value) -> Resource {
+fn rejected(known: &KindVersion, json: &Value) -> Resource {
     RejectedPolicy::read(known.definition.kind, json)
         .map_or(Resource::Rejected, |policy| Resource::RejectedPolicy(Box::new(policy)))
 }
@@ -216,14 +221,14 @@ fn find(
     lines: &Lines,
     api_version: &str,
     kind: &str,
-) -> Result<&'static Known, Vec<Problem>> {
+) -> Result<&'static KindVersion, Vec<Problem>> {
     let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
-    let of_kind = |known: &&Known| known.definition.kind == kind && known.definition.group == group;
-    let Some(any) = KNOWN.iter().find(of_kind) else {
-        let problem = origin.problem(lines, "kind", String::new(), &ignored(group, kind));
+    let is_kind = |known: &&KindVersion| known.definition.kind == kind && known.definition.group == group;
+    let Some(any) = KIND_VERSIONS.iter().find(is_kind) else {
+        let problem = origin.problem(lines, "kind", String::new(), &unsupported_kind_message(group, kind));
         return Err(vec![Problem { severity: Severity::NotHonoured, ..problem }]);
     };
-    if let Some(known) = KNOWN.iter().filter(of_kind).find(|known| known.version == version) {
+    if let Some(known) = KIND_VERSIONS.iter().filter(is_kind).find(|known| known.version == version) {
         return Ok(known);
     }
     let expected = format!("one of the versions {}", any.definition.versions.join(", "));
@@ -232,9 +237,9 @@ fn find(
 
 fn metadata(origin: &Origin<'_>, lines: &Lines, value: Option<Value>) -> Result<Metadata, Vec<Problem>> {
     let mut value = value.unwrap_or_else(|| Value::Object(Map::new()));
-    let faults = check(&mut value, &METADATA, "metadata", &|path| lines.text(path));
-    if !faults.is_empty() {
-        return Err(origin.problems(lines, faults));
+    let errors = check(&mut value, &METADATA, "metadata", &|path| lines.text(path));
+    if !errors.is_empty() {
+        return Err(origin.problems(lines, errors));
     }
     serde_json::from_value(value)
         .map_err(|error| vec![origin.problem(lines, "metadata", String::new(), &error.to_string())])
@@ -243,12 +248,12 @@ fn metadata(origin: &Origin<'_>, lines: &Lines, value: Option<Value>) -> Result<
 fn content(
     origin: &Origin<'_>,
     lines: &Lines,
-    known: &Known,
+    known: &KindVersion,
     fields: Map<String, Value>,
 ) -> Result<Resource, Vec<Problem>> {
     let mut value = Value::Object(fields);
-    let mut faults = check(&mut value, &known.shape, "", &|path| lines.text(path));
-    if !faults.is_empty() {
+    let mut errors = check(&mut value, &known.shape, "", &|path| lines.text(path));
+    if !errors.is_empty() {
         // Redact Consumer key fields too, because a plaintext key may have been put in place of its hash.
         let is_hidden = |path: &str| match known.definition.kind {
             "Secret" => true,
@@ -258,12 +263,12 @@ fn content(
             }
             _ => false,
         };
-        for fault in faults.iter_mut().filter(|fault| !fault.value.is_empty() && is_hidden(&fault.path)) {
-            "[redacted]".clone_into(&mut fault.value);
+        for error in errors.iter_mut().filter(|error| !error.value.is_empty() && is_hidden(&error.path)) {
+            "[redacted]".clone_into(&mut error.value);
         }
-        return Err(origin.problems(lines, faults));
+        return Err(origin.problems(lines, errors));
     }
-    known.definition.read(value).map_err(|error| {
+    known.definition.deserialize(value).map_err(|error| {
         vec![origin.problem(
             lines,
             "",
@@ -277,7 +282,7 @@ impl<'a> Origin<'a> {
     /// Returns an origin whose problems are labelled with the kind, and the name if there is one.
     fn named(&self, kind: &str, metadata: Option<&Value>) -> Origin<'a> {
         let text = |name: &str| metadata.and_then(|metadata| metadata[name].as_str());
-        let known = KNOWN.iter().find(|known| known.definition.kind == kind);
+        let known = KIND_VERSIONS.iter().find(|known| known.definition.kind == kind);
         let has_namespace = known.is_some_and(|known| known.definition.namespaced);
         let namespace = text("namespace").or(has_namespace.then_some(DEFAULT_NAMESPACE));
         let label = match (text("name"), namespace) {
@@ -285,8 +290,8 @@ impl<'a> Origin<'a> {
             (Some(name), None) => format!("{kind} {name}"),
             (None, _) => format!("{kind} in {}", self.label),
         };
-        let Origin { file, label: _, sound, written } = *self;
-        Origin { file, label: crate::problem::shown(&label), sound, written }
+        let Origin { file, label: _, is_complete, source } = *self;
+        Origin { file, label: crate::problem::excerpt(&label), is_complete, source }
     }
 
     fn problem(&self, lines: &Lines, field: &str, value: String, expected: &str) -> Problem {
@@ -297,14 +302,14 @@ impl<'a> Origin<'a> {
             value: if hidden && !value.is_empty() { "[redacted]".to_owned() } else { value },
             expected: expected.to_owned(),
             severity: Severity::Rejected,
-            at: Some(Place { file: self.file.to_owned(), line }),
+            location: Some(SourceLocation { file: self.file.to_owned(), line }),
         }
     }
 
-    fn problems(&self, lines: &Lines, faults: Vec<crate::schema::Fault>) -> Vec<Problem> {
-        faults
+    fn problems(&self, lines: &Lines, errors: Vec<crate::schema::SchemaError>) -> Vec<Problem> {
+        errors
             .into_iter()
-            .map(|fault| self.problem(lines, &fault.path, fault.value, &fault.expected))
+            .map(|error| self.problem(lines, &error.path, error.value, &error.expected))
             .collect()
     }
 }

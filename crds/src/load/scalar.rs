@@ -6,25 +6,25 @@ use serde_json::{Number, Value};
 use super::Variables;
 
 /// A string after variable substitution.
-pub(super) struct Replaced {
+pub(super) struct Substituted {
     pub(super) text: String,
     /// At least one variable was substituted.
-    pub(super) any: bool,
+    pub(super) has_variable: bool,
 }
 
 /// A variable that is unset or malformed: what was found and what was expected.
-pub(super) struct Unset {
+pub(super) struct VariableError {
     pub(super) value: String,
     pub(super) expected: String,
 }
 
 /// Substitutes `${NAME}` and `${NAME:-default}`. `$$` is an escaped `$`, and any other `$` is literal.
-pub(super) fn replace(text: &str, variables: Variables<'_>) -> Result<Replaced, Unset> {
+pub(super) fn substitute(text: &str, variables: Variables<'_>) -> Result<Substituted, VariableError> {
     let Some(variables) = variables else {
-        return Ok(Replaced { text: text.to_owned(), any: false });
+        return Ok(Substituted { text: text.to_owned(), has_variable: false });
     };
     let mut out = String::with_capacity(text.len());
-    let mut any = false;
+    let mut has_variable = false;
     let mut rest = text;
     while let Some(at) = rest.find('$') {
         out.push_str(&rest[..at]);
@@ -37,7 +37,7 @@ pub(super) fn replace(text: &str, variables: Variables<'_>) -> Result<Replaced, 
                 return Err(malformed(after));
             };
             out.push_str(&lookup(inside, variables)?);
-            any = true;
+            has_variable = true;
             rest = tail;
         } else {
             out.push('$');
@@ -45,7 +45,7 @@ pub(super) fn replace(text: &str, variables: Variables<'_>) -> Result<Replaced, 
         }
     }
     out.push_str(rest);
-    Ok(Replaced { text: out, any })
+    Ok(Substituted { text: out, has_variable })
 }
 
 /// Whether the text is exactly one variable.
@@ -55,29 +55,29 @@ pub(super) fn is_one_variable(text: &str) -> bool {
         .is_some_and(|inside| !inside.contains(['$', '}']))
 }
 
-fn lookup(inside: &str, variables: &dyn Fn(&str) -> Option<String>) -> Result<String, Unset> {
+fn lookup(inside: &str, variables: &dyn Fn(&str) -> Option<String>) -> Result<String, VariableError> {
     let (name, default) = match inside.split_once(":-") {
         Some((name, default)) => (name, Some(default)),
         None => (inside, None),
     };
-    let letters = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    if name.is_empty() || !letters || name.starts_with(|c: char| c.is_ascii_digit()) {
+    let is_identifier = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    if name.is_empty() || !is_identifier || name.starts_with(|c: char| c.is_ascii_digit()) {
         return Err(malformed(&format!("{{{inside}}}")));
     }
     match (variables(name), default) {
         (Some(value), None) => Ok(value),
         (Some(value), Some(_)) if !value.is_empty() => Ok(value),
         (_, Some(default)) => Ok(default.to_owned()),
-        (None, None) => Err(Unset {
+        (None, None) => Err(VariableError {
             value: format!("${{{name}}}"),
             expected: format!("the variable {name} to be set, or a default: ${{{name}:-…}}"),
         }),
     }
 }
 
-fn malformed(found: &str) -> Unset {
-    Unset {
-        value: crate::problem::shown(&format!("${found}")),
+fn malformed(found: &str) -> VariableError {
+    VariableError {
+        value: crate::problem::excerpt(&format!("${found}")),
         expected: "${NAME} or ${NAME:-default} (write $${ for a literal ${)".to_owned(),
     }
 }
@@ -97,8 +97,8 @@ pub(super) fn plain(text: &str) -> Value {
 fn number(text: &str) -> Option<Number> {
     let radix = |prefix: &str, radix| {
         let digits = text.strip_prefix(prefix)?;
-        let clean = digits.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        clean.then(|| u64::from_str_radix(digits, radix).ok())?.map(Number::from)
+        let is_alphanumeric = digits.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        is_alphanumeric.then(|| u64::from_str_radix(digits, radix).ok())?.map(Number::from)
     };
     if let Some(number) = radix("0x", 16).or_else(|| radix("0o", 8)) {
         return Some(number);
@@ -110,11 +110,11 @@ fn number(text: &str) -> Option<Number> {
         return None;
     }
     if unsigned.bytes().all(|byte| byte.is_ascii_digit()) {
-        let whole = text.strip_prefix('+').unwrap_or(text);
-        if let Ok(number) = whole.parse::<i64>() {
+        let integer = text.strip_prefix('+').unwrap_or(text);
+        if let Ok(number) = integer.parse::<i64>() {
             return Some(number.into());
         }
-        if let Ok(number) = whole.parse::<u64>() {
+        if let Ok(number) = integer.parse::<u64>() {
             return Some(number.into());
         }
     }
@@ -167,10 +167,10 @@ mod tests {
             ("${}",           Err("${}")),      // no name
         ];
         for (text, want) in rows {
-            let got = replace(text, Some(&variables));
+            let got = substitute(text, Some(&variables));
             let got = got.as_ref().map(|got| got.text.as_str()).map_err(|unset| unset.value.as_str());
             assert_eq!(got, want, "{text}");
         }
-        assert_eq!(replace("${B}", None).ok().map(|got| got.text).as_deref(), Some("${B}"));
+        assert_eq!(substitute("${B}", None).ok().map(|got| got.text).as_deref(), Some("${B}"));
     }
 }

@@ -11,7 +11,7 @@ use super::scalar;
 
 /// An error in a document or in one of its scalars.
 #[derive(Debug)]
-pub(super) struct DocumentFault {
+pub(super) struct DocumentError {
     pub(super) line: usize,
     pub(super) field: String,
     pub(super) value: String,
@@ -22,22 +22,22 @@ pub(super) struct DocumentFault {
 pub(super) type Tree = (Value, Lines);
 
 /// The maximum nesting depth: deeper than any resource, and safe for recursive code.
-const DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 /// The maximum number of nodes in a document, with aliases expanded.
-const NODES: usize = 500_000;
+const MAX_NODES: usize = 500_000;
 
 /// Parses one document. Variable errors do not stop parsing, and are all returned with the value.
 pub(super) fn read(
     text: &str,
     first_line: usize,
     variables: Variables<'_>,
-) -> Result<(Option<Tree>, Vec<DocumentFault>), DocumentFault> {
+) -> Result<(Option<Tree>, Vec<DocumentError>), DocumentError> {
     let mut reader = Reader { first_line, variables, ..Reader::default() };
     let mut parser = Parser::new_from_str(text);
     while let Some(event) = parser.next_event() {
         let (event, span) = event.map_err(|error| {
             let line = error.marker().line().saturating_sub(1);
-            DocumentFault {
+            DocumentError {
                 line: first_line + line,
                 field: String::new(),
                 value: error.info().to_owned(),
@@ -46,7 +46,7 @@ pub(super) fn read(
         })?;
         reader.event(event, span)?;
     }
-    Ok((reader.root, reader.faults))
+    Ok((reader.root, reader.errors))
 }
 
 /// The `expected` text for a syntax error. Inside a flow collection, YAML reads the braces of `${NAME}` as a mapping.
@@ -62,15 +62,15 @@ fn expected(line: &str) -> &'static str {
 struct Reader<'v> {
     first_line: usize,
     variables: Variables<'v>,
-    open: Vec<Open>,
+    open: Vec<OpenCollection>,
     anchors: HashMap<usize, (Tree, usize)>,
     nodes: usize,
     root: Option<Tree>,
-    faults: Vec<DocumentFault>,
+    errors: Vec<DocumentError>,
 }
 
 /// A collection that is still being parsed.
-struct Open {
+struct OpenCollection {
     anchor: usize,
     line: usize,
     nodes_before: usize,
@@ -88,7 +88,7 @@ enum OpenKind {
 }
 
 impl Reader<'_> {
-    fn event(&mut self, event: Event<'_>, span: Span) -> Result<(), DocumentFault> {
+    fn event(&mut self, event: Event<'_>, span: Span) -> Result<(), DocumentError> {
         let line = self.first_line + span.start.line().saturating_sub(1);
         match event {
             Event::Nothing
@@ -102,7 +102,7 @@ impl Reader<'_> {
             }
             Event::Alias(anchor) => {
                 let Some((tree, size)) = self.anchors.get(&anchor).cloned() else {
-                    return Err(fault(line, "", "an alias to an anchor that is fully defined before it"));
+                    return Err(error_at(line, "", "an alias to an anchor that is fully defined before it"));
                 };
                 let before = self.nodes;
                 self.count(size, line)?;
@@ -120,18 +120,18 @@ impl Reader<'_> {
         }
     }
 
-    fn begin(&mut self, anchor: usize, line: usize, kind: OpenKind) -> Result<(), DocumentFault> {
-        if self.open.len() >= DEPTH {
-            return Err(fault(line, "", &format!("at most {DEPTH} levels of nesting")));
+    fn begin(&mut self, anchor: usize, line: usize, kind: OpenKind) -> Result<(), DocumentError> {
+        if self.open.len() >= MAX_DEPTH {
+            return Err(error_at(line, "", &format!("at most {MAX_DEPTH} levels of nesting")));
         }
         let nodes_before = self.nodes;
         self.count(1, line)?;
-        self.open.push(Open { anchor, line, nodes_before, kind });
+        self.open.push(OpenCollection { anchor, line, nodes_before, kind });
         Ok(())
     }
 
-    fn end(&mut self) -> Result<(), DocumentFault> {
-        let Some(Open { anchor, line, nodes_before, kind }) = self.open.pop() else {
+    fn end(&mut self) -> Result<(), DocumentError> {
+        let Some(OpenCollection { anchor, line, nodes_before, kind }) = self.open.pop() else {
             return Ok(());
         };
         let (value, children) = match kind {
@@ -154,13 +154,13 @@ impl Reader<'_> {
         anchor: usize,
         line: usize,
         nodes_before: usize,
-    ) -> Result<(), DocumentFault> {
+    ) -> Result<(), DocumentError> {
         if anchor > 0 {
             self.anchors.insert(anchor, (tree.clone(), self.nodes - nodes_before));
         }
         // An alias can expand to a deep value, so check the total depth here.
-        if self.open.len() + depth(&tree.0, DEPTH) > DEPTH {
-            return Err(fault(line, "", &format!("at most {DEPTH} levels of nesting")));
+        if self.open.len() + depth(&tree.0, MAX_DEPTH) > MAX_DEPTH {
+            return Err(error_at(line, "", &format!("at most {MAX_DEPTH} levels of nesting")));
         }
         let Some(open) = self.open.last_mut() else {
             self.root = Some(tree);
@@ -176,7 +176,7 @@ impl Reader<'_> {
                 Some((name, _)) if name == "<<" => merged.push(tree),
                 Some((name, key_line)) => {
                     if fields.insert(name.clone(), tree.0).is_some() {
-                        return Err(fault(key_line, &name, "unique keys in a mapping"));
+                        return Err(error_at(key_line, &name, "unique keys in a mapping"));
                     }
                     // Record the line of the key, because a nested mapping starts on the line after it.
                     lines.push((name, Lines { line: key_line, ..tree.1 }));
@@ -192,37 +192,47 @@ impl Reader<'_> {
         style: ScalarStyle,
         tag: Option<&Tag>,
         line: usize,
-    ) -> Result<Tree, DocumentFault> {
+    ) -> Result<Tree, DocumentError> {
         self.count(1, line)?;
-        let is_text = match tag {
+        let is_string = match tag {
             None => style != ScalarStyle::Plain,
             Some(tag) if tag.is_yaml_core_schema() => tag.suffix == "str",
             Some(tag) => {
-                return Err(fault(line, &format!("{}{}", tag.handle, tag.suffix), "a standard YAML tag"));
+                return Err(error_at(line, &format!("{}{}", tag.handle, tag.suffix), "a standard YAML tag"));
             }
         };
         let lines = |from_variable| Lines { line, from_variable, ..Lines::default() };
-        match scalar::replace(text, self.variables) {
+        match scalar::substitute(text, self.variables) {
             // A variable with text around it is always a string, whatever its value.
-            Ok(replaced) if is_text || (replaced.any && !scalar::is_one_variable(text)) => {
-                Ok((Value::String(replaced.text), lines(replaced.any)))
+            Ok(replaced) if is_string || (replaced.has_variable && !scalar::is_one_variable(text)) => {
+                Ok((Value::String(replaced.text), lines(replaced.has_variable)))
             }
             Ok(replaced) => {
                 let value = scalar::plain(&replaced.text);
-                Ok((value, Lines { text: replaced.any.then_some(replaced.text), ..lines(replaced.any) }))
+                Ok((
+                    value,
+                    Lines {
+                        text: replaced.has_variable.then_some(replaced.text),
+                        ..lines(replaced.has_variable)
+                    },
+                ))
             }
-            Err(unset) => {
+            Err(error) => {
                 let field = self.path();
-                self.faults.push(DocumentFault { line, field, value: unset.value, expected: unset.expected });
+                self.errors.push(DocumentError { line, field, value: error.value, expected: error.expected });
                 Ok((Value::Null, lines(true)))
             }
         }
     }
 
-    fn count(&mut self, more: usize, line: usize) -> Result<(), DocumentFault> {
+    fn count(&mut self, more: usize, line: usize) -> Result<(), DocumentError> {
         self.nodes += more;
-        if self.nodes > NODES {
-            return Err(fault(line, "", &format!("at most {NODES} nodes in a document, aliases included")));
+        if self.nodes > MAX_NODES {
+            return Err(error_at(
+                line,
+                "",
+                &format!("at most {MAX_NODES} nodes in a document, aliases included"),
+            ));
         }
         Ok(())
     }
@@ -262,28 +272,28 @@ fn merge(fields: &mut Map<String, Value>, lines: &mut Vec<(String, Lines)>, (val
     }
 }
 
-fn depth(value: &Value, most: usize) -> usize {
+fn depth(value: &Value, limit: usize) -> usize {
     match value {
-        Value::Array(items) if most > 0 => {
-            1 + items.iter().map(|item| depth(item, most - 1)).max().unwrap_or(0)
+        Value::Array(items) if limit > 0 => {
+            1 + items.iter().map(|item| depth(item, limit - 1)).max().unwrap_or(0)
         }
-        Value::Object(fields) if most > 0 => {
-            1 + fields.values().map(|item| depth(item, most - 1)).max().unwrap_or(0)
+        Value::Object(fields) if limit > 0 => {
+            1 + fields.values().map(|item| depth(item, limit - 1)).max().unwrap_or(0)
         }
         Value::Array(_) | Value::Object(_) => 1,
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
     }
 }
 
-fn key_text(key: &Value, line: usize) -> Result<String, DocumentFault> {
+fn key_text(key: &Value, line: usize) -> Result<String, DocumentError> {
     match key {
         Value::String(text) => Ok(text.clone()),
-        Value::Null => Err(fault(line, "null", "a string as the key")),
+        Value::Null => Err(error_at(line, "null", "a string as the key")),
         Value::Bool(_) | Value::Number(_) => Ok(key.to_string()),
-        Value::Array(_) | Value::Object(_) => Err(fault(line, "a collection", "a string as the key")),
+        Value::Array(_) | Value::Object(_) => Err(error_at(line, "a collection", "a string as the key")),
     }
 }
 
-fn fault(line: usize, value: &str, expected: &str) -> DocumentFault {
-    DocumentFault { line, field: String::new(), value: value.to_owned(), expected: expected.to_owned() }
+fn error_at(line: usize, value: &str, expected: &str) -> DocumentError {
+    DocumentError { line, field: String::new(), value: value.to_owned(), expected: expected.to_owned() }
 }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::backend_tls_policy::WellKnownAuthorities;
+use super::backend_tls_policy::WellKnownCaCertificates;
 use super::definition::{Definition, definition_of_spec};
 use super::reference::{LocalReference, SecretReference};
 use super::text::{PreciseHostname, Untyped};
@@ -115,7 +115,7 @@ pub(crate) struct BackendTls {
     pub(crate) ca_certificate_refs: Option<Vec<LocalReference>>,
     /// Trusts the system's CA certificates. This is the default if `caCertificateRefs` is not set.
     #[serde(rename = "wellKnownCACertificates")]
-    pub(crate) well_known_ca_certificates: Option<WellKnownAuthorities>,
+    pub(crate) well_known_ca_certificates: Option<WellKnownCaCertificates>,
     /// If true, the upstream's certificate is not verified.
     pub(crate) insecure_skip_verify: Option<bool>,
     /// The server name to send (SNI) and to verify. Defaults to the endpoint's name.

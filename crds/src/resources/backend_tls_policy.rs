@@ -53,7 +53,7 @@ pub(crate) struct Validation {
     pub(crate) ca_certificate_refs: Vec<LocalReference>,
     /// Trusts the system's CA certificates. Mutually exclusive with `caCertificateRefs`.
     #[serde(rename = "wellKnownCACertificates")]
-    pub(crate) well_known_ca_certificates: Option<WellKnownAuthorities>,
+    pub(crate) well_known_ca_certificates: Option<WellKnownCaCertificates>,
     /// The server name to send (SNI). The certificate must match it unless `subjectAltNames` is set.
     pub(crate) hostname: PreciseHostname,
     /// The certificate must contain at least one of these subject alternative names. At most 5.
@@ -64,7 +64,7 @@ pub(crate) struct Validation {
 
 /// The predefined sets of CA certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
-pub(crate) enum WellKnownAuthorities {
+pub(crate) enum WellKnownCaCertificates {
     /// The system's trust store.
     System,
 }

@@ -35,7 +35,7 @@ pub struct BackendTrafficPolicySpec {
 }
 
 /// The supported fields.
-pub(crate) const READ_FIELDS: [&str; 10] = [
+pub(crate) const SUPPORTED_FIELDS: [&str; 10] = [
     "targetRef",
     "targetRefs",
     "targetSelectors",

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::definition::{Crd, Definition, definition_of_spec};
 use super::text::{AmountText, DayText, GatewayDuration, HeaderName, Pattern, Untyped};
-use super::{OWN_GROUP, Resource};
+use super::{Resource, TOLLGATE_GROUP};
 
 /// Limits requests, tokens or cost in a time window, in total or separately per team, user, model or other dimension.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -21,7 +21,7 @@ pub struct BudgetSpec {
     /// model, route, backend, header:NAME or label:NAME. If empty, all requests share one bucket. At most 8.
     #[serde(default)]
     #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "set"))]
-    pub(crate) per: Vec<DivisionText>,
+    pub(crate) per: Vec<DimensionSpec>,
     /// The unit to count: requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost,
     /// or {cel: expression}. An expression has the same variables as an AIGatewayRoute's llmRequestCosts.
     pub(crate) unit: Untyped,
@@ -43,7 +43,7 @@ pub struct BudgetSpec {
     /// The action for a request that exceeds the budget. Refuse, the default, refuses it. NextPriority sends it to the
     /// backends of the next priority.
     #[serde(default)]
-    pub(crate) on_exhausted: OnExhaustedText,
+    pub(crate) on_exhausted: OnExhaustedSpec,
 }
 
 /// Conditions on a request. In every value, `*` matches any sequence of characters.
@@ -122,7 +122,7 @@ pub(crate) struct HeaderPattern {
 ]))]
 pub(crate) struct BudgetWindow {
     /// Resets the budget at the start of each second, minute, hour, day, week, month or year.
-    pub(crate) every: Option<PeriodText>,
+    pub(crate) every: Option<PeriodSpec>,
     /// The IANA time zone of the calendar. Requires `every`. Defaults to UTC.
     #[schemars(length(min = 1, max = 64))]
     pub(crate) time_zone: Option<String>,
@@ -148,7 +148,7 @@ pub(crate) struct BudgetWindow {
 /// The period of a calendar window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum PeriodText {
+pub(crate) enum PeriodSpec {
     /// Each second.
     Second,
     /// Each minute.
@@ -167,7 +167,7 @@ pub(crate) enum PeriodText {
 
 /// The action for a request that matches an exhausted budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
-pub(crate) enum OnExhaustedText {
+pub(crate) enum OnExhaustedSpec {
     /// Refuses the request.
     #[default]
     Refuse,
@@ -178,7 +178,7 @@ pub(crate) enum OnExhaustedText {
 /// A dimension that splits a budget into buckets.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(transparent)]
-pub(crate) struct DivisionText(
+pub(crate) struct DimensionSpec(
     #[schemars(
         length(max = 264),
         regex(
@@ -189,7 +189,7 @@ pub(crate) struct DivisionText(
 );
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<BudgetSpec>("Budget", OWN_GROUP, &["v1alpha1"], |spec| {
+    definition_of_spec::<BudgetSpec>("Budget", TOLLGATE_GROUP, &["v1alpha1"], |spec| {
         Resource::Budget(Box::new(spec))
     })
     .with_crd(Crd { plural: "budgets", short_names: &[] })

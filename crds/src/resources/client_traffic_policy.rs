@@ -29,9 +29,9 @@ pub struct ClientTrafficPolicySpec {
 }
 
 /// The supported fields.
-pub(crate) const READ_FIELDS: [&str; 4] = ["targetRef", "targetRefs", "targetSelectors", "connection"];
+pub(crate) const SUPPORTED_FIELDS: [&str; 4] = ["targetRef", "targetRefs", "targetSelectors", "connection"];
 /// The only supported field of `connection`.
-pub(crate) const READ_OF_CONNECTION: &str = "bufferLimit";
+pub(crate) const SUPPORTED_CONNECTION_FIELD: &str = "bufferLimit";
 
 /// Limits for client connections.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]

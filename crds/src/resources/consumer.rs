@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::definition::{Crd, Definition, definition_of_spec};
 use super::text::{NameText, ObjectName, Pattern};
-use super::{OWN_GROUP, Resource};
+use super::{Resource, TOLLGATE_GROUP};
 
 /// A client of the gateway: its credentials, and its identity in budgets and in the ledger.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -109,7 +109,7 @@ pub(crate) struct JwtSubject {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<ConsumerSpec>("Consumer", OWN_GROUP, &["v1alpha1"], |spec| {
+    definition_of_spec::<ConsumerSpec>("Consumer", TOLLGATE_GROUP, &["v1alpha1"], |spec| {
         Resource::Consumer(Box::new(spec))
     })
     .with_crd(Crd { plural: "consumers", short_names: &[] })

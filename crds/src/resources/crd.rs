@@ -10,12 +10,12 @@ use crate::schema::yaml_of;
 pub fn crd_yaml() -> String {
     let documents = definitions().into_iter().filter_map(|definition| {
         let crd = definition.crd.as_ref()?;
-        Some(format!("---\n{}", yaml_of(&document(&definition, crd))))
+        Some(format!("---\n{}", yaml_of(&crd_document(&definition, crd))))
     });
     documents.collect()
 }
 
-fn document(definition: &Definition, crd: &Crd) -> Value {
+fn crd_document(definition: &Definition, crd: &Crd) -> Value {
     let Crd { plural, short_names } = crd;
     let mut names = json!({
         "kind": definition.kind,
@@ -26,13 +26,13 @@ fn document(definition: &Definition, crd: &Crd) -> Value {
     if !short_names.is_empty() {
         names["shortNames"] = json!(short_names);
     }
-    let stored = definition.versions.first();
+    let storage_version = definition.versions.first();
     let versions: Vec<Value> = definition
         .versions
         .iter()
         .map(|version| {
             let mut entry = version_entry(definition, version);
-            if Some(version) == stored {
+            if Some(version) == storage_version {
                 entry["storage"] = json!(true);
             } else {
                 entry["deprecated"] = json!(true);
@@ -40,7 +40,7 @@ fn document(definition: &Definition, crd: &Crd) -> Value {
                     "{}/{version} {} is deprecated; use {}",
                     definition.group,
                     definition.kind,
-                    stored.expect("every kind has a version")
+                    storage_version.expect("every kind has a version")
                 ));
             }
             entry
@@ -60,14 +60,14 @@ fn document(definition: &Definition, crd: &Crd) -> Value {
 }
 
 fn version_entry(definition: &Definition, version: &str) -> Value {
-    let mut schema = definition.schema_in(version);
-    let described =
+    let mut schema = definition.schema_for(version);
+    let descriptions =
         [("apiVersion", "API group and version of this object."), ("kind", "Kind of this object.")];
-    for (name, description) in described {
+    for (name, description) in descriptions {
         schema["properties"][name] = json!({"type": "string", "description": description});
     }
     schema["properties"]["metadata"] = json!({"type": "object"}); // The API server forbids a description here.
-    schema["properties"]["status"] = status(definition.kind);
+    schema["properties"]["status"] = status_schema(definition.kind);
     schema["description"] = schema["properties"]["spec"]["description"].clone();
     json!({
         "name": version,
@@ -84,11 +84,11 @@ fn version_entry(definition: &Definition, version: &str) -> Value {
     })
 }
 
-fn status(kind: &str) -> Value {
+fn status_schema(kind: &str) -> Value {
     let mut conditions = json!({
         "type": "array",
         "description": "The conditions of the resource, with the latest one last.",
-        "items": condition(),
+        "items": condition_schema(),
     });
     if kind == "GatewayConfig" {
         conditions["maxItems"] = json!(8);
@@ -103,7 +103,7 @@ fn status(kind: &str) -> Value {
 }
 
 /// Returns the schema of a Kubernetes `meta/v1` Condition.
-fn condition() -> Value {
+fn condition_schema() -> Value {
     json!({
         "type": "object",
         "description": "One aspect of the resource's current state.",

@@ -8,7 +8,7 @@ use crate::schema::Shape;
 fn documents() -> Vec<Value> {
     definitions()
         .iter()
-        .filter_map(|definition| Some(document(definition, definition.crd.as_ref()?)))
+        .filter_map(|definition| Some(crd_document(definition, definition.crd.as_ref()?)))
         .collect()
 }
 
@@ -113,7 +113,7 @@ fn limits_reach_the_schema() {
 #[test]
 fn the_schema_of_every_kind_is_read() {
     for definition in definitions() {
-        let shape = Shape::read(&definition.schema_in(definition.versions[0]));
+        let shape = Shape::read(&definition.schema_for(definition.versions[0]));
         assert!(shape.is_ok(), "{}: {:?}", definition.kind, shape.err());
     }
 }

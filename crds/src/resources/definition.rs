@@ -17,7 +17,7 @@ pub(crate) struct Definition {
     pub(crate) crd: Option<Crd>,
     /// The structural schema of the storage version, without apiVersion, kind, metadata and status.
     schema: Value,
-    read: Box<dyn Fn(Value) -> Result<Resource, serde_json::Error> + Send + Sync>,
+    deserialize: Box<dyn Fn(Value) -> Result<Resource, serde_json::Error> + Send + Sync>,
 }
 
 /// The names that a CustomResourceDefinition needs in addition to the schema.
@@ -41,7 +41,7 @@ pub(crate) fn definition_of_spec<Spec: JsonSchema + DeserializeOwned + 'static>(
         namespaced: true,
         crd: None,
         schema: json!({"type": "object", "required": ["spec"], "properties": {"spec": spec}}),
-        read: Box::new(move |mut content| serde_json::from_value(content["spec"].take()).map(make)),
+        deserialize: Box::new(move |mut content| serde_json::from_value(content["spec"].take()).map(make)),
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn definition_of_content<Content: JsonSchema + DeserializeOwned + 'st
         namespaced: true,
         crd: None,
         schema: schema_of::<Content>(),
-        read: Box::new(move |content| serde_json::from_value(content).map(make)),
+        deserialize: Box::new(move |content| serde_json::from_value(content).map(make)),
     }
 }
 
@@ -67,17 +67,17 @@ impl Definition {
     }
 
     /// Sets an API group other than the core group.
-    pub(crate) fn of_group(self, group: &'static str) -> Self {
+    pub(crate) fn with_group(self, group: &'static str) -> Self {
         Self { group, ..self }
     }
 
-    pub(crate) fn without_namespace(self) -> Self {
+    pub(crate) fn cluster_scoped(self) -> Self {
         Self { namespaced: false, ..self }
     }
 
     /// Returns the schema of `version`. The versions are identical, except that a v1alpha1 BackendSecurityPolicy allows
     /// one property less, to exclude `credentialOverride`.
-    pub(crate) fn schema_in(&self, version: &str) -> Value {
+    pub(crate) fn schema_for(&self, version: &str) -> Value {
         let mut schema = self.schema.clone();
         if self.kind == "BackendSecurityPolicy" && version == "v1alpha1" {
             schema["properties"]["spec"]["maxProperties"] = json!(3);
@@ -91,8 +91,8 @@ impl Definition {
     }
 
     /// Deserializes content that has passed schema validation.
-    pub(crate) fn read(&self, content: Value) -> Result<Resource, serde_json::Error> {
-        (self.read)(content)
+    pub(crate) fn deserialize(&self, content: Value) -> Result<Resource, serde_json::Error> {
+        (self.deserialize)(content)
     }
 }
 

@@ -58,10 +58,10 @@ pub(crate) struct SlicePort {
 
 impl EndpointSliceContent {
     /// Returns the address of each ready endpoint, with the number of the named port.
-    pub(crate) fn ready(&self, port: &str) -> impl Iterator<Item = (&str, u16)> {
-        let port = self.ports.iter().find(|one| one.name == port).and_then(|one| one.port);
-        let ready = self.endpoints.iter().filter(|one| one.conditions.ready != Some(false));
-        ready.filter_map(move |one| Some((one.addresses.first()?.as_str(), port?)))
+    pub(crate) fn ready_addresses(&self, port: &str) -> impl Iterator<Item = (&str, u16)> {
+        let port = self.ports.iter().find(|entry| entry.name == port).and_then(|entry| entry.port);
+        let ready = self.endpoints.iter().filter(|entry| entry.conditions.ready != Some(false));
+        ready.filter_map(move |entry| Some((entry.addresses.first()?.as_str(), port?)))
     }
 }
 
@@ -69,5 +69,5 @@ pub(super) fn definition() -> Definition {
     definition_of_content::<EndpointSliceContent>("EndpointSlice", |content| {
         Resource::EndpointSlice(Box::new(content))
     })
-    .of_group("discovery.k8s.io")
+    .with_group("discovery.k8s.io")
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::*;
-use crate::resources::OWN_GROUP;
+use crate::resources::TOLLGATE_GROUP;
 
 const INTRODUCTION: &str = "\
 # Resource fields
@@ -22,11 +22,11 @@ fn the_manual_has_every_field() {
     let mut kinds: Vec<(Definition, Value)> = definitions()
         .into_iter()
         .filter_map(|definition| {
-            let document = document(&definition, definition.crd.as_ref()?);
+            let document = crd_document(&definition, definition.crd.as_ref()?);
             Some((definition, document))
         })
         .collect();
-    kinds.sort_by_key(|(definition, _)| (definition.group != OWN_GROUP, definition.kind));
+    kinds.sort_by_key(|(definition, _)| (definition.group != TOLLGATE_GROUP, definition.kind));
     for (definition, document) in &kinds {
         let stored = &document["spec"]["versions"][0];
         write!(

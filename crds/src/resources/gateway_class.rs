@@ -48,5 +48,5 @@ pub(super) fn definition() -> Definition {
     definition_of_spec::<GatewayClassSpec>("GatewayClass", GATEWAY_GROUP, &["v1", "v1beta1"], |spec| {
         Resource::GatewayClass(Box::new(spec))
     })
-    .without_namespace()
+    .cluster_scoped()
 }

@@ -63,7 +63,7 @@ pub(crate) struct HttpRouteRule {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HttpRouteMatch {
     /// A condition on the path. Defaults to all paths.
-    pub(crate) path: Option<PathMatchText>,
+    pub(crate) path: Option<HttpPathMatch>,
     /// Header conditions, which must all match. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
@@ -71,7 +71,7 @@ pub(crate) struct HttpRouteMatch {
     /// Query parameter conditions, which must all match. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
-    pub(crate) query_params: Vec<QueryMatchText>,
+    pub(crate) query_params: Vec<HttpQueryParamMatch>,
     /// The HTTP method. Defaults to all methods.
     pub(crate) method: Option<String>,
 }
@@ -79,7 +79,7 @@ pub(crate) struct HttpRouteMatch {
 /// A condition on the path.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct PathMatchText {
+pub(crate) struct HttpPathMatch {
     /// How the path is compared. Defaults to PathPrefix.
     #[serde(default, rename = "type")]
     pub(crate) match_type: PathMatchType,
@@ -104,7 +104,7 @@ pub(crate) enum PathMatchType {
 /// A condition on a query parameter.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct QueryMatchText {
+pub(crate) struct HttpQueryParamMatch {
     /// How the value is compared. Defaults to Exact.
     #[serde(default, rename = "type")]
     pub(crate) match_type: HeaderMatchType,
@@ -151,11 +151,11 @@ pub(crate) struct HeaderModifier {
     /// Headers to set, replacing existing values. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
-    pub(crate) set: Vec<HeaderText>,
+    pub(crate) set: Vec<HeaderSpec>,
     /// Headers to append to existing values. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
-    pub(crate) add: Vec<HeaderText>,
+    pub(crate) add: Vec<HeaderSpec>,
     /// Names of headers to remove. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
@@ -165,7 +165,7 @@ pub(crate) struct HeaderModifier {
 /// A header name and value.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct HeaderText {
+pub(crate) struct HeaderSpec {
     /// Name of the header.
     pub(crate) name: HeaderName,
     /// Value of the header.

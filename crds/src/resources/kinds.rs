@@ -27,7 +27,12 @@ impl Kind {
 pub fn kinds() -> &'static [Kind] {
     static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
         let all = definitions().into_iter();
-        all.map(|one| Kind { group: one.group, kind: one.kind, versions: one.versions }).collect()
+        all.map(|definition| Kind {
+            group: definition.group,
+            kind: definition.kind,
+            versions: definition.versions,
+        })
+        .collect()
     });
     &KINDS
 }
@@ -41,7 +46,7 @@ mod tests {
     #[test]
     fn kinds_are_told_apart_by_their_names() {
         let all = kinds();
-        let names: BTreeSet<&str> = all.iter().map(|one| one.kind).collect();
+        let names: BTreeSet<&str> = all.iter().map(|definition| definition.kind).collect();
         assert_eq!(names.len(), all.len());
     }
 }

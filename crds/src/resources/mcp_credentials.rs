@@ -149,12 +149,12 @@ pub(crate) struct McpApiKey {
     pub(crate) query_param: Option<String>,
     /// Always, the default, replaces a key that the client sends. IfNotPresent adds the key only if the client sends
     /// none.
-    pub(crate) injection_policy: Option<Injection>,
+    pub(crate) injection_policy: Option<InjectionPolicy>,
 }
 
 /// Whether the configured key replaces one that the client sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
-pub(crate) enum Injection {
+pub(crate) enum InjectionPolicy {
     /// Always replaces the client's key.
     Always,
     /// Adds the key only if the client sends none.

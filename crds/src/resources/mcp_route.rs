@@ -42,7 +42,7 @@ pub struct McpRouteSpec {
     /// Authentication and authorization of clients.
     pub(crate) security_policy: Option<McpSecurityPolicy>,
     /// How the route's traffic policy is merged with the Gateway's. Not supported: use a Budget to set limits.
-    pub(crate) backend_traffic_policy: Option<Merged>,
+    pub(crate) backend_traffic_policy: Option<McpTrafficPolicy>,
     /// Whether tool names are prefixed with the name of their server. Defaults to Always.
     pub(crate) prefix_mode: Option<PrefixMode>,
 }
@@ -68,7 +68,7 @@ pub(crate) enum MergeType {
 /// The merge settings of a route's traffic policy.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct Merged {
+pub(crate) struct McpTrafficPolicy {
     /// The merge strategy. Has no effect.
     #[expect(dead_code, reason = "validated, then reported as not honoured")]
     merge_type: Option<MergeType>,
@@ -152,7 +152,7 @@ pub(crate) struct ForwardedHeader {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct BackendSelector {
     /// The action if no rule matches. Defaults to Deny.
-    pub(crate) default_action: Option<VerdictText>,
+    pub(crate) default_action: Option<ActionSpec>,
     /// The rules, in order. The first match applies. At most 32.
     #[serde(default)]
     #[schemars(length(max = 32))]
@@ -161,7 +161,7 @@ pub(crate) struct BackendSelector {
 
 /// The action of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
-pub(crate) enum VerdictText {
+pub(crate) enum ActionSpec {
     /// Allows access.
     Allow,
     /// Denies access.
@@ -176,7 +176,7 @@ pub(crate) struct SelectorRule {
     #[schemars(length(max = 4096))]
     pub(crate) cel: Option<String>,
     /// The action if the rule matches. Defaults to Allow.
-    pub(crate) action: Option<VerdictText>,
+    pub(crate) action: Option<ActionSpec>,
 }
 
 /// Authentication and authorization of MCP clients.
@@ -266,7 +266,7 @@ pub(crate) struct ResourceMetadata {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpAuthorization {
     /// The action if no rule matches. Defaults to Deny.
-    pub(crate) default_action: Option<VerdictText>,
+    pub(crate) default_action: Option<ActionSpec>,
     /// The rules, in order. The first match applies. At most 32.
     #[serde(default)]
     #[schemars(length(max = 32))]
@@ -285,7 +285,7 @@ pub(crate) struct McpRuleSpec {
     #[schemars(length(max = 4096))]
     pub(crate) cel: Option<String>,
     /// The action if the rule matches. Defaults to Allow.
-    pub(crate) action: Option<VerdictText>,
+    pub(crate) action: Option<ActionSpec>,
 }
 
 /// The clients that a rule applies to.

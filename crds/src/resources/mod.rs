@@ -21,7 +21,6 @@ mod definition;
 mod endpoint_slice;
 mod envoy_proxy;
 mod extension_policy;
-mod foreign;
 mod gateway;
 mod gateway_class;
 mod gateway_config;
@@ -44,6 +43,7 @@ mod secret;
 mod security_policy;
 mod service;
 mod text;
+mod unsupported;
 
 pub use ai_gateway_route::AiGatewayRouteSpec;
 pub use ai_service_backend::AiServiceBackendSpec;
@@ -87,46 +87,48 @@ pub(crate) use backend_security_policy::{
     DynamicMetadata, GcpCredentials, GcpCredentialsFile, Oidc, OidcExchangeToken, OidcProvider, PolicyType,
     RequestHeaders, SecretKey, ServiceAccountImpersonation, WorkloadIdentityFederation,
 };
-pub(crate) use backend_tls_policy::{AltName, Validation, WellKnownAuthorities};
+pub(crate) use backend_tls_policy::{AltName, Validation, WellKnownCaCertificates};
 pub(crate) use backend_traffic_policy::{
-    CostFrom, CostMetadata, CostSpecifier, GlobalRateLimit, HttpTimeout, PerRetry, PolicyTimeout,
-    READ_FIELDS as TRAFFIC_FIELDS, RateLimit, RateLimitCost, RateLimitRule, RateLimitType, RateLimitUnit,
-    RateLimitValue, Retry, RetryOn,
+    CostFrom, CostMetadata, CostSpecifier, GlobalRateLimit, HttpTimeout, PerRetry, PolicyTimeout, RateLimit,
+    RateLimitCost, RateLimitRule, RateLimitType, RateLimitUnit, RateLimitValue, Retry, RetryOn,
+    SUPPORTED_FIELDS as TRAFFIC_FIELDS,
 };
 pub(crate) use budget::{
-    BudgetMatch, BudgetWindow, DivisionText, HeaderPattern, OnExhaustedText, PeriodText,
+    BudgetMatch, BudgetWindow, DimensionSpec, HeaderPattern, OnExhaustedSpec, PeriodSpec,
 };
 pub(crate) use client_selector::{
     ClientSelector, HeaderSelector, HeaderSelectorType, MethodSelector, PathSelector, PathSelectorType,
     SourceSelector, SourceSelectorType,
 };
 pub(crate) use client_traffic_policy::{
-    ClientConnection, READ_FIELDS as CLIENT_FIELDS, READ_OF_CONNECTION as CLIENT_CONNECTION_FIELD,
+    ClientConnection, SUPPORTED_CONNECTION_FIELD as CLIENT_CONNECTION_FIELD,
+    SUPPORTED_FIELDS as CLIENT_FIELDS,
 };
 pub(crate) use consumer::{ApiKey, JwtSubject, KeyReference, LimitedTo};
 pub use crd::crd_yaml;
 pub(crate) use definition::{Definition, metadata_schema};
 pub(crate) use endpoint_slice::SERVICE_LABEL;
-pub(crate) use foreign::ignored;
 pub(crate) use gateway::{FromNamespaces, GatewayListener, ListenerTls, TlsMode};
 pub(crate) use gateway_config::{ExtProc, ForwardProxy};
 pub(crate) use http_route::{
-    HeaderModifier, HeaderText, HttpBackendRef, HttpRouteFilter, HttpRouteMatch, HttpRouteRule,
-    PathMatchText, PathMatchType, PathModifier, QueryMatchText, RequestRedirect, UrlRewrite,
+    HeaderModifier, HeaderSpec, HttpBackendRef, HttpPathMatch, HttpQueryParamMatch, HttpRouteFilter,
+    HttpRouteMatch, HttpRouteRule, PathMatchType, PathModifier, RequestRedirect, UrlRewrite,
 };
 pub(crate) use inference_pool::{EndpointPickerRef, FailureMode, PodSelector, PortNumber};
 pub(crate) use llm_request_cost::{CostType, LlmRequestCost};
 pub(crate) use mcp_credentials::{
-    Injection, McpActorJwt, McpActorToken, McpApiKey, McpAwsCredentials, McpBackendSecurity, McpClientAuth,
-    McpTokenExchange, SigningAlgorithm,
+    InjectionPolicy, McpActorJwt, McpActorToken, McpApiKey, McpAwsCredentials, McpBackendSecurity,
+    McpClientAuth, McpTokenExchange, SigningAlgorithm,
 };
 pub(crate) use mcp_route::{
-    BackendSelector, ForwardedHeader, McpAuthorization, McpBackendRef, McpJwks, McpOauth, McpRuleSpec,
-    McpSecurityPolicy, NameSelector, PrefixMode, ResourceMetadata, SelectorRule, VerdictText,
+    ActionSpec, BackendSelector, ForwardedHeader, McpAuthorization, McpBackendRef, McpJwks, McpOauth,
+    McpRuleSpec, McpSecurityPolicy, NameSelector, PrefixMode, ResourceMetadata, SelectorRule,
 };
 pub(crate) use metadata::Metadata;
 pub(crate) use mutation::{BodyMutation, HeaderMutation};
-pub(crate) use price_list::{BuiltIn, CallPrices, Currency, PriceEntry, PriceTier, ServiceTier, TokenPrices};
+pub(crate) use price_list::{
+    BuiltInPrices, CallPrices, Currency, PriceEntry, PriceTier, ServiceTier, TokenPrices,
+};
 pub(crate) use quota_policy::{
     BucketRule, ModelQuota, PerModelQuota, QuotaDuration, QuotaMode, QuotaValue, ServiceQuota,
 };
@@ -135,14 +137,15 @@ pub(crate) use reference::{
 };
 pub(crate) use rejected_policy::Protection;
 pub(crate) use security_policy::{
-    ApiKeyAuth, ClaimToHeader, CorsText, ExtractFrom, HARMLESS_FIELDS, Jwt, JwtExtractor, JwtHeader,
-    JwtProvider, LocalJwks, READ_FIELDS as SECURITY_FIELDS, RemoteJwks, ValueReference,
+    ApiKeyAuth, ClaimToHeader, CorsSpec, ExtractFrom, IGNORABLE_FIELDS, Jwt, JwtExtractor, JwtHeader,
+    JwtProvider, LocalJwks, RemoteJwks, SUPPORTED_FIELDS as SECURITY_FIELDS, ValueReference,
 };
 pub(crate) use service::ServicePort;
 pub(crate) use text::{
     AmountText, DateText, DayText, GatewayDuration, Group, HeaderName, Hostname, KindName, NameText,
     ObjectName, Pattern, PriceText, Untyped,
 };
+pub(crate) use unsupported::unsupported_kind_message;
 
 /// The API group of Envoy AI Gateway.
 pub(crate) const AI_GROUP: &str = "aigateway.envoyproxy.io";
@@ -153,7 +156,7 @@ pub(crate) const ENVOY_GROUP: &str = "gateway.envoyproxy.io";
 /// The API group of the Gateway API Inference Extension.
 pub(crate) const POOL_GROUP: &str = "inference.networking.k8s.io";
 /// The API group of Tollgate's own kinds.
-pub(crate) const OWN_GROUP: &str = "tollgate.dev";
+pub(crate) const TOLLGATE_GROUP: &str = "tollgate.dev";
 
 /// The content of a resource after schema validation.
 #[derive(Clone, Debug)]

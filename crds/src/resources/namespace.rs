@@ -13,5 +13,5 @@ pub struct NamespaceContent {}
 
 pub(super) fn definition() -> Definition {
     let make = |content| Resource::Namespace(Box::new(content));
-    definition_of_content::<NamespaceContent>("Namespace", make).without_namespace()
+    definition_of_content::<NamespaceContent>("Namespace", make).cluster_scoped()
 }

@@ -43,8 +43,9 @@ pub(crate) struct PodCondition {
 
 impl PodContent {
     /// Returns the pod's IP address if the pod is ready.
-    pub(crate) fn ready(&self) -> Option<&str> {
-        let is_ready = |one: &PodCondition| one.condition_type == "Ready" && one.status == "True";
+    pub(crate) fn ready_address(&self) -> Option<&str> {
+        let is_ready =
+            |condition: &PodCondition| condition.condition_type == "Ready" && condition.status == "True";
         self.status.pod_ip.as_deref().filter(|_| self.status.conditions.iter().any(is_ready))
     }
 }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use super::ai_service_backend::SchemaName;
 use super::definition::{Crd, Definition, definition_of_spec};
 use super::text::{DateText, Pattern, PriceText};
-use super::{OWN_GROUP, Resource};
+use super::{Resource, TOLLGATE_GROUP};
 
 /// Model prices. The most specific entry in effect applies: an entry for a backend, then one for a provider, then a
 /// general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one. Any entry
@@ -20,7 +20,7 @@ pub struct PriceListSpec {
     /// Whether the built-in prices apply to models that no PriceList covers. Drop in any PriceList disables them
     /// everywhere. Defaults to Keep.
     #[serde(default)]
-    pub(crate) built_in: BuiltIn,
+    pub(crate) built_in: BuiltInPrices,
     /// The price entries, from 1 to 1024. Each price is a decimal string, such as `"1.25"`.
     #[schemars(length(min = 1, max = 1024))]
     pub(crate) prices: Vec<PriceEntry>,
@@ -37,7 +37,7 @@ pub(crate) enum Currency {
 
 /// Whether the built-in prices apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
-pub(crate) enum BuiltIn {
+pub(crate) enum BuiltInPrices {
     /// The built-in prices apply to models that no PriceList covers.
     #[default]
     Keep,
@@ -163,7 +163,7 @@ pub(crate) struct PriceTier {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<PriceListSpec>("PriceList", OWN_GROUP, &["v1alpha1"], |spec| {
+    definition_of_spec::<PriceListSpec>("PriceList", TOLLGATE_GROUP, &["v1alpha1"], |spec| {
         Resource::PriceList(Box::new(spec))
     })
     .with_crd(Crd { plural: "pricelists", short_names: &[] })

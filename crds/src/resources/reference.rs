@@ -86,8 +86,8 @@ pub(crate) struct LabelSelector {
 
 impl LabelSelector {
     /// Whether the selector matches an object with these labels.
-    pub(crate) fn fits(&self, labels: &BTreeMap<String, String>) -> bool {
-        let holds = |LabelExpression { key, operator, values }: &LabelExpression| {
+    pub(crate) fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
+        let is_met = |LabelExpression { key, operator, values }: &LabelExpression| {
             let value = labels.get(key);
             match operator {
                 LabelOperator::In => value.is_some_and(|value| values.contains(value)),
@@ -97,7 +97,7 @@ impl LabelSelector {
             }
         };
         self.match_labels.iter().all(|(name, value)| labels.get(name) == Some(value))
-            && self.match_expressions.iter().all(holds)
+            && self.match_expressions.iter().all(is_met)
     }
 }
 

@@ -37,12 +37,12 @@ impl RejectedPolicy {
             _ => return None,
         };
         let text = |target: &Value, name: &str| target[name].as_str().unwrap_or_default().to_owned();
-        let several = object["spec"]["targetRefs"].as_array();
-        let one = object["spec"].get("targetRef");
-        let targets = several
+        let target_refs = object["spec"]["targetRefs"].as_array();
+        let target_ref = object["spec"].get("targetRef");
+        let targets = target_refs
             .into_iter()
             .flatten()
-            .chain(one)
+            .chain(target_ref)
             .map(|target| (text(target, "kind"), text(target, "name")))
             .collect();
         Some(Self { kind, targets })

@@ -31,19 +31,19 @@ pub struct SecretContent {
 
 /// The reason why a value of a Secret cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unusable {
+pub(crate) enum SecretValueError {
     Missing,
     NotBase64,
-    NotText,
+    NotUtf8,
     Empty,
 }
 
-impl Unusable {
+impl SecretValueError {
     pub(crate) fn expected(self) -> &'static str {
         match self {
             Self::Missing => "is missing",
             Self::NotBase64 => "is not base64",
-            Self::NotText => "is not UTF-8 text",
+            Self::NotUtf8 => "is not UTF-8 text",
             Self::Empty => "is empty",
         }
     }
@@ -51,7 +51,7 @@ impl Unusable {
 
 impl SecretContent {
     /// Whether the Secret contains `key`, regardless of its value.
-    pub(crate) fn has(&self, key: &str) -> bool {
+    pub(crate) fn contains_key(&self, key: &str) -> bool {
         self.string_data.contains_key(key) || self.data.contains_key(key)
     }
 
@@ -61,26 +61,26 @@ impl SecretContent {
     }
 
     /// Returns the field path of `key`. A missing key is located under `data`.
-    pub(crate) fn field(&self, key: &str) -> String {
-        let of = if self.string_data.contains_key(key) { "stringData" } else { "data" };
-        let mut path = of.to_owned();
+    pub(crate) fn field_path(&self, key: &str) -> String {
+        let section = if self.string_data.contains_key(key) { "stringData" } else { "data" };
+        let mut path = section.to_owned();
         push_key(&mut path, key);
         path
     }
 
     /// Returns the value of `key`, trimmed: credentials contain no whitespace, but `echo` often adds a newline.
-    pub(crate) fn text(&self, key: &str) -> Result<Sensitive, Unusable> {
+    pub(crate) fn text(&self, key: &str) -> Result<Sensitive, SecretValueError> {
         let text = match (self.string_data.get(key), self.data.get(key)) {
             (Some(text), _) => text.clone(),
             (None, Some(encoded)) => {
                 let compact: String = encoded.chars().filter(|c| !c.is_ascii_whitespace()).collect();
-                let bytes = BASE64_STANDARD.decode(compact).map_err(|_| Unusable::NotBase64)?;
-                String::from_utf8(bytes).map_err(|_| Unusable::NotText)?
+                let bytes = BASE64_STANDARD.decode(compact).map_err(|_| SecretValueError::NotBase64)?;
+                String::from_utf8(bytes).map_err(|_| SecretValueError::NotUtf8)?
             }
-            (None, None) => return Err(Unusable::Missing),
+            (None, None) => return Err(SecretValueError::Missing),
         };
         match text.trim() {
-            "" => Err(Unusable::Empty),
+            "" => Err(SecretValueError::Empty),
             trimmed => Ok(Sensitive::new(trimmed)),
         }
     }
@@ -117,11 +117,11 @@ mod tests {
         let rows = [
             ("a", Ok("sk-1")),                // decoded
             ("b", Ok("sk-1")),                // wrapped lines
-            ("c", Err(Unusable::NotBase64)),  // letters that base64 has not
-            ("d", Err(Unusable::NotText)),    // bytes that are no text
-            ("e", Err(Unusable::Empty)),      // nothing is no key
+            ("c", Err(SecretValueError::NotBase64)),  // letters that base64 has not
+            ("d", Err(SecretValueError::NotUtf8)),    // bytes that are no text
+            ("e", Err(SecretValueError::Empty)),      // nothing is no key
             ("f", Ok("sk-2")),                // stringData wins, space is cut
-            ("g", Err(Unusable::Missing)),    // not there
+            ("g", Err(SecretValueError::Missing)),    // not there
         ];
         for (key, want) in rows {
             assert_eq!(content.text(key).as_ref().map(Sensitive::expose).map_err(|e| *e), want, "{key}");

@@ -28,13 +28,13 @@ pub struct SecurityPolicySpec {
     /// API key authentication.
     pub(crate) api_key_auth: Option<ApiKeyAuth>,
     /// Cross-origin resource sharing (CORS).
-    pub(crate) cors: Option<CorsText>,
+    pub(crate) cors: Option<CorsSpec>,
 }
 
 /// CORS settings (Fetch standard, CORS protocol).
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct CorsText {
+pub(crate) struct CorsSpec {
     /// The allowed origins, such as `https://example.com`. `*` matches any sequence of characters. At most 64.
     #[serde(default)]
     #[schemars(length(max = 64))]
@@ -56,10 +56,10 @@ pub(crate) struct CorsText {
 }
 
 /// The supported fields.
-pub(crate) const READ_FIELDS: [&str; 6] =
+pub(crate) const SUPPORTED_FIELDS: [&str; 6] =
     ["targetRef", "targetRefs", "targetSelectors", "jwt", "apiKeyAuth", "cors"];
 /// Unsupported fields that are safe to ignore, because ignoring them admits no additional clients.
-pub(crate) const HARMLESS_FIELDS: [&str; 2] = ["csrf", "mergeType"];
+pub(crate) const IGNORABLE_FIELDS: [&str; 2] = ["csrf", "mergeType"];
 
 /// JWT authentication settings.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]

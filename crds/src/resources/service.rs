@@ -38,7 +38,7 @@ pub(crate) struct ServicePort {
 
 impl ServiceSpec {
     /// Returns the target host if this is an `ExternalName` Service.
-    pub(crate) fn external(&self) -> Option<&str> {
+    pub(crate) fn external_host(&self) -> Option<&str> {
         self.external_name.as_deref().filter(|_| self.service_type.as_deref() == Some("ExternalName"))
     }
 }

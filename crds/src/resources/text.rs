@@ -128,8 +128,8 @@ impl QuantityText {
     pub(crate) fn bytes(&self) -> Option<u64> {
         let digits = self.0.find(|c: char| !c.is_ascii_digit()).unwrap_or(self.0.len());
         let (number, unit) = self.0.split_at(digits);
-        let (letter, base) = unit.strip_suffix('i').map_or((unit, 1_000), |letter| (letter, 1_024_u64));
-        let power = match letter {
+        let (prefix, base) = unit.strip_suffix('i').map_or((unit, 1_000), |prefix| (prefix, 1_024_u64));
+        let power = match prefix {
             "" => 0,
             "k" | "K" => 1,
             "M" => 2,
@@ -139,8 +139,8 @@ impl QuantityText {
             "E" => 6,
             _ => return None,
         };
-        let times = base.checked_pow(power)?;
-        number.parse::<u64>().ok()?.checked_mul(times)
+        let multiplier = base.checked_pow(power)?;
+        number.parse::<u64>().ok()?.checked_mul(multiplier)
     }
 }
 
@@ -157,7 +157,7 @@ impl DayText {
 
 impl GatewayDuration {
     /// Converts to a `Duration`. Cannot fail, because the schema has validated the format.
-    pub(crate) fn length(&self) -> Duration {
+    pub(crate) fn to_duration(&self) -> Duration {
         let mut total_ms: u64 = 0;
         let mut rest = self.0.as_str();
         while let Some(digits) = rest.find(|c: char| !c.is_ascii_digit()) {
@@ -232,7 +232,7 @@ mod tests {
             ("99999h", 359_996_400_000),
         ];
         for (text, want) in rows {
-            assert_eq!(GatewayDuration(text.into()).length(), Duration::from_millis(want), "{text}");
+            assert_eq!(GatewayDuration(text.into()).to_duration(), Duration::from_millis(want), "{text}");
         }
     }
 }

@@ -8,12 +8,12 @@ use cel::{Context, Env};
 use serde_json::{Map, Value};
 
 use super::date_time;
-use super::shape::{ListShape, ObjectShape, Rule, Shape, ShapeKind, TextShape, Unique};
-use crate::problem::shown;
+use super::shape::{ListShape, ObjectShape, Rule, Shape, ShapeKind, StringShape, Uniqueness};
+use crate::problem::excerpt;
 
 /// A value that violates the schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fault {
+pub(crate) struct SchemaError {
     /// The field path, such as `spec.rules[0].name`.
     pub(crate) path: String,
     pub(crate) value: String,
@@ -23,55 +23,60 @@ pub(crate) struct Fault {
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
 /// Returns the source text at a field path, if that text was parsed as something other than a string.
-pub(crate) type Texts<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
+pub(crate) type SourceTexts<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
 
 /// Validates `value` and applies its defaults. `path` is its location in the document.
 ///
 /// Where the schema expects a string and `texts` has one, that string replaces the value: a substituted variable may
 /// look like a number or null.
-pub(crate) fn check(value: &mut Value, shape: &Shape, path: &str, texts: Texts<'_>) -> Vec<Fault> {
-    let mut checker = Checker { path: path.to_owned(), faults: Vec::new(), texts };
+pub(crate) fn check(
+    value: &mut Value,
+    shape: &Shape,
+    path: &str,
+    texts: SourceTexts<'_>,
+) -> Vec<SchemaError> {
+    let mut checker = Checker { path: path.to_owned(), errors: Vec::new(), texts };
     checker.value(value, shape);
-    checker.faults
+    checker.errors
 }
 
 struct Checker<'t> {
     path: String,
-    faults: Vec<Fault>,
-    texts: Texts<'t>,
+    errors: Vec<SchemaError>,
+    texts: SourceTexts<'t>,
 }
 
 impl Checker<'_> {
     fn value(&mut self, value: &mut Value, shape: &Shape) {
-        let before = self.faults.len();
-        self.restore(value, shape);
+        let before = self.errors.len();
+        self.restore_string(value, shape);
         match (&shape.kind, &mut *value) {
             (ShapeKind::Any, _) | (ShapeKind::Boolean, Value::Bool(_)) => {}
             (ShapeKind::Object(object), Value::Object(fields)) => self.object(fields, object),
             (ShapeKind::List(list), Value::Array(items)) => self.list(items, list),
-            (ShapeKind::Text(text), Value::String(value)) => self.text(value, text),
-            (ShapeKind::Integer { least, most }, Value::Number(number)) => {
-                let fits = number.as_i64().is_some_and(|number| (*least..=*most).contains(&number));
-                if !fits {
-                    self.fault(number.to_string(), integers(*least, *most));
+            (ShapeKind::String(text), Value::String(value)) => self.text(value, text),
+            (ShapeKind::Integer { min, max }, Value::Number(number)) => {
+                let in_range = number.as_i64().is_some_and(|number| (*min..=*max).contains(&number));
+                if !in_range {
+                    self.report(number.to_string(), describe_integer_range(*min, *max));
                 }
             }
-            (ShapeKind::IntegerOrText, Value::String(text)) if !text.is_empty() => {}
-            (ShapeKind::IntegerOrText, Value::Number(number)) if number.is_u64() => {
+            (ShapeKind::IntegerOrString, Value::String(text)) if !text.is_empty() => {}
+            (ShapeKind::IntegerOrString, Value::Number(number)) if number.is_u64() => {
                 *value = Value::String(number.to_string());
             }
             (kind, value) => {
-                let brief = brief(value);
-                self.fault(brief, kind.wanted());
+                let summary = summarize(value);
+                self.report(summary, kind.expected());
             }
         }
-        if self.faults.len() == before && !shape.rules.is_empty() {
+        if self.errors.len() == before && !shape.rules.is_empty() {
             self.rules(value, &shape.rules);
         }
     }
 
-    fn restore(&self, value: &mut Value, shape: &Shape) {
-        if let (ShapeKind::Text(_) | ShapeKind::IntegerOrText, false) = (&shape.kind, value.is_string())
+    fn restore_string(&self, value: &mut Value, shape: &Shape) {
+        if let (ShapeKind::String(_) | ShapeKind::IntegerOrString, false) = (&shape.kind, value.is_string())
             && let Some(text) = (self.texts)(&self.path)
         {
             *value = Value::String(text.to_owned());
@@ -80,8 +85,8 @@ impl Checker<'_> {
 
     fn object(&mut self, fields: &mut Map<String, Value>, shape: &ObjectShape) {
         for (name, field) in fields.iter_mut().filter(|(_, value)| value.is_null()) {
-            if let Some(shape) = shape.fields.get(name).or(shape.others.as_deref()) {
-                self.at_key(name, |checker| checker.restore(field, shape));
+            if let Some(shape) = shape.fields.get(name).or(shape.additional.as_deref()) {
+                self.at_key(name, |checker| checker.restore_string(field, shape));
             }
         }
         // An API server drops nulls of fields that can't be null.
@@ -93,29 +98,29 @@ impl Checker<'_> {
         }
         for name in shape.required.iter().filter(|name| !fields.contains_key(*name)) {
             self.at_key(name, |checker| {
-                checker.fault(String::new(), "a value: the field is required".to_owned());
+                checker.report(String::new(), "a value: the field is required".to_owned());
             });
         }
-        if fields.len() < shape.least || fields.len() > shape.most {
-            self.fault(format!("{} fields", fields.len()), count("field", shape.least, shape.most));
+        if fields.len() < shape.min || fields.len() > shape.max {
+            self.report(format!("{} fields", fields.len()), describe_count("field", shape.min, shape.max));
         }
         for (name, value) in fields {
-            match (shape.fields.get(name), &shape.others) {
+            match (shape.fields.get(name), &shape.additional) {
                 (Some(field), _) => self.at_key(name, |checker| checker.value(value, field)),
                 (None, Some(others)) => self.at_key(name, |checker| checker.value(value, others)),
                 (None, None) => {
                     let known: Vec<&str> = shape.fields.keys().map(String::as_str).collect();
                     let expected = format!("a known field name ({})", known.join(", "));
-                    let brief = brief(value);
-                    self.at_key(name, |checker| checker.fault(brief, expected));
+                    let summary = summarize(value);
+                    self.at_key(name, |checker| checker.report(summary, expected));
                 }
             }
         }
     }
 
     fn list(&mut self, items: &mut [Value], shape: &ListShape) {
-        if items.len() < shape.least || items.len() > shape.most {
-            self.fault(format!("{} entries", items.len()), count("entr", shape.least, shape.most));
+        if items.len() < shape.min || items.len() > shape.max {
+            self.report(format!("{} entries", items.len()), describe_count("entr", shape.min, shape.max));
             // Skip the items, so that an oversized list does not produce an error for each.
             return;
         }
@@ -125,9 +130,9 @@ impl Checker<'_> {
             push_index(&mut self.path, index);
             self.value(item, &shape.item);
             let key = match &shape.unique {
-                Unique::Nothing => None,
-                Unique::Items => Some((item.to_string(), "unique entries".to_owned())),
-                Unique::By(keys) => {
+                Uniqueness::None => None,
+                Uniqueness::Items => Some((item.to_string(), "unique entries".to_owned())),
+                Uniqueness::ByKeys(keys) => {
                     let key: Vec<String> = keys.iter().map(|key| item[key].to_string()).collect();
                     Some((key.join(" "), format!("entries with unique {}", keys.join(", "))))
                 }
@@ -135,49 +140,54 @@ impl Checker<'_> {
             if let Some((key, expected)) = key
                 && !seen.insert(key.clone())
             {
-                self.fault(key, expected);
+                self.report(key, expected);
             }
             self.path.truncate(end);
         }
     }
 
-    fn text(&mut self, value: &str, shape: &TextShape) {
+    fn text(&mut self, value: &str, shape: &StringShape) {
         let chars = value.chars().count();
         if !shape.one_of.is_empty() && !shape.one_of.iter().any(|one| one == value) {
-            self.fault(shown(value), format!("one of {}", shape.one_of.join(", ")));
-        } else if chars < shape.least || chars > shape.most {
-            self.fault(format!("{chars} characters"), count("character", shape.least, shape.most));
+            self.report(excerpt(value), format!("one of {}", shape.one_of.join(", ")));
+        } else if chars < shape.min || chars > shape.max {
+            self.report(format!("{chars} characters"), describe_count("character", shape.min, shape.max));
         } else if let Some(pattern) = shape.pattern.as_ref().filter(|pattern| !pattern.is_match(value)) {
-            self.fault(shown(value), format!("a string matching {pattern}"));
-        } else if shape.date_time && date_time::seconds(value).is_none() {
-            self.fault(shown(value), "an RFC 3339 timestamp such as 2026-01-31T12:00:00Z".to_owned());
+            self.report(excerpt(value), format!("a string matching {pattern}"));
+        } else if shape.date_time && date_time::parse_unix_seconds(value).is_none() {
+            self.report(excerpt(value), "an RFC 3339 timestamp such as 2026-01-31T12:00:00Z".to_owned());
         }
     }
 
     fn rules(&mut self, value: &Value, rules: &[Rule]) {
-        let Ok(this) = cel::to_value(value) else {
-            self.fault(brief(value), "a value that can be converted to CEL".to_owned());
+        let Ok(cel_value) = cel::to_value(value) else {
+            self.report(summarize(value), "a value that can be converted to CEL".to_owned());
             return;
         };
         let mut context = Context::with_env(Arc::clone(&ENVIRONMENT));
-        context.add_variable_from_value("self", this);
+        context.add_variable_from_value("self", cel_value);
         for rule in rules {
             match rule.program.execute(&context) {
                 Ok(cel::Value::Bool(true)) => {}
                 Ok(cel::Value::Bool(false)) => match &rule.field {
                     Some(field) => {
-                        self.at_key(field, |checker| checker.fault(brief(&value[field]), wanted(rule)));
+                        self.at_key(field, |checker| {
+                            checker.report(summarize(&value[field]), expected_by_rule(rule))
+                        });
                     }
-                    None => self.fault(brief(value), wanted(rule)),
+                    None => self.report(summarize(value), expected_by_rule(rule)),
                 },
                 Ok(other) => {
-                    self.fault(
-                        brief(value),
-                        format!("{} (rule returned {:?})", wanted(rule), other.type_of()),
+                    self.report(
+                        summarize(value),
+                        format!("{} (rule returned {:?})", expected_by_rule(rule), other.type_of()),
                     );
                 }
                 Err(error) => {
-                    self.fault(brief(value), format!("{} (rule evaluation failed: {error})", wanted(rule)));
+                    self.report(
+                        summarize(value),
+                        format!("{} (rule evaluation failed: {error})", expected_by_rule(rule)),
+                    );
                 }
             }
         }
@@ -190,27 +200,27 @@ impl Checker<'_> {
         self.path.truncate(end);
     }
 
-    fn fault(&mut self, value: String, expected: String) {
-        self.faults.push(Fault { path: self.path.clone(), value, expected });
+    fn report(&mut self, value: String, expected: String) {
+        self.errors.push(SchemaError { path: self.path.clone(), value, expected });
     }
 }
 
 impl ShapeKind {
-    fn wanted(&self) -> String {
+    fn expected(&self) -> String {
         match self {
             Self::Any => "any value".to_owned(),
             Self::Object(_) => "a mapping".to_owned(),
             Self::List(_) => "a list".to_owned(),
-            Self::Text(_) => "a string".to_owned(),
-            Self::Integer { least, most } => integers(*least, *most),
+            Self::String(_) => "a string".to_owned(),
+            Self::Integer { min, max } => describe_integer_range(*min, *max),
             Self::Boolean => "true or false".to_owned(),
-            Self::IntegerOrText => "a non-negative integer or a non-empty string".to_owned(),
+            Self::IntegerOrString => "a non-negative integer or a non-empty string".to_owned(),
         }
     }
 }
 
 /// Adapts a rule's message, which is written for API servers, to follow the word "expected".
-fn wanted(rule: &Rule) -> String {
+fn expected_by_rule(rule: &Rule) -> String {
     format!("this rule to be met: {}", rule.message)
 }
 
@@ -235,36 +245,36 @@ pub(crate) fn push_index(path: &mut String, index: usize) {
     path.push(']');
 }
 
-fn integers(least: i64, most: i64) -> String {
-    match (least, most) {
+fn describe_integer_range(min: i64, max: i64) -> String {
+    match (min, max) {
         (i64::MIN, i64::MAX) => "an integer".to_owned(),
-        (least, i64::MAX) => format!("an integer of at least {least}"),
-        (least, most) => format!("an integer from {least} to {most}"),
+        (min, i64::MAX) => format!("an integer of at least {min}"),
+        (min, max) => format!("an integer from {min} to {max}"),
     }
 }
 
-fn count(noun: &str, least: usize, most: usize) -> String {
+fn describe_count(noun: &str, min: usize, max: usize) -> String {
     let noun = |bound: usize| match (noun, bound) {
         ("entr", 1) => "entry".to_owned(),
         ("entr", _) => "entries".to_owned(),
         (noun, 1) => noun.to_owned(),
         (noun, _) => format!("{noun}s"),
     };
-    match (least, most) {
-        (0, most) => format!("at most {most} {}", noun(most)),
-        (least, usize::MAX) => format!("at least {least} {}", noun(least)),
-        (least, most) if least == most => format!("exactly {most} {}", noun(most)),
-        (least, most) => format!("from {least} to {most} {}", noun(most)),
+    match (min, max) {
+        (0, max) => format!("at most {max} {}", noun(max)),
+        (min, usize::MAX) => format!("at least {min} {}", noun(min)),
+        (min, max) if min == max => format!("exactly {max} {}", noun(max)),
+        (min, max) => format!("from {min} to {max} {}", noun(max)),
     }
 }
 
 /// Describes a value briefly, for a problem message.
-pub(crate) fn brief(value: &Value) -> String {
+pub(crate) fn summarize(value: &Value) -> String {
     match value {
         Value::Null => "null".to_owned(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
         Value::String(text) if text.is_empty() => "an empty string".to_owned(),
-        Value::String(text) => shown(text),
+        Value::String(text) => excerpt(text),
         Value::Array(items) => format!("a list of length {}", items.len()),
         Value::Object(_) => "a mapping".to_owned(),
     }

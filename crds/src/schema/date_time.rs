@@ -16,7 +16,7 @@ static RFC_3339: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// Parses a timestamp into Unix seconds. Returns `None` if it is invalid or before 1970.
-pub(crate) fn seconds(text: &str) -> Option<u64> {
+pub(crate) fn parse_unix_seconds(text: &str) -> Option<u64> {
     let (_, [local, offset]) = RFC_3339.captures(text)?.extract();
     let text = format!("{local}{offset}");
     // Not `jiff::Timestamp`: its range excludes 9999-12-31, a common way to write "never".
@@ -26,8 +26,8 @@ pub(crate) fn seconds(text: &str) -> Option<u64> {
 }
 
 /// Parses a date such as `2026-01-31` into days since 1970-01-01. Returns `None` if it is invalid or before 1970.
-pub(crate) fn day(text: &str) -> Option<u32> {
-    let midnight_s = (text.len() == 10).then(|| seconds(&format!("{text}T00:00:00Z")))??;
+pub(crate) fn parse_unix_day(text: &str) -> Option<u32> {
+    let midnight_s = (text.len() == 10).then(|| parse_unix_seconds(&format!("{text}T00:00:00Z")))??;
     u32::try_from(midnight_s / 86_400).ok()
 }
 
@@ -55,7 +55,7 @@ mod tests {
             ("2026-01-01T00:00:0€Z",          None),                // no digit
         ];
         for (text, want) in rows {
-            assert_eq!(seconds(text), want, "{text}");
+            assert_eq!(parse_unix_seconds(text), want, "{text}");
         }
     }
 }

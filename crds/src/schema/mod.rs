@@ -13,7 +13,7 @@ mod yaml;
 
 pub use yaml::write as yaml_of;
 
-pub(crate) use check::{Fault, brief, check, push_index, push_key};
-pub(crate) use date_time::{day, seconds};
+pub(crate) use check::{SchemaError, check, push_index, push_key, summarize};
+pub(crate) use date_time::{parse_unix_day, parse_unix_seconds};
 pub(crate) use shape::Shape;
 pub(crate) use structural::schema_of;

@@ -22,14 +22,14 @@ pub(crate) enum ShapeKind {
     Any,
     Object(ObjectShape),
     List(ListShape),
-    Text(TextShape),
+    String(StringShape),
     Integer {
-        least: i64,
-        most: i64,
+        min: i64,
+        max: i64,
     },
     Boolean,
     /// An integer or a string. Both are read as a string.
-    IntegerOrText,
+    IntegerOrString,
 }
 
 /// A mapping with named fields or arbitrary keys.
@@ -38,33 +38,33 @@ pub(crate) struct ObjectShape {
     pub(crate) fields: BTreeMap<String, Shape>,
     pub(crate) required: Vec<String>,
     /// The schema for additional keys. If `None`, unknown fields are rejected.
-    pub(crate) others: Option<Box<Shape>>,
-    pub(crate) least: usize,
-    pub(crate) most: usize,
+    pub(crate) additional: Option<Box<Shape>>,
+    pub(crate) min: usize,
+    pub(crate) max: usize,
 }
 
 /// The constraints on a list.
 #[derive(Debug)]
 pub(crate) struct ListShape {
     pub(crate) item: Box<Shape>,
-    pub(crate) least: usize,
-    pub(crate) most: usize,
-    pub(crate) unique: Unique,
+    pub(crate) min: usize,
+    pub(crate) max: usize,
+    pub(crate) unique: Uniqueness,
 }
 
 /// The uniqueness constraint of a list.
 #[derive(Debug)]
-pub(crate) enum Unique {
-    Nothing,
+pub(crate) enum Uniqueness {
+    None,
     Items,
-    By(Vec<String>),
+    ByKeys(Vec<String>),
 }
 
 /// The constraints on a string.
 #[derive(Debug)]
-pub(crate) struct TextShape {
-    pub(crate) least: usize,
-    pub(crate) most: usize,
+pub(crate) struct StringShape {
+    pub(crate) min: usize,
+    pub(crate) max: usize,
     pub(crate) pattern: Option<Regex>,
     pub(crate) one_of: Vec<String>,
     pub(crate) date_time: bool,
@@ -86,13 +86,13 @@ impl Shape {
         let kind = match schema["type"].as_str() {
             Some("object") => ShapeKind::Object(object(schema)?),
             Some("array") => ShapeKind::List(list(schema)?),
-            Some("string") => ShapeKind::Text(text(schema)?),
+            Some("string") => ShapeKind::String(text(schema)?),
             Some("integer") => ShapeKind::Integer {
-                least: schema["minimum"].as_i64().unwrap_or(i64::MIN),
-                most: schema["maximum"].as_i64().unwrap_or(i64::MAX),
+                min: schema["minimum"].as_i64().unwrap_or(i64::MIN),
+                max: schema["maximum"].as_i64().unwrap_or(i64::MAX),
             },
             Some("boolean") => ShapeKind::Boolean,
-            None if schema["x-kubernetes-int-or-string"] == true => ShapeKind::IntegerOrText,
+            None if schema["x-kubernetes-int-or-string"] == true => ShapeKind::IntegerOrString,
             None if schema["x-kubernetes-preserve-unknown-fields"] == true => ShapeKind::Any,
             Some(_) | None => return Err(format!("unsupported schema type: {schema}")),
         };
@@ -110,42 +110,42 @@ fn object(schema: &Value) -> Result<ObjectShape, String> {
             fields.insert(name.clone(), Shape::read(property)?);
         }
     }
-    let others = match schema.get("additionalProperties") {
-        Some(others) => Some(Shape::read(others)?),
+    let additional = match schema.get("additionalProperties") {
+        Some(additional) => Some(Shape::read(additional)?),
         None if schema["x-kubernetes-preserve-unknown-fields"] == true => Some(Shape::default()),
         None => None,
     };
     Ok(ObjectShape {
         fields,
-        required: texts(&schema["required"]),
-        others: others.map(Box::new),
-        least: bound(&schema["minProperties"], 0),
-        most: bound(&schema["maxProperties"], usize::MAX),
+        required: strings(&schema["required"]),
+        additional: additional.map(Box::new),
+        min: bound(&schema["minProperties"], 0),
+        max: bound(&schema["maxProperties"], usize::MAX),
     })
 }
 
 fn list(schema: &Value) -> Result<ListShape, String> {
     let unique = match schema["x-kubernetes-list-type"].as_str() {
-        Some("map") => Unique::By(texts(&schema["x-kubernetes-list-map-keys"])),
-        Some("set") => Unique::Items,
-        Some(_) | None => Unique::Nothing,
+        Some("map") => Uniqueness::ByKeys(strings(&schema["x-kubernetes-list-map-keys"])),
+        Some("set") => Uniqueness::Items,
+        Some(_) | None => Uniqueness::None,
     };
     Ok(ListShape {
         item: Box::new(Shape::read(&schema["items"])?),
-        least: bound(&schema["minItems"], 0),
-        most: bound(&schema["maxItems"], usize::MAX),
+        min: bound(&schema["minItems"], 0),
+        max: bound(&schema["maxItems"], usize::MAX),
         unique,
     })
 }
 
-fn text(schema: &Value) -> Result<TextShape, String> {
+fn text(schema: &Value) -> Result<StringShape, String> {
     let pattern =
         schema["pattern"].as_str().map(Regex::new).transpose().map_err(|error| error.to_string())?;
-    Ok(TextShape {
-        least: bound(&schema["minLength"], 0),
-        most: bound(&schema["maxLength"], usize::MAX),
+    Ok(StringShape {
+        min: bound(&schema["minLength"], 0),
+        max: bound(&schema["maxLength"], usize::MAX),
         pattern,
-        one_of: texts(&schema["enum"]),
+        one_of: strings(&schema["enum"]),
         date_time: schema["format"] == "date-time",
     })
 }
@@ -158,10 +158,10 @@ fn rule(rule: &Value) -> Result<Rule, String> {
     Ok(Rule { program, message: message.to_owned(), field })
 }
 
-fn bound(value: &Value, otherwise: usize) -> usize {
-    value.as_u64().and_then(|bound| usize::try_from(bound).ok()).unwrap_or(otherwise)
+fn bound(value: &Value, default: usize) -> usize {
+    value.as_u64().and_then(|bound| usize::try_from(bound).ok()).unwrap_or(default)
 }
 
-fn texts(value: &Value) -> Vec<String> {
+fn strings(value: &Value) -> Vec<String> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }

@@ -57,8 +57,8 @@ fn unwrap_optional(fields: &mut Map<String, Value>) {
         let Some(Value::Array(choices)) = fields.get(name) else {
             continue;
         };
-        let mut real = choices.iter().filter(|choice| choice.get("type") != Some(&json!("null")));
-        if let (Some(Value::Object(only)), None) = (real.next().cloned(), real.next()) {
+        let mut non_null = choices.iter().filter(|choice| choice.get("type") != Some(&json!("null")));
+        if let (Some(Value::Object(only)), None) = (non_null.next().cloned(), non_null.next()) {
             fields.remove(name);
             for (key, value) in only {
                 fields.entry(key).or_insert(value);
@@ -108,9 +108,9 @@ fn bound_integers(fields: &mut Map<String, Value>) {
         _ => ("int64", None),
     };
     fields.insert("format".into(), json!(format));
-    if let Some((least, most)) = bounds {
-        fields.entry("minimum").or_insert(json!(least));
-        fields.entry("maximum").or_insert(json!(most));
+    if let Some((min, max)) = bounds {
+        fields.entry("minimum").or_insert(json!(min));
+        fields.entry("maximum").or_insert(json!(max));
     }
 }
 

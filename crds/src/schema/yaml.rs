@@ -8,33 +8,33 @@ use serde_json::Value;
 /// Returns `value` as one block YAML document, without a leading `---`.
 pub fn write(value: &Value) -> String {
     let mut out = String::new();
-    node(&mut out, value, 0);
+    write_node(&mut out, value, 0);
     out
 }
 
-fn node(out: &mut String, value: &Value, indent: usize) {
+fn write_node(out: &mut String, value: &Value, indent: usize) {
     match value {
         Value::Object(fields) if !fields.is_empty() => {
-            for (at, (key, value)) in fields.iter().enumerate() {
-                if at > 0 {
+            for (index, (key, value)) in fields.iter().enumerate() {
+                if index > 0 {
                     pad(out, indent);
                 }
-                scalar(out, key);
+                write_string(out, key);
                 out.push(':');
-                under_key(out, value, indent);
+                write_field_value(out, value, indent);
             }
         }
         Value::Array(items) if !items.is_empty() => {
-            for (at, item) in items.iter().enumerate() {
-                if at > 0 {
+            for (index, item) in items.iter().enumerate() {
+                if index > 0 {
                     pad(out, indent);
                 }
                 out.push_str("- ");
-                node(out, item, indent + 2);
+                write_node(out, item, indent + 2);
             }
         }
         Value::String(text) => {
-            scalar(out, text);
+            write_string(out, text);
             out.push('\n');
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
@@ -43,17 +43,17 @@ fn node(out: &mut String, value: &Value, indent: usize) {
     }
 }
 
-fn under_key(out: &mut String, value: &Value, indent: usize) {
+fn write_field_value(out: &mut String, value: &Value, indent: usize) {
     match value {
         Value::Object(fields) if !fields.is_empty() => {
             out.push('\n');
             pad(out, indent + 2);
-            node(out, value, indent + 2);
+            write_node(out, value, indent + 2);
         }
         Value::Array(items) if !items.is_empty() => {
             out.push('\n');
             pad(out, indent);
-            node(out, value, indent);
+            write_node(out, value, indent);
         }
         Value::Null
         | Value::Bool(_)
@@ -62,7 +62,7 @@ fn under_key(out: &mut String, value: &Value, indent: usize) {
         | Value::Array(_)
         | Value::Object(_) => {
             out.push(' ');
-            node(out, value, indent);
+            write_node(out, value, indent);
         }
     }
 }
@@ -72,7 +72,7 @@ fn pad(out: &mut String, indent: usize) {
 }
 
 /// Writes a plain scalar if that is unambiguous, and otherwise a JSON string, which is valid YAML 1.2.
-fn scalar(out: &mut String, text: &str) {
+fn write_string(out: &mut String, text: &str) {
     let plain = text.starts_with(|c: char| c.is_ascii_alphabetic())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./ ".contains(c))
         && !text.ends_with(' ')

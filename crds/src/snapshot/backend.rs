@@ -4,7 +4,7 @@ use std::fmt;
 
 use http::HeaderName;
 use tollgate_api::endpoint::Schema;
-use tollgate_api::terms::Word;
+use tollgate_api::terms::TermValue;
 
 use super::ResourceName;
 use super::clouds::{Aws, AzureApp, Google};
@@ -38,21 +38,22 @@ pub struct Backend {
     /// The Entra application, for an Azure backend that requires Entra tokens.
     pub azure: Option<AzureApp>,
     /// How an endpoint is selected for a request.
-    pub picking: Picking,
+    pub load_balancing: LoadBalancing,
     /// Lets a client supply its own upstream credential.
     pub credential_override: Option<CredentialOverride>,
     /// Whether the upstream is reached directly or through a proxy.
     pub egress: Egress,
     /// Filters for the client's `anthropic-beta` flags. A flag is forwarded only if all filters allow it.
-    pub betas: Vec<BetaFilter>,
+    pub beta_filters: Vec<BetaFilter>,
 }
 
 impl Backend {
     /// Returns the location of the backend's models if it affects the price, and otherwise an empty word.
-    pub fn place(&self) -> Word {
+    pub fn pricing_location(&self) -> TermValue {
         let is_regional = |google: &Google| google.region != "global";
-        let is_dearer = self.schema == Schema::GcpAnthropic && self.google.as_ref().is_some_and(is_regional);
-        Word::new(if is_dearer { "regional" } else { "" })
+        let has_surcharge =
+            self.schema == Schema::GcpAnthropic && self.google.as_ref().is_some_and(is_regional);
+        TermValue::new(if has_surcharge { "regional" } else { "" })
     }
 
     /// Whether the backend is Gemini on Vertex AI, in a project or in express mode.
@@ -66,17 +67,17 @@ impl Backend {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BetaFilter {
     /// Allows only these flags.
-    Only(Vec<String>),
+    Allow(Vec<String>),
     /// Allows all flags except these.
-    Without(Vec<String>),
+    Deny(Vec<String>),
 }
 
 impl BetaFilter {
     /// Whether the filter allows `flag`.
-    pub fn passes(&self, flag: &str) -> bool {
+    pub fn allows(&self, flag: &str) -> bool {
         match self {
-            Self::Only(flags) => flags.iter().any(|one| one == flag),
-            Self::Without(flags) => !flags.iter().any(|one| one == flag),
+            Self::Allow(flags) => flags.iter().any(|listed| listed == flag),
+            Self::Deny(flags) => !flags.iter().any(|listed| listed == flag),
         }
     }
 }
@@ -100,14 +101,14 @@ pub enum Endpoint {
 
 /// How an endpoint is selected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Picking {
+pub enum LoadBalancing {
     /// The next healthy endpoint in turn.
     #[default]
-    InTurn,
+    RoundRobin,
     /// By load, and by which endpoint has seen the prompt's prefix.
     ByLoad,
     /// An external endpoint picker decides.
-    Asked(Picker),
+    External(Picker),
 }
 
 /// An endpoint picker: a service that implements Envoy's external processing protocol.
@@ -118,16 +119,16 @@ pub struct Picker {
     /// How the picker's certificate is verified. If `None`, it may use a self-signed certificate or plaintext.
     pub tls: Option<UpstreamTls>,
     /// The behavior when the picker does not respond.
-    pub when_silent: WhenSilent,
+    pub failure_mode: PickerFailureMode,
 }
 
 /// The behavior when an endpoint picker does not respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum WhenSilent {
+pub enum PickerFailureMode {
     /// Requests are refused.
-    Refuse,
+    FailClose,
     /// The gateway selects an endpoint by load.
-    Pick,
+    FailOpen,
 }
 
 /// The TLS settings for connections to an upstream.

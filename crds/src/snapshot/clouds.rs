@@ -23,7 +23,7 @@ pub struct Google {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GoogleAccount {
     /// Application Default Credentials, discovered as Google's client libraries do.
-    Surroundings,
+    ApplicationDefault,
     /// A service account key.
     Key(ServiceAccount),
     /// A workload identity pool that exchanges OIDC tokens.
@@ -62,12 +62,12 @@ pub struct AzureApp {
     /// The application's client ID.
     pub client_id: String,
     /// The credential with which the application authenticates.
-    pub proof: AzureProof,
+    pub credential: AzureAppCredential,
 }
 
 /// The credential of an Entra application.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AzureProof {
+pub enum AzureAppCredential {
     /// A client secret.
     Secret(Sensitive),
     /// An OIDC token that the application's federated credential trusts.
@@ -91,7 +91,7 @@ pub enum AwsSource {
     /// Static keys.
     Keys(AwsKeys),
     /// The default credential chain, as in the AWS SDKs: environment, files, instance role.
-    Surroundings,
+    DefaultChain,
     /// A role that is assumed with an OIDC token.
     Federated(Box<AwsFederation>),
 }

@@ -32,7 +32,7 @@ pub(crate) enum Measure {
 
 /// The inputs of a cost calculation.
 #[derive(Clone, Copy, Debug)]
-pub struct CostFacts<'a> {
+pub struct CostInputs<'a> {
     /// The model that the client requested.
     pub model: &'a str,
     /// The backend that responded, as `name.namespace`.
@@ -46,15 +46,17 @@ pub struct CostFacts<'a> {
 impl Cost {
     /// Calculates the cost, once, after a successful response. The error is a readable message. Evaluation is
     /// recursive: call this on a thread with 8 MiB of stack.
-    pub fn evaluate(&self, facts: &CostFacts<'_>) -> Result<u64, String> {
+    pub fn evaluate(&self, inputs: &CostInputs<'_>) -> Result<u64, String> {
         match &self.measure {
-            Measure::Input => Ok(facts.usage.input),
-            Measure::Output => Ok(facts.usage.output),
-            Measure::Total => Ok(facts.usage.total),
-            Measure::CachedInput => Ok(facts.usage.cached_input),
-            Measure::CacheCreationInput => Ok(facts.usage.cache_creation_input),
-            Measure::Reasoning => Ok(facts.usage.reasoning),
-            Measure::Cel(expression) => expression.evaluate(facts).map_err(|fault| fault.text().to_owned()),
+            Measure::Input => Ok(inputs.usage.input),
+            Measure::Output => Ok(inputs.usage.output),
+            Measure::Total => Ok(inputs.usage.total),
+            Measure::CachedInput => Ok(inputs.usage.cached_input),
+            Measure::CacheCreationInput => Ok(inputs.usage.cache_creation_input),
+            Measure::Reasoning => Ok(inputs.usage.reasoning),
+            Measure::Cel(expression) => {
+                expression.evaluate(inputs).map_err(|error| error.message().to_owned())
+            }
         }
     }
 }
@@ -67,7 +69,7 @@ pub(crate) struct Expression {
 }
 
 /// The reason why an expression did not produce a cost.
-enum Fault {
+enum EvalError {
     /// The expression fails for all inputs.
     Type(String),
     /// The expression fails for these inputs.
@@ -79,12 +81,12 @@ pub(crate) const MAX_EXPRESSION_BYTES: usize = 4096;
 /// The max complexity of an expression. The parser's recursion is unbounded: in a debug build, each bracket level uses
 /// about 140 KiB of stack and each operator about 40 KiB. Expressions are therefore limited, and parsed on a stack
 /// twenty times larger than they need. A parsed expression can be evaluated on any thread.
-const EXPRESSION_WEIGHT: usize = 64;
-const READING_STACK_BYTES: usize = 64 * 1024 * 1024;
+const MAX_COMPLEXITY: usize = 64;
+const PARSER_STACK_BYTES: usize = 64 * 1024 * 1024;
 /// The parser's name for the conditional operator, `… ? … : …`.
-const CONDITION: &str = "_?_:_";
+const CONDITIONAL_OPERATOR: &str = "_?_:_";
 /// The complexity of one bracket level. An operator counts as 1.
-const BRACKET_WEIGHT: usize = 4;
+const BRACKET_COMPLEXITY: usize = 4;
 /// The standard functions, built once.
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
@@ -92,35 +94,35 @@ impl Expression {
     /// Compiles an expression and tests it on sample inputs, so that errors appear at load time instead of after the
     /// first request.
     pub(crate) fn compile(text: &str) -> Result<Self, String> {
-        read_program(text, |program| Self::tried(text, program))
+        parse_program(text, |program| Self::validate(text, program))
     }
 
-    fn tried(text: &str, program: Program) -> Result<Self, String> {
-        refuse_comprehensions(program.expression())?;
+    fn validate(text: &str, program: Program) -> Result<Self, String> {
+        reject_comprehensions(program.expression())?;
         let expression = Self { text: text.to_owned(), program };
         expression.try_samples()?;
         Ok(expression)
     }
 
-    fn evaluate(&self, facts: &CostFacts<'_>) -> Result<u64, Fault> {
-        let context = context(facts);
+    fn evaluate(&self, inputs: &CostInputs<'_>) -> Result<u64, EvalError> {
+        let context = context(inputs);
         match self.program.execute(&context) {
             Ok(Value::UInt(cost)) => Ok(cost),
             Ok(Value::Int(cost)) => {
-                u64::try_from(cost).map_err(|_| Fault::Value(format!("the result is negative: {cost}")))
+                u64::try_from(cost).map_err(|_| EvalError::Value(format!("the result is negative: {cost}")))
             }
-            Ok(other) => Err(Fault::Type(format!(
+            Ok(other) => Err(EvalError::Type(format!(
                 "the result has type {}, expected an integer; wrap it in uint(…)",
                 other.type_of()
             ))),
-            Err(error) => Err(Fault::from(&error)),
+            Err(error) => Err(EvalError::from(&error)),
         }
     }
 
     /// Evaluates with zero, few and many tokens: types do not depend on the counts, but the branch taken does.
     fn try_samples(&self) -> Result<(), String> {
-        let mut last = None;
-        let mut fits = false;
+        let mut last_error = None;
+        let mut any_succeeded = false;
         for unit in [0, 1, 1_000, 10_000_000] {
             let usage = Usage {
                 input: 7 * unit,
@@ -131,37 +133,38 @@ impl Expression {
                 reasoning: 3 * unit,
                 total: 12 * unit,
             };
-            let facts = CostFacts { model: "model", backend: "backend.default", route_name: "route", usage };
-            self.try_branches(&context(&facts))?;
-            match self.evaluate(&facts) {
-                Ok(_) => fits = true,
-                Err(Fault::Type(text)) => return Err(text),
+            let inputs =
+                CostInputs { model: "model", backend: "backend.default", route_name: "route", usage };
+            self.try_branches(&context(&inputs))?;
+            match self.evaluate(&inputs) {
+                Ok(_) => any_succeeded = true,
+                Err(EvalError::Type(text)) => return Err(text),
                 // For example, division by a zero count. The expression may work for other requests.
-                Err(Fault::Value(text)) => last = Some(text),
+                Err(EvalError::Value(text)) => last_error = Some(text),
             }
         }
-        match last {
-            Some(text) if !fits => Err(text),
+        match last_error {
+            Some(text) if !any_succeeded => Err(text),
             Some(_) | None => Ok(()),
         }
     }
 
     /// Type-checks both arms of each conditional, because the samples may reach only one.
     fn try_branches(&self, context: &Context<'_, '_>) -> Result<(), String> {
-        let mut open = vec![self.program.expression()];
-        while let Some(node) = open.pop() {
+        let mut pending = vec![self.program.expression()];
+        while let Some(node) = pending.pop() {
             if let Expr::Call(call) = &node.expr
-                && call.func_name == CONDITION
+                && call.func_name == CONDITIONAL_OPERATOR
             {
                 for arm in call.args.iter().skip(1) {
                     if let Err(error) = context.resolve(arm)
-                        && let Fault::Type(text) = Fault::from(&error)
+                        && let EvalError::Type(text) = EvalError::from(&error)
                     {
                         return Err(text);
                     }
                 }
             }
-            push_children(node, &mut open);
+            push_children(node, &mut pending);
         }
         Ok(())
     }
@@ -173,12 +176,12 @@ pub(crate) fn environment() -> Arc<Env> {
 }
 
 /// Parses a CEL expression on a large stack, and calls `make` with the program on the same stack.
-pub(crate) fn read_program<T: Send>(
+pub(crate) fn parse_program<T: Send>(
     text: &str,
     make: impl FnOnce(Program) -> Result<T, String> + Send,
 ) -> Result<T, String> {
-    check_shape(text)?;
-    let read = || {
+    check_complexity(text)?;
+    let parse = || {
         let program = ENVIRONMENT.compile(text).map_err(|errors| {
             let first = errors.errors.first();
             first.map_or_else(|| "invalid expression".to_owned(), |error| error.msg.clone())
@@ -186,21 +189,21 @@ pub(crate) fn read_program<T: Send>(
         make(program?)
     };
     // The thread only provides a large stack. The caller waits for it.
-    let reader = std::thread::Builder::new().stack_size(READING_STACK_BYTES);
-    std::thread::scope(|scope| match reader.spawn_scoped(scope, read) {
-        Ok(reading) => reading.join().unwrap_or_else(|_| Err("the CEL parser panicked".to_owned())),
+    let builder = std::thread::Builder::new().stack_size(PARSER_STACK_BYTES);
+    std::thread::scope(|scope| match builder.spawn_scoped(scope, parse) {
+        Ok(handle) => handle.join().unwrap_or_else(|_| Err("the CEL parser panicked".to_owned())),
         Err(error) => Err(format!("cannot start the CEL parser thread: {error}")),
     })
 }
 
 /// Builds the CEL variables for one request.
-fn context(facts: &CostFacts<'_>) -> Context<'static, 'static> {
+fn context(inputs: &CostInputs<'_>) -> Context<'static, 'static> {
     let mut context = Context::with_env(Arc::clone(&ENVIRONMENT));
-    let texts = [("model", facts.model), ("backend", facts.backend), ("route_name", facts.route_name)];
+    let texts = [("model", inputs.model), ("backend", inputs.backend), ("route_name", inputs.route_name)];
     for (name, text) in texts {
         context.add_variable_from_value(name, text.to_owned());
     }
-    let usage = &facts.usage;
+    let usage = &inputs.usage;
     let counts = [
         ("input_tokens", usage.input),
         ("cached_input_tokens", usage.cached_input),
@@ -215,15 +218,15 @@ fn context(facts: &CostFacts<'_>) -> Context<'static, 'static> {
     context
 }
 
-impl Fault {
-    fn text(&self) -> &str {
+impl EvalError {
+    fn message(&self) -> &str {
         match self {
             Self::Type(text) | Self::Value(text) => text,
         }
     }
 }
 
-impl From<&ExecutionError> for Fault {
+impl From<&ExecutionError> for EvalError {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the enum is foreign and non-exhaustive")]
     fn from(error: &ExecutionError) -> Self {
         match error {
@@ -242,15 +245,15 @@ impl From<&ExecutionError> for Fault {
     }
 }
 
-fn check_shape(text: &str) -> Result<(), String> {
+fn check_complexity(text: &str) -> Result<(), String> {
     if text.len() > MAX_EXPRESSION_BYTES {
         return Err(format!("the expression has {} bytes, the limit is {MAX_EXPRESSION_BYTES}", text.len()));
     }
     // String literals are skipped only if quotes are unambiguous: no escapes or triple quotes. Otherwise they count
     // too.
     let simple = !text.contains('\\') && !text.contains("\"\"\"") && !text.contains("'''");
-    let (mut depth, mut deepest, mut operators) = (0_usize, 0, 0_usize);
-    let (mut quote, mut before) = (None, b' ');
+    let (mut depth, mut max_depth, mut operators) = (0_usize, 0, 0_usize);
+    let (mut quote, mut previous) = (None, b' ');
     for byte in text.bytes() {
         match byte {
             b'"' | b'\'' if simple => match quote {
@@ -262,55 +265,55 @@ fn check_shape(text: &str) -> Result<(), String> {
             b'(' | b'[' | b'{' => depth += 1,
             b')' | b']' | b'}' => depth = depth.saturating_sub(1),
             // The second character of an operator such as ==, <= or &&.
-            b'=' | b'&' | b'|' if matches!(before, b'=' | b'!' | b'<' | b'>' | b'&' | b'|') => {}
+            b'=' | b'&' | b'|' if matches!(previous, b'=' | b'!' | b'<' | b'>' | b'&' | b'|') => {}
             b'?' | b'+' | b'-' | b'*' | b'/' | b'%' | b'!' | b'=' | b'<' | b'>' | b'&' | b'|' => {
                 operators += 1;
             }
-            b'.' if !before.is_ascii_digit() => operators += 1,
+            b'.' if !previous.is_ascii_digit() => operators += 1,
             _ => {}
         }
-        deepest = deepest.max(depth);
-        before = byte;
+        max_depth = max_depth.max(depth);
+        previous = byte;
     }
     operators += text.split_ascii_whitespace().filter(|word| *word == "in").count();
-    if deepest * BRACKET_WEIGHT + operators > EXPRESSION_WEIGHT {
+    if max_depth * BRACKET_COMPLEXITY + operators > MAX_COMPLEXITY {
         return Err(format!(
-            "the expression is too complex: {operators} operators plus {BRACKET_WEIGHT} for each of {deepest} bracket levels exceed the limit of {EXPRESSION_WEIGHT}"
+            "the expression is too complex: {operators} operators plus {BRACKET_COMPLEXITY} for each of {max_depth} bracket levels exceed the limit of {MAX_COMPLEXITY}"
         ));
     }
     Ok(())
 }
 
 /// Rejects comprehensions (`map`, `filter`, `all`, …). Nesting them multiplies the work, and costs do not need them.
-fn refuse_comprehensions(root: &IdedExpr) -> Result<(), String> {
-    let mut open = vec![root];
-    while let Some(node) = open.pop() {
+fn reject_comprehensions(root: &IdedExpr) -> Result<(), String> {
+    let mut pending = vec![root];
+    while let Some(node) = pending.pop() {
         if let Expr::Comprehension(_) = &node.expr {
             return Err("comprehensions such as map, filter, all and exists are not allowed".to_owned());
         }
-        push_children(node, &mut open);
+        push_children(node, &mut pending);
     }
     Ok(())
 }
 
-fn push_children<'a>(node: &'a IdedExpr, open: &mut Vec<&'a IdedExpr>) {
+fn push_children<'a>(node: &'a IdedExpr, pending: &mut Vec<&'a IdedExpr>) {
     match &node.expr {
         Expr::Call(call) => {
-            open.extend(call.target.as_deref());
-            open.extend(&call.args);
+            pending.extend(call.target.as_deref());
+            pending.extend(&call.args);
         }
-        Expr::List(list) => open.extend(&list.elements),
-        Expr::Select(select) => open.push(&select.operand),
-        Expr::Map(map) => map.entries.iter().for_each(|entry| push_entry(&entry.expr, open)),
-        Expr::Struct(made) => made.entries.iter().for_each(|entry| push_entry(&entry.expr, open)),
+        Expr::List(list) => pending.extend(&list.elements),
+        Expr::Select(select) => pending.push(&select.operand),
+        Expr::Map(map) => map.entries.iter().for_each(|entry| push_entry(&entry.expr, pending)),
+        Expr::Struct(literal) => literal.entries.iter().for_each(|entry| push_entry(&entry.expr, pending)),
         Expr::Comprehension(_) | Expr::Unspecified | Expr::Ident(_) | Expr::Literal(_) => {}
     }
 }
 
-fn push_entry<'a>(entry: &'a EntryExpr, open: &mut Vec<&'a IdedExpr>) {
+fn push_entry<'a>(entry: &'a EntryExpr, pending: &mut Vec<&'a IdedExpr>) {
     match entry {
-        EntryExpr::StructField(field) => open.push(&field.value),
-        EntryExpr::MapEntry(pair) => open.extend([&pair.key, &pair.value]),
+        EntryExpr::StructField(field) => pending.push(&field.value),
+        EntryExpr::MapEntry(pair) => pending.extend([&pair.key, &pair.value]),
     }
 }
 

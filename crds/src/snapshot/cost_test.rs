@@ -12,8 +12,8 @@ const USAGE: Usage = Usage {
     total: 150,
 };
 
-fn facts() -> CostFacts<'static> {
-    CostFacts { model: "gpt", backend: "openai.default", route_name: "basic", usage: USAGE }
+fn facts() -> CostInputs<'static> {
+    CostInputs { model: "gpt", backend: "openai.default", route_name: "basic", usage: USAGE }
 }
 
 /// Half of what [`Cost::evaluate`] asks its caller for.

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use super::cost::Measure;
 use super::{
-    ApiKey, Aws, AwsSource, AzureApp, AzureProof, Backend, BetaFilter, Candidate, Cost, Egress, Google,
-    GoogleAccount, GoogleFederation, HeaderEdits, Listener, OidcClient, Picker, Picking, Roots, Rule,
-    ServiceAccount, Snapshot, UpstreamTls, WhenSilent,
+    ApiKey, Aws, AwsSource, AzureApp, AzureAppCredential, Backend, BetaFilter, Candidate, Cost, Egress,
+    Google, GoogleAccount, GoogleFederation, HeaderEdits, Listener, LoadBalancing, OidcClient, Picker,
+    PickerFailureMode, Roots, Rule, ServiceAccount, Snapshot, UpstreamTls,
 };
 
 impl Display for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (door, listener) in self.listeners.iter().enumerate() {
-            write!(f, "listener {door}: ")?;
+        for (listener_id, listener) in self.listeners.iter().enumerate() {
+            write!(f, "listener {listener_id}: ")?;
             write_listener(f, listener)?;
         }
         for backend in &self.backends {
@@ -35,8 +35,16 @@ impl Display for Snapshot {
 }
 
 fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Result {
-    let Listener { gateway, name, port, protocol, hostname, certificates, forward_proxy, body_bytes } =
-        listener;
+    let Listener {
+        gateway,
+        name,
+        port,
+        protocol,
+        hostname,
+        certificates,
+        forward_proxy,
+        max_body_bytes: body_bytes,
+    } = listener;
     write!(f, "{gateway} {name}, {protocol} on {port}")?;
     if let Some(host) = hostname {
         write!(f, " for {host}")?;
@@ -72,7 +80,7 @@ fn write_backend(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result {
     if let Some(tls) = tls {
         write_tls(f, tls)?;
     }
-    write_picking(f, &backend.picking)?;
+    write_load_balancing(f, &backend.load_balancing)?;
     if let Some(credential) = &backend.credential {
         write!(f, ", credential {:?}", credential.kind)?;
         for ApiKey { number, secret } in &credential.keys {
@@ -83,18 +91,18 @@ fn write_backend(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result {
         }
     }
     write_identity(f, backend)?;
-    if let Some(own) = &backend.credential_override {
-        let missing = if own.fall_back { "or the configured one" } else { "(required)" };
-        write!(f, ", client credential from {} {missing}", own.header)?;
+    if let Some(credential_override) = &backend.credential_override {
+        let missing = if credential_override.fall_back { "or the configured one" } else { "(required)" };
+        write!(f, ", client credential from {} {missing}", credential_override.header)?;
     }
     match &backend.egress {
-        Egress::Straight => {}
-        way @ (Egress::Proxy(_) | Egress::Surroundings) => write!(f, ", via proxy {way}")?,
+        Egress::Direct => {}
+        egress @ (Egress::Proxy(_) | Egress::Environment) => write!(f, ", via proxy {egress}")?,
     }
-    for betas in &backend.betas {
+    for betas in &backend.beta_filters {
         match betas {
-            BetaFilter::Only(flags) => write!(f, ", allowed betas {flags:?}")?,
-            BetaFilter::Without(flags) => write!(f, ", denied betas {flags:?}")?,
+            BetaFilter::Allow(flags) => write!(f, ", allowed betas {flags:?}")?,
+            BetaFilter::Deny(flags) => write!(f, ", denied betas {flags:?}")?,
         }
     }
     writeln!(f)
@@ -109,7 +117,7 @@ fn write_identity(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result 
                 let key_id = private_key_id.as_deref().unwrap_or("unnamed");
                 write!(f, " as {client_email} by key {key_id} {private_key} of {token_uri}")?;
             }
-            GoogleAccount::Surroundings => f.write_str(" by default credentials")?,
+            GoogleAccount::ApplicationDefault => f.write_str(" by default credentials")?,
             GoogleAccount::Federated(federation) => {
                 let GoogleFederation { audience, client, service_account } = &**federation;
                 if let Some(address) = service_account {
@@ -120,11 +128,11 @@ fn write_identity(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result 
             }
         }
     }
-    if let Some(AzureApp { tenant, client_id, proof }) = &backend.azure {
+    if let Some(AzureApp { tenant, client_id, credential }) = &backend.azure {
         write!(f, ", as {client_id} of {tenant} by ")?;
-        match proof {
-            AzureProof::Secret(secret) => write!(f, "{secret}")?,
-            AzureProof::Federated(client) => write_client(f, client)?,
+        match credential {
+            AzureAppCredential::Secret(secret) => write!(f, "{secret}")?,
+            AzureAppCredential::Federated(client) => write_client(f, client)?,
         }
     }
     if let Some(Aws { region, service: _, source }) = &backend.aws {
@@ -134,7 +142,7 @@ fn write_identity(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result 
                 let token = if keys.session_token.is_some() { " with session token" } else { "" };
                 write!(f, " by {} {}{token}", keys.access_key_id, keys.secret_access_key)?;
             }
-            AwsSource::Surroundings => f.write_str(" by default credentials")?,
+            AwsSource::DefaultChain => f.write_str(" by default credentials")?,
             AwsSource::Federated(federation) => {
                 write!(f, " by {} for ", federation.role_arn)?;
                 write_client(f, &federation.client)?;
@@ -156,11 +164,11 @@ fn write_client(f: &mut fmt::Formatter<'_>, client: &OidcClient) -> fmt::Result 
     audience.iter().try_for_each(|audience| write!(f, " audience {audience}"))
 }
 
-fn write_picking(f: &mut fmt::Formatter<'_>, picking: &Picking) -> fmt::Result {
-    let Picker { endpoints, tls, when_silent } = match picking {
-        Picking::InTurn => return Ok(()),
-        Picking::ByLoad => return f.write_str(", picked by load"),
-        Picking::Asked(picker) => picker,
+fn write_load_balancing(f: &mut fmt::Formatter<'_>, load_balancing: &LoadBalancing) -> fmt::Result {
+    let Picker { endpoints, tls, failure_mode } = match load_balancing {
+        LoadBalancing::RoundRobin => return Ok(()),
+        LoadBalancing::ByLoad => return f.write_str(", picked by load"),
+        LoadBalancing::External(picker) => picker,
     };
     f.write_str(", endpoint picker at")?;
     for endpoint in endpoints {
@@ -169,9 +177,9 @@ fn write_picking(f: &mut fmt::Formatter<'_>, picking: &Picking) -> fmt::Result {
     if let Some(tls) = tls {
         write_tls(f, tls)?;
     }
-    f.write_str(match when_silent {
-        WhenSilent::Refuse => " (fail closed)",
-        WhenSilent::Pick => " (fail open)",
+    f.write_str(match failure_mode {
+        PickerFailureMode::FailClose => " (fail closed)",
+        PickerFailureMode::FailOpen => " (fail open)",
     })
 }
 
@@ -202,13 +210,13 @@ fn write_rule(f: &mut fmt::Formatter<'_>, rule: &Rule) -> fmt::Result {
         write!(f, " {name}")?;
     }
     write!(f, " at {}", rule.gateway)?;
-    let bounds = [
+    let timeouts = [
         ("request", rule.request_timeout),
         ("attempt", rule.attempt_timeout),
         ("idle", rule.stream_idle_timeout),
     ];
-    for (name, bound) in bounds {
-        write!(f, ", {name} {}", shown(bound))?;
+    for (name, timeout) in timeouts {
+        write!(f, ", {name} {}", format_timeout(timeout))?;
     }
     writeln!(f)?;
     if let Some(access) = &rule.access {
@@ -223,8 +231,8 @@ fn write_rule(f: &mut fmt::Formatter<'_>, rule: &Rule) -> fmt::Result {
     Ok(())
 }
 
-fn shown(bound: Option<Duration>) -> String {
-    bound.map_or_else(|| "none".to_owned(), |bound| format!("{bound:?}"))
+fn format_timeout(timeout: Option<Duration>) -> String {
+    timeout.map_or_else(|| "none".to_owned(), |timeout| format!("{timeout:?}"))
 }
 
 fn write_candidate(f: &mut fmt::Formatter<'_>, candidate: &Candidate) -> fmt::Result {

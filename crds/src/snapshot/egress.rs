@@ -9,11 +9,11 @@ use super::backend::Sensitive;
 pub enum Egress {
     /// Without a proxy.
     #[default]
-    Straight,
+    Direct,
     /// Through this proxy.
     Proxy(Proxy),
     /// Through the proxy in the node's `HTTPS_PROXY`, except for hosts in `NO_PROXY`.
-    Surroundings,
+    Environment,
 }
 
 /// An HTTP CONNECT proxy. The connection to it is plaintext, and upstream TLS runs inside the tunnel.
@@ -22,12 +22,12 @@ pub struct Proxy {
     /// `host:port`.
     pub address: String,
     /// The credentials, if the proxy requires authentication.
-    pub login: Option<Login>,
+    pub credentials: Option<ProxyCredentials>,
 }
 
 /// The username and password for a proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Login {
+pub struct ProxyCredentials {
     /// The username.
     pub user: String,
     /// The password.
@@ -36,9 +36,9 @@ pub struct Login {
 
 impl fmt::Display for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { address, login } = self;
-        match login {
-            Some(Login { user, password }) => write!(f, "{address} as {user} {password}"),
+        let Self { address, credentials } = self;
+        match credentials {
+            Some(ProxyCredentials { user, password }) => write!(f, "{address} as {user} {password}"),
             None => f.write_str(address),
         }
     }
@@ -47,9 +47,9 @@ impl fmt::Display for Proxy {
 impl fmt::Display for Egress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Straight => f.write_str("none"),
+            Self::Direct => f.write_str("none"),
             Self::Proxy(proxy) => proxy.fmt(f),
-            Self::Surroundings => f.write_str("from the node's environment"),
+            Self::Environment => f.write_str("from the node's environment"),
         }
     }
 }

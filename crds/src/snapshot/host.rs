@@ -50,14 +50,14 @@ impl HostPattern {
 
 /// A map from host patterns to values. A lookup by host yields the most specific pattern first.
 #[derive(Debug, Default)]
-pub(crate) struct ByHost<T> {
+pub(crate) struct HostMap<T> {
     exact: HashMap<String, T>,
     /// Keyed by suffix, including the leading dot.
     wildcard: HashMap<String, T>,
     any: T,
 }
 
-impl<T: Default> ByHost<T> {
+impl<T: Default> HostMap<T> {
     /// Returns the value for a pattern, inserting a default if necessary. `None` is the pattern for any host.
     pub(crate) fn entry(&mut self, host: Option<&HostPattern>) -> &mut T {
         match host {
@@ -68,7 +68,7 @@ impl<T: Default> ByHost<T> {
     }
 }
 
-impl<T> ByHost<T> {
+impl<T> HostMap<T> {
     /// Returns the value stored for exactly this pattern.
     pub(crate) fn get(&self, host: Option<&HostPattern>) -> Option<&T> {
         match host {
@@ -80,11 +80,11 @@ impl<T> ByHost<T> {
 
     /// Returns the values of all patterns that match `host` (lowercase, without a port), most specific first, each with
     /// its specificity: `usize::MAX` for an exact name, the suffix length for a wildcard, and 0 for any host.
-    pub(crate) fn near<'a, 'h>(
+    pub(crate) fn matching<'a, 'h>(
         &'a self,
         host: &'h str,
     ) -> impl Iterator<Item = (usize, &'a T)> + use<'a, 'h, T> {
-        let dots = host.bytes().enumerate().filter(|(at, byte)| *byte == b'.' && *at > 0);
+        let dots = host.bytes().enumerate().filter(|(index, byte)| *byte == b'.' && *index > 0);
         let wildcards =
             dots.filter_map(|(dot, _)| Some((host.len() - dot, self.wildcard.get(&host[dot..])?)));
         let exact = self.exact.get(host).map(|exact| (usize::MAX, exact));
@@ -93,8 +93,8 @@ impl<T> ByHost<T> {
 
     /// Returns all values, sorted by formatted pattern.
     pub(crate) fn patterns(&self) -> BTreeMap<String, &T> {
-        let exact = self.exact.iter().map(|(host, one)| (host.clone(), one));
-        let wildcard = self.wildcard.iter().map(|(suffix, one)| (format!("*{suffix}"), one));
+        let exact = self.exact.iter().map(|(host, value)| (host.clone(), value));
+        let wildcard = self.wildcard.iter().map(|(suffix, value)| (format!("*{suffix}"), value));
         exact.chain(wildcard).chain([("any host".to_owned(), &self.any)]).collect()
     }
 }

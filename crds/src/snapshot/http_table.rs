@@ -9,15 +9,15 @@ use std::sync::Arc;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use regex::Regex;
 
-use super::door::Doors;
-use super::host::ByHost;
+use super::host::HostMap;
+use super::listener_table::ListenerIds;
 use super::table::by_host;
-use super::{Attachment, Door, HeaderMatch, McpPlace, Rule, ValueMatch};
+use super::{Attachment, HeaderMatch, ListenerId, McpEndpoint, Rule, ValueMatch};
 
 /// All HTTPRoutes.
 #[derive(Debug, Default)]
 pub struct HttpTable {
-    hosts: ByHost<Vec<Entry>>,
+    hosts: HostMap<Vec<Entry>>,
     is_empty: bool,
 }
 
@@ -27,7 +27,7 @@ pub struct HttpRule {
     /// The part shared with model rules. It has one candidate for each backend, in order.
     pub rule: Arc<Rule>,
     /// The header changes of each candidate, in addition to the rule's.
-    pub of_candidates: Vec<HttpChanges>,
+    pub candidate_changes: Vec<HttpChanges>,
     /// The header changes for all candidates.
     pub changes: HttpChanges,
     /// Replaces the client's Host header.
@@ -37,9 +37,9 @@ pub struct HttpRule {
     /// Responds with a redirect instead of proxying.
     pub redirect: Option<Redirect>,
     /// The total weight of invalid backends. Their share of the requests fails, as Gateway API requires.
-    pub lost: u32,
+    pub invalid_weight: u32,
     /// Set if the rule serves an MCPRoute endpoint instead of proxying.
-    pub mcp: Option<McpPlace>,
+    pub mcp: Option<McpEndpoint>,
 }
 
 /// Changes to request and response headers.
@@ -66,7 +66,7 @@ pub struct HeaderChanges {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PathChange {
     /// Replaces the full path.
-    Whole(String),
+    Full(String),
     /// Replaces the matched prefix.
     Prefix(String),
 }
@@ -88,9 +88,9 @@ pub struct Redirect {
 
 /// The parts of a request that HTTPRoutes match on.
 #[derive(Clone, Copy, Debug)]
-pub struct HttpAsked<'a> {
+pub struct HttpMatchInput<'a> {
     /// The listener that accepted the request.
-    pub door: Door,
+    pub listener_id: ListenerId,
     /// The host, in lowercase and without a port.
     pub host: &'a str,
     /// The request method.
@@ -105,13 +105,13 @@ pub struct HttpAsked<'a> {
 
 /// The result of a successful lookup.
 #[derive(Clone, Debug)]
-pub struct HttpFound {
+pub struct MatchedHttpRule {
     /// The matching rule.
     pub rule: Arc<HttpRule>,
     /// The length of the matched path prefix, in bytes.
     pub prefix: usize,
     /// The specificity of the route's hostname. See `RouteTable::host_specificity`.
-    pub nearness: usize,
+    pub host_specificity: usize,
 }
 
 /// One match of one rule.
@@ -134,7 +134,7 @@ pub(crate) enum PathCondition {
 
 #[derive(Clone, Debug)]
 struct Entry {
-    doors: Arc<[Door]>,
+    listener_ids: Arc<[ListenerId]>,
     matches: Arc<HttpMatch>,
     rule: Arc<HttpRule>,
 }
@@ -145,12 +145,12 @@ pub(crate) type NewHttpEntry = (HttpMatch, Arc<HttpRule>, Arc<[Attachment]>);
 impl HttpTable {
     pub(crate) fn new(mut entries: Vec<NewHttpEntry>) -> Self {
         entries.sort_by_key(|(matches, ..)| Reverse(matches.rank()));
-        let mut table = Self { hosts: ByHost::default(), is_empty: entries.is_empty() };
+        let mut table = Self { hosts: HostMap::default(), is_empty: entries.is_empty() };
         for (matches, rule, attachments) in entries {
             let matches = Arc::new(matches);
-            for (host, doors) in by_host(&attachments) {
+            for (host, listener_ids) in by_host(&attachments) {
                 let (matches, rule) = (Arc::clone(&matches), Arc::clone(&rule));
-                table.hosts.entry(host).push(Entry { doors, matches, rule });
+                table.hosts.entry(host).push(Entry { listener_ids, matches, rule });
             }
         }
         table
@@ -162,12 +162,13 @@ impl HttpTable {
     }
 
     /// Returns the rule that matches a request. Authenticate the client before using the rule.
-    pub fn find(&self, asked: &HttpAsked<'_>) -> Option<HttpFound> {
-        for (nearness, entries) in self.hosts.near(asked.host) {
-            let mut here = entries.iter().filter(|entry| entry.doors.contains(&asked.door));
-            let found = here.find_map(|entry| Some((entry, entry.matches.holds(asked)?)));
+    pub fn find(&self, request: &HttpMatchInput<'_>) -> Option<MatchedHttpRule> {
+        for (host_specificity, entries) in self.hosts.matching(request.host) {
+            let mut attached =
+                entries.iter().filter(|entry| entry.listener_ids.contains(&request.listener_id));
+            let found = attached.find_map(|entry| Some((entry, entry.matches.match_request(request)?)));
             if let Some((entry, prefix)) = found {
-                return Some(HttpFound { rule: Arc::clone(&entry.rule), prefix, nearness });
+                return Some(MatchedHttpRule { rule: Arc::clone(&entry.rule), prefix, host_specificity });
             }
         }
         None
@@ -175,8 +176,8 @@ impl HttpTable {
 
     /// Formats each match in order of precedence, for [`super::describe`].
     pub(super) fn lines(&self) -> Vec<String> {
-        let line = |host: &str, Entry { doors, matches, rule }: &Entry| {
-            format!("{host}: {matches} at {} -> rule {}, proxied", Doors(doors), rule.rule.index)
+        let line = |host: &str, Entry { listener_ids, matches, rule }: &Entry| {
+            format!("{host}: {matches} at {} -> rule {}, proxied", ListenerIds(listener_ids), rule.rule.index)
         };
         let hosts = self.hosts.patterns().into_iter();
         hosts.flat_map(|(host, all)| all.iter().map(|entry| line(&host, entry)).collect::<Vec<_>>()).collect()
@@ -185,7 +186,7 @@ impl HttpTable {
 
 impl HttpMatch {
     /// Returns a match for all requests.
-    pub(crate) fn everything() -> Self {
+    pub(crate) fn match_all() -> Self {
         let path = PathCondition::Prefix(String::new());
         Self { path, method: None, headers: Vec::new(), query: Vec::new() }
     }
@@ -200,15 +201,17 @@ impl HttpMatch {
     }
 
     /// Returns the length of the matched path prefix, or `None` if the request does not match.
-    fn holds(&self, asked: &HttpAsked<'_>) -> Option<usize> {
-        let prefix = self.path.holds(asked.path)?;
-        let method = self.method.as_ref().is_none_or(|method| method == asked.method);
-        let headers = || self.headers.iter().all(|header| header.holds("", asked.headers));
+    fn match_request(&self, request: &HttpMatchInput<'_>) -> Option<usize> {
+        let prefix = self.path.match_path(request.path)?;
+        let method = self.method.as_ref().is_none_or(|method| method == request.method);
+        let headers = || self.headers.iter().all(|header| header.matches("", request.headers));
         let query = || {
-            self.query.iter().all(|(name, wanted)| {
+            self.query.iter().all(|(name, expected)| {
                 // Gateway API: if a parameter is repeated, only its first value is matched.
-                let mut pairs = form_urlencoded::parse(asked.query.as_bytes());
-                pairs.find(|(key, _)| key == name).is_some_and(|(_, value)| wanted.fits(value.as_bytes()))
+                let mut pairs = form_urlencoded::parse(request.query.as_bytes());
+                pairs
+                    .find(|(key, _)| key == name)
+                    .is_some_and(|(_, value)| expected.matches(value.as_bytes()))
             })
         };
         (method && headers() && query()).then_some(prefix)
@@ -216,7 +219,7 @@ impl HttpMatch {
 }
 
 impl PathCondition {
-    fn holds(&self, path: &str) -> Option<usize> {
+    fn match_path(&self, path: &str) -> Option<usize> {
         match self {
             Self::Exact(exact) => (exact == path).then_some(path.len()),
             Self::Pattern(pattern) => pattern.is_match(path).then_some(0),
@@ -232,7 +235,7 @@ impl PathChange {
     /// Rewrites `path`, of which the first `prefix` bytes were matched.
     pub fn apply(&self, path: &str, prefix: usize) -> String {
         match self {
-            Self::Whole(whole) => whole.clone(),
+            Self::Full(full) => full.clone(),
             Self::Prefix(new) => {
                 let rest = path.get(prefix..).unwrap_or_default().trim_start_matches('/');
                 let new = new.trim_end_matches('/');

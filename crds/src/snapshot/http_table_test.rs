@@ -18,18 +18,18 @@ fn rule(index: usize) -> Arc<HttpRule> {
         attempt_timeout: None,
         stream_idle_timeout: None,
         tags: crate::Tags::default(),
-        trying: crate::Trying::default(),
+        retry_policy: crate::RetryPolicy::default(),
         costs: Vec::new(),
         index,
     };
     Arc::new(HttpRule {
         rule: Arc::new(rule),
-        of_candidates: Vec::new(),
+        candidate_changes: Vec::new(),
         changes: HttpChanges::default(),
         host: None,
         path: None,
         redirect: None,
-        lost: 0,
+        invalid_weight: 0,
         mcp: None,
     })
 }
@@ -63,7 +63,7 @@ fn the_nearest_rule_takes_a_request() {
     let entries = entries
         .into_iter()
         .enumerate()
-        .map(|(index, (host, matches))| (matches, rule(index), [Attachment { host, door: 0 }].into()));
+        .map(|(index, (host, matches))| (matches, rule(index), [Attachment { host, listener_id: 0 }].into()));
     let table = HttpTable::new(entries.collect());
     #[rustfmt::skip]
     let rows = [
@@ -86,11 +86,11 @@ fn the_nearest_rule_takes_a_request() {
     for (host, method, path, query, name, want, prefix, why) in rows {
         let method = method.parse().unwrap();
         let headers = HeaderMap::from_iter([(name.parse().unwrap(), HeaderValue::from_static("1"))]);
-        let asked = HttpAsked { host, door: 0, method: &method, path, query, headers: &headers };
+        let asked = HttpMatchInput { host, listener_id: 0, method: &method, path, query, headers: &headers };
         let found = table.find(&asked);
         assert_eq!(found.as_ref().map(|found| found.rule.rule.index), want, "{why}");
         assert_eq!(found.map(|found| found.prefix), Some(prefix), "{why}");
-        assert!(table.find(&HttpAsked { door: 1, ..asked }).is_none(), "another listener");
+        assert!(table.find(&HttpMatchInput { listener_id: 1, ..asked }).is_none(), "another listener");
     }
 }
 
@@ -107,7 +107,7 @@ fn paths_are_replaced_as_gateway_api_has_it() {
         ("/foo/bar", 4, prefix("/"),     "/bar"),
         ("/foo",     4, prefix("/"),     "/"),
         ("/foo/bar", 0, prefix("/a"),    "/a/foo/bar"),
-        ("/foo/bar", 4, PathChange::Whole("/new".to_owned()), "/new"),
+        ("/foo/bar", 4, PathChange::Full("/new".to_owned()), "/new"),
     ];
     for (path, matched, change, want) in rows {
         assert_eq!(change.apply(path, matched), want, "{path} {change:?}");

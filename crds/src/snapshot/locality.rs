@@ -29,7 +29,7 @@ pub enum Distance {
 
 impl Locality {
     /// Fills empty fields from the well-known topology labels.
-    pub(crate) fn or_labelled(self, labels: &BTreeMap<String, String>) -> Self {
+    pub(crate) fn or_from_labels(self, labels: &BTreeMap<String, String>) -> Self {
         let or = |own: String, label| labels.get(label).filter(|_| own.is_empty()).cloned().unwrap_or(own);
         Self { region: or(self.region, REGION), zone: or(self.zone, ZONE) }
     }

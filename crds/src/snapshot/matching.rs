@@ -21,16 +21,16 @@ pub(crate) enum ValueMatch {
 }
 
 /// The max size of a compiled regular expression, so that a manifest cannot exhaust the gateway's memory.
-const PATTERN_BYTES: usize = 1 << 18;
+const MAX_REGEX_BYTES: usize = 1 << 18;
 
 impl HeaderMatch {
     /// Whether any value of the header matches. The model header is matched against `model`, never against a client's
     /// header.
-    pub(crate) fn holds(&self, model: &str, headers: &HeaderMap) -> bool {
+    pub(crate) fn matches(&self, model: &str, headers: &HeaderMap) -> bool {
         if self.name == super::MODEL_HEADER {
-            return self.value.fits(model.as_bytes());
+            return self.value.matches(model.as_bytes());
         }
-        headers.get_all(&self.name).iter().any(|value| self.value.fits(value.as_bytes()))
+        headers.get_all(&self.name).iter().any(|value| self.value.matches(value.as_bytes()))
     }
 }
 
@@ -45,7 +45,7 @@ impl ValueMatch {
         // Validate the pattern on its own first: `a)(b` would become valid inside the group.
         let build = |text: &str| {
             regex::RegexBuilder::new(text)
-                .size_limit(PATTERN_BYTES)
+                .size_limit(MAX_REGEX_BYTES)
                 .nest_limit(32)
                 .build()
                 .map_err(|error| error.to_string().lines().last().unwrap_or_default().to_owned())
@@ -62,7 +62,7 @@ impl ValueMatch {
         }
     }
 
-    pub(super) fn fits(&self, value: &[u8]) -> bool {
+    pub(super) fn matches(&self, value: &[u8]) -> bool {
         match self {
             Self::Exact(exact) => exact.as_bytes() == value,
             Self::Pattern(pattern) => std::str::from_utf8(value).is_ok_and(|value| pattern.is_match(value)),
@@ -111,7 +111,7 @@ mod tests {
         ];
         for (name, value, want) in rows {
             let matcher = HeaderMatch { name: name.parse().unwrap(), value };
-            assert_eq!(matcher.holds("m", &headers), want, "{matcher:?}");
+            assert_eq!(matcher.matches("m", &headers), want, "{matcher:?}");
         }
     }
 

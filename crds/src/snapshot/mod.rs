@@ -6,16 +6,16 @@ mod backend;
 mod clouds;
 mod cost;
 mod describe;
-mod door;
 mod egress;
 mod host;
 mod http_table;
+mod listener_table;
 mod locality;
 mod matching;
 mod mcp;
 mod model_override;
 mod quota;
-mod referred;
+mod references;
 mod specificity;
 mod table;
 pub(crate) mod tags;
@@ -30,44 +30,44 @@ use rustls::sign::CertifiedKey;
 use tollgate_api::edit::BodyEdits;
 
 pub use backend::{
-    ApiKey, Backend, BetaFilter, Credential, CredentialKind, CredentialOverride, Endpoint, Picker, Picking,
-    Roots, Sensitive, UpstreamTls, WhenSilent,
+    ApiKey, Backend, BetaFilter, Credential, CredentialKind, CredentialOverride, Endpoint, LoadBalancing,
+    Picker, PickerFailureMode, Roots, Sensitive, UpstreamTls,
 };
 pub use clouds::{
-    Aws, AwsFederation, AwsKeys, AwsSource, AzureApp, AzureProof, Google, GoogleAccount, GoogleFederation,
-    OidcClient, ServiceAccount,
+    Aws, AwsFederation, AwsKeys, AwsSource, AzureApp, AzureAppCredential, Google, GoogleAccount,
+    GoogleFederation, OidcClient, ServiceAccount,
 };
-pub use cost::{Cost, CostFacts};
-pub use door::{Door, DoorTable, Entrance};
-pub use egress::{Egress, Login, Proxy};
+pub use cost::{Cost, CostInputs};
+pub use egress::{Egress, Proxy, ProxyCredentials};
 pub use host::HostPattern;
 pub use http_table::{
-    HeaderChanges, HttpAsked, HttpChanges, HttpFound, HttpRule, HttpTable, PathChange, Redirect,
+    HeaderChanges, HttpChanges, HttpMatchInput, HttpRule, HttpTable, MatchedHttpRule, PathChange, Redirect,
 };
+pub use listener_table::{InboundPort, ListenerId, ListenerTable};
 pub use locality::{Distance, Locality};
 pub use mcp::{
-    Actor, McpAsked, McpCaller, McpKey, McpKeyPlace, McpPlace, McpRoute, McpServer, NameFilter, Permissions,
-    TokenExchange, Verdict,
+    Actor, McpCaller, McpEndpoint, McpKey, McpKeyLocation, McpOperation, McpRoute, McpServer, NameFilter,
+    Permissions, TokenExchange, Verdict,
 };
 pub use model_override::ModelOverride;
 pub use quota::{
-    Access, Allowed, ApiKeyAccess, Barred, BudgetTable, ClaimHeader, Consumer, ConsumerTable, Cors, Holder,
-    Holding, Issuer, IssuerTable, Jwks, JwtAccess, KeptBudget, KeyRefused, KeySource, Price, PriceTable,
-    Quota, RequestFacts,
+    Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, ClaimHeader, CompiledBudget, Consumer,
+    ConsumerTable, Cors, Forbidden, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource,
+    Price, PriceTable, Quota, ReservationMode,
 };
-pub use referred::Referred;
+pub use references::ReferenceSet;
 pub use table::RouteTable;
 pub use tags::Tags;
 
 pub(crate) use cost::{Expression, MAX_EXPRESSION_BYTES, Measure};
 pub(crate) use http_table::{HttpMatch, NewHttpEntry, PathCondition};
 pub(crate) use matching::{HeaderMatch, ValueMatch};
-pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, Names};
+pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, NameList};
 pub(crate) use quota::{
-    BudgetBuilder, Condition, ConsumerBuilder, Digest, Lacking, Network, OtherPrice, PathMatch, PriceFor,
-    PriceRow, Taken,
+    BudgetBuilder, Condition, ConsumerBuilder, Digest, DuplicateCredential, MissingDimension, Network,
+    PathMatch, PriceOverride, PriceRow, PriceScope,
 };
-pub(crate) use referred::selects;
+pub(crate) use references::labels_match;
 pub(crate) use specificity::MatchSyntax;
 pub(crate) use table::{Attachment, Listing, NewEntry, TableBuilder};
 
@@ -80,7 +80,7 @@ pub struct Snapshot {
     /// The listeners of all Gateways, oldest Gateway first.
     pub listeners: Vec<Listener>,
     /// An index of the listeners by port and host.
-    pub doors: DoorTable,
+    pub listener_table: ListenerTable,
     /// The distinct backends of all rules, sorted by name.
     pub backends: Vec<Arc<Backend>>,
     /// The rules for model requests.
@@ -90,7 +90,7 @@ pub struct Snapshot {
     /// Consumers, token issuers, budgets and prices.
     pub quota: Quota,
     /// The Secrets, ConfigMaps and Services that the configuration references, including missing ones.
-    pub referred: Referred,
+    pub references: ReferenceSet,
 }
 
 /// A namespace and a name, formatted as `namespace/name`.
@@ -120,7 +120,7 @@ pub struct Listener {
     /// The HTTP CONNECT proxy for the Gateway's upstream traffic.
     pub forward_proxy: Option<Proxy>,
     /// The max size of a request body. If `None`, the node's setting applies.
-    pub body_bytes: Option<u64>,
+    pub max_body_bytes: Option<u64>,
 }
 
 /// The protocol of a listener.
@@ -156,7 +156,7 @@ pub struct Rule {
     /// The max time without data from the upstream.
     pub stream_idle_timeout: Option<Duration>,
     /// The retry settings.
-    pub trying: Trying,
+    pub retry_policy: RetryPolicy,
     /// The costs to calculate for a completed request.
     pub costs: Vec<Cost>,
     /// The tags for the rule's ledger rows.
@@ -167,7 +167,7 @@ pub struct Rule {
 
 /// The retry settings of a rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Trying {
+pub struct RetryPolicy {
     /// The max number of attempts after the first. If `None`, the gateway's default applies.
     pub retries: Option<u32>,
     /// Response statuses to retry, in addition to those that are always retried.

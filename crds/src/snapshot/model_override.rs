@@ -43,7 +43,7 @@ impl ModelOverride {
         if let Some(name) = self.fixed() {
             return Cow::Borrowed(name);
         }
-        let captures = match self.matches.iter().find(|value| value.fits(requested.as_bytes())) {
+        let captures = match self.matches.iter().find(|value| value.matches(requested.as_bytes())) {
             Some(ValueMatch::Pattern(pattern)) => pattern.captures(requested),
             Some(ValueMatch::Exact(_)) | None => None,
         };

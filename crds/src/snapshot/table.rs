@@ -16,22 +16,22 @@ use std::sync::Arc;
 use http::HeaderMap;
 use tollgate_api::models::ListedModel;
 
-use super::door::Doors;
-use super::host::ByHost;
+use super::host::HostMap;
+use super::listener_table::ListenerIds;
 use super::specificity::{MatchSyntax, Specificity};
-use super::{Access, Door, HeaderMatch, HostPattern, MODEL_HEADER, Rule, ValueMatch};
+use super::{Access, HeaderMatch, HostPattern, ListenerId, MODEL_HEADER, Rule, ValueMatch};
 
 /// The compiled routes, indexed so that a lookup does not scan all of them.
 #[derive(Debug, Default)]
 pub struct RouteTable {
-    hosts: ByHost<HostTable>,
+    hosts: HostMap<HostTable>,
     /// The distinct authentication requirements of each listener's rules. `None` stands for rules without any.
-    guards: HashMap<Door, Vec<Option<Arc<Access>>>>,
+    auth_requirements: HashMap<ListenerId, Vec<Option<Arc<Access>>>>,
     rules: Vec<Arc<Rule>>,
     /// The models of rejected routes. See `TableBuilder::block_models`.
-    withheld: Vec<(Specificity, ValueMatch)>,
+    blocked_models: Vec<(Specificity, ValueMatch)>,
     #[cfg(test)]
-    pub(crate) looked_at: std::sync::atomic::AtomicUsize,
+    pub(crate) checked_count: std::sync::atomic::AtomicUsize,
 }
 
 /// The entries of one host pattern. Each list is sorted by rank.
@@ -39,7 +39,7 @@ pub struct RouteTable {
 struct HostTable {
     by_model: HashMap<String, Vec<Entry>>,
     other: Vec<Entry>,
-    listed: Vec<Listed>,
+    listed: Vec<ModelListEntry>,
 }
 
 /// One match of one rule. An exact model is the index key, and is not repeated in `headers`.
@@ -47,23 +47,23 @@ struct HostTable {
 struct Entry {
     rank: usize,
     specificity: Option<Specificity>,
-    doors: Arc<[Door]>,
+    listener_ids: Arc<[ListenerId]>,
     headers: Arc<[HeaderMatch]>,
     rule: Arc<Rule>,
 }
 
 /// An entry of the model list, and the listeners that serve it.
 #[derive(Clone, Debug)]
-struct Listed {
+struct ModelListEntry {
     model: ListedModel,
-    doors: Arc<[Door]>,
+    listener_ids: Arc<[ListenerId]>,
 }
 
 /// A listener that a route is attached to, and the hosts that both serve.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Attachment {
     pub(crate) host: Option<HostPattern>,
-    pub(crate) door: Door,
+    pub(crate) listener_id: ListenerId,
 }
 
 /// The attributes of a rule's models in the model list.
@@ -88,7 +88,7 @@ pub(crate) struct NewEntry {
 #[derive(Debug, Default)]
 pub(crate) struct TableBuilder {
     entries: Vec<NewEntry>,
-    withheld: Vec<(Specificity, ValueMatch)>,
+    blocked_models: Vec<(Specificity, ValueMatch)>,
     rules: Vec<Arc<Rule>>,
 }
 
@@ -100,27 +100,33 @@ impl RouteTable {
     ///
     /// More specific hosts are tried first. Within a host, Gateway API's precedence applies: most header matches,
     /// oldest route, route name, rule order. If a rule uses `models`, a more specific model name overrides that order.
-    pub fn find(&self, door: Door, host: &str, model: &str, headers: &HeaderMap) -> Option<&Arc<Rule>> {
-        self.find_guarded(door, host, model, headers).filter(|rule| rule.access.is_none())
-    }
-
-    /// Like [`Self::find`], but includes rules that require authentication. The caller must enforce the rule's
-    /// `access`.
-    pub fn find_guarded(
+    pub fn find(
         &self,
-        door: Door,
+        listener_id: ListenerId,
         host: &str,
         model: &str,
         headers: &HeaderMap,
     ) -> Option<&Arc<Rule>> {
-        for (_, table) in self.hosts.near(host) {
+        self.find_including_protected(listener_id, host, model, headers).filter(|rule| rule.access.is_none())
+    }
+
+    /// Like [`Self::find`], but includes rules that require authentication. The caller must enforce the rule's
+    /// `access`.
+    pub fn find_including_protected(
+        &self,
+        listener_id: ListenerId,
+        host: &str,
+        model: &str,
+        headers: &HeaderMap,
+    ) -> Option<&Arc<Rule>> {
+        for (_, table) in self.hosts.matching(host) {
             let with_model = table.by_model.get(model).map_or(&[][..], Vec::as_slice);
             let mut best: Option<&Entry> = None;
             for entry in merge(with_model, &table.other) {
                 #[cfg(test)]
-                self.looked_at.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+                self.checked_count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                 let is_better = best.is_none_or(|best| entry.overrides(best));
-                if is_better && entry.doors.contains(&door) && entry.holds(model, headers) {
+                if is_better && entry.listener_ids.contains(&listener_id) && entry.matches(model, headers) {
                     best = Some(entry);
                     if entry.specificity.is_none_or(Specificity::is_exact) {
                         break;
@@ -128,38 +134,41 @@ impl RouteTable {
                 }
             }
             if let Some(best) = best {
-                let is_withheld = self.withheld.iter().any(|(specificity, name)| {
+                let is_blocked = self.blocked_models.iter().any(|(specificity, name)| {
                     best.specificity.is_some_and(|best| specificity.overrides(best))
-                        && name.fits(model.as_bytes())
+                        && name.matches(model.as_bytes())
                 });
-                return (!is_withheld).then_some(&best.rule);
+                return (!is_blocked).then_some(&best.rule);
             }
         }
         None
     }
 
     /// Returns the distinct models of this host for the model list, in order of precedence.
-    pub fn models(&self, door: Door, host: &str) -> Vec<ListedModel> {
+    pub fn models(&self, listener_id: ListenerId, host: &str) -> Vec<ListedModel> {
         let mut seen = HashSet::new();
-        let listed = self.hosts.near(host).flat_map(|(_, table)| &table.listed);
+        let listed = self.hosts.matching(host).flat_map(|(_, table)| &table.listed);
         listed
-            .filter(|listed| listed.doors.contains(&door) && seen.insert(listed.model.id.as_str()))
+            .filter(|listed| {
+                listed.listener_ids.contains(&listener_id) && seen.insert(listed.model.id.as_str())
+            })
             .map(|listed| listed.model.clone())
             .collect()
     }
 
     /// Returns the specificity of the best hostname under which a route serves `host`, or `None` if no route does. An
     /// exact name ranks above any wildcard, and a wildcard ranks above no hostname.
-    pub fn nearness(&self, door: Door, host: &str) -> Option<usize> {
-        let serves = |entries: &[Entry]| entries.iter().any(|entry| entry.doors.contains(&door));
+    pub fn host_specificity(&self, listener_id: ListenerId, host: &str) -> Option<usize> {
+        let serves =
+            |entries: &[Entry]| entries.iter().any(|entry| entry.listener_ids.contains(&listener_id));
         let is_served =
             |table: &HostTable| serves(&table.other) || table.by_model.values().any(|all| serves(all));
-        self.hosts.near(host).find(|(_, table)| is_served(table)).map(|(nearness, _)| nearness)
+        self.hosts.matching(host).find(|(_, table)| is_served(table)).map(|(specificity, _)| specificity)
     }
 
     /// Returns the distinct authentication requirements of a listener's rules. `None` stands for rules without any.
-    pub fn guards(&self, door: Door) -> &[Option<Arc<Access>>] {
-        self.guards.get(&door).map_or(&[], Vec::as_slice)
+    pub fn auth_requirements(&self, listener_id: ListenerId) -> &[Option<Arc<Access>>] {
+        self.auth_requirements.get(&listener_id).map_or(&[], Vec::as_slice)
     }
 
     /// Returns all rules, by index.
@@ -182,10 +191,14 @@ impl HostTable {
         let mut all: Vec<_> = with_model.chain(other).collect();
         all.sort_by_key(|(rank, ..)| *rank);
         all.into_iter()
-            .map(|(_, what, entry)| {
+            .map(|(_, label, entry)| {
                 let headers: Vec<String> = entry.headers.iter().map(|header| format!(" {header}")).collect();
                 let headers = headers.concat();
-                format!("{what}{headers} at {} -> rule {}", Doors(&entry.doors), entry.rule.index)
+                format!(
+                    "{label}{headers} at {} -> rule {}",
+                    ListenerIds(&entry.listener_ids),
+                    entry.rule.index
+                )
             })
             .collect()
     }
@@ -196,8 +209,8 @@ impl Entry {
         self.specificity.zip(earlier.specificity).is_some_and(|(own, earlier)| own.overrides(earlier))
     }
 
-    fn holds(&self, model: &str, headers: &HeaderMap) -> bool {
-        self.headers.iter().all(|header| header.holds(model, headers))
+    fn matches(&self, model: &str, headers: &HeaderMap) -> bool {
+        self.headers.iter().all(|header| header.matches(model, headers))
     }
 }
 
@@ -233,10 +246,10 @@ impl TableBuilder {
 
     /// Stops broader rules from serving the models of rejected routes: a typo must not send private prompts to a public
     /// provider.
-    pub(crate) fn withhold(&mut self, models: impl Iterator<Item = HeaderMatch>) {
+    pub(crate) fn block_models(&mut self, models: impl Iterator<Item = HeaderMatch>) {
         for model in models {
             let specificity = Specificity::of(std::slice::from_ref(&model), MatchSyntax::Models);
-            self.withheld.extend(specificity.zip(Some(model.value)));
+            self.blocked_models.extend(specificity.zip(Some(model.value)));
         }
     }
 
@@ -247,7 +260,8 @@ impl TableBuilder {
             let is_any = Specificity::of(&entry.headers, entry.syntax).is_some_and(Specificity::is_any_model);
             (std::cmp::Reverse(entry.headers.len()), is_any)
         });
-        let mut table = RouteTable { rules: self.rules, withheld: self.withheld, ..RouteTable::default() };
+        let mut table =
+            RouteTable { rules: self.rules, blocked_models: self.blocked_models, ..RouteTable::default() };
         for (rank, entry) in self.entries.into_iter().enumerate() {
             insert(&mut table, rank, entry);
         }
@@ -265,32 +279,35 @@ fn insert(table: &mut RouteTable, rank: usize, entry: NewEntry) {
     });
     let headers: Arc<[HeaderMatch]> = headers.into();
     let access = &entry.rule.access;
-    for Attachment { door, .. } in entry.attachments.iter() {
-        let guards = table.guards.entry(*door).or_default();
-        if !guards.iter().any(|other| other.as_ref().map(Arc::as_ptr) == access.as_ref().map(Arc::as_ptr)) {
-            guards.push(access.clone());
+    for Attachment { listener_id, .. } in entry.attachments.iter() {
+        let requirements = table.auth_requirements.entry(*listener_id).or_default();
+        if !requirements
+            .iter()
+            .any(|other| other.as_ref().map(Arc::as_ptr) == access.as_ref().map(Arc::as_ptr))
+        {
+            requirements.push(access.clone());
         }
     }
-    for (host, doors) in by_host(&entry.attachments) {
-        let of_host = table.hosts.entry(host);
+    for (host, listener_ids) in by_host(&entry.attachments) {
+        let host_table = table.hosts.entry(host);
         if let (Some(model), Some(listing)) = (&model, &entry.listing) {
-            of_host.listed.push(Listed {
+            host_table.listed.push(ModelListEntry {
                 model: ListedModel {
                     id: model.clone(),
                     owned_by: listing.owned_by.clone(),
                     created_at_s: listing.created_at_s,
                 },
-                doors: Arc::clone(&doors),
+                listener_ids: Arc::clone(&listener_ids),
             });
         }
         let entries = match &model {
-            Some(model) => of_host.by_model.entry(model.clone()).or_default(),
-            None => &mut of_host.other,
+            Some(model) => host_table.by_model.entry(model.clone()).or_default(),
+            None => &mut host_table.other,
         };
         entries.push(Entry {
             rank,
             specificity,
-            doors,
+            listener_ids,
             headers: Arc::clone(&headers),
             rule: Arc::clone(&entry.rule),
         });
@@ -298,12 +315,12 @@ fn insert(table: &mut RouteTable, rank: usize, entry: NewEntry) {
 }
 
 /// Groups a route's listeners by host.
-pub(super) fn by_host(attachments: &[Attachment]) -> BTreeMap<Option<&HostPattern>, Arc<[Door]>> {
-    let mut doors: BTreeMap<Option<&HostPattern>, Vec<Door>> = BTreeMap::new();
-    for Attachment { host, door } in attachments {
-        doors.entry(host.as_ref()).or_default().push(*door);
+pub(super) fn by_host(attachments: &[Attachment]) -> BTreeMap<Option<&HostPattern>, Arc<[ListenerId]>> {
+    let mut listener_ids: BTreeMap<Option<&HostPattern>, Vec<ListenerId>> = BTreeMap::new();
+    for Attachment { host, listener_id } in attachments {
+        listener_ids.entry(host.as_ref()).or_default().push(*listener_id);
     }
-    doors.into_iter().map(|(host, doors)| (host, doors.into())).collect()
+    listener_ids.into_iter().map(|(host, listener_ids)| (host, listener_ids.into())).collect()
 }
 
 impl HeaderMatch {

@@ -8,7 +8,7 @@ use super::*;
 use crate::snapshot::ResourceName;
 
 /// A rule for the hosts (`-` is any), at a listener, with conditions `name=value` or `name~pattern`.
-fn add(table: &mut TableBuilder, name: &str, (host, door): (&str, Door), conditions: &[&str]) {
+fn add(table: &mut TableBuilder, name: &str, (host, door): (&str, ListenerId), conditions: &[&str]) {
     let rule = Arc::new(Rule {
         models: Vec::new(),
         any_model: true,
@@ -21,7 +21,7 @@ fn add(table: &mut TableBuilder, name: &str, (host, door): (&str, Door), conditi
         attempt_timeout: None,
         stream_idle_timeout: None,
         tags: crate::Tags::default(),
-        trying: crate::Trying::default(),
+        retry_policy: crate::RetryPolicy::default(),
         costs: Vec::new(),
         index: table.next_index(),
     });
@@ -43,7 +43,7 @@ fn add(table: &mut TableBuilder, name: &str, (host, door): (&str, Door), conditi
         rule,
         headers,
         syntax: MatchSyntax::Headers,
-        attachments: [Attachment { host, door }].into(),
+        attachments: [Attachment { host, listener_id: door }].into(),
         listing: Some(Listing { owned_by: name.to_owned(), created_at_s: 1 }),
     });
 }
@@ -123,9 +123,9 @@ fn a_lookup_among_20_000_routes_looks_at_few() {
     for (host, model, want) in [("h2.example.com", "m19999", "rest"), ("h0.example.com", "m19999", "r19999")]
     {
         // 19,999 is 0 modulo 7.
-        table.looked_at.store(0, Ordering::Relaxed);
+        table.checked_count.store(0, Ordering::Relaxed);
         let got = table.find(0, host, model, &headers).unwrap();
         assert_eq!(got.route.name, want);
-        assert_eq!(table.looked_at.load(Ordering::Relaxed), 1);
+        assert_eq!(table.checked_count.load(Ordering::Relaxed), 1);
     }
 }

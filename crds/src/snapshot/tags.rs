@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use http::{HeaderMap, HeaderName};
 
 /// Longer values are truncated to this length.
-pub(crate) const MOST_VALUE_BYTES: usize = 64;
+pub(crate) const MAX_VALUE_BYTES: usize = 64;
 
 /// A route's tags, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,21 +21,24 @@ pub(crate) struct Tag {
 
 impl Tags {
     /// Whether any tag depends on a request header.
-    pub fn look_at_headers(&self) -> bool {
+    pub fn uses_headers(&self) -> bool {
         self.0.values().any(|tag| tag.header.is_some())
     }
 
     /// Returns a request's tags as a JSON object, or an empty string if it has none. Characters that would need
     /// escaping become `_`.
-    pub fn of(&self, headers: &HeaderMap) -> String {
+    pub fn to_json(&self, headers: &HeaderMap) -> String {
         let mut text = String::new();
         for (name, Tag { header, value }) in &self.0 {
-            let sent = header.as_ref().and_then(|name| headers.get(name)).filter(|sent| !sent.is_empty());
-            let sent = sent.map(|sent| String::from_utf8_lossy(sent.as_bytes()));
-            let Some(value) = sent.as_deref().or(value.as_deref()) else { continue };
+            let from_header = header
+                .as_ref()
+                .and_then(|name| headers.get(name))
+                .filter(|from_header| !from_header.is_empty());
+            let from_header = from_header.map(|from_header| String::from_utf8_lossy(from_header.as_bytes()));
+            let Some(value) = from_header.as_deref().or(value.as_deref()) else { continue };
             text.extend([if text.is_empty() { "{\"" } else { ",\"" }, name, "\":\""]);
-            let letters = value[..value.floor_char_boundary(MOST_VALUE_BYTES)].chars();
-            text.extend(letters.map(|one| if one.is_control() || "\"\\".contains(one) { '_' } else { one }));
+            let chars = value[..value.floor_char_boundary(MAX_VALUE_BYTES)].chars();
+            text.extend(chars.map(|c| if c.is_control() || "\"\\".contains(c) { '_' } else { c }));
             text.push('"');
         }
         if !text.is_empty() {

@@ -5,11 +5,11 @@ use std::process::ExitCode;
 use tollgate_jepsen::raft_sim::campaign::{Campaign, USAGE};
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    match Campaign::read(&words, std::env::var("SEED").ok().as_deref()) {
-        Ok(campaign) => campaign.print(),
-        Err(problem) => {
-            eprintln!("{problem}\n{USAGE}");
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    match Campaign::parse(&args, std::env::var("SEED").ok().as_deref()) {
+        Ok(campaign) => campaign.run_and_print(),
+        Err(error) => {
+            eprintln!("{error}\n{USAGE}");
             ExitCode::from(2)
         }
     }

@@ -3,6 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    tollgate_jepsen::real::campaign::main(&words)
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    tollgate_jepsen::real::campaign::main(&args)
 }

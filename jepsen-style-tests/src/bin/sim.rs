@@ -3,14 +3,14 @@
 
 use std::process::ExitCode;
 
-use tollgate_jepsen::sim::campaign::{self, Wish};
+use tollgate_jepsen::sim::campaign::{self, Options};
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    match Wish::read(&words, std::env::var("SEED").ok().as_deref()) {
-        Ok(wish) => campaign::grant(&wish),
-        Err(problem) => {
-            eprintln!("{problem}\n{}", campaign::USAGE);
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    match Options::parse(&args, std::env::var("SEED").ok().as_deref()) {
+        Ok(options) => campaign::run_and_print(&options),
+        Err(error) => {
+            eprintln!("{error}\n{}", campaign::USAGE);
             ExitCode::from(2)
         }
     }

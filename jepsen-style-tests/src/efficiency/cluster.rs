@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_ratelimit::Ledger;
 use tollgate_ratelimit::budget::{Budget, BudgetId, Enforcement, OnExhausted};
-use tollgate_ratelimit::cover::{Cover, Dimension};
 use tollgate_ratelimit::ledger::command::{Batch, Command, Item, Keep, LeaseId, NodeId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{Answer, Applied, ItemAnswer, Nudge, Outcome};
+use tollgate_ratelimit::ledger::outcome::{Applied, BatchResponse, ItemResponse, LeaseNotification, Outcome};
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::Setting;
-use super::figures::Items;
+use super::Scenario;
+use super::metrics::ItemCounts;
 
 /// The start of the simulation, on a minute boundary.
 pub(super) const START: Timestamp = Timestamp(20_700 * 24 * 3_600_000);
@@ -25,25 +25,25 @@ pub(super) struct Cluster {
     pub(super) ledger: Ledger,
     pub(super) inbox: Vec<Batch>,
     pub(super) holders: BTreeMap<SessionId, usize>,
-    organisations: BTreeSet<LeaseId>,
+    organisation_leases: BTreeSet<LeaseId>,
 }
 
 /// The result of applying a log entry.
 pub(super) struct Committed {
-    pub(super) answers: Vec<Answer>,
-    pub(super) nudges: Vec<Nudge>,
-    pub(super) items: Items,
+    pub(super) responses: Vec<BatchResponse>,
+    pub(super) notifications: Vec<LeaseNotification>,
+    pub(super) items: ItemCounts,
 }
 
 impl Cluster {
     /// Creates the global ledger with the user budget and the organisation budget.
-    pub(super) fn world(setting: &Setting) -> Self {
-        let mut world = Self::default();
-        let user = budget("user", vec![Dimension::User], setting.user_limit());
-        for budget in [budget("organisation", vec![], setting.limit()), user] {
-            world.ledger.apply(&Command::SetBudget(Box::new(budget)), START);
+    pub(super) fn global(scenario: &Scenario) -> Self {
+        let mut global = Self::default();
+        let user = budget("user", vec![Dimension::User], scenario.user_limit());
+        for budget in [budget("organisation", vec![], scenario.limit()), user] {
+            global.ledger.apply(&Command::SetBudget(Box::new(budget)), START);
         }
-        world
+        global
     }
 
     pub(super) fn open_session(&mut self, node: usize) -> SessionId {
@@ -56,36 +56,36 @@ impl Cluster {
     }
 
     /// Applies a command that a quorum has accepted.
-    pub(super) fn commit(&mut self, command: Command, stamp: Timestamp) -> Committed {
-        let Applied { outcome, nudges } = self.ledger.apply(&command, stamp);
-        let mut items = Items::default();
-        let (Command::Batches(batches), Outcome::Answers(answers)) = (command, outcome) else {
-            return Committed { answers: Vec::new(), nudges, items };
+    pub(super) fn commit(&mut self, command: Command, timestamp: Timestamp) -> Committed {
+        let Applied { outcome, notifications } = self.ledger.apply(&command, timestamp);
+        let mut items = ItemCounts::default();
+        let (Command::Batches(batches), Outcome::Answers(responses)) = (command, outcome) else {
+            return Committed { responses: Vec::new(), notifications, items };
         };
-        for (batch, answer) in batches.iter().zip(&answers) {
-            for (item, told) in batch.items.iter().zip(&answer.items) {
+        for (batch, response) in batches.iter().zip(&responses) {
+            for (item, item_response) in batch.items.iter().zip(&response.items) {
                 items.count(item);
-                items.organisation += u64::from(self.is_organisations(item, told));
+                items.organisation += u64::from(self.is_organisation_item(item, item_response));
             }
         }
-        Committed { answers, nudges, items }
+        Committed { responses, notifications, items }
     }
 
-    fn is_organisations(&mut self, item: &Item, told: &ItemAnswer) -> bool {
+    fn is_organisation_item(&mut self, item: &Item, item_response: &ItemResponse) -> bool {
         match &item.target {
-            Target::Lease(id) => self.organisations.contains(id),
+            Target::Lease(id) => self.organisation_leases.contains(id),
             Target::Current(name) | Target::Next(name) => {
-                let is_one = name.budget == ORGANISATION;
-                if let (true, ItemAnswer::Lease(state)) = (is_one, told) {
-                    self.organisations.insert(state.lease);
+                let is_organisation = name.budget == ORGANISATION;
+                if let (true, ItemResponse::Lease(state)) = (is_organisation, item_response) {
+                    self.organisation_leases.insert(state.lease);
                 }
-                is_one
+                is_organisation
             }
         }
     }
 }
 
-impl Items {
+impl ItemCounts {
     fn count(&mut self, item: &Item) {
         let kind = match (item.keep, item.need, item.want) {
             (Keep::Close, _, _) => &mut self.closes,
@@ -96,19 +96,19 @@ impl Items {
         *kind += 1;
     }
 
-    pub(super) fn add(&mut self, more: Self) {
-        self.needs += more.needs;
-        self.wants += more.wants;
-        self.reports += more.reports;
-        self.closes += more.closes;
-        self.organisation += more.organisation;
+    pub(super) fn add(&mut self, other: Self) {
+        self.needs += other.needs;
+        self.wants += other.wants;
+        self.reports += other.reports;
+        self.closes += other.closes;
+        self.organisation += other.organisation;
     }
 }
 
 fn budget(name: &str, per: Vec<Dimension>, limit: u64) -> Budget {
     Budget {
         name: name.to_owned(),
-        covers: Cover::default(),
+        covers: BudgetSelector::default(),
         per,
         unit: Unit::TotalTokens,
         limit,

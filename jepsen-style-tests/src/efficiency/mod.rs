@@ -12,20 +12,20 @@
 //! is a warm-up. The second is measured in full, including the burst at its start and the last tenth of the budget.
 
 mod cluster;
-mod figures;
+mod ground_truth;
 mod ledgers;
 mod load;
+mod metrics;
 mod node;
 pub mod table;
-mod truth;
 mod world;
 
-pub use figures::{Figures, Left, Phase};
+pub use metrics::{Metrics, Phase, Unused};
 use world::World;
 
 /// The cluster size and load to measure.
 #[derive(Clone, Copy, Debug)]
-pub struct Setting {
+pub struct Scenario {
     /// The number of nodes. Requests are spread evenly over them.
     pub nodes: usize,
     /// The number of users. The user of rank n sends n^1.1 times fewer requests than the first.
@@ -65,38 +65,38 @@ const REGIONS: usize = 3;
 /// The window length of both budgets.
 const WINDOW_MS: u64 = 60_000;
 /// The offered load, as a multiple of the organisation's limit.
-const OFFERED: u64 = 3;
+const OFFERED_LOAD: u64 = 3;
 /// A user's limit is the organisation's divided by this. The top 20 of 1,000 users reach it.
-const USER_PART: u64 = 50;
+const USER_LIMIT_DIVISOR: u64 = 50;
 /// The minimum user limit, so that a user can always pay for a few requests.
-const LEAST_USER_LIMIT: u64 = 30_000;
+const MIN_USER_LIMIT: u64 = 30_000;
 
-impl Setting {
+impl Scenario {
     fn design(&self) -> Design {
         self.regions.map_or(Design::Direct, |regions| regions.design)
     }
 
     /// The index of the measured window. Earlier windows are the warm-up.
-    fn measured(&self) -> u64 {
+    fn measured_window(&self) -> u64 {
         self.regions.map_or(1, |regions| regions.cut_windows.max(1))
     }
 
     /// The organisation's limit per window.
     pub const fn limit(&self) -> u64 {
-        self.rate * WINDOW_MS / 1_000 * load::MEAN_TOKENS / OFFERED
+        self.rate * WINDOW_MS / 1_000 * load::MEAN_TOKENS / OFFERED_LOAD
     }
 
     /// Each user's limit per window.
     pub const fn user_limit(&self) -> u64 {
-        let part = self.limit() / USER_PART;
-        if part < LEAST_USER_LIMIT { LEAST_USER_LIMIT } else { part }
+        let part = self.limit() / USER_LIMIT_DIVISOR;
+        if part < MIN_USER_LIMIT { MIN_USER_LIMIT } else { part }
     }
 
     /// Runs at least two windows and measures the last one.
     ///
     /// # Panics
     /// If a limit is exceeded, because the metrics would be meaningless.
-    pub fn measure(self) -> Figures {
+    pub fn measure(self) -> Metrics {
         World::new(self).run()
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tollgate_ratelimit::ledger::command::SessionId;
-use tollgate_ratelimit::wallet::{Hold, Settings, Ticket, Wallet};
+use tollgate_ratelimit::wallet::{Settings, Ticket, Wallet, WalletReservation};
 
 use super::load::Request;
 
@@ -12,8 +12,8 @@ use super::load::Request;
 pub(super) struct Node {
     pub(super) wallet: Arc<Wallet>,
     pub(super) waiting: BTreeMap<Ticket, Waiting>,
-    pub(super) is_away: bool,
-    pub(super) looks_soon: bool,
+    pub(super) has_batch_in_flight: bool,
+    pub(super) is_poll_scheduled: bool,
 }
 
 /// A request that waits for a lease.
@@ -26,7 +26,7 @@ pub(super) struct Waiting {
 /// An in-flight request.
 #[derive(Debug)]
 pub(super) struct Running {
-    pub(super) hold: Hold,
+    pub(super) reservation: WalletReservation,
     pub(super) request: Request,
     /// The index of the window that is charged.
     pub(super) window: u64,
@@ -35,6 +35,6 @@ pub(super) struct Running {
 impl Node {
     pub(super) fn new(session: SessionId) -> Self {
         let wallet = Wallet::new(session, Settings::default());
-        Self { wallet, waiting: BTreeMap::new(), is_away: false, looks_soon: false }
+        Self { wallet, waiting: BTreeMap::new(), has_batch_in_flight: false, is_poll_scheduled: false }
     }
 }

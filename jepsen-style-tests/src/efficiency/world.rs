@@ -3,133 +3,135 @@
 use std::sync::Arc;
 
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Enforcement, Key};
-use tollgate_ratelimit::ledger::outcome::{Answer, Nudge};
+use tollgate_ratelimit::ledger::outcome::{BatchResponse, LeaseNotification};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Unit;
-use tollgate_ratelimit::wallet::{Allotment, Asked, Hold, Part, Refused, Terms, Why, Woken};
+use tollgate_ratelimit::wallet::{
+    Allotment, Enqueued, Part, RefusalReason, Refused, Terms, WaitResult, WalletReservation,
+};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::cluster::{ORGANISATION, START, USER};
-use super::figures::{Figures, Phase};
-use super::ledgers::{FAR_MS, Ledgers, Step};
+use super::ground_truth::{BucketKey, BucketUsage, Buckets, Refusal};
+use super::ledgers::{LedgerEvent, Ledgers, REGION_LATENCY_MS};
 use super::load::{Load, Request};
+use super::metrics::{Metrics, Phase};
 use super::node::{Node, Running, Waiting};
-use super::truth::{Pot, PotName, Pots, Refusal};
-use super::{Design, REGIONS, Setting, WINDOW_MS};
-use crate::sim::dice::Dice;
+use super::{Design, REGIONS, Scenario, WINDOW_MS};
 use crate::sim::queue::Queue;
+use crate::sim::rng::Rng;
 
 /// The time for the last requests to end and be reported: a fixed part, and a part for each window before the measured
 /// one.
-const ENDING_MS: (u64, u64) = (30_000, 2_000);
+const DRAIN_MS: (u64, u64) = (30_000, 2_000);
 /// The interval at which nodes poll their wallets. An urgent wallet is also polled after 1 ms.
-const BEAT_MS: u64 = 10;
+const POLL_INTERVAL_MS: u64 = 10;
 /// The maximum time that a request waits for a lease.
-const PATIENCE_MS: u64 = 250;
+const ADMISSION_TIMEOUT_MS: u64 = 250;
 
 pub(super) enum Event {
     Arrive,
-    Beat(usize),
-    Look(usize),
-    AtLedger(Step),
-    Answered(usize, Answer),
-    Nudged(usize, Nudge),
+    PeriodicPoll(usize),
+    UrgentPoll(usize),
+    Ledger(LedgerEvent),
+    Response(usize, BatchResponse),
+    Notification(usize, LeaseNotification),
     End(usize, Running),
 }
 
 /// The complete state of an efficiency run.
 pub(super) struct World {
-    pub(super) setting: Setting,
+    pub(super) scenario: Scenario,
     pub(super) now_ms: u64,
     pub(super) queue: Queue<Event>,
-    pub(super) dice: Dice,
+    pub(super) rng: Rng,
     load: Load,
     pub(super) ledgers: Ledgers,
     nodes: Vec<Node>,
-    pots: Pots,
-    figures: Figures,
+    buckets: Buckets,
+    metrics: Metrics,
     /// The time at which only a tenth of the measured window's limit was left.
     tail_since_ms: Option<u64>,
 }
 
 impl World {
-    pub(super) fn new(setting: Setting) -> Self {
-        let mut ledgers = Ledgers::new(&setting);
+    pub(super) fn new(scenario: Scenario) -> Self {
+        let mut ledgers = Ledgers::new(&scenario);
         let mut queue = Queue::default();
-        for node in 0..setting.nodes {
-            queue.push(node as u64 % BEAT_MS, Event::Beat(node));
+        for node in 0..scenario.nodes {
+            queue.push(node as u64 % POLL_INTERVAL_MS, Event::PeriodicPoll(node));
         }
-        ledgers.first_steps().for_each(|step| queue.push(0, Event::AtLedger(step)));
-        let mut load = Load::new(&setting, (setting.measured() + 1) * WINDOW_MS);
-        if let Some(at_ms) = load.next_moment() {
+        ledgers.initial_events().for_each(|ledger_event| queue.push(0, Event::Ledger(ledger_event)));
+        let mut load = Load::new(&scenario, (scenario.measured_window() + 1) * WINDOW_MS);
+        if let Some(at_ms) = load.next_arrival_ms() {
             queue.push(at_ms, Event::Arrive);
         }
         Self {
-            setting,
+            scenario,
             now_ms: 0,
             queue,
-            dice: Dice::new(setting.seed, 5),
+            rng: Rng::new(scenario.seed, 5),
             load,
-            nodes: (0..setting.nodes).map(|node| Node::new(ledgers.open_session(node))).collect(),
+            nodes: (0..scenario.nodes).map(|node| Node::new(ledgers.open_session(node))).collect(),
             ledgers,
-            pots: Pots::new(),
-            figures: Figures::default(),
+            buckets: Buckets::new(),
+            metrics: Metrics::default(),
             tail_since_ms: None,
         }
     }
 
-    pub(super) fn run(mut self) -> Figures {
-        let last = self.setting.measured();
+    pub(super) fn run(mut self) -> Metrics {
+        let last = self.scenario.measured_window();
         let length_ms = (last + 1) * WINDOW_MS;
         while let Some((at_ms, event)) = self.queue.pop() {
             self.now_ms = at_ms;
-            if at_ms > length_ms + ENDING_MS.0 + last * ENDING_MS.1 {
+            if at_ms > length_ms + DRAIN_MS.0 + last * DRAIN_MS.1 {
                 break;
             }
-            self.happen(event);
+            self.handle(event);
         }
         let starts_ms = last * WINDOW_MS;
         let tail_since_ms = self.tail_since_ms.unwrap_or(length_ms);
-        self.figures.steady.length_ms = tail_since_ms - starts_ms;
-        self.figures.tail.length_ms = length_ms - tail_since_ms;
-        self.figures.organisation = self.pot((last, None)).left();
-        let measured = self.pots.range((last, Some(0))..(last + 1, None));
-        let refused = measured.map(|(_, pot)| pot).filter(|pot| pot.was_refused());
-        self.figures.users = refused.map(Pot::left).collect();
-        self.figures.unbooked -= self.ledgers.booked();
-        self.figures
+        self.metrics.steady.length_ms = tail_since_ms - starts_ms;
+        self.metrics.tail.length_ms = length_ms - tail_since_ms;
+        self.metrics.organisation = self.bucket((last, None)).unused();
+        let measured = self.buckets.range((last, Some(0))..(last + 1, None));
+        let refused = measured.map(|(_, bucket)| bucket).filter(|bucket| bucket.was_refused());
+        self.metrics.users = refused.map(BucketUsage::unused).collect();
+        self.metrics.unrecorded -= self.ledgers.recorded_tokens();
+        self.metrics
     }
 
-    fn happen(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         match event {
             Event::Arrive => {
                 let mut request = self.load.request();
-                if self.setting.design() == Design::HomeNode {
-                    let home = request.user as usize % (self.setting.nodes / REGIONS);
+                if self.scenario.design() == Design::HomeNode {
+                    let home = request.user as usize % (self.scenario.nodes / REGIONS);
                     request.node = home * REGIONS + request.node % REGIONS;
                 }
                 self.arrive(request);
-                if let Some(at_ms) = self.load.next_moment() {
+                if let Some(at_ms) = self.load.next_arrival_ms() {
                     self.queue.push(at_ms, Event::Arrive);
                 }
             }
-            Event::Beat(node) => {
-                self.look(node);
-                self.queue.push(self.now_ms + BEAT_MS, Event::Beat(node));
+            Event::PeriodicPoll(node) => {
+                self.poll(node);
+                self.queue.push(self.now_ms + POLL_INTERVAL_MS, Event::PeriodicPoll(node));
             }
-            Event::Look(node) => {
-                self.nodes[node].looks_soon = false;
-                self.look(node);
+            Event::UrgentPoll(node) => {
+                self.nodes[node].is_poll_scheduled = false;
+                self.poll(node);
             }
-            Event::AtLedger(step) => self.step(step),
-            Event::Answered(node, answer) => {
-                self.nodes[node].is_away = false;
-                let woken = self.nodes[node].wallet.handle(&answer, self.clock());
+            Event::Ledger(ledger_event) => self.handle_ledger_event(ledger_event),
+            Event::Response(node, response) => {
+                self.nodes[node].has_batch_in_flight = false;
+                let woken = self.nodes[node].wallet.handle(&response, self.clock());
                 self.wake(node, woken);
             }
-            Event::Nudged(node, nudge) => {
-                self.nodes[node].wallet.nudge(&nudge, self.clock());
-                self.look_soon(node);
+            Event::Notification(node, notification) => {
+                self.nodes[node].wallet.notify(&notification, self.clock());
+                self.poll_soon(node);
             }
             Event::End(node, running) => self.end(node, running),
         }
@@ -141,25 +143,25 @@ impl World {
     }
 
     /// The admission timeout. As in the gateway, it is ten round trips longer when the voters are in different regions.
-    fn patience_ms(&self) -> u64 {
-        PATIENCE_MS + self.setting.regions.map_or(0, |_| 20 * FAR_MS)
+    fn timeout_ms(&self) -> u64 {
+        ADMISSION_TIMEOUT_MS + self.scenario.regions.map_or(0, |_| 20 * REGION_LATENCY_MS)
     }
 
-    fn look(&mut self, node: usize) {
+    fn poll(&mut self, node: usize) {
         let now = self.clock();
         let woken = self.nodes[node].wallet.tick(now);
         if let Some(batch) = self.nodes[node].wallet.poll(now) {
-            self.nodes[node].is_away = true;
+            self.nodes[node].has_batch_in_flight = true;
             self.send(node, batch);
         }
         self.wake(node, woken);
     }
 
-    fn look_soon(&mut self, node: usize) {
-        let one = &mut self.nodes[node];
-        if one.wallet.is_urgent() && !one.is_away && !one.looks_soon {
-            one.looks_soon = true;
-            self.queue.push(self.now_ms + 1, Event::Look(node));
+    fn poll_soon(&mut self, node: usize) {
+        let host = &mut self.nodes[node];
+        if host.wallet.is_urgent() && !host.has_batch_in_flight && !host.is_poll_scheduled {
+            host.is_poll_scheduled = true;
+            self.queue.push(self.now_ms + 1, Event::UrgentPoll(node));
         }
     }
 
@@ -172,40 +174,40 @@ impl World {
         let [user, organisation] = self.allotments(&request);
         let parts = [&user, &organisation].map(|allotment| Part { allotment, amount: request.bound });
         let result = match wallet.reserve(&parts, now) {
-            Err(refused) if refused.why.is_dry() => {
-                match wallet.ask(&parts, now.plus(self.patience_ms()), now) {
-                    Asked::Wait(ticket) => {
+            Err(refused) if refused.reason.needs_lease() => {
+                match wallet.enqueue(&parts, now.plus(self.timeout_ms()), now) {
+                    Enqueued::Pending(ticket) => {
                         self.nodes[node].waiting.insert(ticket, Waiting { request, since_ms: self.now_ms });
                         let lacks = u64::from(organisation.avail(now) < request.bound);
                         if let Some(phase) = self.phase(self.now_ms) {
                             phase.waited_for_organisation += lacks;
                         }
-                        self.look_soon(node);
+                        self.poll_soon(node);
                         return;
                     }
-                    Asked::Known(result) => result,
+                    Enqueued::Ready(result) => result,
                 }
             }
             known @ (Ok(_) | Err(_)) => known,
         };
         self.decide(request, self.now_ms, result);
-        self.look_soon(node);
+        self.poll_soon(node);
     }
 
     fn allotments(&self, request: &Request) -> [Arc<Allotment>; 2] {
-        let user = (USER, format!("u{}", request.user), self.setting.user_limit());
-        let organisation = (ORGANISATION, String::new(), self.setting.limit());
+        let user = (USER, format!("u{}", request.user), self.scenario.user_limit());
+        let organisation = (ORGANISATION, String::new(), self.scenario.limit());
         [user, organisation].map(|(budget, key, limit): (BudgetId, String, u64)| {
             let name = BucketName { budget, key: Key(key.into()) };
             // The wallet sizes its first lease as a fraction of this limit.
-            let limit = if self.setting.design() == Design::LongLeases { 10 * limit } else { limit };
+            let limit = if self.scenario.design() == Design::LongLeases { 10 * limit } else { limit };
             let terms = Terms { unit: Unit::TotalTokens, enforcement: Enforcement::Strict, limit };
             self.nodes[request.node].wallet.allotment(&name, &terms).expect("fewer users than allotments")
         })
     }
 
-    fn wake(&mut self, node: usize, woken: Vec<Woken>) {
-        for Woken { ticket, result } in woken {
+    fn wake(&mut self, node: usize, woken: Vec<WaitResult>) {
+        for WaitResult { ticket, result } in woken {
             let Some(Waiting { request, since_ms }) = self.nodes[node].waiting.remove(&ticket) else {
                 continue;
             };
@@ -213,57 +215,61 @@ impl World {
             let refused = u64::from(result.is_err());
             if let Some(phase) = self.phase(since_ms) {
                 phase.waits_ms.push(waited_ms);
-                phase.refused_after_asking += refused;
+                phase.refused_after_waiting += refused;
             }
             self.decide(request, since_ms, result);
         }
-        self.look_soon(node);
+        self.poll_soon(node);
     }
 
-    fn decide(&mut self, request: Request, since_ms: u64, result: Result<Hold, Refused>) {
+    fn decide(&mut self, request: Request, since_ms: u64, result: Result<WalletReservation, Refused>) {
         // An admitted request is charged to the current window. A refusal counts for the window in which the request
         // arrived.
         let window = if result.is_ok() { self.now_ms } else { since_ms } / WINDOW_MS;
         let names = [(window, Some(request.user)), (window, None)];
         let is_admitted = result.is_ok();
         match result {
-            Ok(hold) => {
+            Ok(reservation) => {
                 for name in names {
-                    self.pot(name).hold(request.bound);
+                    self.bucket(name).reserve(request.bound);
                 }
-                let running = Running { hold, request, window };
-                self.queue.push(self.now_ms + request.runs_ms, Event::End(request.node, running));
+                let running = Running { reservation, request, window };
+                self.queue.push(self.now_ms + request.duration_ms, Event::End(request.node, running));
             }
-            Err(Refused { part, why }) => {
-                let refusal = if let Why::Exhausted { .. } = why { Refusal::Final } else { Refusal::ForNow };
+            Err(Refused { part, reason: why }) => {
+                let refusal = if let RefusalReason::Exhausted { .. } = why {
+                    Refusal::Final
+                } else {
+                    Refusal::Temporary
+                };
                 // A timeout reports only the first part that lacked a lease. The next part may have lacked one too.
-                let in_vain = refusal == Refusal::ForNow && self.now_ms - since_ms >= self.patience_ms();
-                let lacked = if in_vain { &names[part..] } else { &names[part..=part] };
+                let timed_out = refusal == Refusal::Temporary && self.now_ms - since_ms >= self.timeout_ms();
+                let lacked = if timed_out { &names[part..] } else { &names[part..=part] };
                 let name =
                     *lacked.iter().min_by_key(|name| self.free(**name)).expect("at least the first part");
-                self.pot(name).refuse(request.bound, refusal);
+                self.bucket(name).refuse(request.bound, refusal);
             }
         }
         if let Some(phase) = self.phase(since_ms) {
             phase.admitted += u64::from(is_admitted);
             phase.refused += u64::from(!is_admitted);
         }
-        let organisation = self.pot((window, None));
+        let organisation = self.bucket((window, None));
         let is_tail = organisation.free() <= organisation.limit() / 10;
-        if window == self.setting.measured() && is_tail {
+        if window == self.scenario.measured_window() && is_tail {
             self.tail_since_ms.get_or_insert(self.now_ms);
         }
     }
 
     fn end(&mut self, node: usize, running: Running) {
-        let Running { hold, request, window } = running;
+        let Running { reservation, request, window } = running;
         let Request { actual, bound, user, .. } = request;
         for name in [(window, Some(user)), (window, None)] {
-            self.pot(name).settle(bound, actual);
+            self.bucket(name).settle(bound, actual);
         }
-        self.figures.unbooked += i128::from(actual);
-        if window == self.setting.measured() {
-            self.figures.spent[node % REGIONS] += actual;
+        self.metrics.unrecorded += i128::from(actual);
+        if window == self.scenario.measured_window() {
+            self.metrics.spent[node % REGIONS] += actual;
         }
         let usage = Usage { total: actual, ..Usage::default() };
         let row = Row { requests: 1, usage, ..Row::default() };
@@ -273,25 +279,25 @@ impl World {
             backend: "backend".to_owned(),
             hour: START.hour(),
         };
-        hold.settle(&[actual, actual], (key, row));
-        self.look_soon(node);
+        reservation.settle(&[actual, actual], (key, row));
+        self.poll_soon(node);
     }
 
-    fn free(&self, name: PotName) -> u64 {
-        self.pots.get(&name).map_or(u64::MAX, Pot::free)
+    fn free(&self, name: BucketKey) -> u64 {
+        self.buckets.get(&name).map_or(u64::MAX, BucketUsage::free)
     }
 
-    fn pot(&mut self, name: PotName) -> &mut Pot {
-        let limit = if name.1.is_some() { self.setting.user_limit() } else { self.setting.limit() };
-        self.pots.entry(name).or_insert_with(|| Pot::new(limit))
+    fn bucket(&mut self, name: BucketKey) -> &mut BucketUsage {
+        let limit = if name.1.is_some() { self.scenario.user_limit() } else { self.scenario.limit() };
+        self.buckets.entry(name).or_insert_with(|| BucketUsage::new(limit))
     }
 
     /// The phase that contains `at_ms`, or `None` outside the measured window.
     pub(super) fn phase(&mut self, at_ms: u64) -> Option<&mut Phase> {
-        if at_ms / WINDOW_MS != self.setting.measured() {
+        if at_ms / WINDOW_MS != self.scenario.measured_window() {
             return None;
         }
         let is_tail = self.tail_since_ms.is_some_and(|since_ms| since_ms <= at_ms);
-        Some(if is_tail { &mut self.figures.tail } else { &mut self.figures.steady })
+        Some(if is_tail { &mut self.metrics.tail } else { &mut self.metrics.steady })
     }
 }

@@ -11,7 +11,7 @@
 //! log entry with many batches is equivalent to many entries with the same timestamp.
 
 mod node;
-mod promises;
+mod properties;
 pub mod scopes;
 pub mod search;
 mod world;
@@ -21,22 +21,22 @@ use std::sync::Arc;
 
 use stateright::{Model, Property};
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::fault::Fault;
+use tollgate_ratelimit::fault::PlantedFault;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 
 use self::node::Node;
-pub use self::node::{Ask, Say};
-pub use self::promises::LIMITS_HOLD;
-pub use self::scopes::{Copies, Journals, Scope};
-pub use self::world::{World, Wrong};
+pub use self::node::{BatchKind, LeaseRequest};
+pub use self::properties::LIMITS_HOLD;
+pub use self::scopes::{Duplicates, Journals, Scope};
+pub use self::world::{TransitionError, World};
 
 /// The model to check.
-pub struct Quota {
+pub struct QuotaModel {
     /// The bounds of the search.
     pub scope: Scope,
     /// The planted fault, if any.
-    pub fault: Option<Fault>,
+    pub fault: Option<PlantedFault>,
 }
 
 /// A model state. Two states are equal exactly when their serialized bytes are equal.
@@ -50,11 +50,11 @@ pub struct State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A node sends a batch.
-    Send(usize, Say),
+    Send(usize, BatchKind),
     /// The network delivers a batch, and the leader timestamps it.
     Deliver(usize, Stamp),
     /// A node receives a response.
-    Hear(usize, usize),
+    Receive(usize, usize),
     /// A node reserves part of a lease for a request.
     Start(usize, usize),
     /// A request extends its reservation because its response grows.
@@ -76,7 +76,7 @@ pub enum Action {
     /// An operator tells the cluster to forget a node.
     Forget(usize),
     /// An operator changes the limit.
-    Limit(Amount),
+    SetLimit(Amount),
 }
 
 /// The clock that timestamps a command.
@@ -109,12 +109,12 @@ impl Hash for State {
     }
 }
 
-impl Model for Quota {
+impl Model for QuotaModel {
     type State = State;
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State::new(World::new(self.scope.nodes, self.scope.limit, self.moment(0)))]
+        vec![State::new(World::new(self.scope.nodes, self.scope.limit, self.time_at(0)))]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -125,8 +125,8 @@ impl Model for Quota {
         for (index, node) in world.nodes.iter().enumerate() {
             // Symmetry reduction: a node acts only after the previous node has started.
             let before = index.checked_sub(1).map(|before| &world.nodes[before]);
-            if before.is_none_or(has_begun) {
-                self.of_node(world, index, node, actions);
+            if before.is_none_or(has_started) {
+                self.node_actions(world, index, node, actions);
             }
         }
         for index in 0..world.network.len() {
@@ -135,34 +135,34 @@ impl Model for Quota {
                 actions.push(Action::Deliver(index, Stamp::Behind));
             }
         }
-        if world.clock + 1 < self.scope.moments_ms.len() {
+        if world.clock + 1 < self.scope.times_ms.len() {
             actions.push(Action::Advance);
         }
         if world.clock > 0 {
             actions.push(Action::Tick);
         }
-        actions.extend(self.scope.limits.get(world.spare.limits).map(|limit| Action::Limit(*limit)));
+        actions.extend(self.scope.limits.get(world.spare.limits).map(|limit| Action::SetLimit(*limit)));
     }
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut world = World::clone(&last.world);
-        let (now, fault) = (self.moment(world.clock), self.fault);
+        let (now, fault) = (self.time_at(world.clock), self.fault);
         match action {
-            Action::Send(node, say) => {
+            Action::Send(node, kind) => {
                 let run = world.nodes[node].run.as_mut()?;
-                let batch = run.send(say, self.scope.ask, fault);
+                let batch = run.send(kind, self.scope.lease_request, fault);
                 world.network.push(batch);
             }
             Action::Deliver(index, Stamp::Now) => world.deliver(index, now, fault),
             Action::Deliver(index, Stamp::Behind) => {
-                world.deliver(index, self.moment(world.clock - 1), fault);
+                world.deliver(index, self.time_at(world.clock - 1), fault);
             }
-            Action::Hear(node, reply) => world.hear(node, reply, self.scope.copies),
+            Action::Receive(node, response) => world.receive(node, response, self.scope.duplicates),
             Action::Start(node, lease) => {
-                world.nodes[node].run.as_mut()?.leases[lease].start(self.scope.hold);
+                world.nodes[node].run.as_mut()?.leases[lease].start(self.scope.reservation);
             }
             Action::Grow(node, lease) => {
-                world.nodes[node].run.as_mut()?.leases[lease].grow(self.scope.hold, fault);
+                world.nodes[node].run.as_mut()?.leases[lease].grow(self.scope.reservation, fault);
             }
             Action::Finish(node, lease, cost) => world.finish(node, lease, cost),
             Action::Advance => world.clock += 1,
@@ -174,26 +174,26 @@ impl Model for Quota {
             Action::Settle(node) => world.settle(node, now, fault),
             Action::Forfeit(node) => world.forfeit(node, now, fault),
             Action::Forget(node) => world.forget(node, now, fault),
-            Action::Limit(limit) => world.limit(limit, now, fault),
+            Action::SetLimit(limit) => world.set_limit(limit, now, fault),
         }
         Some(State::new(world))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        promises::properties()
+        properties::all()
     }
 }
 
-fn has_begun(node: &Node) -> bool {
+fn has_started(node: &Node) -> bool {
     node.incarnation > 1 || node.journal.is_some() || node.run.as_ref().is_none_or(|run| run.sequence > 0)
 }
 
-impl Quota {
-    fn moment(&self, clock: usize) -> Timestamp {
-        Timestamp(self.scope.moments_ms[clock])
+impl QuotaModel {
+    fn time_at(&self, clock: usize) -> Timestamp {
+        Timestamp(self.scope.times_ms[clock])
     }
 
-    fn of_node(&self, world: &World, index: usize, node: &Node, actions: &mut Vec<Action>) {
+    fn node_actions(&self, world: &World, index: usize, node: &Node, actions: &mut Vec<Action>) {
         let scope = &self.scope;
         let Some(run) = &node.run else {
             actions.push(Action::Restart(index));
@@ -201,25 +201,25 @@ impl Quota {
         };
         if run.sequence < scope.batches {
             let window =
-                usize::try_from(scope.moments_ms[world.clock] / world::WINDOW_MS).unwrap_or(usize::MAX);
-            let wanted = scope.says.iter().filter(|say| run.wants(**say, window));
-            actions.extend(wanted.map(|say| Action::Send(index, *say)));
+                usize::try_from(scope.times_ms[world.clock] / world::WINDOW_MS).unwrap_or(usize::MAX);
+            let wanted = scope.batch_kinds.iter().filter(|kind| run.should_send(**kind, window));
+            actions.extend(wanted.map(|kind| Action::Send(index, *kind)));
         }
-        actions.extend((0..run.replies.len()).map(|reply| Action::Hear(index, reply)));
-        for (place, lease) in run.leases.iter().enumerate() {
-            if lease.reserved == 0 && lease.avail() > 0 {
-                actions.push(Action::Start(index, place));
+        actions.extend((0..run.replies.len()).map(|response| Action::Receive(index, response)));
+        for (lease_index, lease) in run.leases.iter().enumerate() {
+            if lease.reserved == 0 && lease.available() > 0 {
+                actions.push(Action::Start(index, lease_index));
             }
-            if scope.grows && lease.reserved > 0 && lease.grown == 0 && lease.avail() > 0 {
-                actions.push(Action::Grow(index, place));
+            if scope.grows && lease.reserved > 0 && lease.grown == 0 && lease.available() > 0 {
+                actions.push(Action::Grow(index, lease_index));
             }
             if lease.reserved > 0 {
                 let costs = scope.costs.iter().filter(|cost| scope.overruns || **cost <= lease.reserved);
-                actions.extend(costs.map(|cost| Action::Finish(index, place, *cost)));
+                actions.extend(costs.map(|cost| Action::Finish(index, lease_index, *cost)));
             }
         }
-        let begun = has_begun(node);
-        if begun && node.journal.is_none() && world.spare.crashes < scope.crashes {
+        let started = has_started(node);
+        if started && node.journal.is_none() && world.spare.crashes < scope.crashes {
             actions.push(Action::Crash(index));
         }
         if node.journal.is_some() {
@@ -229,7 +229,7 @@ impl Quota {
                 Journals::Either => actions.extend([Action::Settle(index), Action::Forfeit(index)]),
             }
         }
-        if begun && world.spare.forgotten < scope.forgotten {
+        if started && world.spare.forgotten < scope.forgotten {
             actions.push(Action::Forget(index));
         }
     }

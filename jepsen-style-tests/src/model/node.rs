@@ -4,15 +4,15 @@
 
 use serde::Serialize;
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
-use tollgate_ratelimit::fault::Fault;
+use tollgate_ratelimit::fault::PlantedFault;
 use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
 use tollgate_ratelimit::ledger::outcome::{
-    Answer, BatchVerdict, ItemAnswer, LeaseState, Rejected, Unfinished,
+    BatchResponse, BatchVerdict, ItemResponse, LeaseState, Rejected, UnfinishedSession,
 };
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
-use super::world::{WINDOW_MS, Wrong};
+use super::world::{TransitionError, WINDOW_MS};
 
 /// A node: its running process, if any, and the journal that a crashed process left.
 #[derive(Clone, Default, Serialize)]
@@ -30,8 +30,8 @@ pub(super) struct Run {
     /// The batch that awaits a response.
     pub(super) flight: Option<Batch>,
     /// Responses to that batch that the network can deliver.
-    pub(super) replies: Vec<Answer>,
-    pub(super) leases: Vec<Held>,
+    pub(super) replies: Vec<BatchResponse>,
+    pub(super) leases: Vec<LocalLease>,
     /// Finished requests that are not in a batch yet.
     pub(super) rows: Tally,
 }
@@ -55,7 +55,7 @@ pub(super) struct Tally {
 
 /// A lease as its holder sees it.
 #[derive(Clone, Copy, Serialize)]
-pub(super) struct Held {
+pub(super) struct LocalLease {
     pub(super) id: LeaseId,
     /// The index of the lease's window.
     pub(super) window: usize,
@@ -79,11 +79,11 @@ pub(super) struct Totals {
 
 /// The purpose of a batch. Every batch also reports all totals that have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Say {
+pub enum BatchKind {
     /// Only reports totals.
     Report,
     /// Requests a lease in the current window.
-    Ask,
+    Acquire,
     /// Requests more for the newest lease.
     TopUp,
     /// Requests a lease in the next window.
@@ -96,7 +96,7 @@ pub enum Say {
 
 /// The size of a lease request.
 #[derive(Clone, Copy, Debug)]
-pub struct Ask {
+pub struct LeaseRequest {
     /// The preferred amount.
     pub want: Amount,
     /// The minimum useful amount.
@@ -125,7 +125,7 @@ impl Tally {
     }
 }
 
-impl Held {
+impl LocalLease {
     fn new(state: &LeaseState) -> Self {
         Self {
             id: state.lease,
@@ -139,27 +139,27 @@ impl Held {
     }
 
     /// The amount that can be reserved. Saturates at 0, because a planted fault may spend an amount that was returned.
-    pub(super) fn avail(&self) -> Amount {
+    pub(super) fn available(&self) -> Amount {
         self.granted.saturating_sub(self.totals.returned + self.totals.settled + self.reserved)
     }
 
-    pub(super) fn start(&mut self, hold: Amount) {
-        self.reserved += hold.min(self.avail());
+    pub(super) fn start(&mut self, amount: Amount) {
+        self.reserved += amount.min(self.available());
     }
 
     /// Extends the reservation of the in-flight request.
-    pub(super) fn grow(&mut self, more: Amount, fault: Option<Fault>) {
-        let more = more.min(self.avail());
+    pub(super) fn grow(&mut self, more: Amount, fault: Option<PlantedFault>) {
+        let more = more.min(self.available());
         self.reserved += more;
         self.grown += more;
-        if fault == Some(Fault::GrowthUntaken) {
+        if fault == Some(PlantedFault::GrowthUntaken) {
             self.granted += more;
         }
     }
 
     /// Pays `cost` from the reservation, then from the rest of the lease. Returns the unpaid overrun.
     pub(super) fn finish(&mut self, cost: Amount) -> Amount {
-        let paid = cost.min(self.reserved + self.avail());
+        let paid = cost.min(self.reserved + self.available());
         (self.reserved, self.grown) = (0, 0);
         self.totals.settled += paid;
         self.totals.overrun += cost - paid;
@@ -185,49 +185,54 @@ impl Run {
     }
 
     /// Whether nothing is in flight and everything has been reported.
-    pub(super) fn quiet(&self) -> bool {
-        let told = |lease: &Held| lease.reserved == 0 && lease.told == lease.totals;
-        self.flight.is_none() && self.rows.requests == 0 && self.leases.iter().all(told)
+    pub(super) fn is_quiescent(&self) -> bool {
+        let is_reported = |lease: &LocalLease| lease.reserved == 0 && lease.told == lease.totals;
+        self.flight.is_none() && self.rows.requests == 0 && self.leases.iter().all(is_reported)
     }
 
     /// Whether the run has a reason to send a batch of this kind.
-    pub(super) fn wants(&self, say: Say, window: usize) -> bool {
-        let dry = self.leases.iter().all(|lease| lease.avail() == 0);
+    pub(super) fn should_send(&self, kind: BatchKind, window: usize) -> bool {
+        let is_empty = self.leases.iter().all(|lease| lease.available() == 0);
         let newest = self.leases.iter().map(|lease| lease.window).max();
         self.flight.is_none()
-            && match say {
-                Say::Report => {
+            && match kind {
+                BatchKind::Report => {
                     self.rows.requests > 0 || self.leases.iter().any(|lease| lease.told != lease.totals)
                 }
-                Say::Ask => dry || newest.is_some_and(|newest| newest < window),
-                Say::TopUp => dry && newest.is_some(),
-                Say::Prefetch => newest.is_some_and(|newest| newest <= window),
-                Say::Return => !dry,
-                Say::Close => self.leases.iter().any(|lease| lease.reserved == 0),
+                BatchKind::Acquire => is_empty || newest.is_some_and(|newest| newest < window),
+                BatchKind::TopUp => is_empty && newest.is_some(),
+                BatchKind::Prefetch => newest.is_some_and(|newest| newest <= window),
+                BatchKind::Return => !is_empty,
+                BatchKind::Close => self.leases.iter().any(|lease| lease.reserved == 0),
             }
     }
 
     /// Builds the next batch and marks it as in flight.
-    pub(super) fn send(&mut self, say: Say, ask: Ask, fault: Option<Fault>) -> Batch {
+    pub(super) fn send(
+        &mut self,
+        kind: BatchKind,
+        request: LeaseRequest,
+        fault: Option<PlantedFault>,
+    ) -> Batch {
         let mut items = Vec::new();
         let newest = self.leases.len().saturating_sub(1);
         for (index, lease) in self.leases.iter_mut().enumerate() {
-            let ends = say == Say::Close && lease.reserved == 0;
-            let back = if ends || say == Say::Return { lease.avail() } else { 0 };
+            let closes = kind == BatchKind::Close && lease.reserved == 0;
+            let to_return = if closes || kind == BatchKind::Return { lease.available() } else { 0 };
             let before = lease.totals.returned;
-            lease.totals.returned += back;
-            let mut item = lease.item(if ends { Keep::Close } else { Keep::Open });
-            if fault == Some(Fault::ReturnStillSpendable) {
+            lease.totals.returned += to_return;
+            let mut item = lease.item(if closes { Keep::Close } else { Keep::Open });
+            if fault == Some(PlantedFault::ReturnStillSpendable) {
                 lease.totals.returned = before;
             }
-            if say == Say::TopUp && index == newest {
-                (item.want, item.need) = (ask.want, ask.need);
+            if kind == BatchKind::TopUp && index == newest {
+                (item.want, item.need) = (request.want, request.need);
             }
-            if ends || item.want > 0 || lease.told != lease.totals || back > 0 {
+            if closes || item.want > 0 || lease.told != lease.totals || to_return > 0 {
                 items.push(item);
             }
         }
-        let (want, need) = (ask.want, ask.need);
+        let (want, need) = (request.want, request.need);
         let fresh = |target| Item {
             target,
             want,
@@ -238,10 +243,10 @@ impl Run {
             idle: 0,
             keep: Keep::Open,
         };
-        match say {
-            Say::Ask => items.push(fresh(Target::Current(bucket()))),
-            Say::Prefetch => items.push(fresh(Target::Next(bucket()))),
-            Say::Report | Say::TopUp | Say::Return | Say::Close => {}
+        match kind {
+            BatchKind::Acquire => items.push(fresh(Target::Current(bucket()))),
+            BatchKind::Prefetch => items.push(fresh(Target::Next(bucket()))),
+            BatchKind::Report | BatchKind::TopUp | BatchKind::Return | BatchKind::Close => {}
         }
         self.sequence += 1;
         let rows = std::mem::take(&mut self.rows).rows();
@@ -251,34 +256,41 @@ impl Run {
     }
 
     /// Applies a response. Returns whether the session is still open.
-    pub(super) fn hear(&mut self, answer: &Answer) -> Result<bool, Wrong> {
+    pub(super) fn receive(&mut self, response: &BatchResponse) -> Result<bool, TransitionError> {
         let Some(batch) = self.flight.take() else { return Ok(true) };
         self.replies.clear();
-        match answer.verdict {
+        match response.verdict {
             BatchVerdict::Applied => {}
             BatchVerdict::NoSession => return Ok(false),
-            BatchVerdict::OutOfSequence { .. } | BatchVerdict::TooLarge => return Err(Wrong::Disbelieved),
+            BatchVerdict::OutOfSequence { .. } | BatchVerdict::TooLarge => {
+                return Err(TransitionError::Disbelieved);
+            }
         }
-        for (item, said) in batch.items.iter().zip(&answer.items) {
-            match said {
-                ItemAnswer::Lease(state) => self.install(item, state, answer)?,
-                ItemAnswer::Closed => self.leases.retain(|lease| Target::Lease(lease.id) != item.target),
-                ItemAnswer::Rejected(Rejected::NoWindow) => {}
-                ItemAnswer::Rejected(_) => return Err(Wrong::Disbelieved),
+        for (item, item_response) in batch.items.iter().zip(&response.items) {
+            match item_response {
+                ItemResponse::Lease(state) => self.install(item, state, response)?,
+                ItemResponse::Closed => self.leases.retain(|lease| Target::Lease(lease.id) != item.target),
+                ItemResponse::Rejected(Rejected::NoWindow) => {}
+                ItemResponse::Rejected(_) => return Err(TransitionError::Disbelieved),
             }
         }
         Ok(true)
     }
 
-    fn install(&mut self, item: &Item, state: &LeaseState, answer: &Answer) -> Result<(), Wrong> {
-        if matches!(item.target, Target::Current(_)) && !state.window.holds(answer.at) {
-            return Err(Wrong::Window);
+    fn install(
+        &mut self,
+        item: &Item,
+        state: &LeaseState,
+        response: &BatchResponse,
+    ) -> Result<(), TransitionError> {
+        if matches!(item.target, Target::Current(_)) && !state.window.contains(response.at) {
+            return Err(TransitionError::Window);
         }
-        let place = self.leases.iter().position(|lease| lease.id == state.lease).unwrap_or_else(|| {
-            self.leases.push(Held::new(state));
+        let index = self.leases.iter().position(|lease| lease.id == state.lease).unwrap_or_else(|| {
+            self.leases.push(LocalLease::new(state));
             self.leases.len() - 1
         });
-        let lease = &mut self.leases[place];
+        let lease = &mut self.leases[index];
         lease.granted = lease.granted.max(state.granted);
         if matches!(item.target, Target::Lease(_)) {
             lease.told = Totals { settled: item.settled, overrun: item.overrun, returned: item.returned };
@@ -287,7 +299,7 @@ impl Run {
     }
 
     /// The window and maximum cost of each in-flight request. After a crash, the full reservation counts as spent.
-    pub(super) fn unknown(&self) -> impl Iterator<Item = (usize, Amount)> {
+    pub(super) fn open_reservations(&self) -> impl Iterator<Item = (usize, Amount)> {
         self.leases.iter().filter(|lease| lease.reserved > 0).map(|lease| (lease.window, lease.reserved))
     }
 }
@@ -302,21 +314,21 @@ impl Journal {
     }
 
     /// The final batch of a crashed run: reservations count as spent, and the rest of each lease is returned.
-    pub(super) fn last_words(&self, left: &Unfinished, fault: Option<Fault>) -> Batch {
+    pub(super) fn final_batch(&self, unfinished: &UnfinishedSession, fault: Option<PlantedFault>) -> Batch {
         let mut tally = self.run.rows;
         let mut items = Vec::new();
-        for record in &left.leases {
+        for record in &unfinished.leases {
             let known = self.run.leases.iter().find(|lease| lease.id == record.lease);
-            let kept = |lease: &Held| match fault {
-                Some(Fault::JournalForgotten) => 0,
-                Some(Fault::GrowthForgotten) => lease.reserved - lease.grown,
+            let kept = |lease: &LocalLease| match fault {
+                Some(PlantedFault::JournalForgotten) => 0,
+                Some(PlantedFault::GrowthForgotten) => lease.reserved - lease.grown,
                 _ => lease.reserved,
             };
-            let held = known.map_or(0, kept);
+            let reserved = known.map_or(0, kept);
             let totals = known.map(|lease| lease.totals).unwrap_or_default();
-            let settled = totals.settled + held;
-            if held > 0 {
-                tally.add(Tally { requests: 1, cost: held });
+            let settled = totals.settled + reserved;
+            if reserved > 0 {
+                tally.add(Tally { requests: 1, cost: reserved });
             }
             let (overrun, returned) = (totals.overrun, record.granted.saturating_sub(settled));
             let target = Target::Lease(record.lease);
@@ -332,9 +344,9 @@ impl Journal {
             });
         }
         let mut rows = tally.rows();
-        if fault == Some(Fault::RowsSentTwice) {
+        if fault == Some(PlantedFault::RowsSentTwice) {
             rows.extend(self.run.flight.iter().flat_map(|flight| flight.rows.clone()));
         }
-        Batch { session: left.session, sequence: left.last_sequence + 1, items, rows }
+        Batch { session: unfinished.session, sequence: unfinished.last_sequence + 1, items, rows }
     }
 }

@@ -2,7 +2,7 @@
 
 use tollgate_ratelimit::unit::Amount;
 
-use super::node::{Ask, Say};
+use super::node::{BatchKind, LeaseRequest};
 
 /// The bounds of a search.
 #[derive(Clone, Copy, Debug)]
@@ -14,19 +14,19 @@ pub struct Scope {
     /// Later limits, in the order in which an operator sets them.
     pub limits: &'static [Amount],
     /// The successive values of the leader's clock. A window lasts a minute; a node that is silent for 32 s is fenced.
-    pub moments_ms: &'static [u64],
+    pub times_ms: &'static [u64],
     /// Whether a leader's clock may be one step behind.
     pub late_stamps: bool,
     /// How late a duplicate batch may arrive.
-    pub copies: Copies,
+    pub duplicates: Duplicates,
     /// The maximum number of batches per run.
     pub batches: u64,
     /// The kinds of batch that a node may send.
-    pub says: &'static [Say],
+    pub batch_kinds: &'static [BatchKind],
     /// The size of each lease request.
-    pub ask: Ask,
+    pub lease_request: LeaseRequest,
     /// The amount that a request reserves.
-    pub hold: Amount,
+    pub reservation: Amount,
     /// Whether a reservation may be extended while the response streams.
     pub grows: bool,
     /// The possible costs of a request.
@@ -43,9 +43,9 @@ pub struct Scope {
 
 /// How late a duplicate batch may arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Copies {
+pub enum Duplicates {
     /// Until the node receives the batch's response.
-    BeforeTheAnswer,
+    UntilResponse,
     /// Until the node receives the next batch's response.
     Late,
 }
@@ -62,17 +62,17 @@ pub enum Journals {
 }
 
 /// The base of all scopes: two nodes that acquire, report and close leases in one window.
-const SMALL: Scope = Scope {
+const BASE: Scope = Scope {
     nodes: 2,
     limit: 2,
     limits: &[],
-    moments_ms: &[0],
+    times_ms: &[0],
     late_stamps: false,
-    copies: Copies::BeforeTheAnswer,
+    duplicates: Duplicates::UntilResponse,
     batches: 2,
-    says: &[Say::Ask, Say::Report, Say::Close],
-    ask: Ask { want: 2, need: 1 },
-    hold: 1,
+    batch_kinds: &[BatchKind::Acquire, BatchKind::Report, BatchKind::Close],
+    lease_request: LeaseRequest { want: 2, need: 1 },
+    reservation: 1,
     grows: false,
     costs: &[1],
     overruns: false,
@@ -82,73 +82,81 @@ const SMALL: Scope = Scope {
 };
 
 /// Three nodes share a bucket that is too small for all of them.
-pub const SHARING: Scope = Scope { nodes: 3, says: &[Say::Ask, Say::Close], ..SMALL };
+pub const SHARING: Scope = Scope { nodes: 3, batch_kinds: &[BatchKind::Acquire, BatchKind::Close], ..BASE };
 
 /// Three nodes share a limit of six, with larger leases and requests.
-pub const SIXES: Scope = Scope {
+pub const LARGER_LEASES: Scope = Scope {
     nodes: 3,
     limit: 6,
-    hold: 2,
+    reservation: 2,
     costs: &[2],
-    says: &[Say::Ask, Say::Close],
-    ask: Ask { want: 4, need: 2 },
-    ..SMALL
+    batch_kinds: &[BatchKind::Acquire, BatchKind::Close],
+    lease_request: LeaseRequest { want: 4, need: 2 },
+    ..BASE
 };
 
 /// One node returns an amount, recalled or not, and another node leases it.
 pub const RECALL: Scope = Scope {
-    copies: Copies::Late,
+    duplicates: Duplicates::Late,
     batches: 3,
-    says: &[Say::Ask, Say::TopUp, Say::Return, Say::Close],
-    ..SMALL
+    batch_kinds: &[BatchKind::Acquire, BatchKind::TopUp, BatchKind::Return, BatchKind::Close],
+    ..BASE
 };
 
 /// A second window starts while leases of the first are outstanding, and the leaders' clocks differ.
 pub const ROLL_OVER: Scope = Scope {
     limit: 1,
-    moments_ms: &[50_000, 60_000],
+    times_ms: &[50_000, 60_000],
     late_stamps: true,
     batches: 3,
-    says: &[Say::Ask, Say::Close],
-    ..SMALL
+    batch_kinds: &[BatchKind::Acquire, BatchKind::Close],
+    ..BASE
 };
 
 /// A node acquires leases for the second window before it starts.
 pub const PREFETCH: Scope = Scope {
     nodes: 1,
-    moments_ms: &[55_000, 60_000],
+    times_ms: &[55_000, 60_000],
     batches: 4,
-    says: &[Say::Ask, Say::Prefetch, Say::Report, Say::Close],
-    ..SMALL
+    batch_kinds: &[BatchKind::Acquire, BatchKind::Prefetch, BatchKind::Report, BatchKind::Close],
+    ..BASE
 };
 
 /// A process crashes and restarts with its journal.
-pub const CRASH: Scope = Scope { crashes: 1, says: &[Say::Ask, Say::Close], ..SMALL };
+pub const CRASH: Scope = Scope { crashes: 1, batch_kinds: &[BatchKind::Acquire, BatchKind::Close], ..BASE };
 
 /// Like `CRASH`, but the journal is lost.
-pub const AMNESIA: Scope = Scope { journals: Journals::Lost, ..CRASH };
+pub const LOST_JOURNAL: Scope = Scope { journals: Journals::Lost, ..CRASH };
 
 /// A silent node is fenced and then returns.
-pub const FENCE: Scope =
-    Scope { moments_ms: &[0, 32_000], says: &[Say::Ask, Say::Return], batches: 3, ..SMALL };
+pub const FENCE: Scope = Scope {
+    times_ms: &[0, 32_000],
+    batch_kinds: &[BatchKind::Acquire, BatchKind::Return],
+    batches: 3,
+    ..BASE
+};
 
 /// The limit is lowered below the outstanding leases and raised again.
-pub const LIMITS: Scope = Scope { limits: &[1, 2], says: &[Say::Ask, Say::Return, Say::Close], ..SMALL };
+pub const LIMITS: Scope = Scope {
+    limits: &[1, 2],
+    batch_kinds: &[BatchKind::Acquire, BatchKind::Return, BatchKind::Close],
+    ..BASE
+};
 
 /// An operator forgets a node that is still alive.
-pub const FORGOTTEN: Scope = Scope { forgotten: 1, ..SMALL };
+pub const FORGOTTEN: Scope = Scope { forgotten: 1, ..BASE };
 
 /// Requests cost more than they reserved, and the next window pays the difference.
-pub const OVERRUN: Scope = Scope { moments_ms: &[50_000, 60_000], costs: &[1, 3], overruns: true, ..SMALL };
+pub const OVERRUN: Scope = Scope { times_ms: &[50_000, 60_000], costs: &[1, 3], overruns: true, ..BASE };
 
 /// Reservations grow with their responses while another node competes for the budget.
 pub const GROWING: Scope = Scope {
     limit: 4,
     grows: true,
     costs: &[2],
-    says: &[Say::Ask, Say::Close],
-    ask: Ask { want: 4, need: 2 },
-    ..SMALL
+    batch_kinds: &[BatchKind::Acquire, BatchKind::Close],
+    lease_request: LeaseRequest { want: 4, need: 2 },
+    ..BASE
 };
 
 /// A process crashes while its reservations grow.
@@ -158,15 +166,18 @@ pub const GROWING_CRASH: Scope = Scope { nodes: 1, crashes: 1, ..GROWING };
 pub const LARGE_GROWING: Scope = Scope { crashes: 1, ..GROWING };
 
 /// Three nodes share a limit of six and return parts of their leases.
-pub const LARGE_SHARING: Scope =
-    Scope { costs: &[1, 2], says: &[Say::Ask, Say::Return, Say::Close], ..SIXES };
+pub const LARGE_SHARING: Scope = Scope {
+    costs: &[1, 2],
+    batch_kinds: &[BatchKind::Acquire, BatchKind::Return, BatchKind::Close],
+    ..LARGER_LEASES
+};
 
 /// A crash that keeps or loses the journal, and silence across a rollover: nodes are fenced as the window ends.
 pub const LARGE_CRASH: Scope = Scope {
     limit: 1,
-    moments_ms: &[28_000, 60_000],
+    times_ms: &[28_000, 60_000],
     crashes: 1,
     journals: Journals::Either,
-    says: &[Say::Ask, Say::Close],
-    ..SMALL
+    batch_kinds: &[BatchKind::Acquire, BatchKind::Close],
+    ..BASE
 };

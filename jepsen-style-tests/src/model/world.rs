@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::cover::Cover;
-use tollgate_ratelimit::fault::Fault;
+use tollgate_ratelimit::fault::PlantedFault;
 use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
-use tollgate_ratelimit::ledger::outcome::{Answer, Outcome, Unfinished};
+use tollgate_ratelimit::ledger::outcome::{BatchResponse, Outcome, UnfinishedSession};
+use tollgate_ratelimit::selector::BudgetSelector;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
@@ -16,7 +16,7 @@ use tollgate_ratelimit::wire::snapshot::Writer;
 use tollgate_ratelimit::{Command, Ledger};
 
 use super::node::{Journal, Node, Run, Tally};
-use super::scopes::Copies;
+use super::scopes::Duplicates;
 
 /// The length of the budget's window.
 pub(super) const WINDOW_MS: u64 = 60_000;
@@ -31,16 +31,16 @@ pub struct World {
     pub(super) nodes: Vec<Node>,
     /// Batches that may be delivered repeatedly and in any order. A batch that is never delivered is lost.
     pub(super) network: Vec<Batch>,
-    pub(super) truth: Truth,
+    pub(super) truth: GroundTruth,
     /// The leader's clock, as an index into `Scope::times_ms`.
     pub(super) clock: usize,
-    pub(super) spare: Spare,
-    pub(super) wrong: Option<Wrong>,
+    pub(super) spare: EventCounts,
+    pub(super) wrong: Option<TransitionError>,
 }
 
 /// The actual spend and the limits that applied.
 #[derive(Clone, Serialize)]
-pub(super) struct Truth {
+pub(super) struct GroundTruth {
     /// Spend per window, including the open reservations of crashed runs.
     pub(super) spent: [Amount; WINDOWS],
     /// The part of `spent` that no lease covered.
@@ -55,7 +55,7 @@ pub(super) struct Truth {
 
 /// How often each bounded event has occurred.
 #[derive(Clone, Copy, Default, Serialize)]
-pub(super) struct Spare {
+pub(super) struct EventCounts {
     pub(super) crashes: usize,
     pub(super) forgotten: usize,
     pub(super) limits: usize,
@@ -63,7 +63,7 @@ pub(super) struct Spare {
 
 /// A violation that is visible only during a transition, and is therefore stored in the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub enum Wrong {
+pub enum TransitionError {
     /// An assertion in the ledger failed.
     Stopped,
     /// A duplicate batch changed the ledger.
@@ -80,7 +80,7 @@ pub enum Wrong {
 pub(super) fn budget(limit: Amount) -> Command {
     Command::SetBudget(Box::new(Budget {
         name: "b".to_owned(),
-        covers: Cover::default(),
+        covers: BudgetSelector::default(),
         per: Vec::new(),
         unit: Unit::TotalTokens,
         limit,
@@ -101,7 +101,7 @@ impl World {
             ledger: Arc::new(Ledger::new(0)),
             nodes: vec![Node::default(); nodes],
             network: Vec::new(),
-            truth: Truth {
+            truth: GroundTruth {
                 spent: [0; WINDOWS],
                 overran: [0; WINDOWS],
                 highest: [limit; WINDOWS],
@@ -110,7 +110,7 @@ impl World {
                 forfeited: false,
             },
             clock: 0,
-            spare: Spare::default(),
+            spare: EventCounts::default(),
             wrong: None,
         };
         world.apply(&budget(limit), at, None);
@@ -121,19 +121,19 @@ impl World {
     }
 
     /// Applies a command to the ledger, with `fault` planted if it is given.
-    pub(super) fn apply(&mut self, command: &Command, at: Timestamp, fault: Option<Fault>) -> Outcome {
+    pub(super) fn apply(&mut self, command: &Command, at: Timestamp, fault: Option<PlantedFault>) -> Outcome {
         let before = self.ledger.now();
         let ledger = Arc::make_mut(&mut self.ledger);
         crate::planted::plant(fault);
         let applied = catch_unwind(AssertUnwindSafe(|| ledger.apply(command, at)));
         crate::planted::plant(None);
         if self.ledger.now() < before {
-            self.wrong = Some(Wrong::Backwards);
+            self.wrong = Some(TransitionError::Backwards);
         }
         if let Ok(applied) = applied {
             return applied.outcome;
         }
-        self.wrong = Some(Wrong::Stopped);
+        self.wrong = Some(TransitionError::Stopped);
         Outcome::Done
     }
 
@@ -142,9 +142,14 @@ impl World {
     }
 
     /// Applies a batch. A duplicate may change nothing but the time; a batch from a forgotten node closes its session.
-    pub(super) fn tell(&mut self, batch: &Batch, at: Timestamp, fault: Option<Fault>) -> Option<Answer> {
-        let known = self.last_sequence(batch.session).is_none_or(|last| batch.sequence <= last);
-        let untouched = known.then(|| {
+    pub(super) fn apply_batch(
+        &mut self,
+        batch: &Batch,
+        at: Timestamp,
+        fault: Option<PlantedFault>,
+    ) -> Option<BatchResponse> {
+        let is_duplicate = self.last_sequence(batch.session).is_none_or(|last| batch.sequence <= last);
+        let expected = is_duplicate.then(|| {
             let mut other = self.clone();
             let is_forgotten = self.ledger.forgotten().any(|(session, ..)| session == batch.session);
             let closing = Command::CloseSession { session: batch.session };
@@ -153,11 +158,11 @@ impl World {
             other.ledger_bytes()
         });
         let outcome = self.apply(&Command::Batches(vec![batch.clone()]), at, fault);
-        if untouched.is_some_and(|bytes| bytes != self.ledger_bytes()) {
-            self.wrong = Some(Wrong::Reapplied);
+        if expected.is_some_and(|bytes| bytes != self.ledger_bytes()) {
+            self.wrong = Some(TransitionError::Reapplied);
         }
         match outcome {
-            Outcome::Answers(mut answers) => answers.pop(),
+            Outcome::Answers(mut responses) => responses.pop(),
             Outcome::Done
             | Outcome::BudgetSet { .. }
             | Outcome::SessionOpened { .. }
@@ -170,57 +175,57 @@ impl World {
     }
 
     /// Delivers a batch to the ledger and queues the response for the run that awaits it.
-    pub(super) fn deliver(&mut self, index: usize, at: Timestamp, fault: Option<Fault>) {
+    pub(super) fn deliver(&mut self, index: usize, at: Timestamp, fault: Option<PlantedFault>) {
         let batch = self.network[index].clone();
-        let Some(answer) = self.tell(&batch, at, fault) else { return };
+        let Some(response) = self.apply_batch(&batch, at, fault) else { return };
         let waits = |run: &&mut Run| {
-            run.session == answer.session
-                && run.flight.as_ref().is_some_and(|flight| flight.sequence == answer.sequence)
+            run.session == response.session
+                && run.flight.as_ref().is_some_and(|flight| flight.sequence == response.sequence)
         };
         let mut runs = self.nodes.iter_mut().filter_map(|node| node.run.as_mut());
         if let Some(run) = runs.find(waits)
-            && !run.replies.contains(&answer)
+            && !run.replies.contains(&response)
         {
-            run.replies.push(answer);
+            run.replies.push(response);
         }
     }
 
     /// Delivers a response to a node. This removes the node's earlier batches from the network, and also the answered
     /// batch unless late duplicates are enabled.
-    pub(super) fn hear(&mut self, node: usize, reply: usize, copies: Copies) {
+    pub(super) fn receive(&mut self, node: usize, reply: usize, duplicates: Duplicates) {
         let Some(run) = self.nodes[node].run.as_mut() else { return };
-        let answer = run.replies[reply].clone();
-        let kept = match copies {
-            Copies::Late => answer.sequence,
-            Copies::BeforeTheAnswer => answer.sequence + 1,
+        let response = run.replies[reply].clone();
+        let min_sequence = match duplicates {
+            Duplicates::Late => response.sequence,
+            Duplicates::UntilResponse => response.sequence + 1,
         };
-        self.network.retain(|one| one.session != answer.session || one.sequence >= kept);
-        match run.hear(&answer) {
+        self.network.retain(|batch| batch.session != response.session || batch.sequence >= min_sequence);
+        match run.receive(&response) {
             Ok(true) => {}
             Ok(false) => {
-                self.count_unknown(node);
+                self.charge_open_reservations(node);
                 self.nodes[node].run = None;
             }
-            Err(wrong) => self.wrong = Some(wrong),
+            Err(error) => self.wrong = Some(error),
         }
     }
 
     /// Ends a request and records its actual cost.
     pub(super) fn finish(&mut self, node: usize, lease: usize, cost: Amount) {
         let Some(run) = self.nodes[node].run.as_mut() else { return };
-        let one = Tally { requests: 1, cost };
-        run.rows.add(one);
+        let tally = Tally { requests: 1, cost };
+        run.rows.add(tally);
         let lease = &mut run.leases[lease];
         let window = lease.window.min(WINDOWS - 1);
         self.truth.overran[window] += lease.finish(cost);
         self.truth.spent[window] += cost;
-        self.truth.finished.add(one);
+        self.truth.finished.add(tally);
     }
 
     /// Crashes a process and keeps its journal. In-flight requests count as having cost their full reservation.
     pub(super) fn crash(&mut self, node: usize) {
         self.spare.crashes += 1;
-        self.count_unknown(node);
+        self.charge_open_reservations(node);
         let node = &mut self.nodes[node];
         node.journal = node.run.take().map(|run| {
             let run = Run { replies: Vec::new(), ..run };
@@ -228,35 +233,35 @@ impl World {
         });
     }
 
-    fn count_unknown(&mut self, node: usize) {
-        for (window, cost) in self.nodes[node].run.iter().flat_map(Run::unknown) {
+    fn charge_open_reservations(&mut self, node: usize) {
+        for (window, cost) in self.nodes[node].run.iter().flat_map(Run::open_reservations) {
             self.truth.spent[window.min(WINDOWS - 1)] += cost;
             self.truth.finished.add(Tally { requests: 1, cost });
         }
     }
 
     /// Opens a session for a node's next run, which learns about its unfinished sessions.
-    pub(super) fn restart(&mut self, node: usize, at: Timestamp, fault: Option<Fault>) {
+    pub(super) fn restart(&mut self, node: usize, at: Timestamp, fault: Option<PlantedFault>) {
         self.nodes[node].incarnation += 1;
-        if let Some((session, earlier)) = self.open(node, at, fault) {
+        if let Some((session, earlier)) = self.open_session(node, at, fault) {
             let node = &mut self.nodes[node];
             node.run = Some(Run::new(session));
             if let Some(journal) = &mut node.journal {
-                let left = earlier.iter().find(|left| left.session == journal.run.session);
-                match left {
-                    Some(left) => journal.applied = Some(left.last_sequence),
+                let unfinished = earlier.iter().find(|unfinished| unfinished.session == journal.run.session);
+                match unfinished {
+                    Some(unfinished) => journal.applied = Some(unfinished.last_sequence),
                     None => node.journal = None, // An operator has closed the session.
                 }
             }
         }
     }
 
-    fn open(
+    fn open_session(
         &mut self,
         node: usize,
         at: Timestamp,
-        fault: Option<Fault>,
-    ) -> Option<(SessionId, Vec<Unfinished>)> {
+        fault: Option<PlantedFault>,
+    ) -> Option<(SessionId, Vec<UnfinishedSession>)> {
         let command =
             Command::OpenSession { node: NodeId(node as u64), incarnation: self.nodes[node].incarnation };
         match self.apply(&command, at, fault) {
@@ -267,27 +272,28 @@ impl World {
 
     /// Performs the next step of crash recovery: first resends the in-flight batch, then sends the final batch and
     /// closes the session.
-    pub(super) fn settle(&mut self, node: usize, at: Timestamp, fault: Option<Fault>) {
+    pub(super) fn settle(&mut self, node: usize, at: Timestamp, fault: Option<PlantedFault>) {
         let Some(journal) = self.nodes[node].journal.clone() else { return };
-        let resend = journal.resend().filter(|_| !journal.resent && fault != Some(Fault::RowsSentTwice));
+        let resend =
+            journal.resend().filter(|_| !journal.resent && fault != Some(PlantedFault::RowsSentTwice));
         if let Some(batch) = resend {
-            self.tell(&batch, at, fault);
+            self.apply_batch(&batch, at, fault);
             if let Some(journal) = &mut self.nodes[node].journal {
                 journal.resent = true;
             }
             return;
         }
-        let earlier = self.open(node, at, fault).map(|(_, earlier)| earlier).unwrap_or_default();
+        let earlier = self.open_session(node, at, fault).map(|(_, earlier)| earlier).unwrap_or_default();
         let session = journal.run.session;
-        if let Some(left) = earlier.iter().find(|left| left.session == session) {
-            self.tell(&journal.last_words(left, fault), at, fault);
+        if let Some(unfinished) = earlier.iter().find(|unfinished| unfinished.session == session) {
+            self.apply_batch(&journal.final_batch(unfinished, fault), at, fault);
             self.apply(&Command::CloseSession { session }, at, fault);
         }
         self.nodes[node].journal = None;
     }
 
     /// Closes the previous session without a final batch, because its journal is lost.
-    pub(super) fn forfeit(&mut self, node: usize, at: Timestamp, fault: Option<Fault>) {
+    pub(super) fn forfeit(&mut self, node: usize, at: Timestamp, fault: Option<PlantedFault>) {
         self.truth.forfeited = true;
         if let Some(journal) = self.nodes[node].journal.take() {
             self.apply(&Command::CloseSession { session: journal.run.session }, at, fault);
@@ -295,14 +301,14 @@ impl World {
     }
 
     /// Forgets a node, whether or not it is still alive.
-    pub(super) fn forget(&mut self, node: usize, at: Timestamp, fault: Option<Fault>) {
+    pub(super) fn forget(&mut self, node: usize, at: Timestamp, fault: Option<PlantedFault>) {
         self.spare.forgotten += 1;
         self.truth.forfeited = true;
         self.apply(&Command::ForgetNode { node: NodeId(node as u64) }, at, fault);
     }
 
     /// Sets the limit for the current window and all later ones.
-    pub(super) fn limit(&mut self, limit: Amount, at: Timestamp, fault: Option<Fault>) {
+    pub(super) fn set_limit(&mut self, limit: Amount, at: Timestamp, fault: Option<PlantedFault>) {
         self.spare.limits += 1;
         self.apply(&budget(limit), at, fault);
         self.truth.limit = limit;

@@ -1,19 +1,19 @@
 //! A lease request for the current window gets the window that contains cluster time.
 
 use tollgate_ratelimit::ledger::command::{Command, Target};
-use tollgate_ratelimit::ledger::outcome::{ItemAnswer, Outcome};
+use tollgate_ratelimit::ledger::outcome::{ItemResponse, Outcome};
 
-use super::Violated;
+use super::Violation;
 
-pub(super) fn check(command: &Command, outcome: &Outcome) -> Result<(), Violated> {
-    let (Command::Batches(batches), Outcome::Answers(answers)) = (command, outcome) else { return Ok(()) };
-    for (batch, answer) in batches.iter().zip(answers) {
-        for (item, told) in batch.items.iter().zip(&answer.items) {
-            if let (Target::Current(bucket), ItemAnswer::Lease(state)) = (&item.target, told)
-                && !state.window.holds(answer.at)
+pub(super) fn check(command: &Command, outcome: &Outcome) -> Result<(), Violation> {
+    let (Command::Batches(batches), Outcome::Answers(responses)) = (command, outcome) else { return Ok(()) };
+    for (batch, response) in batches.iter().zip(responses) {
+        for (item, item_response) in batch.items.iter().zip(&response.items) {
+            if let (Target::Current(bucket), ItemResponse::Lease(state)) = (&item.target, item_response)
+                && !state.window.contains(response.at)
             {
-                let what = format!("at {} the window of {bucket:?} is {:?}", answer.at.0, state.window);
-                return Err(Violated::new("current window", what));
+                let detail = format!("at {} the window of {bucket:?} is {:?}", response.at.0, state.window);
+                return Err(Violation::new("current window", detail));
             }
         }
     }

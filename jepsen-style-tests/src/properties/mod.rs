@@ -1,55 +1,55 @@
 //! The properties that the quota simulator checks, one per file. Each compares the ledger with the ground truth.
 
-mod answers_are_paid;
-mod books_close;
-mod comes_back;
+mod buckets_balance;
+mod budget_is_restored;
 mod current_window;
-mod leases_cover;
-mod members_agree;
+mod leases_cover_spend;
+mod ledger_matches_spend;
 mod never_overspent;
-mod nobody_is_forfeited;
-mod rows_are_whole;
-mod sums_agree;
-mod time_goes_on;
-mod totals_are_taken;
+mod no_needless_forfeits;
+mod replicas_agree;
+mod rows_are_complete;
+mod streams_are_charged;
+mod time_is_monotonic;
+mod totals_are_valid;
 
 use tollgate_ratelimit::ledger::Ledger;
 use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::Applied;
 use tollgate_ratelimit::time::Timestamp;
 
-use crate::sim::truth::Truth;
+use crate::sim::ground_truth::GroundTruth;
 use crate::sim::world::World;
 
 /// A violation of a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Violated {
+pub struct Violation {
     /// The name of the property.
-    pub promise: &'static str,
+    pub property: &'static str,
     /// What was observed.
-    pub what: String,
+    pub detail: String,
 }
 
-impl Violated {
+impl Violation {
     /// Creates a violation of the named property.
-    pub fn new(promise: &'static str, what: String) -> Self {
-        Self { promise, what }
+    pub fn new(property: &'static str, detail: String) -> Self {
+        Self { property, detail }
     }
 }
 
-impl std::fmt::Display for Violated {
-    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(to, "{}: {}", self.promise, self.what)
+impl std::fmt::Display for Violation {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{}: {}", self.property, self.detail)
     }
 }
 
 /// The ledger state that properties need from before a command.
 #[derive(Debug)]
-pub struct Before {
+pub struct StateBefore {
     now: Timestamp,
 }
 
-impl Before {
+impl StateBefore {
     /// Captures the state. Call this before the command is applied.
     pub fn new(ledger: &Ledger, _command: &Command) -> Self {
         Self { now: ledger.now() }
@@ -58,33 +58,33 @@ impl Before {
 
 /// Checks the properties that must hold after each command.
 pub fn after_command(
-    before: &Before,
+    before: &StateBefore,
     command: &Command,
     applied: &Applied,
     world: &World,
-) -> Result<(), Violated> {
+) -> Result<(), Violation> {
     let ledger = &world.cluster.ledger;
-    time_goes_on::check(before.now, ledger)?;
+    time_is_monotonic::check(before.now, ledger)?;
     current_window::check(command, &applied.outcome)?;
-    totals_are_taken::check(command, &applied.outcome)?;
-    comes_back::check(command, &applied.outcome, &world.truth, ledger)?;
-    leases_cover::check_named(command, &world.truth, ledger)?;
-    sums_agree::check(world.cluster.applied, &world.truth, ledger)
+    totals_are_valid::check(command, &applied.outcome)?;
+    budget_is_restored::check(command, &applied.outcome, &world.truth, ledger)?;
+    leases_cover_spend::check_command(command, &world.truth, ledger)?;
+    buckets_balance::check(world.cluster.applied, &world.truth, ledger)
 }
 
 /// Checks the properties that must hold after each event.
-pub fn after_event(truth: &mut Truth, ledger: &Ledger) -> Result<(), Violated> {
+pub fn after_event(truth: &mut GroundTruth, ledger: &Ledger) -> Result<(), Violation> {
     for bucket in std::mem::take(&mut truth.touched) {
         never_overspent::check(&bucket, truth, ledger.now())?;
-        leases_cover::check(&bucket, truth, ledger)?;
+        leases_cover_spend::check(&bucket, truth, ledger)?;
     }
-    truth.answered.take().map_or(Ok(()), answers_are_paid::check)
+    truth.finished_stream.take().map_or(Ok(()), streams_are_charged::check)
 }
 
 /// Checks the properties that must hold once the cluster has recovered from all faults.
-pub fn at_the_end(world: &mut World) -> Result<(), Violated> {
-    books_close::check(world)?;
-    nobody_is_forfeited::check(world)?;
-    rows_are_whole::check(world)?;
-    members_agree::check(world)
+pub fn at_end(world: &mut World) -> Result<(), Violation> {
+    ledger_matches_spend::check(world)?;
+    no_needless_forfeits::check(world)?;
+    rows_are_complete::check(world)?;
+    replicas_agree::check(world)
 }

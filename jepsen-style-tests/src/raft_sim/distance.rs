@@ -6,38 +6,38 @@ use openraft::async_runtime::WatchReceiver;
 use openraft_rt_sim::SimRuntime;
 
 use super::machine::crash;
-use super::operator::found;
-use super::world::{World, pause};
+use super::operator::bootstrap;
+use super::world::{World, sleep};
 
-const LOOK_MS: u64 = 10;
-const NEVER_MS: u64 = 60_000;
+const POLL_INTERVAL_MS: u64 = 10;
+const TIMEOUT_MS: u64 = 60_000;
 
 /// The measurements of one run.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen {
+pub struct Failover {
     /// The number of elections while nothing had failed.
-    pub needless: u64,
+    pub spurious_elections: u64,
     /// The time from the leader's crash until a new leader was elected.
-    pub replaced_ms: u64,
+    pub duration_ms: u64,
 }
 
 /// Bootstraps a cluster at low latency, raises the latency to `one_way_ms`, idles, and crashes the leader. Returns
 /// `None` if the cluster had no leader before the crash.
-pub fn run(seed: u64, voters: usize, one_way_ms: u64, idle_ms: u64) -> Option<Seen> {
+pub fn run(seed: u64, voters: usize, one_way_ms: u64, idle_ms: u64) -> Option<Failover> {
     let world = World::new(seed, None);
     SimRuntime::with_seed(seed).block_on(async {
-        found(&world, voters).await?;
+        bootstrap(&world, voters).await?;
         let (first_term, _) = leader(&world)?;
-        world.with(|world| world.wires.distance_ms = one_way_ms);
-        pause(idle_ms + world.dice(|dice| dice.below(1_000))).await;
+        world.with(|world| world.network.latency_ms = one_way_ms);
+        sleep(idle_ms + world.with_rng(|rng| rng.below(1_000))).await;
         let (term, node) = leader(&world)?;
         crash(&world, node);
-        let mut replaced_ms = 0;
-        while leader(&world).is_none() && replaced_ms < NEVER_MS {
-            pause(LOOK_MS).await;
-            replaced_ms += LOOK_MS;
+        let mut duration_ms = 0;
+        while leader(&world).is_none() && duration_ms < TIMEOUT_MS {
+            sleep(POLL_INTERVAL_MS).await;
+            duration_ms += POLL_INTERVAL_MS;
         }
-        Some(Seen { needless: term - first_term, replaced_ms })
+        Some(Failover { spurious_elections: term - first_term, duration_ms })
     })
 }
 

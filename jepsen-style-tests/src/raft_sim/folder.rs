@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tollgate_cluster::snapshots::folder::{File, Folder};
 
-use crate::sim::dice::Dice;
+use crate::sim::rng::Rng;
 
 /// A directory whose contents survive restarts of its machine.
 #[derive(Clone, Default)]
@@ -22,7 +22,7 @@ struct Files {
     contents: BTreeMap<u64, Contents>,
     next: u64,
     crashes: u64,
-    forgetful: bool,
+    ignores_syncs: bool,
 }
 
 #[derive(Default)]
@@ -44,21 +44,21 @@ impl MemoryFolder {
     }
 
     /// Plants a fault: every sync is ignored.
-    pub(super) fn forget_syncs(&self) {
-        self.files().forgetful = true;
+    pub(super) fn ignore_syncs(&self) {
+        self.files().ignores_syncs = true;
     }
 
-    pub(super) fn crash(&self, dice: &mut Dice) {
+    pub(super) fn crash(&self, rng: &mut Rng) {
         let mut files = self.files();
         files.crashes += 1;
-        if dice.chance(1, 2) {
+        if rng.chance(1, 2) {
             files.names = files.durable_names.clone();
         } else {
             files.durable_names = files.names.clone();
         }
         for contents in files.contents.values_mut() {
             let lost = contents.bytes.len() - contents.durable;
-            contents.bytes.truncate(contents.durable + dice.index(lost + 1));
+            contents.bytes.truncate(contents.durable + rng.index(lost + 1));
             contents.durable = contents.bytes.len();
         }
     }
@@ -89,7 +89,7 @@ impl Folder for Mounted {
         files.next += 1;
         files.names.insert(name.to_owned(), number);
         files.contents.insert(number, Contents::default());
-        Ok(Box::new(Open { folder: self.folder.clone(), boot: self.boot, number }))
+        Ok(Box::new(OpenFile { folder: self.folder.clone(), boot: self.boot, number }))
     }
 
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
@@ -113,7 +113,7 @@ impl Folder for Mounted {
 
     fn sync(&self) -> io::Result<()> {
         let mut files = self.files()?;
-        if !files.forgetful {
+        if !files.ignores_syncs {
             files.durable_names = files.names.clone();
         }
         Ok(())
@@ -121,13 +121,13 @@ impl Folder for Mounted {
 }
 
 /// A file that is being written.
-struct Open {
+struct OpenFile {
     folder: MemoryFolder,
     boot: u64,
     number: u64,
 }
 
-impl Open {
+impl OpenFile {
     fn change<T>(&self, change: impl FnOnce(&mut Contents) -> T) -> io::Result<T> {
         let mut files = self.folder.files();
         if files.crashes != self.boot {
@@ -137,12 +137,12 @@ impl Open {
         Ok(change(contents))
     }
 
-    fn is_forgetful(&self) -> bool {
-        self.folder.files().forgetful
+    fn ignores_syncs(&self) -> bool {
+        self.folder.files().ignores_syncs
     }
 }
 
-impl Write for Open {
+impl Write for OpenFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.change(|contents| contents.bytes.extend_from_slice(bytes))?;
         Ok(bytes.len())
@@ -153,9 +153,9 @@ impl Write for Open {
     }
 }
 
-impl File for Open {
+impl File for OpenFile {
     fn sync(&mut self) -> io::Result<()> {
-        if self.is_forgetful() {
+        if self.ignores_syncs() {
             return Ok(());
         }
         self.change(|contents| contents.durable = contents.bytes.len())

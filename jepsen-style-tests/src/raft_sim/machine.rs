@@ -10,33 +10,33 @@ use tollgate_cluster::engine::writer::{self, Log, Writer};
 use tollgate_cluster::raft::abstention::Abstention;
 use tollgate_cluster::raft::log_store::LogStore;
 use tollgate_cluster::raft::state_machine::{Offload, Setup, StateMachine};
-use tollgate_cluster::raft::{pace, settings};
-use tollgate_cluster::snapshots::Shelf;
+use tollgate_cluster::raft::{settings, timing};
+use tollgate_cluster::snapshots::SnapshotStore;
 
-use super::Planted;
+use super::RaftFault;
+use super::network::NetworkEndpoint;
+use super::observer::ObservedStateMachine;
 use super::types::{SimRaft, SimTypes};
-use super::wire::Wire;
-use super::witness::Witnessed;
-use super::world::{Machine, Running, World, pause, within};
-use crate::properties::Violated;
+use super::world::{Machine, RunningNode, World, sleep, with_timeout};
+use crate::properties::Violation;
 
 /// The time without writes after which the log is considered idle.
-const REST_MS: u64 = 500;
+const IDLE_MS: u64 = 500;
 
 /// Adds a machine with an empty disk.
-pub(super) fn place(world: &World, node: u64) {
+pub(super) fn provision(world: &World, node: u64) {
     world.with(|world| {
         let machine = Machine {
-            skew_ms: world.dice.pick(&[-2_000, -300, 0, 0, 0, 300, 2_000]),
-            sync_ms: world.dice.between(1, 8),
+            skew_ms: world.rng.pick(&[-2_000, -300, 0, 0, 0, 300, 2_000]),
+            sync_ms: world.rng.between(1, 8),
             ..Machine::default()
         };
         match world.planted {
-            Some(Planted::AcknowledgeBeforeDurable) => {
+            Some(RaftFault::AcknowledgeBeforeDurable) => {
                 crate::planted::acknowledge_before_durable(&machine.log);
             }
-            Some(Planted::SnapshotUnsynced) => machine.snapshots.forget_syncs(),
-            Some(Planted::NoDeduplication | Planted::IdUsedAgain) | None => {}
+            Some(RaftFault::SnapshotUnsynced) => machine.snapshots.ignore_syncs(),
+            Some(RaftFault::NoDeduplication | RaftFault::IdUsedAgain) | None => {}
         }
         world.machines.insert(node, machine);
     });
@@ -51,42 +51,42 @@ pub(super) async fn start(world: &World, node: u64) {
     }) else {
         return;
     };
-    let wire = Wire { world: world.clone(), node, run };
-    match boot(wire).await {
+    let endpoint = NetworkEndpoint { world: world.clone(), node, run };
+    match boot(endpoint).await {
         Ok(running) if world.is_running(node, run) => world.with(|world| {
-            world.figures.starts += 1;
+            world.stats.starts += 1;
             if let Some(machine) = world.machines.get_mut(&node) {
                 machine.up = Some(running);
             }
         }),
         Ok(running) => _ = SimRuntime::spawn(async move { running.raft.shutdown().await }),
         Err(error) if world.is_running(node, run) => {
-            world.fail(Violated::new("a node can restart", format!("node {node}, run {run}: {error}")));
+            world.fail(Violation::new("a node can restart", format!("node {node}, run {run}: {error}")));
         }
         Err(_) => {}
     }
 }
 
-async fn boot(wire: Wire) -> io::Result<Running> {
-    let Wire { world, node, run } = wire.clone();
+async fn boot(endpoint: NetworkEndpoint) -> io::Result<RunningNode> {
+    let NetworkEndpoint { world, node, run } = endpoint.clone();
     let (disk, snapshots) = world.with(|world| {
         let machine = world.machines.get(&node).ok_or(io::ErrorKind::NotFound)?;
         io::Result::Ok((machine.log.clone(), machine.snapshots.mount()))
     })?;
-    let (log, writer) = writer::over(disk.open())?;
-    SimRuntime::spawn(write(wire.clone(), log.clone(), writer));
+    let (log, writer) = writer::without_thread(disk.open())?;
+    SimRuntime::spawn(run_writer(endpoint.clone(), log.clone(), writer));
     let store = LogStore::<SimTypes>::open(log).await?;
-    let setup = Setup { seed: node, listener: Arc::new(|_| {}), offload: Offload::Nowhere };
-    let (machine, damaged) = StateMachine::open(Shelf::open(snapshots)?, setup)?;
+    let setup = Setup { seed: node, listener: Arc::new(|_| {}), offload: Offload::Inline };
+    let (machine, damaged) = StateMachine::open(SnapshotStore::open(snapshots)?, setup)?;
     if let Some(damaged) = damaged.first() {
-        return Err(io::Error::other(format!("a published snapshot is incomplete: {}", damaged.why)));
+        return Err(io::Error::other(format!("a published snapshot is incomplete: {}", damaged.error)));
     }
-    let (replica, shelf) = (machine.replica(), machine.shelf());
-    let witnessed = Witnessed { machine, world: world.clone(), node, run };
+    let (replica, shelf) = (machine.replica(), machine.snapshots());
+    let observed = ObservedStateMachine { machine, world: world.clone(), node, run };
     let config = Arc::new(config(&world)?);
-    let raft = SimRaft::new(node, config, wire, store, witnessed).await.map_err(io::Error::other)?;
-    SimRuntime::spawn(pace::keep(raft.clone(), node, Abstention::default(), move || world.round_trip()));
-    Ok(Running { raft, replica, shelf, run })
+    let raft = SimRaft::new(node, config, endpoint, store, observed).await.map_err(io::Error::other)?;
+    SimRuntime::spawn(timing::run(raft.clone(), node, Abstention::default(), move || world.round_trip()));
+    Ok(RunningNode { raft, replica, shelf, run })
 }
 
 /// The production configuration, but the log is compacted so often that followers need snapshots.
@@ -103,20 +103,20 @@ fn config(world: &World) -> io::Result<Config> {
 }
 
 /// Simulates the log writer thread, including sync latency.
-async fn write(wire: Wire, log: Log, mut writer: Writer) {
-    let Wire { world, node, run } = wire;
+async fn run_writer(endpoint: NetworkEndpoint, log: Log, mut writer: Writer) {
+    let NetworkEndpoint { world, node, run } = endpoint;
     while world.is_running(node, run) {
-        if within(REST_MS, log.asked()).await.is_none() {
-            writer.rest();
+        if with_timeout(IDLE_MS, log.wait_for_jobs()).await.is_none() {
+            writer.flush_idle();
             continue;
         }
         let sync_ms = world.with(|world| {
-            let most = world.machines.get(&node).map_or(1, |machine| machine.sync_ms);
-            world.dice.between(0, most)
+            let max_ms = world.machines.get(&node).map_or(1, |machine| machine.sync_ms);
+            world.rng.between(0, max_ms)
         });
-        pause(sync_ms).await;
+        sleep(sync_ms).await;
         if world.is_running(node, run) {
-            writer.turn();
+            writer.run_batch();
         }
     }
 }
@@ -128,9 +128,9 @@ pub(super) fn crash(world: &World, node: u64) {
         let running = machine.up.take()?;
         machine.run += 1;
         let unsynced = machine.log.unsynced();
-        machine.log.crash(world.dice.index(unsynced + 1));
-        machine.snapshots.crash(&mut world.dice);
-        world.figures.crashes += 1;
+        machine.log.crash(world.rng.index(unsynced + 1));
+        machine.snapshots.crash(&mut world.rng);
+        world.stats.crashes += 1;
         Some(running)
     });
     if let Some(running) = running {

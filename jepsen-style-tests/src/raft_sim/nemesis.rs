@@ -4,48 +4,48 @@
 use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimJoinHandle, SimRuntime};
 
-use super::machine::{crash, place, start};
+use super::machine::{crash, provision, start};
 use super::operator::replace;
-use super::world::{World, pause};
-use super::{Planted, health};
+use super::world::{World, sleep};
+use super::{RaftFault, health};
 
 /// The task in which an operator replaces a node.
-pub(super) type Replacing = SimJoinHandle<Option<()>>;
+pub(super) type Replacement = SimJoinHandle<Option<()>>;
 
 /// Injects faults at random intervals for `length_ms`.
-pub(super) async fn run(world: &World, length_ms: u64) -> Option<Replacing> {
-    let mut replacing = None;
-    let (mean_ms, mut left_ms) = (world.dice(|dice| dice.between(150, 900)), length_ms);
-    let calm = world.dice(|dice| dice.chance(1, 10));
+pub(super) async fn run(world: &World, length_ms: u64) -> Option<Replacement> {
+    let mut replacement = None;
+    let (mean_ms, mut left_ms) = (world.with_rng(|rng| rng.between(150, 900)), length_ms);
+    let is_fault_free = world.with_rng(|rng| rng.chance(1, 10));
     world.with(|world| {
-        world.wires.loss_percent = world.dice.pick(&[0, 0, 1, 3, 8]);
-        world.wires.most_delay_ms = world.dice.pick(&[2, 12, 12, 40]);
-        world.wires.distance_ms = world.dice.pick(&[0, 0, 0, 0, 0, 0, 0, 0, 40, 100, 150, 200]);
+        world.network.loss_percent = world.rng.pick(&[0, 0, 1, 3, 8]);
+        world.network.max_delay_ms = world.rng.pick(&[2, 12, 12, 40]);
+        world.network.latency_ms = world.rng.pick(&[0, 0, 0, 0, 0, 0, 0, 0, 40, 100, 150, 200]);
     });
     while left_ms > 0 && !world.has_failed() {
-        let next_ms = world.dice(|dice| dice.delay_ms(mean_ms)).clamp(1, left_ms);
-        pause(next_ms).await;
+        let next_ms = world.with_rng(|rng| rng.delay_ms(mean_ms)).clamp(1, left_ms);
+        sleep(next_ms).await;
         left_ms -= next_ms;
-        world.expect(health::check(world));
-        if !calm {
-            let lost = something(world).await;
-            replacing = replacing.or(lost);
+        world.check(health::check(world));
+        if !is_fault_free {
+            let lost = inject_fault(world).await;
+            replacement = replacement.or(lost);
         }
     }
-    replacing
+    replacement
 }
 
-async fn something(world: &World) -> Option<Replacing> {
+async fn inject_fault(world: &World) -> Option<Replacement> {
     let up = world.all_running();
-    let (node, running) = up.get(world.dice(|dice| dice.index(up.len())))?.clone();
-    let other = up[world.dice(|dice| dice.index(up.len()))].0;
-    match world.dice(|dice| dice.below(20)) {
+    let (node, running) = up.get(world.with_rng(|rng| rng.index(up.len())))?.clone();
+    let other = up[world.with_rng(|rng| rng.index(up.len()))].0;
+    match world.with_rng(|rng| rng.below(20)) {
         0..6 => restart_later(world, node),
         6 => up.iter().for_each(|(node, _)| restart_later(world, *node)),
-        7..9 => cut(world, &[(node, other)]),
-        9 => cut(world, &[(node, other), (other, node)]),
+        7..9 => partition(world, &[(node, other)]),
+        9 => partition(world, &[(node, other), (other, node)]),
         10..12 => isolate(world, node),
-        12..15 => world.with(|world| world.wires.cut.clear()),
+        12..15 => world.with(|world| world.network.blocked.clear()),
         15..17 => _ = running.raft.trigger().transfer_leader(other).await,
         17 => _ = running.raft.trigger().elect(true).await,
         18 => _ = running.raft.trigger().snapshot().await,
@@ -56,36 +56,36 @@ async fn something(world: &World) -> Option<Replacing> {
 
 fn restart_later(world: &World, node: u64) {
     crash(world, node);
-    let down_ms = world.dice(|dice| dice.between(10, 2_500));
+    let down_ms = world.with_rng(|rng| rng.between(10, 2_500));
     let world = world.clone();
     SimRuntime::spawn(async move {
-        pause(down_ms).await;
+        sleep(down_ms).await;
         start(&world, node).await;
     });
 }
 
-fn cut(world: &World, wires: &[(u64, u64)]) {
+fn partition(world: &World, links: &[(u64, u64)]) {
     world.with(|world| {
-        world.figures.cuts += 1;
-        world.wires.cut.extend(wires);
+        world.stats.partitions += 1;
+        world.network.blocked.extend(links);
     });
 }
 
 fn isolate(world: &World, node: u64) {
     let others: Vec<u64> = world.all_running().iter().map(|(id, _)| *id).filter(|id| *id != node).collect();
-    let wires: Vec<_> = others.iter().flat_map(|other| [(node, *other), (*other, node)]).collect();
-    cut(world, &wires);
+    let links: Vec<_> = others.iter().flat_map(|other| [(node, *other), (*other, node)]).collect();
+    partition(world, &links);
 }
 
 /// Loses at most one disk per run. Acknowledged entries are on a majority, so at least one copy survives.
-async fn lose_disk(world: &World, node: u64) -> Option<Replacing> {
-    let may = world.with(|world| !std::mem::replace(&mut world.a_disk_was_lost, true));
-    if !may {
+async fn lose_disk(world: &World, node: u64) -> Option<Replacement> {
+    let is_first_loss = world.with(|world| !std::mem::replace(&mut world.has_lost_disk, true));
+    if !is_first_loss {
         return None;
     }
     crash(world, node);
-    if world.with(|world| world.planted) == Some(Planted::IdUsedAgain) {
-        place(world, node);
+    if world.with(|world| world.planted) == Some(RaftFault::IdUsedAgain) {
+        provision(world, node);
         start(world, node).await;
         return None;
     }

@@ -6,33 +6,33 @@ use std::future::Future;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use tollgate_cluster::raft::types::Member;
-use tollgate_cluster::state::cluster::{FORMAT, Founding, Secrets};
-use tollgate_cluster::state::nodes::{FIRST_NODE, Farewell, Registration};
+use tollgate_cluster::state::cluster::{Bootstrap, FORMAT, Secrets};
+use tollgate_cluster::state::nodes::{FIRST_NODE, NodeRemoval, Registration};
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::cover::Cover;
 use tollgate_ratelimit::ledger::outcome::Outcome;
+use tollgate_ratelimit::selector::BudgetSelector;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::ask::propose;
-use super::machine::{place, start};
+use super::client::propose;
+use super::machine::{provision, start};
 use super::types::SimRaft;
-use super::world::{World, pause, within};
+use super::world::{World, sleep, with_timeout};
 
-const PATIENCE_MS: u64 = 3_000;
+const TIMEOUT_MS: u64 = 3_000;
 
 /// Bootstraps a cluster with `voters` voters and two budgets. Returns `None` if a step fails or the run has found a
 /// violation.
-pub(super) async fn found(world: &World, voters: usize) -> Option<()> {
-    place(world, FIRST_NODE);
+pub(super) async fn bootstrap(world: &World, voters: usize) -> Option<()> {
+    provision(world, FIRST_NODE);
     start(world, FIRST_NODE).await;
     let first = member("first");
     let members = BTreeMap::from([(FIRST_NODE, first.clone())]);
     world.running(FIRST_NODE)?.raft.initialize(members).await.ok()?;
     let founding =
-        Founding { cluster: [7; 16], format: FORMAT, first, voters: 3, secrets: Secrets::default() };
+        Bootstrap { cluster: [7; 16], format: FORMAT, first, voters: 3, secrets: Secrets::default() };
     propose(world, |_| Proposal::Found(Box::new(founding.clone()))).await?;
     let mut ids = BTreeSet::from([FIRST_NODE]);
     while ids.len() < voters {
@@ -47,14 +47,15 @@ pub(super) async fn found(world: &World, voters: usize) -> Option<()> {
 
 /// Adds a learner with a new id and an empty disk.
 async fn join(world: &World) -> Option<u64> {
-    let number = world.dice(|dice| dice.below(u64::MAX));
+    let number = world.with_rng(|rng| rng.below(u64::MAX));
     let request = (u128::from(number) << 64 | 1).to_be_bytes();
-    let asked = Registration { request, member: member("joined") };
-    let (_, applied) = propose(world, |_| Proposal::Register(Box::new(asked.clone()))).await?;
+    let registration = Registration { request, member: member("joined") };
+    let (_, applied) = propose(world, |_| Proposal::Register(Box::new(registration.clone()))).await?;
     let Applied::Registered { node } = applied else { return None };
-    place(world, node);
+    provision(world, node);
     start(world, node).await;
-    lead(world, |raft| async move { raft.add_learner(node, member("joined"), false).await.is_ok() }).await?;
+    on_leader(world, |raft| async move { raft.add_learner(node, member("joined"), false).await.is_ok() })
+        .await?;
     Some(node)
 }
 
@@ -62,17 +63,17 @@ async fn join(world: &World) -> Option<u64> {
 pub(super) async fn replace(world: World, lost: u64) -> Option<()> {
     join(&world).await?;
     let voters = world.with(|world| {
-        let there = world.machines.iter().filter(|(_, machine)| !machine.gone);
-        there.map(|(id, _)| *id).collect::<BTreeSet<_>>()
+        let members = world.machines.iter().filter(|(_, machine)| !machine.gone);
+        members.map(|(id, _)| *id).collect::<BTreeSet<_>>()
     });
     change_voters(&world, &voters).await?;
-    propose(&world, |at| Proposal::Forget(Farewell { node: lost, at })).await?;
-    world.with(|world| world.figures.replaced += 1);
+    propose(&world, |at| Proposal::Forget(NodeRemoval { node: lost, at })).await?;
+    world.with(|world| world.stats.replaced += 1);
     Some(())
 }
 
 async fn change_voters(world: &World, voters: &BTreeSet<u64>) -> Option<()> {
-    lead(world, |raft| {
+    on_leader(world, |raft| {
         let voters = voters.clone();
         async move { raft.change_membership(voters, false).await.is_ok() }
     })
@@ -80,18 +81,21 @@ async fn change_voters(world: &World, voters: &BTreeSet<u64>) -> Option<()> {
 }
 
 /// Runs `action` on the current leader, retrying until it succeeds.
-async fn lead<F: Future<Output = bool> + Send>(world: &World, done: impl Fn(SimRaft) -> F) -> Option<()> {
+async fn on_leader<F: Future<Output = bool> + Send>(
+    world: &World,
+    action: impl Fn(SimRaft) -> F,
+) -> Option<()> {
     while !world.has_failed() {
-        let known = world.all_running().into_iter().find_map(|(id, running)| {
+        let leading = world.all_running().into_iter().find_map(|(id, running)| {
             let leader = running.raft.metrics().borrow_watched().current_leader;
             (leader == Some(id)).then_some(running.raft)
         });
-        if let Some(raft) = known
-            && within(PATIENCE_MS, done(raft)).await == Some(true)
+        if let Some(raft) = leading
+            && with_timeout(TIMEOUT_MS, action(raft)).await == Some(true)
         {
             return Some(());
         }
-        pause(100).await;
+        sleep(100).await;
     }
     None
 }
@@ -99,7 +103,7 @@ async fn lead<F: Future<Output = bool> + Send>(world: &World, done: impl Fn(SimR
 async fn set_budget(world: &World, name: &str, limit: Amount, window: Window) -> Option<()> {
     let budget = Budget {
         name: name.to_owned(),
-        covers: Cover::default(),
+        covers: BudgetSelector::default(),
         per: Vec::new(),
         unit: Unit::TotalTokens,
         limit,
@@ -111,7 +115,7 @@ async fn set_budget(world: &World, name: &str, limit: Amount, window: Window) ->
     let (_, applied) = propose(world, |at| Proposal::Quota { at, commands: commands() }).await?;
     let Applied::Quota(outcomes) = applied else { return None };
     let Some(Outcome::BudgetSet { budget }) = outcomes.first() else { return None };
-    world.with(|world| _ = world.books.limits.insert(*budget, limit));
+    world.with(|world| _ = world.truth.limits.insert(*budget, limit));
     Some(())
 }
 

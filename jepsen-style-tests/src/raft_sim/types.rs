@@ -5,7 +5,7 @@ use openraft_rt_sim::SimRuntime;
 use tollgate_cluster::raft::types::Member;
 use tollgate_cluster::state::{Applied, Proposal};
 
-use super::witness::Witnessed;
+use super::observer::ObservedStateMachine;
 
 openraft::declare_raft_types!(
     /// Like [`Types`](tollgate_cluster::raft::types::Types), but on simulated time.
@@ -19,4 +19,4 @@ openraft::declare_raft_types!(
 );
 
 /// A simulated node's Raft instance.
-pub(super) type SimRaft = openraft::Raft<SimTypes, Witnessed>;
+pub(super) type SimRaft = openraft::Raft<SimTypes, ObservedStateMachine>;

@@ -10,17 +10,17 @@ use openraft::async_runtime::Instant;
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::raft::replica::Replica;
-use tollgate_cluster::snapshots::Shelf;
+use tollgate_cluster::snapshots::SnapshotStore;
 use tollgate_ratelimit::time::Timestamp;
 
-use super::books::Books;
 use super::folder::MemoryFolder;
+use super::ground_truth::GroundTruth;
+use super::observer::Observer;
 use super::types::SimRaft;
-use super::witness::Witness;
-use super::{Figures, Planted};
-use crate::properties::Violated;
+use super::{RaftFault, RunStats};
+use crate::properties::Violation;
 use crate::real::history::History;
-use crate::sim::dice::Dice;
+use crate::sim::rng::Rng;
 
 /// Cluster time at the start of a run.
 const EPOCH_MS: u64 = 1_800_000_000_000;
@@ -28,35 +28,35 @@ const EPOCH_MS: u64 = 1_800_000_000_000;
 /// A handle to the shared state of a run.
 #[derive(Clone)]
 pub(super) struct World {
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<WorldState>>,
 }
 
-pub(super) struct Inner {
-    pub(super) dice: Dice,
-    pub(super) planted: Option<Planted>,
-    pub(super) wires: Wires,
+pub(super) struct WorldState {
+    pub(super) rng: Rng,
+    pub(super) planted: Option<RaftFault>,
+    pub(super) network: NetworkState,
     pub(super) machines: BTreeMap<u64, Machine>,
-    pub(super) witness: Witness,
-    pub(super) books: Books,
+    pub(super) observer: Observer,
+    pub(super) truth: GroundTruth,
     /// Edits and reads, in the history format of the `real` tests.
     pub(super) history: History,
-    pub(super) figures: Figures,
-    pub(super) violated: Option<Violated>,
+    pub(super) stats: RunStats,
+    pub(super) violation: Option<Violation>,
     /// Clients finish their current operation and start no new one.
     pub(super) closing: bool,
-    pub(super) a_disk_was_lost: bool,
+    pub(super) has_lost_disk: bool,
     snapshot_every: u64,
 }
 
 /// The network between nodes.
 #[derive(Default)]
-pub(super) struct Wires {
+pub(super) struct NetworkState {
     /// Blocked directions, as `(from, to)`.
-    pub(super) cut: BTreeSet<(u64, u64)>,
+    pub(super) blocked: BTreeSet<(u64, u64)>,
     pub(super) loss_percent: u64,
-    pub(super) most_delay_ms: u64,
+    pub(super) max_delay_ms: u64,
     /// A fixed one-way latency, added to every message.
-    pub(super) distance_ms: u64,
+    pub(super) latency_ms: u64,
 }
 
 /// A node's machine, with the disks that survive its crashes.
@@ -66,7 +66,7 @@ pub(super) struct Machine {
     pub(super) snapshots: MemoryFolder,
     /// Identifies the current run. Every start and every crash increments it.
     pub(super) run: u64,
-    pub(super) up: Option<Running>,
+    pub(super) up: Option<RunningNode>,
     /// The offset of its clock.
     pub(super) skew_ms: i64,
     /// The maximum duration of a sync.
@@ -77,64 +77,64 @@ pub(super) struct Machine {
 
 /// A running node.
 #[derive(Clone)]
-pub(super) struct Running {
+pub(super) struct RunningNode {
     pub(super) raft: SimRaft,
     pub(super) replica: Replica,
-    pub(super) shelf: Shelf,
+    pub(super) shelf: SnapshotStore,
     pub(super) run: u64,
 }
 
 impl World {
-    pub(super) fn new(seed: u64, planted: Option<Planted>) -> Self {
-        let mut dice = Dice::new(seed, 11);
-        let snapshot_every = dice.between(20, 150);
-        let inner = Inner {
-            dice,
+    pub(super) fn new(seed: u64, planted: Option<RaftFault>) -> Self {
+        let mut rng = Rng::new(seed, 11);
+        let snapshot_every = rng.between(20, 150);
+        let inner = WorldState {
+            rng,
             planted,
-            wires: Wires { most_delay_ms: 5, ..Wires::default() },
+            network: NetworkState { max_delay_ms: 5, ..NetworkState::default() },
             machines: BTreeMap::new(),
-            witness: Witness::default(),
-            books: Books::default(),
+            observer: Observer::default(),
+            truth: GroundTruth::default(),
             history: History::default(),
-            figures: Figures::default(),
-            violated: None,
+            stats: RunStats::default(),
+            violation: None,
             closing: false,
-            a_disk_was_lost: false,
+            has_lost_disk: false,
             snapshot_every,
         };
         Self { inner: Arc::new(Mutex::new(inner)) }
     }
 
     /// Runs `change` with the state locked.
-    pub(super) fn with<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
+    pub(super) fn with<T>(&self, change: impl FnOnce(&mut WorldState) -> T) -> T {
         change(&mut self.inner.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub(super) fn dice<T>(&self, throw: impl FnOnce(&mut Dice) -> T) -> T {
-        self.with(|world| throw(&mut world.dice))
+    pub(super) fn with_rng<T>(&self, sample: impl FnOnce(&mut Rng) -> T) -> T {
+        self.with(|world| sample(&mut world.rng))
     }
 
     /// Records a violation. The run reports only the first one.
-    pub(super) fn fail(&self, violated: Violated) {
-        self.with(|world| _ = world.violated.get_or_insert(violated));
+    pub(super) fn fail(&self, violation: Violation) {
+        self.with(|world| _ = world.violation.get_or_insert(violation));
     }
 
-    pub(super) fn expect(&self, found: Result<(), Violated>) {
-        if let Err(violated) = found {
-            self.fail(violated);
+    pub(super) fn check(&self, result: Result<(), Violation>) {
+        if let Err(violation) = result {
+            self.fail(violation);
         }
     }
 
     /// Whether clients may start new operations.
     pub(super) fn is_open(&self) -> bool {
-        self.with(|world| !world.closing && world.violated.is_none())
+        self.with(|world| !world.closing && world.violation.is_none())
     }
 
     pub(super) fn has_failed(&self) -> bool {
-        self.with(|world| world.violated.is_some())
+        self.with(|world| world.violation.is_some())
     }
 
-    pub(super) fn running(&self, node: u64) -> Option<Running> {
+    pub(super) fn running(&self, node: u64) -> Option<RunningNode> {
         self.with(|world| world.machines.get(&node)?.up.clone())
     }
 
@@ -144,7 +144,7 @@ impl World {
     }
 
     /// All running nodes.
-    pub(super) fn all_running(&self) -> Vec<(u64, Running)> {
+    pub(super) fn all_running(&self) -> Vec<(u64, RunningNode)> {
         self.with(|world| {
             let up = world.machines.iter().filter_map(|(id, machine)| Some((*id, machine.up.clone()?)));
             up.collect()
@@ -163,18 +163,18 @@ impl World {
 
     /// The round-trip time as a node would measure it.
     pub(super) fn round_trip(&self) -> Duration {
-        self.with(|world| Duration::from_millis(2 * world.wires.distance_ms + world.wires.most_delay_ms))
+        self.with(|world| Duration::from_millis(2 * world.network.latency_ms + world.network.max_delay_ms))
     }
 
     /// Waits for a message's latency and returns whether the message arrives.
-    pub(super) async fn travel(&self, from: u64, to: u64) -> bool {
+    pub(super) async fn transmit(&self, from: u64, to: u64) -> bool {
         let (delay_ms, lost) = self.with(|world| {
-            let delay_ms = world.wires.distance_ms + world.dice.between(1, world.wires.most_delay_ms.max(1));
-            (delay_ms, world.dice.chance(world.wires.loss_percent, 100))
+            let delay_ms = world.network.latency_ms + world.rng.between(1, world.network.max_delay_ms.max(1));
+            (delay_ms, world.rng.chance(world.network.loss_percent, 100))
         });
-        pause(delay_ms).await;
+        sleep(delay_ms).await;
         // A partition also drops messages that are already in transit.
-        !lost && self.with(|world| !world.wires.cut.contains(&(from, to)))
+        !lost && self.with(|world| !world.network.blocked.contains(&(from, to)))
     }
 }
 
@@ -184,11 +184,11 @@ pub(super) fn now_ms() -> u64 {
 }
 
 /// Sleeps on the simulated clock.
-pub(super) async fn pause(ms: u64) {
+pub(super) async fn sleep(ms: u64) {
     SimRuntime::sleep(Duration::from_millis(ms)).await;
 }
 
 /// Awaits `future` for at most `ms` of simulated time.
-pub(super) async fn within<T>(ms: u64, what: impl Future<Output = T> + Send) -> Option<T> {
-    SimRuntime::timeout(Duration::from_millis(ms), what).await.ok()
+pub(super) async fn with_timeout<T>(ms: u64, future: impl Future<Output = T> + Send) -> Option<T> {
+    SimRuntime::timeout(Duration::from_millis(ms), future).await.ok()
 }

@@ -21,44 +21,51 @@ pub(super) const PROVIDER_KEY: &str = "key-at-the-provider";
 /// The content type of admin API requests.
 pub(super) const YAML: &str = "application/yaml";
 /// The delay between two chunks of a slow client.
-const SLOW: Duration = Duration::from_millis(60);
-const PIECES: usize = 4;
+const SLOW_DELAY: Duration = Duration::from_millis(60);
+const SLOW_CHUNKS: usize = 4;
 
 /// A complete response.
-pub(super) struct Answer {
+pub(super) struct HttpResponse {
     pub(super) status: u16,
     body: Bytes,
 }
 
 /// How fast a client sends and reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Pace {
+pub(super) enum Speed {
     /// Without delays.
     #[default]
-    Swift,
+    Fast,
     /// In chunks, with a delay between them.
     Slow,
 }
 
 /// A request to send.
 #[derive(Clone, Debug)]
-pub(super) struct Ask<'a> {
+pub(super) struct RequestSpec<'a> {
     pub(super) method: &'static str,
     pub(super) path: &'a str,
     pub(super) token: &'a str,
-    pub(super) kind: &'static str,
+    pub(super) content_type: &'static str,
     pub(super) body: String,
-    pub(super) pace: Pace,
+    pub(super) speed: Speed,
 }
 
-impl<'a> Ask<'a> {
+impl<'a> RequestSpec<'a> {
     /// A GET request for the admin API.
     pub(super) fn admin(path: &'a str) -> Self {
-        Self { method: "GET", path, token: ADMIN_TOKEN, kind: YAML, body: String::new(), pace: Pace::Swift }
+        Self {
+            method: "GET",
+            path,
+            token: ADMIN_TOKEN,
+            content_type: YAML,
+            body: String::new(),
+            speed: Speed::Fast,
+        }
     }
 }
 
-impl Answer {
+impl HttpResponse {
     /// The body as JSON, or null if it is not valid JSON.
     pub(super) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or(Value::Null)
@@ -70,27 +77,31 @@ impl Answer {
 }
 
 /// Sends a request. Returns `None` if the connection fails, the response is incomplete, or the timeout expires.
-pub(super) async fn send(to: SocketAddr, ask: &Ask<'_>, within: Duration) -> Option<Answer> {
-    timeout(within, exchange(to, ask)).await.ok()?
+pub(super) async fn send(
+    to: SocketAddr,
+    spec: &RequestSpec<'_>,
+    time_limit: Duration,
+) -> Option<HttpResponse> {
+    timeout(time_limit, exchange(to, spec)).await.ok()?
 }
 
-async fn exchange(to: SocketAddr, ask: &Ask<'_>) -> Option<Answer> {
+async fn exchange(to: SocketAddr, spec: &RequestSpec<'_>) -> Option<HttpResponse> {
     let stream = TcpStream::connect(to).await.ok()?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
     let request = Request::builder()
-        .method(ask.method)
-        .uri(ask.path)
+        .method(spec.method)
+        .uri(spec.path)
         .header("host", to.to_string())
-        .header("authorization", format!("Bearer {}", ask.token))
-        .header("content-type", ask.kind)
-        .header("content-length", ask.body.len())
-        .body(Box::pin(StreamBody::new(pieces(ask.body.clone(), ask.pace))))
+        .header("authorization", format!("Bearer {}", spec.token))
+        .header("content-type", spec.content_type)
+        .header("content-length", spec.body.len())
+        .body(Box::pin(StreamBody::new(chunks(spec.body.clone(), spec.speed))))
         .expect("the method, path and headers are valid");
     let result = async {
         let response = sender.send_request(request).await.ok()?;
         let status = response.status().as_u16();
-        let body = read(response.into_body(), ask.pace).await?;
-        Some(Answer { status, body })
+        let body = read_body(response.into_body(), spec.speed).await?;
+        Some(HttpResponse { status, body })
     };
     tokio::pin!(result);
     tokio::select! {
@@ -100,27 +111,27 @@ async fn exchange(to: SocketAddr, ask: &Ask<'_>) -> Option<Answer> {
     }
 }
 
-fn pieces(body: String, pace: Pace) -> impl futures_util::Stream<Item = Result<Frame<Bytes>, Infallible>> {
+fn chunks(body: String, speed: Speed) -> impl futures_util::Stream<Item = Result<Frame<Bytes>, Infallible>> {
     let body = Bytes::from(body);
-    let long = if pace == Pace::Slow { body.len().div_ceil(PIECES) } else { body.len() };
-    stream::unfold(body, move |mut left| async move {
-        if left.is_empty() {
+    let chunk_size = if speed == Speed::Slow { body.len().div_ceil(SLOW_CHUNKS) } else { body.len() };
+    stream::unfold(body, move |mut remaining| async move {
+        if remaining.is_empty() {
             return None;
         }
-        let piece = left.split_to(long.min(left.len()));
-        if pace == Pace::Slow {
-            sleep(SLOW).await;
+        let chunk = remaining.split_to(chunk_size.min(remaining.len()));
+        if speed == Speed::Slow {
+            sleep(SLOW_DELAY).await;
         }
-        Some((Ok(Frame::data(piece)), left))
+        Some((Ok(Frame::data(chunk)), remaining))
     })
 }
 
-async fn read(mut body: Incoming, pace: Pace) -> Option<Bytes> {
+async fn read_body(mut body: Incoming, speed: Speed) -> Option<Bytes> {
     let mut all = Vec::new();
     while let Some(frame) = body.frame().await {
         all.extend_from_slice(frame.ok()?.data_ref().map_or(&[][..], |data| data));
-        if pace == Pace::Slow {
-            sleep(SLOW).await;
+        if speed == Speed::Slow {
+            sleep(SLOW_DELAY).await;
         }
     }
     Some(all.into())

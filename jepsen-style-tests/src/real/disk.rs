@@ -11,32 +11,33 @@ use super::network::run;
 
 /// Several times the data that a node stores under this load.
 const SIZE: u64 = 96 << 20;
-const UNDER: &str = "size=104m";
+const TMPFS_OPTIONS: &str = "size=104m";
 const BALLAST: &str = "ballast";
 
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
-    under: PathBuf,
-    over: PathBuf,
+    backing_dir: PathBuf,
+    mount_point: PathBuf,
 }
 
 /// Makes later mounts and unmounts propagate to hosts that already exist.
-pub(super) fn share() -> Result<(), String> {
+pub(super) fn share_mounts() -> Result<(), String> {
     run("mount", &["--make-rshared", "/"])
 }
 
 impl Disk {
     /// Creates a disk and mounts it at `mount_point`.
-    pub(super) fn make(over: &Path) -> Result<Self, String> {
-        let disk = Self { under: over.with_extension("disk"), over: over.to_owned() };
+    pub(super) fn create(mount_point: &Path) -> Result<Self, String> {
+        let disk =
+            Self { backing_dir: mount_point.with_extension("disk"), mount_point: mount_point.to_owned() };
         let folder =
             |path: &Path| fs::create_dir_all(path).map_err(|error| format!("{}: {error}", path.display()));
-        folder(&disk.under)?;
-        folder(&disk.over)?;
-        run("mount", &["-t", "tmpfs", "-o", UNDER, "tmpfs", &text(&disk.under)])?;
+        folder(&disk.backing_dir)?;
+        folder(&disk.mount_point)?;
+        run("mount", &["-t", "tmpfs", "-o", TMPFS_OPTIONS, "tmpfs", &text(&disk.backing_dir)])?;
         let image = disk.image();
-        let made = File::create(&image).and_then(|file| file.set_len(SIZE));
-        made.map_err(|error| format!("{}: {error}", image.display()))?;
+        let created = File::create(&image).and_then(|file| file.set_len(SIZE));
+        created.map_err(|error| format!("{}: {error}", image.display()))?;
         run("mkfs.ext4", &["-q", "-F", "-m", "0", &text(&image)])?;
         disk.mount()?;
         Ok(disk)
@@ -44,42 +45,42 @@ impl Disk {
 
     /// Uses up all free space.
     pub(super) fn fill(&self) {
-        fill(&self.over.join(BALLAST));
+        fill(&self.mount_point.join(BALLAST));
     }
 
     /// Frees the space that `fill` used.
-    pub(super) fn make_room(&self) -> Result<(), String> {
-        remove(&self.over.join(BALLAST))
+    pub(super) fn free_space(&self) -> Result<(), String> {
+        remove(&self.mount_point.join(BALLAST))
     }
 
     /// Makes new writes fail.
     pub(super) fn fail(&self) {
-        fill(&self.under.join(BALLAST));
+        fill(&self.backing_dir.join(BALLAST));
     }
 
     /// Repairs the unused disk with fsck, as an operator would. Earlier writes are preserved.
     pub(super) fn repair(&self) -> Result<(), String> {
-        remove(&self.under.join(BALLAST))?;
-        run("umount", &[&text(&self.over)])?;
+        remove(&self.backing_dir.join(BALLAST))?;
+        run("umount", &[&text(&self.mount_point)])?;
         // fsck exits with 1 if it corrected errors.
         let _checked = run("fsck.ext4", &["-p", &text(&self.image())]);
         self.mount()
     }
 
     fn mount(&self) -> Result<(), String> {
-        run("mount", &["-o", "loop", &text(&self.image()), &text(&self.over)])
+        run("mount", &["-o", "loop", &text(&self.image()), &text(&self.mount_point)])
     }
 
     fn image(&self) -> PathBuf {
-        self.under.join("image")
+        self.backing_dir.join("image")
     }
 }
 
 /// Writes to `path` until the file system is full.
 fn fill(path: &Path) {
     let Ok(mut file) = File::create(path) else { return };
-    for piece in [vec![1; 1 << 20], vec![1; 1 << 12], vec![1; 1]] {
-        while file.write_all(&piece).is_ok() {}
+    for chunk in [vec![1; 1 << 20], vec![1; 1 << 12], vec![1; 1]] {
+        while file.write_all(&chunk).is_ok() {}
     }
     let _full = file.sync_all();
 }

@@ -8,22 +8,22 @@ use tokio::process::{Child, ChildStdin};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::client::{self, Ask};
+use super::client::{self, RequestSpec};
 use super::disk::Disk;
-use super::hosts::{Site, Version, admin, shown};
+use super::hosts::{Testbed, Version, admin_address, admin_json};
 use super::network::signal;
 use super::relay;
-use super::schedule::Line;
+use super::schedule::LinkQuality;
 
 /// Longer than a node waits for in-flight requests at shutdown.
-pub(super) const STOP: Duration = Duration::from_secs(45);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(45);
 /// The time allowed for a node to become ready.
-const START: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(200);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// All nodes of a run.
 pub(super) struct Fleet {
-    pub(super) site: Site,
+    pub(super) testbed: Testbed,
     nodes: Vec<Mutex<Node>>,
     /// The disk of each node. Empty unless disk faults are enabled.
     pub(super) disks: Vec<Disk>,
@@ -32,50 +32,57 @@ pub(super) struct Fleet {
 
 /// A node's process.
 pub(super) struct Node {
-    place: usize,
+    index: usize,
     process: Child,
     pub(super) version: Version,
 }
 
 impl Fleet {
-    pub(super) fn new(site: Site, disks: Vec<Disk>, relay: ChildStdin) -> Self {
-        Self { site, nodes: Vec::new(), disks, relay: Mutex::new(relay) }
+    pub(super) fn new(testbed: Testbed, disks: Vec<Disk>, relay: ChildStdin) -> Self {
+        Self { testbed, nodes: Vec::new(), disks, relay: Mutex::new(relay) }
     }
 
     /// Starts the next node.
     pub(super) fn add(&mut self) -> Result<(), String> {
-        let version = if self.site.older.is_some() { Version::Older } else { Version::Tried };
-        let place = self.nodes.len();
-        let process = self.site.start_node(place, version)?;
-        self.nodes.push(Mutex::new(Node { place, process, version }));
+        let version = if self.testbed.older.is_some() { Version::Older } else { Version::UnderTest };
+        let index = self.nodes.len();
+        let process = self.testbed.start_node(index, version)?;
+        self.nodes.push(Mutex::new(Node { index, process, version }));
         Ok(())
     }
 
     /// Locks a node, waiting until no other fault is using it.
-    pub(super) async fn node(&self, place: usize) -> MutexGuard<'_, Node> {
-        self.nodes[place].lock().await
+    pub(super) async fn node(&self, index: usize) -> MutexGuard<'_, Node> {
+        self.nodes[index].lock().await
     }
 
     /// Restores a node's link to its fault-free state.
-    pub(super) async fn usual_line(&self, place: usize) -> Result<(), String> {
-        self.line(place, relay::NEAR).await?;
-        let network = &self.site.network;
-        if self.site.distance_ms > 0 { network.by_relay(place) } else { network.directly(place) }
+    pub(super) async fn reset_link(&self, index: usize) -> Result<(), String> {
+        self.set_link(index, relay::PERFECT_LINK).await?;
+        let network = &self.testbed.network;
+        if self.testbed.distance_ms > 0 {
+            network.route_via_relay(index)
+        } else {
+            network.route_directly(index)
+        }
     }
 
     /// A node's process id, or `None` while a fault has the node locked.
-    pub(super) fn process(&self, place: usize) -> Option<u32> {
-        self.nodes[place].try_lock().ok()?.process.id()
+    pub(super) fn pid(&self, index: usize) -> Option<u32> {
+        self.nodes[index].try_lock().ok()?.process.id()
     }
 
     /// Sets the quality of a node's link. It applies while the link goes through the relay.
-    pub(super) async fn line(&self, place: usize, line: Line) -> Result<(), String> {
+    pub(super) async fn set_link(&self, index: usize, quality: LinkQuality) -> Result<(), String> {
         // A packet between two nodes crosses two links, so each adds half of the distance.
-        let told = relay::told(place, Line { delay_ms: line.delay_ms + self.site.distance_ms / 2, ..line });
+        let command = relay::format_command(
+            index,
+            LinkQuality { delay_ms: quality.delay_ms + self.testbed.distance_ms / 2, ..quality },
+        );
         self.relay
             .lock()
             .await
-            .write_all(told.as_bytes())
+            .write_all(command.as_bytes())
             .await
             .map_err(|error| format!("cannot write to the relay: {error}"))
     }
@@ -83,59 +90,60 @@ impl Fleet {
 
 impl Node {
     pub(super) async fn kill(&mut self) -> Result<(), String> {
-        self.process.kill().await.map_err(|error| self.problem(&error))
+        self.process.kill().await.map_err(|error| self.describe_error(&error))
     }
 
     /// Starts the node with its existing data.
-    pub(super) fn start(&mut self, site: &Site) -> Result<(), String> {
-        self.process = site.start_node(self.place, self.version)?;
+    pub(super) fn start(&mut self, testbed: &Testbed) -> Result<(), String> {
+        self.process = testbed.start_node(self.index, self.version)?;
         Ok(())
     }
 
     /// Stops the node gracefully, and kills it if it does not exit in time. The properties check the effect on clients.
     pub(super) async fn stop(&mut self) -> Result<(), String> {
-        self.tell("-TERM")?;
-        if self.ends_within(STOP).await { Ok(()) } else { self.kill().await }
+        self.send_signal("-TERM")?;
+        if self.exits_within(STOP_TIMEOUT).await { Ok(()) } else { self.kill().await }
     }
 
-    pub(super) fn tell(&self, which: &str) -> Result<(), String> {
+    pub(super) fn send_signal(&self, signal_name: &str) -> Result<(), String> {
         // A process that has exited has no id. The properties detect the consequences.
-        self.process.id().map_or(Ok(()), |process| signal(which, &process.to_string()))
+        self.process.id().map_or(Ok(()), |process| signal(signal_name, &process.to_string()))
     }
 
-    pub(super) async fn ends_within(&mut self, time: Duration) -> bool {
+    pub(super) async fn exits_within(&mut self, time: Duration) -> bool {
         timeout(time, self.process.wait()).await.is_ok()
     }
 
     /// Waits until the node is ready. Gives up after a timeout, because the other nodes may be unavailable.
-    pub(super) async fn serves(&self) {
-        let deadline = Instant::now() + START;
-        while !is_up(self.place).await && Instant::now() < deadline {
-            sleep(LOOK).await;
+    pub(super) async fn wait_until_ready(&self) {
+        let deadline = Instant::now() + START_TIMEOUT;
+        while !is_ready(self.index).await && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Deletes the node's data and starts a new node at the same index.
-    pub(super) fn replace(&mut self, site: &Site) -> Result<(), String> {
-        let data = site.data(self.place);
+    pub(super) fn replace(&mut self, testbed: &Testbed) -> Result<(), String> {
+        let data = testbed.data(self.index);
         std::fs::remove_dir_all(&data).map_err(|error| format!("{}: {error}", data.display()))?;
-        self.start(site)
+        self.start(testbed)
     }
 
-    fn problem(&self, error: &std::io::Error) -> String {
-        format!("node-{}: {error}", self.place)
+    fn describe_error(&self, error: &std::io::Error) -> String {
+        format!("node-{}: {error}", self.index)
     }
 }
 
 /// Whether the node's `/readyz` returns 200.
-pub(super) async fn is_up(place: usize) -> bool {
-    let answer = client::send(admin(place), &Ask::admin("/readyz"), Duration::from_secs(1)).await;
-    answer.is_some_and(|answer| answer.status == 200)
+pub(super) async fn is_ready(index: usize) -> bool {
+    let response =
+        client::send(admin_address(index), &RequestSpec::admin("/readyz"), Duration::from_secs(1)).await;
+    response.is_some_and(|response| response.status == 200)
 }
 
 /// The cluster id of the node at `index`, according to the node at `source`.
-pub(super) async fn id_of(place: usize, asked: usize) -> Option<u64> {
-    let listed = shown(asked, "/v1/nodes").await;
-    let name = format!("node-{place}");
-    listed.as_array()?.iter().find(|node| node["name"] == name.as_str())?["id"].as_u64()
+pub(super) async fn id_of(index: usize, source: usize) -> Option<u64> {
+    let nodes = admin_json(source, "/v1/nodes").await;
+    let name = format!("node-{index}");
+    nodes.as_array()?.iter().find(|node| node["name"] == name.as_str())?["id"].as_u64()
 }

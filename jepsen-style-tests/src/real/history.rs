@@ -15,25 +15,25 @@ pub struct History {
     /// The duration of the load.
     pub lasted_ms: u64,
     /// The injected faults, sorted by start time.
-    pub faults: Vec<Struck>,
+    pub faults: Vec<FaultRecord>,
     /// The clients' requests.
     pub requests: Vec<Request>,
     /// Each attempt to change the scarce budget's limit. The first element is the initial limit.
-    pub changes: Vec<Change>,
+    pub changes: Vec<LimitChange>,
     /// Each attempt to disable or enable the guest key or the swing budget.
     pub switches: Vec<Switch>,
     /// The results of `/readyz` and `/healthz`.
     pub probes: Vec<Probe>,
     /// The leaders that nodes reported.
-    pub leaders: Vec<Leader>,
+    pub leaders: Vec<LeaderSample>,
     /// Reads of the configuration revision and of the ledger.
     pub reads: Vec<Read>,
     /// Periodic samples of the provider's token count.
-    pub spendings: Vec<Spending>,
+    pub spendings: Vec<SpendSample>,
     /// The provider's usage per model. Each combination of budget, node and time slice has its own model name.
-    pub truth: BTreeMap<String, Produced>,
+    pub truth: BTreeMap<String, ProviderUsage>,
     /// The ledger's usage per model at the end of the run.
-    pub ledger: BTreeMap<String, Booked>,
+    pub ledger: BTreeMap<String, LedgerUsage>,
     /// Each node's limit for the scarce budget at the end of the run, or `None` if the node did not respond.
     pub limits: Vec<Option<u64>>,
     /// The log lines that contain a secret.
@@ -55,7 +55,7 @@ pub struct Footprint {
 
 /// A fault that was injected.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Struck {
+pub struct FaultRecord {
     /// When the fault started.
     pub from_ms: u64,
     /// When the fault was repaired.
@@ -91,7 +91,7 @@ pub enum Budget {
 /// The outcome of a request, as the client saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum End {
+pub enum RequestOutcome {
     /// A complete response with this many tokens.
     Served(u64),
     /// Refused because the budget is exhausted.
@@ -120,12 +120,12 @@ pub struct Request {
     /// The model name under which the provider and the ledger count it.
     pub model: String,
     /// The outcome.
-    pub end: End,
+    pub end: RequestOutcome,
 }
 
 /// An attempt to change a limit.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Change {
+pub struct LimitChange {
     /// When it was sent.
     pub from_ms: u64,
     /// When it was answered or timed out.
@@ -140,7 +140,7 @@ pub struct Change {
 /// What the operator disables and enables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Switched {
+pub enum SwitchTarget {
     /// The guest's key.
     Key,
     /// The swing budget's limit.
@@ -155,7 +155,7 @@ pub struct Switch {
     /// When it was acknowledged. With `None`, it may or may not have taken effect.
     pub acknowledged_ms: Option<u64>,
     /// The target.
-    pub what: Switched,
+    pub what: SwitchTarget,
     /// Whether requests are allowed afterwards.
     pub on: bool,
 }
@@ -175,7 +175,7 @@ pub struct Probe {
 
 /// The leader, as one node reported it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Leader {
+pub struct LeaderSample {
     /// When it was reported.
     pub at_ms: u64,
     /// The Raft term.
@@ -187,7 +187,7 @@ pub struct Leader {
 /// The value that a read returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum About {
+pub enum ReadKind {
     /// The configuration's revision.
     Revision,
     /// The total tokens in the ledger.
@@ -206,14 +206,14 @@ pub struct Read {
     /// The node that was read.
     pub node: usize,
     /// What was read.
-    pub about: About,
+    pub about: ReadKind,
     /// The result.
     pub value: u64,
 }
 
 /// A sample of the provider's token count.
 #[derive(Clone, Debug, Serialize)]
-pub struct Spending {
+pub struct SpendSample {
     /// When the sample was received.
     pub at_ms: u64,
     /// Input and output tokens for the scarce budget.
@@ -222,7 +222,7 @@ pub struct Spending {
 
 /// The provider's usage for one model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Produced {
+pub struct ProviderUsage {
     /// Requests received.
     pub requests: u64,
     /// Input and output tokens.
@@ -231,7 +231,7 @@ pub struct Produced {
 
 /// The ledger's usage for one model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Booked {
+pub struct LedgerUsage {
     /// Requests, including those with unknown usage.
     pub requests: u64,
     /// Tokens, including those of requests with unknown usage.
@@ -279,7 +279,7 @@ impl Budget {
 impl Request {
     /// Whether the client got a definite result: a complete response, or a refusal for an exhausted budget.
     pub fn is_answered(&self) -> bool {
-        matches!(self.end, End::Served(_) | End::Refused)
+        matches!(self.end, RequestOutcome::Served(_) | RequestOutcome::Refused)
     }
 }
 

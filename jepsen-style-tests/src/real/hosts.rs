@@ -11,24 +11,24 @@ use serde_json::Value;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use super::client::{self, ADMIN_TOKEN, Ask};
+use super::client::{self, ADMIN_TOKEN, RequestSpec};
 use super::network::{Host, Network};
 
 const CLIENT_PORT: u16 = 1975;
 const ADMIN_PORT: u16 = 1064;
 const CLUSTER_PORT: u16 = 1976;
 const PROVIDER_PORT: u16 = 1100;
-const LOOK: Duration = Duration::from_secs(3);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Short, so that finding the leader does not delay a fault.
-const GLANCE: Duration = Duration::from_millis(900);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 /// The timeout of a CLI command that changes membership.
-const COMMAND: Duration = Duration::from_secs(40);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
 /// The environment variable that selects a fault in a binary built with `planted-faults`.
-const PLANTED: &str = "TOLLGATE_PLANTED_FAULT";
+const PLANTED_FAULT_VAR: &str = "TOLLGATE_PLANTED_FAULT";
 
 /// The environment of a run.
 #[derive(Clone, Debug)]
-pub(super) struct Site {
+pub(super) struct Testbed {
     pub(super) network: Network,
     pub(super) nodes: usize,
     /// The one-way latency between regions.
@@ -39,7 +39,7 @@ pub(super) struct Site {
     /// An older version that nodes run until they are upgraded.
     pub(super) older: Option<PathBuf>,
     /// The path of libfaketime, if clock faults are enabled.
-    pub(super) clocks: Option<PathBuf>,
+    pub(super) faketime: Option<PathBuf>,
     /// The name of the planted fault to enable.
     pub(super) planted: Option<String>,
     pub(super) folder: PathBuf,
@@ -49,138 +49,140 @@ pub(super) struct Site {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
     Older,
-    Tried,
+    UnderTest,
 }
 
 /// The address of a node's client listener.
-pub(super) fn door(place: usize) -> SocketAddr {
-    (Host::Node(place).address(), CLIENT_PORT).into()
+pub(super) fn client_address(index: usize) -> SocketAddr {
+    (Host::Node(index).address(), CLIENT_PORT).into()
 }
 
 /// The address of a node's admin API.
-pub(super) fn admin(place: usize) -> SocketAddr {
-    (Host::Node(place).address(), ADMIN_PORT).into()
+pub(super) fn admin_address(index: usize) -> SocketAddr {
+    (Host::Node(index).address(), ADMIN_PORT).into()
 }
 
-pub(super) fn provider() -> SocketAddr {
+pub(super) fn provider_address() -> SocketAddr {
     (Host::Provider.address(), PROVIDER_PORT).into()
 }
 
-fn cluster(place: usize) -> SocketAddr {
-    (Host::Node(place).address(), CLUSTER_PORT).into()
+fn cluster_address(index: usize) -> SocketAddr {
+    (Host::Node(index).address(), CLUSTER_PORT).into()
 }
 
 /// Fetches JSON from a node's admin API. Returns null unless the status is 200.
-pub(super) async fn shown(place: usize, path: &str) -> Value {
-    let answer = client::send(admin(place), &Ask::admin(path), LOOK).await;
-    answer.filter(|answer| answer.status == 200).map_or(Value::Null, |answer| answer.json())
+pub(super) async fn admin_json(index: usize, path: &str) -> Value {
+    let response = client::send(admin_address(index), &RequestSpec::admin(path), ADMIN_TIMEOUT).await;
+    response.filter(|response| response.status == 200).map_or(Value::Null, |response| response.json())
 }
 
 /// The term and the leader's index according to a node, or `None` if it reports no leader in time.
-pub(super) async fn leader_by(place: usize) -> Option<(u64, usize)> {
-    let answer = client::send(admin(place), &Ask::admin("/v1/status"), GLANCE).await?;
-    let cluster = answer.json()["cluster"].take();
+pub(super) async fn reported_leader(index: usize) -> Option<(u64, usize)> {
+    let response =
+        client::send(admin_address(index), &RequestSpec::admin("/v1/status"), STATUS_TIMEOUT).await?;
+    let cluster = response.json()["cluster"].take();
     let mut members = cluster["nodes"].as_array()?.iter();
     let leader = members.find(|member| member["id"] == cluster["leader"])?;
-    let place = leader["name"].as_str()?.strip_prefix("node-")?.parse().ok()?;
-    Some((cluster["term"].as_u64()?, place))
+    let index = leader["name"].as_str()?.strip_prefix("node-")?.parse().ok()?;
+    Some((cluster["term"].as_u64()?, index))
 }
 
-impl Site {
+impl Testbed {
     pub(super) fn start_provider(&self) -> Result<Child, String> {
-        let listen = provider().to_string();
+        let listen = provider_address().to_string();
         // Slow enough that faults hit in-flight requests.
-        let words =
+        let args =
             ["simulate-provider", "--listen", &listen, "--no-auth", "--latency", "20ms", "--rate", "500"];
-        self.start(Host::Provider, "provider", &self.binary, &words)
+        self.start(Host::Provider, "provider", &self.binary, &args)
     }
 
     /// Starts a node, with its existing data if it has any.
-    pub(super) fn start_node(&self, place: usize, version: Version) -> Result<Child, String> {
-        let name = format!("node-{place}");
-        let data = self.data(place).to_string_lossy().into_owned();
-        let [listen, admin, cluster] = [door, admin, cluster].map(|port| port(place).to_string());
-        let mut words = vec!["run", "--node", &name, "--data", &data, "--access-log", "off"];
-        words.extend(["--listen", &listen, "--admin", &admin, "--cluster", &cluster]);
+    pub(super) fn start_node(&self, index: usize, version: Version) -> Result<Child, String> {
+        let name = format!("node-{index}");
+        let data = self.data(index).to_string_lossy().into_owned();
+        let [listen, admin, cluster] =
+            [client_address, admin_address, cluster_address].map(|port| port(index).to_string());
+        let mut args = vec!["run", "--node", &name, "--data", &data, "--access-log", "off"];
+        args.extend(["--listen", &listen, "--admin", &admin, "--cluster", &cluster]);
         if self.distance_ms > 0 {
-            words.extend(["--region", ["eu", "us", "ap"][place % 3]]);
+            args.extend(["--region", ["eu", "us", "ap"][index % 3]]);
         }
         let others: Vec<String> = (0..self.nodes)
-            .filter(|other| *other != place)
-            .map(|other| self::cluster(other).to_string())
+            .filter(|other| *other != index)
+            .map(|other| self::cluster_address(other).to_string())
             .collect();
-        let token = self.token();
+        let token = self.join_token_file();
         let token_text = token.to_string_lossy();
         if token.exists() {
-            words.extend(others.iter().flat_map(|other| ["--join", other]));
-            words.extend(["--join-token-file", &token_text]);
+            args.extend(others.iter().flat_map(|other| ["--join", other]));
+            args.extend(["--join-token-file", &token_text]);
         }
         let binary = self.older.as_ref().filter(|_| version == Version::Older).unwrap_or(&self.binary);
-        self.start(Host::Node(place), &name, binary, &words)
+        self.start(Host::Node(index), &name, binary, &args)
     }
 
-    fn start(&self, host: Host, name: &str, binary: &Path, words: &[&str]) -> Result<Child, String> {
+    fn start(&self, host: Host, name: &str, binary: &Path, args: &[&str]) -> Result<Child, String> {
         let path = self.folder.join(format!("{name}.log"));
         let log = File::options().create(true).append(true).open(&path);
         let log = log.map_err(|error| format!("{}: {error}", path.display()))?;
         let errors = log.try_clone().map_err(|error| format!("{}: {error}", path.display()))?;
-        let [program, before @ ..] = self.network.on(host);
+        let [program, prefix @ ..] = self.network.exec_on(host);
         // Clear the environment, because API keys and proxy settings would change the nodes' behavior.
         let mut command = Command::new(program);
-        command.args(before).arg(binary).args(words).env_clear().kill_on_drop(true);
+        command.args(prefix).arg(binary).args(args).env_clear().kill_on_drop(true);
         command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
         command.env("TOLLGATE_ADMIN_TOKEN", ADMIN_TOKEN).env("NO_COLOR", "1");
-        if let (Host::Node(place), Some(library)) = (host, &self.clocks) {
-            self.set_clock(place, 0)?;
-            command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", self.clock(place));
+        if let (Host::Node(index), Some(library)) = (host, &self.faketime) {
+            self.set_clock(index, 0)?;
+            command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", self.clock_file(index));
             command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("FAKETIME_CACHE_DURATION", "1");
         }
         if let (Host::Node(_), Some(fault)) = (host, &self.planted) {
-            command.env(PLANTED, fault);
+            command.env(PLANTED_FAULT_VAR, fault);
         }
         command.stdin(Stdio::null()).stdout(log).stderr(errors);
         command.spawn().map_err(|error| format!("{name}: {error}"))
     }
 
     /// Sets the offset of a node's wall clock. Takes effect within a second.
-    pub(super) fn set_clock(&self, place: usize, ahead_s: i64) -> Result<(), String> {
-        let path = self.clock(place);
+    pub(super) fn set_clock(&self, index: usize, ahead_s: i64) -> Result<(), String> {
+        let path = self.clock_file(index);
         fs::write(&path, format!("{ahead_s:+}\n")).map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    fn clock(&self, place: usize) -> PathBuf {
-        self.folder.join(format!("node-{place}.clock"))
+    fn clock_file(&self, index: usize) -> PathBuf {
+        self.folder.join(format!("node-{index}.clock"))
     }
 
     /// The index of the leader with the highest reported term, or 0 if no node reports a leader.
     pub(super) async fn leader(&self) -> usize {
-        let told = join_all((0..self.nodes).map(leader_by)).await;
-        told.into_iter().flatten().max().map_or(0, |(_term, place)| place)
+        let reports = join_all((0..self.nodes).map(reported_leader)).await;
+        reports.into_iter().flatten().max().map_or(0, |(_term, index)| index)
     }
 
     /// Runs `tollgate node` with `args` against a node's admin API.
-    pub(super) async fn command(&self, place: usize, words: &[&str]) -> Result<(), String> {
+    pub(super) async fn command(&self, index: usize, args: &[&str]) -> Result<(), String> {
         let mut command = Command::new(&self.binary);
-        command.arg("node").args(words).args(["--admin", &admin(place).to_string()]);
+        command.arg("node").args(args).args(["--admin", &admin_address(index).to_string()]);
         command.env("TOLLGATE_ADMIN_TOKEN", ADMIN_TOKEN).stdin(Stdio::null()).kill_on_drop(true);
-        let ended = timeout(COMMAND, command.output()).await;
-        let ended = ended.map_err(|_| "timed out".to_owned())?.map_err(|error| error.to_string())?;
-        let told = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
-        if ended.status.success() { Ok(()) } else { Err(told) }
+        let output = timeout(COMMAND_TIMEOUT, command.output()).await;
+        let output = output.map_err(|_| "timed out".to_owned())?.map_err(|error| error.to_string())?;
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        if output.status.success() { Ok(()) } else { Err(stderr) }
     }
 
     /// The directory at which a node's disk is mounted if disk faults are enabled.
-    pub(super) fn disk(&self, place: usize) -> PathBuf {
-        self.folder.join(format!("node-{place}"))
+    pub(super) fn disk(&self, index: usize) -> PathBuf {
+        self.folder.join(format!("node-{index}"))
     }
 
     /// A node's data directory.
-    pub(super) fn data(&self, place: usize) -> PathBuf {
-        self.disk(place).join("data")
+    pub(super) fn data(&self, index: usize) -> PathBuf {
+        self.disk(index).join("data")
     }
 
     /// The path of the join token, which exists once the cluster is bootstrapped.
-    pub(super) fn token(&self) -> PathBuf {
+    pub(super) fn join_token_file(&self) -> PathBuf {
         self.folder.join("join-token")
     }
 

@@ -6,11 +6,11 @@ use std::process::{Command, Stdio};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::schedule::{KINDS, Kind};
+use super::schedule::{FaultKind, KINDS};
 
 /// The exit code that shells report for an interrupted process.
-pub(super) const INTERRUPTED: u8 = 130;
-const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
+pub(super) const EXIT_INTERRUPTED: u8 = 130;
+const FAKETIME_LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 
 /// The signals that end a run early.
 pub(super) struct Signals([Signal; 3]);
@@ -18,9 +18,9 @@ pub(super) struct Signals([Signal; 3]);
 impl Signals {
     /// Installs handlers, which replace the signals' default action.
     pub(super) fn new() -> Result<Self, String> {
-        let heard = |kind| signal(kind).map_err(|error| error.to_string());
+        let listen = |kind| signal(kind).map_err(|error| error.to_string());
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
-        let [interrupt, terminate, hangup] = kinds.map(heard);
+        let [interrupt, terminate, hangup] = kinds.map(listen);
         Ok(Self([interrupt?, terminate?, hangup?]))
     }
 
@@ -32,16 +32,16 @@ impl Signals {
             _ = terminate.recv() => {}
             _ = hangup.recv() => {}
         }
-        INTERRUPTED
+        EXIT_INTERRUPTED
     }
 }
 
 /// Checks the prerequisites that every run has.
-pub(super) fn can_run() -> Result<(), String> {
-    if said("ip", "-V").is_none() {
+pub(super) fn check_prerequisites() -> Result<(), String> {
+    if command_output("ip", "-V").is_none() {
         return Err("the `ip` command (iproute2) is required to create network namespaces".to_owned());
     }
-    if said("id", "-u").as_deref() != Some("0") {
+    if command_output("id", "-u").as_deref() != Some("0") {
         return Err("root is required to create network namespaces".to_owned());
     }
     Ok(())
@@ -49,61 +49,65 @@ pub(super) fn can_run() -> Result<(), String> {
 
 /// The fault kinds that this machine supports. An unsupported kind is an error if it was requested. If no kinds were
 /// requested, it is skipped with a notice.
-pub(super) fn possible(asked: Option<&[Kind]>, has_older: bool) -> Result<Vec<Kind>, String> {
-    let mut possible = Vec::new();
+pub(super) fn available_faults(
+    requested: Option<&[FaultKind]>,
+    has_older: bool,
+) -> Result<Vec<FaultKind>, String> {
+    let mut available = Vec::new();
     for (name, kind) in KINDS {
-        let Some(missing) = missing(kind, has_older) else {
-            possible.push(kind);
+        let Some(missing) = missing_requirement(kind, has_older) else {
+            available.push(kind);
             continue;
         };
-        match asked {
-            Some(asked) if asked.contains(&kind) => {
+        match requested {
+            Some(requested) if requested.contains(&kind) => {
                 return Err(format!("`{name}` faults require {missing}"));
             }
             Some(_) => {}
             None => println!("skipping `{name}` faults, which require {missing}"),
         }
     }
-    Ok(possible)
+    Ok(available)
 }
 
-fn missing(kind: Kind, has_older: bool) -> Option<&'static str> {
+fn missing_requirement(kind: FaultKind, has_older: bool) -> Option<&'static str> {
     match kind {
-        Kind::Clock => clocks().is_none().then_some("libfaketime (the Debian package)"),
-        Kind::Disk => said("mkfs.ext4", "-V").is_none().then_some("mkfs.ext4 (e2fsprogs)"),
-        Kind::Upgrade => (!has_older).then_some("--older with another version's binary"),
-        Kind::Partition
-        | Kind::Kill
-        | Kind::Pause
-        | Kind::Restart
-        | Kind::Link
-        | Kind::Torn
-        | Kind::Members => None,
+        FaultKind::Clock => find_faketime().is_none().then_some("libfaketime (the Debian package)"),
+        FaultKind::Disk => command_output("mkfs.ext4", "-V").is_none().then_some("mkfs.ext4 (e2fsprogs)"),
+        FaultKind::Upgrade => (!has_older).then_some("--older with another version's binary"),
+        FaultKind::Partition
+        | FaultKind::Kill
+        | FaultKind::Pause
+        | FaultKind::Restart
+        | FaultKind::Link
+        | FaultKind::Torn
+        | FaultKind::Members => None,
     }
 }
 
 /// Finds libfaketime.
-pub(super) fn clocks() -> Option<PathBuf> {
-    let mut places = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path().join(LIBRARY));
-    places.find(|path| path.exists())
+pub(super) fn find_faketime() -> Option<PathBuf> {
+    let mut candidates =
+        fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path().join(FAKETIME_LIBRARY));
+    candidates.find(|path| path.exists())
 }
 
-fn said(program: &str, word: &str) -> Option<String> {
-    let ended = Command::new(program).arg(word).stderr(Stdio::null()).output().ok()?;
-    ended.status.success().then(|| String::from_utf8_lossy(&ended.stdout).trim().to_owned())
+fn command_output(program: &str, arg: &str) -> Option<String> {
+    let output = Command::new(program).arg(arg).stderr(Stdio::null()).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// Resolves the binary's path. The default is the `tollgate` next to this program.
-pub(super) fn binary(asked: Option<&Path>) -> Result<PathBuf, String> {
+pub(super) fn binary(requested: Option<&Path>) -> Result<PathBuf, String> {
     let beside = || Some(std::env::current_exe().ok()?.with_file_name("tollgate"));
-    let path = asked.map(Path::to_owned).or_else(beside).unwrap_or_default();
+    let path = requested.map(Path::to_owned).or_else(beside).unwrap_or_default();
     let found = fs::canonicalize(&path);
     found.map_err(|error| format!("{}: {error}; build it with `cargo build -p tollgate`", path.display()))
 }
 
 /// Rejects `--planted` for a binary that would ignore it.
 pub(super) fn require_planted_faults(binary: &Path) -> Result<(), String> {
-    let version = said(&binary.to_string_lossy(), "--version").unwrap_or_default();
+    let version = command_output(&binary.to_string_lossy(), "--version").unwrap_or_default();
     if version.contains("planted faults") {
         return Ok(());
     }
@@ -111,12 +115,12 @@ pub(super) fn require_planted_faults(binary: &Path) -> Result<(), String> {
 }
 
 /// Creates the output directory. It must be empty, because nodes would load the data of an earlier run.
-pub(super) fn folder(asked: Option<PathBuf>, process: &str) -> Result<PathBuf, String> {
-    let path = asked.unwrap_or_else(|| std::env::temp_dir().join(format!("tollgate-real-{process}")));
-    let problem = |error: std::io::Error| format!("{}: {error}", path.display());
-    fs::create_dir_all(&path).map_err(problem)?;
-    if fs::read_dir(&path).map_err(problem)?.next().is_some() {
+pub(super) fn output_dir(requested: Option<PathBuf>, pid: &str) -> Result<PathBuf, String> {
+    let path = requested.unwrap_or_else(|| std::env::temp_dir().join(format!("tollgate-real-{pid}")));
+    let describe = |error: std::io::Error| format!("{}: {error}", path.display());
+    fs::create_dir_all(&path).map_err(describe)?;
+    if fs::read_dir(&path).map_err(describe)?.next().is_some() {
         return Err(format!("{}: expected an empty directory", path.display()));
     }
-    fs::canonicalize(&path).map_err(problem)
+    fs::canonicalize(&path).map_err(describe)
 }

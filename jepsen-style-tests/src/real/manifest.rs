@@ -81,13 +81,13 @@ spec:
     )
 }
 
-fn budget(name: &str, of: &str, what: &str) -> String {
+fn budget(name: &str, selector: &str, fields: &str) -> String {
     format!(
         "---
 apiVersion: tollgate.dev/v1alpha1
 kind: Budget
 metadata: {{name: {name}}}
-spec: {{match: {{{of}}}, unit: totalTokens, {what}}}
+spec: {{match: {{{selector}}}, unit: totalTokens, {fields}}}
 "
     )
 }

@@ -14,16 +14,16 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_tun::Tun;
 
-use super::schedule::Line;
-use crate::sim::dice::Dice;
+use super::schedule::LinkQuality;
+use crate::sim::rng::Rng;
 
 /// Large enough for an Ethernet frame with its header.
-const MOST_BYTES: usize = 1_600;
+const MAX_FRAME_BYTES: usize = 1_600;
 /// As in a router, packets that arrive at a full queue are dropped.
-const MOST_WAITING: usize = 4_096;
-pub(super) const NEAR: Line = Line { delay_ms: 0, jitter_ms: 0, lost: 0 };
+const MAX_QUEUED: usize = 4_096;
+pub(super) const PERFECT_LINK: LinkQuality = LinkQuality { delay_ms: 0, jitter_ms: 0, loss_per_mille: 0 };
 
-type Shared = Arc<Mutex<Line>>;
+type SharedLink = Arc<Mutex<LinkQuality>>;
 
 /// The names of a node's two TAP devices.
 pub(super) fn taps(place: usize) -> [String; 2] {
@@ -32,21 +32,23 @@ pub(super) fn taps(place: usize) -> [String; 2] {
 
 /// Forwards packets until standard input closes.
 pub(super) async fn run(nodes: usize) -> Result<(), String> {
-    let mut lines = Vec::new();
-    for place in 0..nodes {
-        let line = Shared::new(Mutex::new(NEAR));
-        let [near, away] = taps(place);
+    let mut links = Vec::new();
+    for index in 0..nodes {
+        let link = SharedLink::new(Mutex::new(PERFECT_LINK));
+        let [near, away] = taps(index);
         let (near, away) = (Arc::new(open(&near)?), Arc::new(open(&away)?));
-        let dice = |way| Dice::new(place as u64, way);
-        tokio::spawn(carry(Arc::clone(&near), Arc::clone(&away), Arc::clone(&line), dice(0)));
-        tokio::spawn(carry(away, near, Arc::clone(&line), dice(1)));
-        lines.push(line);
+        let rng = |direction| Rng::new(index as u64, direction);
+        tokio::spawn(forward(Arc::clone(&near), Arc::clone(&away), Arc::clone(&link), rng(0)));
+        tokio::spawn(forward(away, near, Arc::clone(&link), rng(1)));
+        links.push(link);
     }
     let listen = move || {
         for text in std::io::stdin().lock().lines().map_while(Result::ok) {
-            let Some((place, told)) = read(&text) else { return Err(format!("invalid link: `{text}`")) };
-            let line = lines.get(place).ok_or_else(|| format!("no link has index {place}"))?;
-            *line.lock().unwrap_or_else(PoisonError::into_inner) = told;
+            let Some((index, quality)) = parse_command(&text) else {
+                return Err(format!("invalid link: `{text}`"));
+            };
+            let link = links.get(index).ok_or_else(|| format!("no link has index {index}"))?;
+            *link.lock().unwrap_or_else(PoisonError::into_inner) = quality;
         }
         Ok(())
     };
@@ -54,15 +56,18 @@ pub(super) async fn run(nodes: usize) -> Result<(), String> {
 }
 
 /// Formats a link setting as a line of input for the relay.
-pub(super) fn told(place: usize, Line { delay_ms, jitter_ms, lost }: Line) -> String {
-    format!("{place} {delay_ms} {jitter_ms} {lost}\n")
+pub(super) fn format_command(
+    index: usize,
+    LinkQuality { delay_ms, jitter_ms, loss_per_mille }: LinkQuality,
+) -> String {
+    format!("{index} {delay_ms} {jitter_ms} {loss_per_mille}\n")
 }
 
-fn read(text: &str) -> Option<(usize, Line)> {
-    let mut words = text.split(' ');
-    let place = words.next()?.parse().ok()?;
-    let mut number = || words.next()?.parse().ok();
-    Some((place, Line { delay_ms: number()?, jitter_ms: number()?, lost: number()? }))
+fn parse_command(text: &str) -> Option<(usize, LinkQuality)> {
+    let mut fields = text.split(' ');
+    let index = fields.next()?.parse().ok()?;
+    let mut number = || fields.next()?.parse().ok();
+    Some((index, LinkQuality { delay_ms: number()?, jitter_ms: number()?, loss_per_mille: number()? }))
 }
 
 fn open(name: &str) -> Result<Tun, String> {
@@ -71,33 +76,34 @@ fn open(name: &str) -> Result<Tun, String> {
 }
 
 /// Forwards packets in one direction, preserving their order.
-async fn carry(from: Arc<Tun>, to: Arc<Tun>, line: Shared, mut dice: Dice) {
-    let (queue, mut waiting) = mpsc::channel::<(Instant, Vec<u8>)>(MOST_WAITING);
+async fn forward(from: Arc<Tun>, to: Arc<Tun>, link: SharedLink, mut rng: Rng) {
+    let (queue, mut waiting) = mpsc::channel::<(Instant, Vec<u8>)>(MAX_QUEUED);
     let deliver = async {
         while let Some((at, frame)) = waiting.recv().await {
             sleep_until(at).await;
-            let _lost_where_nobody_listens = to.send(&frame).await;
+            let _dropped_on_error = to.send(&frame).await;
         }
     };
     let near = Arc::clone(&to);
-    let take = async move {
-        let mut frame = vec![0; MOST_BYTES];
+    let receive = async move {
+        let mut frame = vec![0; MAX_FRAME_BYTES];
         let mut last = Instant::now();
         while let Ok(length) = from.recv(&mut frame).await {
             if super::network::is_within_a_region(&frame) {
-                let _lost_where_nobody_listens = near.send(&frame[..length]).await;
+                let _dropped_on_error = near.send(&frame[..length]).await;
                 continue;
             }
-            let Line { delay_ms, jitter_ms, lost } = *line.lock().unwrap_or_else(PoisonError::into_inner);
-            if dice.chance(lost, 1_000) {
+            let LinkQuality { delay_ms, jitter_ms, loss_per_mille } =
+                *link.lock().unwrap_or_else(PoisonError::into_inner);
+            if rng.chance(loss_per_mille, 1_000) {
                 continue;
             }
-            let delay = Duration::from_millis(delay_ms + dice.below(jitter_ms + 1));
+            let delay = Duration::from_millis(delay_ms + rng.below(jitter_ms + 1));
             last = last.max(Instant::now() + delay);
-            let _full_is_lost = queue.try_send((last, frame[..length].to_vec()));
+            let _dropped_if_full = queue.try_send((last, frame[..length].to_vec()));
         }
     };
-    tokio::join!(deliver, take);
+    tokio::join!(deliver, receive);
 }
 
 #[cfg(test)]
@@ -106,9 +112,9 @@ mod tests {
 
     #[test]
     fn a_command_round_trips() {
-        let line = Line { delay_ms: 40, jitter_ms: 5, lost: 12 };
-        assert_eq!(read(told(3, line).trim_end()), Some((3, line)));
-        assert_eq!(read("3 40 5"), None);
-        assert_eq!(read("x 40 5 12"), None);
+        let line = LinkQuality { delay_ms: 40, jitter_ms: 5, loss_per_mille: 12 };
+        assert_eq!(parse_command(format_command(3, line).trim_end()), Some((3, line)));
+        assert_eq!(parse_command("3 40 5"), None);
+        assert_eq!(parse_command("x 40 5 12"), None);
     }
 }

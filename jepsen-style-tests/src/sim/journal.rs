@@ -3,13 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use tollgate_ratelimit::journal::{Books, BootId, LastBatch, Opened, Record, Replayed, Writer, replay};
+use tollgate_ratelimit::journal::{
+    BootId, JournalState, LastBatch, Opened, Record, Replayed, Writer, replay,
+};
 use tollgate_ratelimit::ledger::command::SessionId;
 
-use super::dice::Dice;
+use super::rng::Rng;
 
 /// The maximum length of preallocated space, which reads as zeros.
-const MOST_ROOM: usize = 64;
+const MAX_PREALLOCATED: usize = 64;
 
 /// A journal file.
 #[derive(Clone, Debug)]
@@ -17,18 +19,18 @@ struct File {
     bytes: Vec<u8>,
     flushed: usize,
     /// The offset from which the contents are lost or corrupt.
-    spoilt_at: usize,
+    corrupt_at: usize,
     /// The bytes that the session wrote to earlier files. Journal offsets continue across files.
     base: usize,
 }
 
 /// The journal that is being written.
 #[derive(Debug)]
-struct Current {
+struct ActiveJournal {
     session: SessionId,
     writer: Writer,
     /// The state that its records describe so far.
-    books: Books,
+    state: JournalState,
 }
 
 /// A node's journal files.
@@ -37,7 +39,7 @@ pub struct Disk {
     /// Each session's files, oldest first.
     files: BTreeMap<SessionId, Vec<File>>,
     next_file: u64,
-    current: Option<Current>,
+    current: Option<ActiveJournal>,
 }
 
 impl Disk {
@@ -46,16 +48,17 @@ impl Disk {
         let mut bytes = Vec::new();
         let writer = self.begin(&mut bytes);
         self.files.insert(opened.session, vec![File::new(bytes, 0)]);
-        self.current = Some(Current { session: opened.session, writer, books: Books::default() });
+        self.current =
+            Some(ActiveJournal { session: opened.session, writer, state: JournalState::default() });
         self.append(&Record::Opened(opened));
         self.flush();
     }
 
     /// Appends a record to the current journal. Returns the offset at which the record ends.
     pub fn append(&mut self, record: &Record<'_>) -> usize {
-        let Some(Current { session, writer, books }) = &mut self.current else { return 0 };
+        let Some(ActiveJournal { session, writer, state }) = &mut self.current else { return 0 };
         let Some(file) = self.files.get_mut(session).and_then(|files| files.last_mut()) else { return 0 };
-        books.apply(record.clone()).expect("a node writes records in a valid order");
+        state.apply(record.clone()).expect("a node writes records in a valid order");
         writer.append(record, &mut file.bytes).expect("the simulator's records are short");
         file.base + file.bytes.len()
     }
@@ -68,26 +71,26 @@ impl Disk {
     }
 
     /// Continues the journal in a new file. The old files are kept or deleted at random.
-    pub fn rotate(&mut self, dice: &mut Dice) {
-        let Some(Current { session, books, .. }) = &self.current else { return };
-        let (session, books) = (*session, books.clone());
-        let (writer, bytes) = self.checkpoint(&books);
+    pub fn rotate(&mut self, rng: &mut Rng) {
+        let Some(ActiveJournal { session, state, .. }) = &self.current else { return };
+        let (session, state) = (*session, state.clone());
+        let (writer, bytes) = self.checkpoint(&state);
         let files = self.files.entry(session).or_default();
         let base = files.last().map_or(0, |file| file.base + file.bytes.len());
-        if dice.chance(2, 3) {
+        if rng.chance(2, 3) {
             files.clear();
         }
         files.push(File { flushed: bytes.len(), ..File::new(bytes, base) });
-        self.current = Some(Current { session, writer, books });
+        self.current = Some(ActiveJournal { session, writer, state });
     }
 
     /// Starts a new session's journal from the current one, after the ledger has closed the old session.
     pub fn resume(&mut self, opened: Opened, last: LastBatch) {
-        let Some(Current { session: old, books, .. }) = self.current.take() else { return };
-        let books = books.resumed(opened, last);
-        let (writer, bytes) = self.checkpoint(&books);
+        let Some(ActiveJournal { session: old, state, .. }) = self.current.take() else { return };
+        let state = state.resumed(opened, last);
+        let (writer, bytes) = self.checkpoint(&state);
         self.files.insert(opened.session, vec![File { flushed: bytes.len(), ..File::new(bytes, 0) }]);
-        self.current = Some(Current { session: opened.session, writer, books });
+        self.current = Some(ActiveJournal { session: opened.session, writer, state });
         self.files.remove(&old);
     }
 
@@ -96,19 +99,19 @@ impl Disk {
         Writer::begin(self.next_file, bytes)
     }
 
-    fn checkpoint(&mut self, books: &Books) -> (Writer, Vec<u8>) {
+    fn checkpoint(&mut self, state: &JournalState) -> (Writer, Vec<u8>) {
         let mut bytes = Vec::new();
         let mut writer = self.begin(&mut bytes);
-        writer.checkpoint(books, &mut bytes).expect("the simulator's checkpoints are small");
+        writer.checkpoint(state, &mut bytes).expect("the simulator's checkpoints are small");
         (writer, bytes)
     }
 
     /// Closes the journal of a dead process, sometimes leaving a partly written new file.
-    pub fn close(&mut self, dice: &mut Dice) {
-        let Some(Current { session, books, .. }) = self.current.take() else { return };
-        if dice.chance(1, 4) {
-            let (_, mut bytes) = self.checkpoint(&books);
-            bytes.truncate(dice.index(bytes.len()));
+    pub fn close(&mut self, rng: &mut Rng) {
+        let Some(ActiveJournal { session, state, .. }) = self.current.take() else { return };
+        if rng.chance(1, 4) {
+            let (_, mut bytes) = self.checkpoint(&state);
+            bytes.truncate(rng.index(bytes.len()));
             let files = self.files.entry(session).or_default();
             let base = files.last().map_or(0, |file| file.base);
             files.push(File::new(bytes, base));
@@ -117,13 +120,13 @@ impl Disk {
 
     /// Simulates a power failure: each file keeps part of its unflushed data, possibly corrupted. Returns the intact
     /// length of each session's journal.
-    pub fn lose_power(&mut self, dice: &mut Dice) -> BTreeMap<SessionId, usize> {
+    pub fn lose_power(&mut self, rng: &mut Rng) -> BTreeMap<SessionId, usize> {
         let mut kept = BTreeMap::new();
         for (session, files) in &mut self.files {
             for file in files {
-                let whole = file.lose_power(dice);
+                let intact = file.lose_power(rng);
                 if replay(&file.bytes, BootId::default()).is_ok() {
-                    kept.insert(*session, file.base + whole);
+                    kept.insert(*session, file.base + intact);
                 }
             }
         }
@@ -143,23 +146,23 @@ impl Disk {
 
 impl File {
     const fn new(bytes: Vec<u8>, base: usize) -> Self {
-        Self { bytes, flushed: 0, spoilt_at: usize::MAX, base }
+        Self { bytes, flushed: 0, corrupt_at: usize::MAX, base }
     }
 
     /// Loses or corrupts unflushed data. Returns the intact length.
-    fn lose_power(&mut self, dice: &mut Dice) -> usize {
+    fn lose_power(&mut self, rng: &mut Rng) -> usize {
         let unflushed = self.bytes.len() - self.flushed;
-        let mut whole = self.flushed + dice.index(unflushed + 1);
-        self.bytes.truncate(whole);
-        if whole > self.flushed && dice.chance(1, 3) {
-            whole = self.flushed + dice.index(whole - self.flushed);
-            self.bytes[whole] ^= 1 << dice.below(8);
+        let mut intact = self.flushed + rng.index(unflushed + 1);
+        self.bytes.truncate(intact);
+        if intact > self.flushed && rng.chance(1, 3) {
+            intact = self.flushed + rng.index(intact - self.flushed);
+            self.bytes[intact] ^= 1 << rng.below(8);
         }
-        if unflushed > 0 && dice.chance(1, 3) {
-            self.bytes.resize(self.bytes.len() + dice.index(MOST_ROOM), 0);
+        if unflushed > 0 && rng.chance(1, 3) {
+            self.bytes.resize(self.bytes.len() + rng.index(MAX_PREALLOCATED), 0);
         }
         self.flushed = self.bytes.len();
-        self.spoilt_at = self.spoilt_at.min(whole);
-        self.spoilt_at
+        self.corrupt_at = self.corrupt_at.min(intact);
+        self.corrupt_at
     }
 }

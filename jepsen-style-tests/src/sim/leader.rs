@@ -4,29 +4,29 @@ use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::{Applied, Outcome};
 use tollgate_ratelimit::time::Timestamp;
 
-use super::cluster::{Asker, Proposal, Time};
-use super::world::{Event, Saying, Telling, World};
-use crate::properties::{self, Violated};
+use super::cluster::{ProcessId, Proposal, ProposalTiming};
+use super::world::{Event, LeaderMessage, NodeMessage, World};
+use crate::properties::{self, Violation};
 
 impl World {
     /// Handles a message from a node.
-    pub(super) fn hear(&mut self, asker: Asker, saying: Saying) {
-        if !self.cluster.has_leader || self.nodes[asker.0].cut_off_until > self.now_ms {
+    pub(super) fn leader_receive(&mut self, process: ProcessId, message: NodeMessage) {
+        if !self.cluster.has_leader || self.nodes[process.0].cut_off_until > self.now_ms {
             return;
         }
-        match saying {
-            Saying::Batch(batch) => {
+        match message {
+            NodeMessage::Batch(batch) => {
                 if self.cluster.inbox.is_empty() {
-                    let gather_ms = self.dice.between(1, 5);
-                    self.queue.push(self.now_ms + gather_ms, Event::Propose);
+                    let delay_ms = self.rng.between(1, 5);
+                    self.queue.push(self.now_ms + delay_ms, Event::Propose);
                 }
-                self.cluster.inbox.push((asker, batch));
+                self.cluster.inbox.push((process, batch));
             }
-            Saying::Open(incarnation) => {
-                let node = self.nodes[asker.0].id;
-                self.propose(Command::OpenSession { node, incarnation }, vec![asker]);
+            NodeMessage::Open(incarnation) => {
+                let node = self.nodes[process.0].id;
+                self.propose(Command::OpenSession { node, incarnation }, vec![process]);
             }
-            Saying::Close(session) => self.propose(Command::CloseSession { session }, vec![asker]),
+            NodeMessage::Close(session) => self.propose(Command::CloseSession { session }, vec![process]),
         }
     }
 
@@ -35,20 +35,21 @@ impl World {
         if self.cluster.inbox.is_empty() {
             return;
         }
-        let (askers, batches) = std::mem::take(&mut self.cluster.inbox).into_iter().unzip();
-        self.propose(Command::Batches(batches), askers);
+        let (senders, batches) = std::mem::take(&mut self.cluster.inbox).into_iter().unzip();
+        self.propose(Command::Batches(batches), senders);
     }
 
     /// Proposes a command and schedules its commit.
-    pub(super) fn propose(&mut self, command: Command, askers: Vec<Asker>) {
-        let takes_ms = 1 + self.dice.delay_ms(self.plan.shape.commit_ms);
-        let (number, at_ms) = self.cluster.propose(command, askers, Time { now_ms: self.now_ms, takes_ms });
+    pub(super) fn propose(&mut self, command: Command, senders: Vec<ProcessId>) {
+        let latency_ms = 1 + self.rng.delay_ms(self.plan.config.commit_ms);
+        let (number, at_ms) =
+            self.cluster.propose(command, senders, ProposalTiming { now_ms: self.now_ms, latency_ms });
         self.queue.push(at_ms, Event::Commit(number));
     }
 
     /// Commits and applies a proposal, and sends the responses.
-    pub(super) fn commit(&mut self, number: u64) -> Result<(), Violated> {
-        let Some(Proposal { command, stamp, askers, .. }) = self.cluster.committed(number) else {
+    pub(super) fn commit(&mut self, number: u64) -> Result<(), Violation> {
+        let Some(Proposal { command, timestamp, senders, .. }) = self.cluster.committed(number) else {
             return Ok(());
         };
         let (opened, closed) = match &command {
@@ -63,46 +64,46 @@ impl World {
             | Command::Region(_)
             | Command::Tick => (0, None),
         };
-        let Applied { outcome, nudges } = self.apply(command, stamp)?;
-        if let Outcome::Answers(answers) = outcome {
-            for (asker, answer) in askers.into_iter().zip(answers) {
-                self.send(asker.0, || Event::Told(asker, Telling::Answer(answer.clone())));
+        let Applied { outcome, notifications } = self.apply(command, timestamp)?;
+        if let Outcome::Answers(responses) = outcome {
+            for (process, response) in senders.into_iter().zip(responses) {
+                self.send(process.0, || Event::ToNode(process, LeaderMessage::Response(response.clone())));
             }
         } else {
-            let telling = closed.map_or(Telling::Opened(opened, outcome), Telling::Closed);
-            for asker in askers {
-                self.send(asker.0, || Event::Told(asker, telling.clone()));
+            let message = closed.map_or(LeaderMessage::Opened(opened, outcome), LeaderMessage::Closed);
+            for process in senders {
+                self.send(process.0, || Event::ToNode(process, message.clone()));
             }
         }
-        for nudge in nudges {
-            let Some(node) = self.holders.get(&nudge.session).copied() else { continue };
-            let asker = (node, self.nodes[node].run);
-            self.send(node, || Event::Told(asker, Telling::Nudge(nudge)));
+        for notification in notifications {
+            let Some(node) = self.holders.get(&notification.session).copied() else { continue };
+            let process = (node, self.nodes[node].run);
+            self.send(node, || Event::ToNode(process, LeaderMessage::Notification(notification)));
         }
         Ok(())
     }
 
     /// Applies a command to the replicas and checks the properties.
-    pub(super) fn apply(&mut self, command: Command, stamp: Timestamp) -> Result<Applied, Violated> {
-        let before = properties::Before::new(&self.cluster.ledger, &command);
-        let applied = self.cluster.ledger.apply(&command, stamp);
-        self.note(|| super::trace::applied(&command, &applied.outcome));
-        self.learn(&command, &applied.outcome);
+    pub(super) fn apply(&mut self, command: Command, timestamp: Timestamp) -> Result<Applied, Violation> {
+        let before = properties::StateBefore::new(&self.cluster.ledger, &command);
+        let applied = self.cluster.ledger.apply(&command, timestamp);
+        self.log(|| super::trace::applied(&command, &applied.outcome));
+        self.observe(&command, &applied.outcome);
         properties::after_command(&before, &command, &applied, self)?;
-        self.cluster.follow(command, stamp);
+        self.cluster.replicate(command, timestamp);
         Ok(applied)
     }
 
     /// Removes the leader. The proposals that survive in the next leader's log are committed without responses.
-    pub(super) fn depose(&mut self, gap_ms: u64, skew_ms: i64) -> Result<(), Violated> {
-        let found = self.cluster.depose(&mut self.dice);
-        self.figures.leaders += 1;
-        self.note(|| format!("no leader for {gap_ms} ms; {} proposals survive", found.len()));
-        for proposal in found {
-            self.apply(proposal.command, proposal.stamp)?;
+    pub(super) fn depose(&mut self, gap_ms: u64, skew_ms: i64) -> Result<(), Violation> {
+        let surviving = self.cluster.depose(&mut self.rng);
+        self.stats.leaders += 1;
+        self.log(|| format!("no leader for {gap_ms} ms; {} proposals survive", surviving.len()));
+        for proposal in surviving {
+            self.apply(proposal.command, proposal.timestamp)?;
         }
-        if self.dice.chance(1, 2) {
-            self.cluster.change_places();
+        if self.rng.chance(1, 2) {
+            self.cluster.swap_replicas();
         }
         self.queue.push(self.now_ms + gap_ms, Event::Elected(skew_ms));
         Ok(())

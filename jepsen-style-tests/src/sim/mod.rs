@@ -8,39 +8,39 @@
 //!          Violation ────────────▶ minimise ─▶ the shortest plan that still fails
 //! ```
 
-pub mod answers;
+mod adjustments;
 pub mod campaign;
 mod chaos;
 pub mod cluster;
+pub mod config;
 mod cost;
-pub mod dice;
-pub mod ends;
-mod entries;
+pub mod ground_truth;
 mod journal;
 mod leader;
-mod learn;
-mod lives;
-mod looks;
+mod lifecycle;
 pub mod minimise;
 pub mod node;
+mod observe;
 pub mod plan;
+mod polling;
 pub(crate) mod queue;
 pub mod requests;
-pub mod shape;
+pub mod rng;
+pub mod settlement;
+pub mod streams;
 mod trace;
-pub mod truth;
 pub mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use tollgate_ratelimit::fault::Fault;
+use tollgate_ratelimit::fault::PlantedFault;
 
 use self::plan::Plan;
-use self::world::{Figures, World};
-use crate::properties::{self, Violated};
+use self::world::{RunStats, World};
+use crate::properties::{self, Violation};
 
 /// After the faults end, everything must be settled within this time.
-const MOST_HEALING_MS: u64 = 400_000;
+const MAX_RECOVERY_MS: u64 = 400_000;
 /// The first part of that time, in which in-flight requests end before the nodes drain.
 const QUIET_MS: u64 = 45_000;
 
@@ -50,9 +50,9 @@ pub struct Report {
     /// The number of events.
     pub events: u64,
     /// The first violation, if any.
-    pub violated: Option<Violated>,
+    pub violation: Option<Violation>,
     /// Event counts.
-    pub figures: Figures,
+    pub stats: RunStats,
     /// The trace, if tracing was on.
     pub trace: Vec<String>,
 }
@@ -67,7 +67,7 @@ pub enum Tracing {
 }
 
 /// Runs a plan to completion or to the first violation. A panic counts as a violation.
-pub fn run(plan: &Plan, planted: Option<Fault>, tracing: Tracing) -> Report {
+pub fn run(plan: &Plan, planted: Option<PlantedFault>, tracing: Tracing) -> Report {
     crate::planted::plant(None);
     let mut world = World::new(plan);
     if tracing == Tracing::On {
@@ -75,22 +75,22 @@ pub fn run(plan: &Plan, planted: Option<Fault>, tracing: Tracing) -> Report {
     }
     crate::planted::plant(planted);
     let mut events = 0;
-    let ran = catch_unwind(AssertUnwindSafe(|| drive(&mut world, &mut events)));
-    let violated = match ran {
+    let outcome = catch_unwind(AssertUnwindSafe(|| drive(&mut world, &mut events)));
+    let violation = match outcome {
         Ok(result) => result.err(),
         Err(panic) => {
             let text = panic.downcast_ref::<String>().cloned();
             let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-            Some(Violated::new("no panic", text.unwrap_or_default()))
+            Some(Violation::new("no panic", text.unwrap_or_default()))
         }
     };
     crate::planted::plant(None);
-    Report { events, violated, figures: world.figures, trace: world.trace.take().unwrap_or_default() }
+    Report { events, violation, stats: world.stats, trace: world.trace.take().unwrap_or_default() }
 }
 
-fn drive(world: &mut World, events: &mut u64) -> Result<(), Violated> {
-    let most = world.plan.events;
-    while *events < most && world.now_ms < world.plan.shape.length_ms {
+fn drive(world: &mut World, events: &mut u64) -> Result<(), Violation> {
+    let max_events = world.plan.events;
+    while *events < max_events && world.now_ms < world.plan.config.length_ms {
         *events += 1;
         if !world.step()? {
             break;
@@ -98,10 +98,10 @@ fn drive(world: &mut World, events: &mut u64) -> Result<(), Violated> {
     }
     world.heal();
     let healed_at = world.now_ms;
-    while world.now_ms < healed_at + MOST_HEALING_MS && !(world.leaving && world.is_settled()) {
+    while world.now_ms < healed_at + MAX_RECOVERY_MS && !(world.is_draining && world.is_settled()) {
         *events += 1;
         world.step()?;
-        world.leaving |= world.now_ms > healed_at + QUIET_MS;
+        world.is_draining |= world.now_ms > healed_at + QUIET_MS;
     }
-    properties::at_the_end(world)
+    properties::at_end(world)
 }

@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use tollgate_ratelimit::answer::Typical;
 use tollgate_ratelimit::journal::{BootId, LastBatch, Opened};
 use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
+use tollgate_ratelimit::response::ModelProfile;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::{Terms, Ticket, Wallet};
 
-use super::dice::Dice;
-use super::ends::Ending;
 use super::journal::Disk;
 use super::requests::{Running, Waiting};
+use super::rng::Rng;
+use super::settlement::Settling;
 
 /// The state of a node's machine and process.
 #[derive(Debug)]
@@ -25,15 +25,15 @@ pub struct Node {
     /// The incarnation reported to the ledger. It also increases when a process loses its session and opens a new one.
     pub incarnation: u64,
     /// The state of the process.
-    pub life: Life,
+    pub process: ProcessState,
     /// The number of times the machine has booted.
     pub boots: u64,
     /// The clock's drift in parts per million. Positive means fast.
-    fast: i64,
+    drift_ppm: i64,
     /// The clock's value at the start of the simulation.
     clock_base: u64,
     /// The node is suspended until this time.
-    pub sleeps_until: u64,
+    pub suspended_until: u64,
     /// The node is unreachable until this time.
     pub cut_off_until: u64,
     /// The journal files.
@@ -43,28 +43,28 @@ pub struct Node {
     /// In-flight requests.
     pub running: BTreeMap<u64, Running>,
     /// Requests that have ended but are not in a row yet.
-    pub ending: BTreeMap<u64, Ending>,
+    pub settling: BTreeMap<u64, Settling>,
     /// Requests that wait for a lease.
     pub waiting: BTreeMap<Ticket, Waiting>,
     /// Streams that wait for a reservation extension.
     pub growing: BTreeMap<Ticket, u64>,
     /// Statistics of earlier responses.
-    pub typical: Typical,
+    pub model_profile: ModelProfile,
     /// The batch that awaits a response.
-    pub flight: Option<Batch>,
+    pub in_flight: Option<Batch>,
     /// The number of times that batch was sent.
-    pub copies: u64,
+    pub send_count: u64,
     /// The sequence number of the last batch in the journal.
-    pub sent: u64,
+    pub last_sequence: u64,
     /// Whether an early poll is scheduled.
-    pub looks_soon: bool,
+    pub is_poll_scheduled: bool,
     /// Earlier sessions that are not settled yet.
     pub recoveries: VecDeque<Recovery>,
 }
 
 /// The state of a node's process.
 #[derive(Debug)]
-pub enum Life {
+pub enum ProcessState {
     /// No process is running.
     Down,
     /// Waiting for a session.
@@ -83,7 +83,7 @@ pub struct Serving {
     /// The process's wallet.
     pub wallet: Arc<Wallet>,
     /// Whether the process is draining.
-    pub leaving: bool,
+    pub is_draining: bool,
     /// Set if the ledger has closed the session. Holds the outcome of the last batch.
     pub lost: Option<LastBatch>,
 }
@@ -96,33 +96,33 @@ pub struct Recovery {
     /// The batches left to send, in order. The session is closed after the last one.
     pub batches: VecDeque<Batch>,
     /// The earliest time for a retry.
-    pub again_at: u64,
+    pub retry_at: u64,
 }
 
 impl Node {
     /// Creates a node that has never run.
-    pub fn new(number: u64, fast: i64) -> Self {
+    pub fn new(number: u64, drift_ppm: i64) -> Self {
         Self {
             id: NodeId(number),
             run: 0,
             incarnation: 0,
-            life: Life::Down,
+            process: ProcessState::Down,
             boots: 1,
-            fast,
+            drift_ppm,
             clock_base: 1_000 + number * 7_919,
-            sleeps_until: 0,
+            suspended_until: 0,
             cut_off_until: 0,
             disk: Disk::default(),
             terms: Vec::new(),
             running: BTreeMap::new(),
-            ending: BTreeMap::new(),
+            settling: BTreeMap::new(),
             waiting: BTreeMap::new(),
             growing: BTreeMap::new(),
-            typical: Typical::default(),
-            flight: None,
-            copies: 0,
-            sent: 0,
-            looks_soon: false,
+            model_profile: ModelProfile::default(),
+            in_flight: None,
+            send_count: 0,
+            last_sequence: 0,
+            is_poll_scheduled: false,
             recoveries: VecDeque::new(),
         }
     }
@@ -132,8 +132,8 @@ impl Node {
     /// # Panics
     /// If `now_ms` exceeds `i64::MAX`.
     pub fn clock(&self, now_ms: u64) -> NodeTime {
-        let off = i64::try_from(now_ms).expect("runs are short") * self.fast / 1_000_000;
-        NodeTime(self.clock_base + now_ms.saturating_add_signed(off))
+        let drift_ms = i64::try_from(now_ms).expect("runs are short") * self.drift_ppm / 1_000_000;
+        NodeTime(self.clock_base + now_ms.saturating_add_signed(drift_ms))
     }
 
     /// The id of the machine's current boot.
@@ -145,30 +145,30 @@ impl Node {
     }
 
     /// The first record of a session's journal.
-    pub fn as_opened(&self, session: SessionId) -> Opened {
+    pub fn opened_record(&self, session: SessionId) -> Opened {
         Opened { session, incarnation: self.incarnation, node: self.id, boot: self.boot() }
     }
 
     /// The serving state, if the process is serving.
     pub fn serving(&self) -> Option<&Serving> {
-        match &self.life {
-            Life::Serving(serving) => Some(serving),
-            Life::Down | Life::Opening | Life::Closing(_) => None,
+        match &self.process {
+            ProcessState::Serving(serving) => Some(serving),
+            ProcessState::Down | ProcessState::Opening | ProcessState::Closing(_) => None,
         }
     }
 
     /// Stops the process and clears its memory.
-    pub fn forget_all(&mut self, dice: &mut Dice) {
-        self.life = Life::Down;
+    pub fn reset_process(&mut self, rng: &mut Rng) {
+        self.process = ProcessState::Down;
         self.waiting.clear();
         self.growing.clear();
-        self.typical = Typical::default();
-        self.ending.clear();
-        self.flight = None;
-        self.sent = 0;
-        self.looks_soon = false;
+        self.model_profile = ModelProfile::default();
+        self.settling.clear();
+        self.in_flight = None;
+        self.last_sequence = 0;
+        self.is_poll_scheduled = false;
         self.recoveries.clear();
-        self.disk.close(dice);
+        self.disk.close(rng);
         self.run += 1;
     }
 }

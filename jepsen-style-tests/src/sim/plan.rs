@@ -1,8 +1,8 @@
 //! The plan of a run: a list of actions that is generated in advance, so that a failing run can be minimised by
 //! removing some.
 
-use super::dice::Dice;
-use super::shape::{Load, Shape};
+use super::config::{Load, SimConfig};
+use super::rng::Rng;
 
 /// Everything that determines a run.
 #[derive(Clone, Debug)]
@@ -12,7 +12,7 @@ pub struct Plan {
     /// The number of events after which the faults end.
     pub events: u64,
     /// The parameters that are constant during the run.
-    pub shape: Shape,
+    pub config: SimConfig,
     /// The external actions, sorted by time.
     pub actions: Vec<Action>,
 }
@@ -23,19 +23,19 @@ pub struct Action {
     /// The simulated time of the action.
     pub at_ms: u64,
     /// The action to execute.
-    pub what: What,
+    pub kind: ActionKind,
 }
 
 /// A client request, fault or operator command. A `usize` is the index of a node or budget; durations are in
 /// milliseconds.
 #[derive(Clone, Debug)]
-pub enum What {
+pub enum ActionKind {
     /// A client sends a request to a node.
     Request(Request),
     /// A process is killed. Its files survive.
-    Kill(usize, Down),
+    Kill(usize, Downtime),
     /// A machine loses power, and with it unflushed data.
-    PowerLoss(usize, Down),
+    PowerLoss(usize, Downtime),
     /// A node is suspended for the given time. Its clock keeps running.
     Suspend(usize, u64),
     /// A node is unreachable for the given time.
@@ -45,15 +45,15 @@ pub enum What {
     /// The operator forgets a node, if it is down or unreachable.
     Forget(usize),
     /// The operator forgets a node that is alive but unreachable for the given time.
-    GiveUp(usize, u64),
+    ForgetLive(usize, u64),
     /// The leader fails. The fields are the time without a leader and the next leader's clock offset.
     NewLeader(u64, i64),
     /// A budget's limit changes to a percentage of its initial limit.
     SetLimit(usize, u64),
     /// A budget is deleted, and one with the same name is created after the given time.
-    Remake(usize, u64),
+    RecreateBudget(usize, u64),
     /// A budget is missing from the configuration for the given time.
-    Miss(usize, u64),
+    OmitBudget(usize, u64),
     /// A credit or debit to a user's bucket: the budget, the user, and a percentage of the limit.
     Credit(usize, u64, i64),
     /// Like `Credit`, for the previous window if that is still open.
@@ -61,14 +61,14 @@ pub enum What {
     /// A user's row is corrected by the given number of tokens.
     Correct(u64, i64),
     /// The last adjustment is resubmitted with the same id and different amounts.
-    Repeat,
+    RepeatAdjustment,
     /// The follower is restored from a snapshot.
-    Restore,
+    RestoreFollower,
 }
 
 /// How long a node stays down.
 #[derive(Clone, Copy, Debug)]
-pub enum Down {
+pub enum Downtime {
     /// For this many milliseconds.
     For(u64),
     /// Until all faults end.
@@ -83,54 +83,54 @@ pub struct Request {
     /// The user who sends it.
     pub user: u64,
     /// Its maximum cost in tokens.
-    pub bound: u64,
+    pub max_tokens: u64,
     /// Its actual cost in tokens.
     pub actual: u64,
     /// Its duration.
-    pub runs_ms: u64,
+    pub duration_ms: u64,
     /// The maximum time that it waits for a lease.
-    pub patience_ms: u64,
+    pub timeout_ms: u64,
     /// How it reserves and ends.
-    pub fate: Fate,
+    pub behavior: Behavior,
 }
 
 /// How a request reserves and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Behavior {
     /// Reserves its maximum cost and settles.
     Settles,
     /// Reserves half of its maximum cost, and later requests the rest.
     Extends,
     /// Never reaches a provider, for example because the client disconnects. Nothing is spent.
-    Vanishes,
+    Aborts,
     /// Costs this much more than it reserved, because the provider ignores the output limit.
-    Passes(u64),
+    Overruns(u64),
     /// Streams a response of unknown length, and extends its reservation as it goes.
-    Grows(Writer),
+    Streams(StreamProfile),
 }
 
 /// How a provider streams a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Writer {
+pub struct StreamProfile {
     /// Tokens per chunk.
-    pub piece: u64,
+    pub chunk_tokens: u64,
     /// The interval between chunks.
-    pub every_ms: u64,
+    pub interval_ms: u64,
     /// The output limit that the provider was sent.
-    pub told: Told,
+    pub output_limit: OutputLimit,
 }
 
 /// The output limit that a provider was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum OutputLimit {
     /// No limit was sent.
-    Nothing,
+    Unset,
     /// A limit was sent, but the provider ignores it.
-    InVain,
+    Ignored,
 }
 
 /// The constructor of an action that temporarily removes a budget.
-type Gone = fn(usize, u64) -> What;
+type RemoveBudget = fn(usize, u64) -> ActionKind;
 
 /// Credits and debits, as percentages of a limit.
 const PERCENTS: [i64; 5] = [-40, -10, 10, 50, 100];
@@ -138,89 +138,98 @@ const PERCENTS: [i64; 5] = [-40, -10, 10, 50, 100];
 impl Plan {
     /// Generates the plan for a seed.
     pub fn new(seed: u64, events: u64) -> Self {
-        let mut dice = Dice::new(seed, 1);
-        let mut shape = Shape::new(&mut dice, events);
-        let load = Load::new(&mut dice);
+        let mut rng = Rng::new(seed, 1);
+        let mut config = SimConfig::new(&mut rng, events);
+        let load = Load::new(&mut rng);
         let requests = events / 8;
-        let mut actions: Vec<Action> = (0..requests).map(|_| request(&mut dice, &shape, &load)).collect();
-        shape.fit_limits(&mut dice, &load, requests);
-        let faults = dice.between(0, 30);
-        actions.extend((0..faults).map(|_| fault(&mut dice, &shape, &load)));
-        grow_some(&mut Dice::new(seed, 4), &mut actions);
+        let mut actions: Vec<Action> = (0..requests).map(|_| request(&mut rng, &config, &load)).collect();
+        config.fit_limits(&mut rng, &load, requests);
+        let faults = rng.between(0, 30);
+        actions.extend((0..faults).map(|_| fault(&mut rng, &config, &load)));
+        add_streams(&mut Rng::new(seed, 4), &mut actions);
         actions.sort_by_key(|action| action.at_ms);
-        Self { seed, events, shape, actions }
+        Self { seed, events, config, actions }
     }
 }
 
-fn request(dice: &mut Dice, shape: &Shape, load: &Load) -> Action {
-    let at_ms = load.moment(dice, shape.length_ms);
-    let bound = dice.between(20, 200);
-    let fate = match dice.below(100) {
-        0..70 => Fate::Settles,
-        70..88 => Fate::Extends,
-        88..98 => Fate::Vanishes,
-        _ => Fate::Passes(dice.between(1, 50)),
+fn request(rng: &mut Rng, config: &SimConfig, load: &Load) -> Action {
+    let at_ms = load.arrival_ms(rng, config.length_ms);
+    let max_tokens = rng.between(20, 200);
+    let behavior = match rng.below(100) {
+        0..70 => Behavior::Settles,
+        70..88 => Behavior::Extends,
+        88..98 => Behavior::Aborts,
+        _ => Behavior::Overruns(rng.between(1, 50)),
     };
-    let fate = if shape.bounds_are_kept && matches!(fate, Fate::Passes(_)) { Fate::Settles } else { fate };
+    let behavior = if config.respects_output_limits && matches!(behavior, Behavior::Overruns(_)) {
+        Behavior::Settles
+    } else {
+        behavior
+    };
     let request = Request {
-        node: dice.index(shape.nodes),
-        user: load.user(dice),
-        bound,
-        actual: dice.between(1, bound),
-        runs_ms: if dice.chance(1, 30) { dice.between(5_000, 40_000) } else { dice.delay_ms(600) },
-        patience_ms: dice.between(100, 3_000),
-        fate,
+        node: rng.index(config.nodes),
+        user: load.user(rng),
+        max_tokens,
+        actual: rng.between(1, max_tokens),
+        duration_ms: if rng.chance(1, 30) { rng.between(5_000, 40_000) } else { rng.delay_ms(600) },
+        timeout_ms: rng.between(100, 3_000),
+        behavior,
     };
-    Action { at_ms, what: What::Request(request) }
+    Action { at_ms, kind: ActionKind::Request(request) }
 }
 
 /// In half of all plans, turns half of the ordinary requests into streams.
-fn grow_some(dice: &mut Dice, actions: &mut [Action]) {
-    if dice.chance(1, 2) {
+fn add_streams(rng: &mut Rng, actions: &mut [Action]) {
+    if rng.chance(1, 2) {
         return;
     }
     for action in actions {
-        if let What::Request(request) = &mut action.what
-            && matches!(request.fate, Fate::Settles | Fate::Extends)
-            && dice.chance(1, 2)
+        if let ActionKind::Request(request) = &mut action.kind
+            && matches!(request.behavior, Behavior::Settles | Behavior::Extends)
+            && rng.chance(1, 2)
         {
-            let (piece, pace) = (dice.pick(&[1, 4, 12, 40]), dice.pick(&[20, 60, 100, 100, 1_000]));
-            let told = if dice.chance(1, 6) { Told::InVain } else { Told::Nothing };
-            request.fate = Fate::Grows(Writer { piece, every_ms: piece * 1_000 / pace, told });
+            let (chunk_tokens, rate) = (rng.pick(&[1, 4, 12, 40]), rng.pick(&[20, 60, 100, 100, 1_000]));
+            let output_limit = if rng.chance(1, 6) { OutputLimit::Ignored } else { OutputLimit::Unset };
+            request.behavior = Behavior::Streams(StreamProfile {
+                chunk_tokens,
+                interval_ms: chunk_tokens * 1_000 / rate,
+                output_limit,
+            });
         }
     }
 }
 
-fn fault(dice: &mut Dice, shape: &Shape, load: &Load) -> Action {
-    let node = dice.index(shape.nodes);
-    let budget = dice.index(shape.budgets.len());
-    let down = |dice: &mut Dice| {
-        if dice.chance(1, 6) { Down::UntilHealed } else { Down::For(dice.between(50, 20_000)) }
+fn fault(rng: &mut Rng, config: &SimConfig, load: &Load) -> Action {
+    let node = rng.index(config.nodes);
+    let budget = rng.index(config.budgets.len());
+    let down = |rng: &mut Rng| {
+        if rng.chance(1, 6) { Downtime::UntilHealed } else { Downtime::For(rng.between(50, 20_000)) }
     };
-    let what = match dice.below(26) {
-        0..4 => What::Kill(node, down(dice)),
-        4..6 if shape.power_fails => What::PowerLoss(node, down(dice)),
-        4..7 => What::Suspend(node, dice.between(100, 45_000)),
-        7..10 => What::CutOff(node, dice.between(500, 60_000)),
-        10 => What::Drain(node),
-        11 if shape.power_fails => What::Forget(node),
-        12 if shape.power_fails => What::GiveUp(node, dice.between(100, 60_000)),
-        11..15 => What::NewLeader(dice.between(50, 6_000), skew(dice)),
-        15..17 => What::SetLimit(budget, dice.between(10, 300)),
-        17 if dice.chance(1, 2) => {
-            let (remake, miss): (Gone, Gone) = (What::Remake, What::Miss);
-            let (gone, gap_ms) = dice.pick(&[(remake, 0), (miss, 400), (remake, 500), (miss, 20_000)]);
-            gone(budget, gap_ms)
+    let kind = match rng.below(26) {
+        0..4 => ActionKind::Kill(node, down(rng)),
+        4..6 if config.loses_data => ActionKind::PowerLoss(node, down(rng)),
+        4..7 => ActionKind::Suspend(node, rng.between(100, 45_000)),
+        7..10 => ActionKind::CutOff(node, rng.between(500, 60_000)),
+        10 => ActionKind::Drain(node),
+        11 if config.loses_data => ActionKind::Forget(node),
+        12 if config.loses_data => ActionKind::ForgetLive(node, rng.between(100, 60_000)),
+        11..15 => ActionKind::NewLeader(rng.between(50, 6_000), skew(rng)),
+        15..17 => ActionKind::SetLimit(budget, rng.between(10, 300)),
+        17 if rng.chance(1, 2) => {
+            let (recreate, omit): (RemoveBudget, RemoveBudget) =
+                (ActionKind::RecreateBudget, ActionKind::OmitBudget);
+            let (action, gap_ms) = rng.pick(&[(recreate, 0), (omit, 400), (recreate, 500), (omit, 20_000)]);
+            action(budget, gap_ms)
         }
-        17..20 => What::Credit(budget, load.user(dice), dice.pick(&PERCENTS)),
-        20 => What::LateCredit(budget, load.user(dice), dice.pick(&PERCENTS)),
-        21..23 => What::Correct(load.user(dice), dice.pick(&[-70, -1, 30])),
-        23 => What::Repeat,
-        _ => What::Restore,
+        17..20 => ActionKind::Credit(budget, load.user(rng), rng.pick(&PERCENTS)),
+        20 => ActionKind::LateCredit(budget, load.user(rng), rng.pick(&PERCENTS)),
+        21..23 => ActionKind::Correct(load.user(rng), rng.pick(&[-70, -1, 30])),
+        23 => ActionKind::RepeatAdjustment,
+        _ => ActionKind::RestoreFollower,
     };
-    Action { at_ms: dice.below(shape.length_ms), what }
+    Action { at_ms: rng.below(config.length_ms), kind }
 }
 
-fn skew(dice: &mut Dice) -> i64 {
-    dice.pick(&[-4_000, -1_000, -100, 0, 0, 0, 100, 900, 3_000])
+fn skew(rng: &mut Rng) -> i64 {
+    rng.pick(&[-4_000, -1_000, -100, 0, 0, 0, 100, 900, 3_000])
 }

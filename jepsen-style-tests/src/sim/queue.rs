@@ -17,8 +17,8 @@ impl<T> Default for Queue<T> {
 
 impl<T> Queue<T> {
     /// Schedules `event` at `at_ms`.
-    pub fn push(&mut self, at_ms: u64, what: T) {
-        self.waiting.insert((at_ms, self.next), what);
+    pub fn push(&mut self, at_ms: u64, event: T) {
+        self.waiting.insert((at_ms, self.next), event);
         self.next += 1;
     }
 
@@ -29,6 +29,6 @@ impl<T> Queue<T> {
 
     /// Removes the next event and returns it with its time.
     pub fn pop(&mut self) -> Option<(u64, T)> {
-        self.waiting.pop_first().map(|((at_ms, _), what)| (at_ms, what))
+        self.waiting.pop_first().map(|((at_ms, _), event)| (at_ms, event))
     }
 }

@@ -5,14 +5,16 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use tollgate_ratelimit::RowKey;
-use tollgate_ratelimit::journal::{Intent, Part as Noted, Place, Record, Spent as Notes};
+use tollgate_ratelimit::journal::{FundingSource, Intent, Part as Noted, Record, Spent as Notes};
 use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::wallet::{Allotment, Asked, HeldPart, Hold, Part, Refused, Wallet};
+use tollgate_ratelimit::wallet::{
+    Allotment, Enqueued, Part, Refused, ReservedPart, Wallet, WalletReservation,
+};
 
-use super::answers::Answer;
 use super::cost::{PRICE, amount, usage, usage_between};
-use super::plan::{Fate, Request, Told};
-use super::truth::{Known, Sent, Where};
+use super::ground_truth::{ExpectedRecord, SentRequest, SpendSource};
+use super::plan::{Behavior, OutputLimit, Request};
+use super::streams::ResponseStream;
 use super::world::{Event, World};
 
 /// A request that waits for a lease.
@@ -21,21 +23,21 @@ pub struct Waiting {
     request: Request,
     parts: Vec<(Arc<Allotment>, Unit)>,
     /// The number of tokens to reserve initially.
-    first: u64,
+    initial_tokens: u64,
 }
 
 /// An in-flight request.
 #[derive(Debug)]
 pub struct Running {
-    pub(super) hold: Hold,
+    pub(super) reservation: WalletReservation,
     pub(super) parts: Vec<(Arc<Allotment>, Unit)>,
     pub(super) request: Request,
     /// The number of tokens that the reservation covers.
-    pub(super) held: u64,
+    pub(super) reserved: u64,
     /// The request's index in `GroundTruth::requests`.
     pub(super) sent: usize,
     /// The response, if it is streamed.
-    pub(super) answer: Option<Answer>,
+    pub(super) stream: Option<ResponseStream>,
 }
 
 impl World {
@@ -44,30 +46,30 @@ impl World {
         let node = request.node;
         let now = self.nodes[node].clock(self.now_ms);
         let Some(wallet) = self.nodes[node].serving().map(|serving| serving.wallet.clone()) else {
-            self.figures.unserved += 1;
+            self.stats.unserved += 1;
             return;
         };
         let parts = self.allotments(node, &wallet, request.user);
-        let first = self.first_tokens(node, &request);
-        let asks = asks(&parts, first);
-        let asks: Vec<Part<'_>> =
-            asks.iter().map(|(allotment, amount)| Part { allotment, amount: *amount }).collect();
-        let result = match wallet.reserve(&asks, now) {
-            Err(refused) if refused.why.is_dry() => {
-                self.figures.waited += 1;
-                match wallet.ask(&asks, now.plus(request.patience_ms), now) {
-                    Asked::Wait(ticket) => {
-                        self.nodes[node].waiting.insert(ticket, Waiting { request, parts, first });
-                        self.look_soon(node);
+        let initial_tokens = self.initial_reservation(node, &request);
+        let wanted = amounts(&parts, initial_tokens);
+        let wanted: Vec<Part<'_>> =
+            wanted.iter().map(|(allotment, amount)| Part { allotment, amount: *amount }).collect();
+        let result = match wallet.reserve(&wanted, now) {
+            Err(refused) if refused.reason.needs_lease() => {
+                self.stats.waited += 1;
+                match wallet.enqueue(&wanted, now.plus(request.timeout_ms), now) {
+                    Enqueued::Pending(ticket) => {
+                        self.nodes[node].waiting.insert(ticket, Waiting { request, parts, initial_tokens });
+                        self.poll_soon(node);
                         return;
                     }
-                    Asked::Known(result) => result,
+                    Enqueued::Ready(result) => result,
                 }
             }
             known @ (Ok(_) | Err(_)) => known,
         };
-        self.decided(node, Waiting { request, parts, first }, result);
-        self.look_soon(node);
+        self.finish_admission(node, Waiting { request, parts, initial_tokens }, result);
+        self.poll_soon(node);
     }
 
     fn allotments(&self, node: usize, wallet: &Arc<Wallet>, user: u64) -> Vec<(Arc<Allotment>, Unit)> {
@@ -84,142 +86,162 @@ impl World {
     }
 
     /// Completes admission: counts the refusal, or journals the reservation and sends the request.
-    pub(super) fn decided(&mut self, node: usize, waiting: Waiting, result: Result<Hold, Refused>) {
-        let Waiting { request, parts, first: bound } = waiting;
-        let hold = match result {
-            Ok(hold) => hold,
+    pub(super) fn finish_admission(
+        &mut self,
+        node: usize,
+        waiting: Waiting,
+        result: Result<WalletReservation, Refused>,
+    ) {
+        let Waiting { request, parts, initial_tokens: bound } = waiting;
+        let reservation = match result {
+            Ok(reservation) => reservation,
             Err(refused) => {
-                self.figures.refused += 1;
-                self.note(|| format!("node {node} refuses u{}: {}", request.user, refused.why));
+                self.stats.refused += 1;
+                self.log(|| format!("node {node} refuses u{}: {}", request.user, refused.reason));
                 return;
             }
         };
         let Some(session) = self.nodes[node].serving().map(|one| one.session) else { return };
-        self.figures.admitted += 1;
+        self.stats.admitted += 1;
         let key = RowKey {
             consumer: format!("u{}", request.user),
             model: format!("m{}", request.user % 3),
             backend: "default/one".to_owned(),
-            hour: self.plan.shape.start.plus(self.now_ms).hour(),
+            hour: self.plan.config.start.plus(self.now_ms).hour(),
         };
         let intent =
             Intent { key: key.clone().into(), usage: usage(bound), cost_nano_usd: bound * PRICE, prices: 1 };
-        let noted: Vec<Noted> = hold.held().map(|one| noted(&one, &parts)).collect();
-        let record =
-            Record::Reserved { hold: hold.number(), parts: Cow::Owned(noted), intent: Cow::Owned(intent) };
+        let journal_parts: Vec<Noted> =
+            reservation.reserved_parts().map(|one| journal_part(&one, &parts)).collect();
+        let record = Record::Reserved {
+            hold: reservation.id(),
+            parts: Cow::Owned(journal_parts),
+            intent: Cow::Owned(intent),
+        };
         let reserved_at = self.nodes[node].disk.append(&record);
-        self.truth.requests.push(Sent {
+        self.truth.requests.push(SentRequest {
             session,
             key: RowKey { hour: 0, ..key },
-            known: Known::Open,
-            bound,
-            more: Vec::new(),
+            expected: ExpectedRecord::Open,
+            initial_tokens: bound,
+            extensions: Vec::new(),
             reserved_at,
             is_spent: false,
             ended_at: None,
-            rest: Vec::new(),
+            unspent: Vec::new(),
             excess: Vec::new(),
         });
         self.next_request += 1;
-        let (number, asker) = (self.next_request, (node, self.nodes[node].run));
-        self.note(|| {
+        let (number, process) = (self.next_request, (node, self.nodes[node].run));
+        self.log(|| {
             format!("node {node} sends request {number} of u{}, at most {bound} tokens", request.user)
         });
-        let answer = match request.fate {
-            Fate::Grows(writer) => {
-                self.queue.push(self.now_ms + writer.every_ms, Event::Piece(asker, number));
-                Some(Answer::new(writer, (bound, request.bound), &self.nodes[node].typical, self.now_ms))
+        let stream = match request.behavior {
+            Behavior::Streams(profile) => {
+                self.queue.push(self.now_ms + profile.interval_ms, Event::Chunk(process, number));
+                Some(ResponseStream::new(
+                    profile,
+                    (bound, request.max_tokens),
+                    &self.nodes[node].model_profile,
+                    self.now_ms,
+                ))
             }
-            Fate::Extends => {
-                self.queue.push(self.now_ms + request.runs_ms / 2, Event::Extend(asker, number));
+            Behavior::Extends => {
+                self.queue.push(self.now_ms + request.duration_ms / 2, Event::Extend(process, number));
                 None
             }
-            Fate::Settles | Fate::Vanishes | Fate::Passes(_) => None,
+            Behavior::Settles | Behavior::Aborts | Behavior::Overruns(_) => None,
         };
-        if answer.is_none() {
-            self.queue.push(self.now_ms + 1 + request.runs_ms, Event::End(asker, number));
+        if stream.is_none() {
+            self.queue.push(self.now_ms + 1 + request.duration_ms, Event::End(process, number));
         }
         let sent = self.truth.requests.len() - 1;
-        self.nodes[node].running.insert(number, Running { hold, parts, request, held: bound, sent, answer });
+        self.nodes[node]
+            .running
+            .insert(number, Running { reservation, parts, request, reserved: bound, sent, stream });
     }
 
     /// The number of tokens that a request reserves before its response starts.
-    fn first_tokens(&self, node: usize, request: &Request) -> u64 {
-        match request.fate {
-            Fate::Grows(writer) if writer.told == Told::Nothing => {
-                self.nodes[node].typical.length(900).unwrap_or(request.bound / 4).clamp(1, request.bound)
-            }
-            Fate::Grows(_) | Fate::Extends => request.bound.div_ceil(2),
-            Fate::Settles | Fate::Vanishes | Fate::Passes(_) => request.bound,
+    fn initial_reservation(&self, node: usize, request: &Request) -> u64 {
+        match request.behavior {
+            Behavior::Streams(profile) if profile.output_limit == OutputLimit::Unset => self.nodes[node]
+                .model_profile
+                .length_quantile(900)
+                .unwrap_or(request.max_tokens / 4)
+                .clamp(1, request.max_tokens),
+            Behavior::Streams(_) | Behavior::Extends => request.max_tokens.div_ceil(2),
+            Behavior::Settles | Behavior::Aborts | Behavior::Overruns(_) => request.max_tokens,
         }
     }
 
     /// Reserves the rest of a request's maximum cost. If that fails, the request ends when its reservation is used up.
     pub(super) fn extend(&mut self, node: usize, number: u64) {
         let now = self.nodes[node].clock(self.now_ms);
-        let one = &mut self.nodes[node];
-        let Some(running) = one.running.get_mut(&number) else { return };
-        let to = running.request.bound;
-        let more = running.more(to);
-        let before: Vec<HeldPart> = running.hold.held().collect();
-        if running.hold.extend(&more, now).is_err() {
-            running.request.actual = running.request.actual.min(running.held);
+        let host = &mut self.nodes[node];
+        let Some(running) = host.running.get_mut(&number) else { return };
+        let to = running.request.max_tokens;
+        let more = running.shortfall(to);
+        let before: Vec<ReservedPart> = running.reservation.reserved_parts().collect();
+        if running.reservation.extend(&more, now).is_err() {
+            running.request.actual = running.request.actual.min(running.reserved);
             return;
         }
-        self.note_more(node, number, &before, to);
+        self.journal_extension(node, number, &before, to);
     }
 
     /// Journals the extension of a reservation to `to` tokens.
-    pub(super) fn note_more(&mut self, node: usize, number: u64, before: &[HeldPart], to: u64) {
+    pub(super) fn journal_extension(&mut self, node: usize, number: u64, before: &[ReservedPart], to: u64) {
         let one = &mut self.nodes[node];
         let Some(running) = one.running.get_mut(&number) else { return };
-        let more_tokens = to - running.held;
-        let added = difference(before, running.hold.held());
+        let more_tokens = to - running.reserved;
+        let added = difference(before, running.reservation.reserved_parts());
         let record = Record::Extended {
-            hold: running.hold.number(),
-            parts: added.iter().map(|one| noted(one, &running.parts)).collect(),
-            usage: usage_between(running.held, to),
+            hold: running.reservation.id(),
+            parts: added.iter().map(|one| journal_part(one, &running.parts)).collect(),
+            usage: usage_between(running.reserved, to),
             cost_nano_usd: more_tokens * PRICE,
         };
-        running.held = to;
-        let at = one.disk.append(&record);
-        self.truth.requests[running.sent].more.push((at, more_tokens));
+        running.reserved = to;
+        let offset = one.disk.append(&record);
+        self.truth.requests[running.sent].extensions.push((offset, more_tokens));
     }
 }
 
 impl Running {
     /// The additional amount that each part needs to cover `to` tokens.
-    pub(super) fn more(&self, to: u64) -> Vec<Amount> {
-        let held = self.held;
-        self.parts.iter().map(|(_, unit)| amount(unit, to) - amount(unit, held)).collect()
+    pub(super) fn shortfall(&self, to: u64) -> Vec<Amount> {
+        let reserved = self.reserved;
+        self.parts.iter().map(|(_, unit)| amount(unit, to) - amount(unit, reserved)).collect()
     }
 }
 
-fn asks(parts: &[(Arc<Allotment>, Unit)], tokens: u64) -> Vec<(&Arc<Allotment>, Amount)> {
+fn amounts(parts: &[(Arc<Allotment>, Unit)], tokens: u64) -> Vec<(&Arc<Allotment>, Amount)> {
     parts.iter().map(|(allotment, unit)| (allotment, amount(unit, tokens))).collect()
 }
 
-fn noted(held: &HeldPart, parts: &[(Arc<Allotment>, Unit)]) -> Noted {
-    let bucket = || Place::Bucket(parts[held.part].0.name().clone());
+fn journal_part(reserved: &ReservedPart, parts: &[(Arc<Allotment>, Unit)]) -> Noted {
+    let bucket = || FundingSource::Bucket(parts[reserved.part].0.name().clone());
     Noted {
-        place: held.lease.map_or_else(bucket, Place::Lease),
-        spent: Notes { leased: held.leased, overrun: held.lent },
+        place: reserved.lease.map_or_else(bucket, FundingSource::Lease),
+        spent: Notes { leased: reserved.leased, overrun: reserved.allowance },
     }
 }
 
-pub(super) fn place(
-    held: &HeldPart,
+pub(super) fn source_of(
+    reserved: &ReservedPart,
     session: tollgate_ratelimit::ledger::command::SessionId,
     parts: &[(Arc<Allotment>, Unit)],
-) -> (Where, HeldPart) {
-    let unplaced = || Where::Unplaced(session, parts[held.part].0.name().clone());
-    (held.lease.map_or_else(unplaced, Where::Lease), *held)
+) -> (SpendSource, ReservedPart) {
+    let unplaced = || SpendSource::Unleased(session, parts[reserved.part].0.name().clone());
+    (reserved.lease.map_or_else(unplaced, SpendSource::Lease), *reserved)
 }
 
-fn difference(before: &[HeldPart], after: impl Iterator<Item = HeldPart>) -> Vec<HeldPart> {
-    let added = after.enumerate().map(|(at, now)| match before.get(at) {
-        Some(was) => HeldPart { leased: now.leased - was.leased, lent: now.lent - was.lent, ..now },
+fn difference(before: &[ReservedPart], after: impl Iterator<Item = ReservedPart>) -> Vec<ReservedPart> {
+    let added = after.enumerate().map(|(index, now)| match before.get(index) {
+        Some(was) => {
+            ReservedPart { leased: now.leased - was.leased, allowance: now.allowance - was.allowance, ..now }
+        }
         None => now,
     });
-    added.filter(|one| one.leased + one.lent > 0).collect()
+    added.filter(|part| part.leased + part.allowance > 0).collect()
 }

@@ -6,17 +6,17 @@ use tollgate_ratelimit::ledger::outcome::Outcome;
 /// Formats a command and its outcome, with one line per batch.
 pub(super) fn applied(command: &Command, outcome: &Outcome) -> String {
     match (command, outcome) {
-        (Command::Batches(batches), Outcome::Answers(answers)) => {
-            let lines = batches.iter().zip(answers).map(|(batch, answer)| {
+        (Command::Batches(batches), Outcome::Answers(responses)) => {
+            let lines = batches.iter().zip(responses).map(|(batch, response)| {
                 format!(
                     "applied session {} batch {} {:?} at {}: {:?} rows {:?} -> {:?}",
                     batch.session.0,
                     batch.sequence,
-                    answer.verdict,
-                    answer.at.0,
+                    response.verdict,
+                    response.at.0,
                     batch.items,
                     batch.rows,
-                    answer.items
+                    response.items
                 )
             });
             lines.collect::<Vec<_>>().join("\n         ")

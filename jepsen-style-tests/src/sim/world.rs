@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use tollgate_ratelimit::ledger::command::{Adjustment, Batch, Command, SessionId};
-use tollgate_ratelimit::ledger::outcome::{Answer, Nudge, Outcome};
+use tollgate_ratelimit::ledger::outcome::{BatchResponse, LeaseNotification, Outcome};
 
-use super::cluster::{Asker, Cluster};
-use super::dice::Dice;
+use super::cluster::{Cluster, ProcessId};
+use super::ground_truth::GroundTruth;
 use super::node::Node;
-use super::plan::{Plan, What};
+use super::plan::{ActionKind, Plan};
 use super::queue::Queue;
-use super::truth::Truth;
-use crate::properties::Violated;
+use super::rng::Rng;
+use crate::properties::Violation;
 
 /// The interval at which the leader advances cluster time.
 const TICK_MS: u64 = 500;
@@ -20,15 +20,15 @@ const TICK_MS: u64 = 500;
 #[derive(Debug)]
 pub enum Event {
     /// Executes the plan's action with this index.
-    Act(usize),
+    Action(usize),
     /// A node's periodic wallet poll.
-    Beat(usize),
+    PeriodicPoll(usize),
     /// An early wallet poll.
-    Look(Asker),
+    UrgentPoll(ProcessId),
     /// A message reaches the leader, if there is one.
-    Said(Asker, Saying),
+    ToLeader(ProcessId, NodeMessage),
     /// A message reaches a node.
-    Told(Asker, Telling),
+    ToNode(ProcessId, LeaderMessage),
     /// The leader proposes the batches that it has received.
     Propose,
     /// A proposal is committed.
@@ -38,28 +38,28 @@ pub enum Event {
     /// A new leader is elected, with this clock offset.
     Elected(i64),
     /// The follower applies some of its backlog.
-    Follow,
+    FollowerCatchUp,
     /// A request extends its reservation.
-    Extend(Asker, u64),
+    Extend(ProcessId, u64),
     /// A chunk of a streamed response arrives.
-    Piece(Asker, u64),
+    Chunk(ProcessId, u64),
     /// A request ends, and its cost is spent in the wallet.
-    End(Asker, u64),
+    End(ProcessId, u64),
     /// A request's cost is written to the journal.
-    Settle(Asker, u64),
+    Settle(ProcessId, u64),
     /// A request's cost is added to the rows for the next batch.
-    Book(Asker, u64),
+    RecordRow(ProcessId, u64),
     /// A process starts.
     Start(usize),
     /// An operator submits a command.
-    Operate(Command),
+    OperatorCommand(Command),
     /// The leader reconciles the ledger without the plan's budget with this index.
-    Without(usize),
+    ReconcileWithout(usize),
 }
 
 /// A message from a node to the leader.
 #[derive(Clone, Debug)]
-pub enum Saying {
+pub enum NodeMessage {
     /// Opens a session for this incarnation.
     Open(u64),
     /// Reports usage and requests leases.
@@ -70,15 +70,15 @@ pub enum Saying {
 
 /// A message from the leader to a node.
 #[derive(Clone, Debug)]
-pub enum Telling {
+pub enum LeaderMessage {
     /// The response to a batch.
-    Answer(Answer),
+    Response(BatchResponse),
     /// The response to `Open`, with the incarnation that sent it.
     Opened(u64, Outcome),
     /// The response to `Close`.
     Closed(SessionId),
     /// A best-effort notification about a lease.
-    Nudge(Nudge),
+    Notification(LeaseNotification),
 }
 
 /// The complete state of a simulation.
@@ -90,7 +90,7 @@ pub struct World {
     /// Pending events.
     pub queue: Queue<Event>,
     /// The source of randomness for everything outside the plan.
-    pub dice: Dice,
+    pub rng: Rng,
     /// The ledger replicas and the abstract Raft.
     pub cluster: Cluster,
     /// The nodes.
@@ -98,24 +98,24 @@ pub struct World {
     /// The node index of each session.
     pub holders: BTreeMap<SessionId, usize>,
     /// What actually happened.
-    pub truth: Truth,
+    pub truth: GroundTruth,
     /// The last adjustment that an operator submitted.
-    pub last_entry: Option<Adjustment>,
+    pub last_adjustment: Option<Adjustment>,
     /// The last request number that was assigned.
     pub next_request: u64,
     /// Whether all faults have ended.
     pub healed: bool,
     /// Whether all nodes are draining.
-    pub leaving: bool,
+    pub is_draining: bool,
     /// The trace, if tracing is on.
     pub trace: Option<Vec<String>>,
     /// Event counts.
-    pub figures: Figures,
+    pub stats: RunStats,
 }
 
 /// Event counts of one or more runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct RunStats {
     /// Requests admitted.
     pub admitted: u64,
     /// Requests refused.
@@ -125,9 +125,9 @@ pub struct Figures {
     /// Requests sent to a node that was not serving.
     pub unserved: u64,
     /// Reservation extensions granted to streams.
-    pub grown: u64,
+    pub extensions: u64,
     /// Streams truncated because no more could be reserved.
-    pub cut: u64,
+    pub truncated: u64,
     /// Batches applied.
     pub batches: u64,
     /// Items in those batches.
@@ -140,20 +140,20 @@ pub struct Figures {
     pub leaders: u64,
 }
 
-impl Figures {
+impl RunStats {
     /// Adds the counts of another run.
-    pub fn add(&mut self, more: Self) {
-        self.admitted += more.admitted;
-        self.refused += more.refused;
-        self.waited += more.waited;
-        self.unserved += more.unserved;
-        self.grown += more.grown;
-        self.cut += more.cut;
-        self.batches += more.batches;
-        self.items += more.items;
-        self.deaths += more.deaths;
-        self.resumed += more.resumed;
-        self.leaders += more.leaders;
+    pub fn add(&mut self, other: Self) {
+        self.admitted += other.admitted;
+        self.refused += other.refused;
+        self.waited += other.waited;
+        self.unserved += other.unserved;
+        self.extensions += other.extensions;
+        self.truncated += other.truncated;
+        self.batches += other.batches;
+        self.items += other.items;
+        self.deaths += other.deaths;
+        self.resumed += other.resumed;
+        self.leaders += other.leaders;
     }
 }
 
@@ -163,75 +163,77 @@ impl World {
     /// # Panics
     /// If the ledger rejects one of the plan's budgets.
     pub fn new(plan: &Plan) -> Self {
-        let mut dice = Dice::new(plan.seed, 2);
+        let mut rng = Rng::new(plan.seed, 2);
         let mut world = Self {
             plan: plan.clone(),
             now_ms: 0,
             queue: Queue::default(),
-            cluster: Cluster::new(plan.shape.start),
-            nodes: (0..plan.shape.nodes as u64).map(|number| Node::new(number, skew(&mut dice))).collect(),
-            dice,
+            cluster: Cluster::new(plan.config.start),
+            nodes: (0..plan.config.nodes as u64)
+                .map(|number| Node::new(number, random_drift_ppm(&mut rng)))
+                .collect(),
+            rng,
             holders: BTreeMap::new(),
-            truth: Truth { start: plan.shape.start, ..Truth::default() },
-            last_entry: None,
+            truth: GroundTruth { start: plan.config.start, ..GroundTruth::default() },
+            last_adjustment: None,
             next_request: 0,
             healed: false,
-            leaving: false,
+            is_draining: false,
             trace: None,
-            figures: Figures::default(),
+            stats: RunStats::default(),
         };
-        for budget in &plan.shape.budgets {
+        for budget in &plan.config.budgets {
             let command = Command::SetBudget(Box::new(budget.clone()));
-            world.apply(command, plan.shape.start).expect("an empty ledger accepts a budget");
+            world.apply(command, plan.config.start).expect("an empty ledger accepts a budget");
         }
         for (number, action) in plan.actions.iter().enumerate() {
-            world.queue.push(action.at_ms, Event::Act(number));
+            world.queue.push(action.at_ms, Event::Action(number));
         }
-        for node in 0..plan.shape.nodes {
+        for node in 0..plan.config.nodes {
             world.queue.push(node as u64, Event::Start(node));
-            world.queue.push(node as u64 * 3 + 5, Event::Beat(node));
+            world.queue.push(node as u64 * 3 + 5, Event::PeriodicPoll(node));
         }
         world.queue.push(TICK_MS, Event::Tick);
-        world.queue.push(1, Event::Follow);
+        world.queue.push(1, Event::FollowerCatchUp);
         world
     }
 
     /// Appends a line to the trace, if tracing is on.
-    pub fn note(&mut self, text: impl FnOnce() -> String) {
+    pub fn log(&mut self, text: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
             trace.push(format!("{:>8} {}", self.now_ms, text()));
         }
     }
 
     /// Processes the next event. Returns false if the queue is empty.
-    pub fn step(&mut self) -> Result<bool, Violated> {
+    pub fn step(&mut self) -> Result<bool, Violation> {
         let Some((at_ms, event)) = self.queue.pop() else { return Ok(false) };
         self.now_ms = at_ms;
-        if let Some(until) = self.asleep(&event) {
+        if let Some(until) = self.suspended_until(&event) {
             self.queue.push(until, event);
             return Ok(true);
         }
         match event {
-            Event::Act(number) => {
+            Event::Action(number) => {
                 if !self.healed {
-                    let what = self.plan.actions[number].what.clone();
-                    self.act(what)?;
+                    let kind = self.plan.actions[number].kind.clone();
+                    self.execute(kind)?;
                 }
             }
-            Event::Beat(node) => {
-                self.beat(node);
-                self.queue.push(at_ms + self.plan.shape.beat_ms, Event::Beat(node));
+            Event::PeriodicPoll(node) => {
+                self.periodic_poll(node);
+                self.queue.push(at_ms + self.plan.config.poll_interval_ms, Event::PeriodicPoll(node));
             }
-            Event::Look(asker) => {
-                if self.is_alive(asker) {
-                    self.nodes[asker.0].looks_soon = false;
-                    self.look(asker.0);
+            Event::UrgentPoll(process) => {
+                if self.is_alive(process) {
+                    self.nodes[process.0].is_poll_scheduled = false;
+                    self.poll(process.0);
                 }
             }
-            Event::Said(asker, saying) => self.hear(asker, saying),
-            Event::Told(asker, telling) => {
-                if self.is_alive(asker) {
-                    self.tell(asker.0, telling);
+            Event::ToLeader(process, message) => self.leader_receive(process, message),
+            Event::ToNode(process, message) => {
+                if self.is_alive(process) {
+                    self.node_receive(process.0, message);
                 }
             }
             Event::Propose => self.propose_inbox(),
@@ -244,106 +246,109 @@ impl World {
                 self.queue.push(at_ms + TICK_MS, Event::Tick);
             }
             Event::Elected(skew_ms) => {
-                self.note(|| format!("leader elected, clock offset {skew_ms} ms"));
+                self.log(|| format!("leader elected, clock offset {skew_ms} ms"));
                 self.cluster.has_leader = true;
                 self.cluster.skew_ms = skew_ms;
             }
-            Event::Follow => {
-                let most = self.dice.index(40);
-                self.cluster.catch_up(most);
-                self.queue.push(at_ms + 300, Event::Follow);
+            Event::FollowerCatchUp => {
+                let max = self.rng.index(40);
+                self.cluster.catch_up(max);
+                self.queue.push(at_ms + 300, Event::FollowerCatchUp);
             }
-            Event::Extend(asker, request) => self.go_on(asker, request, Self::extend),
-            Event::Piece(asker, request) => self.go_on(asker, request, Self::piece),
-            Event::End(asker, request) => self.go_on(asker, request, Self::end),
-            Event::Settle(asker, request) => self.go_on(asker, request, Self::settle),
-            Event::Book(asker, request) => self.go_on(asker, request, Self::book),
+            Event::Extend(process, request) => self.continue_request(process, request, Self::extend),
+            Event::Chunk(process, request) => self.continue_request(process, request, Self::receive_chunk),
+            Event::End(process, request) => self.continue_request(process, request, Self::end),
+            Event::Settle(process, request) => self.continue_request(process, request, Self::settle),
+            Event::RecordRow(process, request) => self.continue_request(process, request, Self::record_row),
             Event::Start(node) => self.start(node),
-            Event::Operate(command) => self.operate(command),
-            Event::Without(number) => self.without(number),
+            Event::OperatorCommand(command) => self.operator_command(command),
+            Event::ReconcileWithout(number) => self.reconcile_without(number),
         }
         crate::properties::after_event(&mut self.truth, &self.cluster.ledger)?;
         Ok(true)
     }
 
     /// Runs the next step of a request, unless its process has died.
-    fn go_on(&mut self, asker: Asker, request: u64, how: fn(&mut Self, usize, u64)) {
-        if self.is_alive(asker) {
-            how(self, asker.0, request);
+    fn continue_request(&mut self, process: ProcessId, request: u64, action: fn(&mut Self, usize, u64)) {
+        if self.is_alive(process) {
+            action(self, process.0, request);
         }
     }
 
     /// Whether all nodes have stopped and all sessions are closed.
     pub fn is_settled(&self) -> bool {
-        let gone = |node: &Node| matches!(node.life, super::node::Life::Down);
-        self.nodes.iter().all(gone) && self.cluster.ledger.sessions().next().is_none()
+        let is_down = |node: &Node| matches!(node.process, super::node::ProcessState::Down);
+        self.nodes.iter().all(is_down) && self.cluster.ledger.sessions().next().is_none()
     }
 
     /// If the event's node is suspended, the time at which it resumes.
-    fn asleep(&self, event: &Event) -> Option<u64> {
+    fn suspended_until(&self, event: &Event) -> Option<u64> {
         let node = match event {
-            Event::Beat(node)
+            Event::PeriodicPoll(node)
             | Event::Start(node)
-            | Event::Look((node, _))
-            | Event::Told((node, _), _)
+            | Event::UrgentPoll((node, _))
+            | Event::ToNode((node, _), _)
             | Event::Extend((node, _), _)
-            | Event::Piece((node, _), _)
+            | Event::Chunk((node, _), _)
             | Event::End((node, _), _)
             | Event::Settle((node, _), _)
-            | Event::Book((node, _), _) => *node,
-            Event::Act(number) => match &self.plan.actions[*number].what {
-                What::Request(request) => request.node,
-                What::Kill(..)
-                | What::PowerLoss(..)
-                | What::Suspend(..)
-                | What::CutOff(..)
-                | What::Drain(_)
-                | What::Forget(_)
-                | What::GiveUp(..)
-                | What::NewLeader(..)
-                | What::SetLimit(..)
-                | What::Remake(..)
-                | What::Miss(..)
-                | What::Credit(..)
-                | What::LateCredit(..)
-                | What::Correct(..)
-                | What::Repeat
-                | What::Restore => return None,
+            | Event::RecordRow((node, _), _) => *node,
+            Event::Action(number) => match &self.plan.actions[*number].kind {
+                ActionKind::Request(request) => request.node,
+                ActionKind::Kill(..)
+                | ActionKind::PowerLoss(..)
+                | ActionKind::Suspend(..)
+                | ActionKind::CutOff(..)
+                | ActionKind::Drain(_)
+                | ActionKind::Forget(_)
+                | ActionKind::ForgetLive(..)
+                | ActionKind::NewLeader(..)
+                | ActionKind::SetLimit(..)
+                | ActionKind::RecreateBudget(..)
+                | ActionKind::OmitBudget(..)
+                | ActionKind::Credit(..)
+                | ActionKind::LateCredit(..)
+                | ActionKind::Correct(..)
+                | ActionKind::RepeatAdjustment
+                | ActionKind::RestoreFollower => return None,
             },
-            Event::Said(..)
+            Event::ToLeader(..)
             | Event::Propose
             | Event::Commit(_)
             | Event::Tick
             | Event::Elected(_)
-            | Event::Operate(_)
-            | Event::Without(_)
-            | Event::Follow => return None,
+            | Event::OperatorCommand(_)
+            | Event::ReconcileWithout(_)
+            | Event::FollowerCatchUp => return None,
         };
-        let until = self.nodes[node].sleeps_until;
+        let until = self.nodes[node].suspended_until;
         (until > self.now_ms).then_some(until)
     }
 
     /// Whether this run of the node is still the current one.
-    pub fn is_alive(&self, (node, run): Asker) -> bool {
+    pub fn is_alive(&self, (node, run): ProcessId) -> bool {
         self.nodes[node].run == run
     }
 
     /// Sends a message, which may be lost, delayed or duplicated.
     pub fn send(&mut self, node: usize, mut event: impl FnMut() -> Event) {
-        let shape = &self.plan.shape;
-        let (delay_ms, lost, doubled) = (shape.delay_ms, shape.lost, shape.doubled);
-        if self.nodes[node].cut_off_until > self.now_ms || !self.healed && self.dice.chance(lost, 1_000) {
+        let config = &self.plan.config;
+        let (delay_ms, lost_per_mille, duplicated_per_mille) =
+            (config.delay_ms, config.lost_per_mille, config.duplicated_per_mille);
+        if self.nodes[node].cut_off_until > self.now_ms
+            || !self.healed && self.rng.chance(lost_per_mille, 1_000)
+        {
             return;
         }
-        let copies = if !self.healed && self.dice.chance(doubled, 1_000) { 2 } else { 1 };
+        let copies = if !self.healed && self.rng.chance(duplicated_per_mille, 1_000) { 2 } else { 1 };
         for _ in 0..copies {
-            let late_ms = if self.dice.chance(1, 200) { 20 * delay_ms + 100 } else { 0 };
-            let at_ms = self.now_ms + 1 + self.dice.delay_ms(delay_ms) + late_ms;
+            let late_ms = if self.rng.chance(1, 200) { 20 * delay_ms + 100 } else { 0 };
+            let at_ms = self.now_ms + 1 + self.rng.delay_ms(delay_ms) + late_ms;
             self.queue.push(at_ms, event());
         }
     }
 }
 
-fn skew(dice: &mut Dice) -> i64 {
-    i64::try_from(dice.below(300)).expect("small") - 150
+fn random_drift_ppm(rng: &mut Rng) -> i64 {
+    i64::try_from(rng.below(300)).expect("small") - 150
 }

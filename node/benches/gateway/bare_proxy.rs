@@ -29,7 +29,7 @@ pub(crate) async fn serve(listener: TcpListener, upstream: SocketAddr) -> Result
         tokio::spawn(async move {
             let service = service_fn(move |request| {
                 let (client, authority) = &*proxy;
-                client.request(directed(request, authority))
+                client.request(with_upstream_uri(request, authority))
             });
             let _client_went_away =
                 http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
@@ -37,7 +37,7 @@ pub(crate) async fn serve(listener: TcpListener, upstream: SocketAddr) -> Result
     }
 }
 
-fn directed(mut request: Request<Incoming>, authority: &Authority) -> Request<Incoming> {
+fn with_upstream_uri(mut request: Request<Incoming>, authority: &Authority) -> Request<Incoming> {
     let mut parts = std::mem::take(request.uri_mut()).into_parts();
     parts.scheme = Some(Scheme::HTTP);
     parts.authority = Some(authority.clone());

@@ -44,12 +44,12 @@ impl Model {
         }
     }
 
-    pub(crate) fn named(name: &[u8]) -> Option<Self> {
+    pub(crate) fn from_name(name: &[u8]) -> Option<Self> {
         Self::ALL.into_iter().find(|model| model.name().as_bytes() == name)
     }
 
     /// The interval between chunks.
-    pub(crate) fn gap(self) -> Duration {
+    pub(crate) fn chunk_interval(self) -> Duration {
         match self {
             Self::Small | Self::Large | Self::Stream | Self::Idle => Duration::ZERO,
             Self::Paced10 => Duration::from_millis(10),
@@ -76,8 +76,8 @@ pub(crate) fn request(address: SocketAddr, model: Model, kilobytes: usize) -> Ve
         model.name()
     );
     let end = "\"}],\"user\":\"bench\"}";
-    let filling = (kilobytes * KILOBYTE).saturating_sub(start.len() + end.len());
-    let body = format!("{start}{}{end}", prose(filling));
+    let filler_bytes = (kilobytes * KILOBYTE).saturating_sub(start.len() + end.len());
+    let body = format!("{start}{}{end}", prose(filler_bytes));
     format!(
         "POST /v1/chat/completions HTTP/1.1\r\nhost: {address}\r\naccept: application/json\r\n\
          user-agent: tollgate-bench\r\nauthorization: Bearer bench-client-key\r\n\
@@ -88,8 +88,8 @@ pub(crate) fn request(address: SocketAddr, model: Model, kilobytes: usize) -> Ve
 }
 
 /// A complete, non-streamed HTTP response.
-pub(crate) fn answer(model: Model) -> Vec<u8> {
-    let body = answer_body(model);
+pub(crate) fn response(model: Model) -> Vec<u8> {
+    let body = response_body(model);
     format!(
         "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
@@ -98,7 +98,7 @@ pub(crate) fn answer(model: Model) -> Vec<u8> {
 }
 
 /// The response body, which a proxy must not change.
-pub(crate) fn answer_body(model: Model) -> String {
+pub(crate) fn response_body(model: Model) -> String {
     let content = match model {
         Model::Large => prose(64 * KILOBYTE),
         Model::Small | Model::Stream | Model::Paced10 | Model::Paced50 | Model::Idle => "Hello.".to_owned(),
@@ -150,7 +150,7 @@ fn push_chunk(out: &mut Vec<u8>, data: &[u8]) {
 /// Returns the time at which a text event was sent, or `None` for other events.
 pub(crate) fn sent_us(event: &[u8]) -> Option<u64> {
     const MARK: &[u8] = b"\"content\":\"";
-    let at = super::wire::find(event, MARK)? + MARK.len();
+    let at = super::http1::find(event, MARK)? + MARK.len();
     let digits = event[at..].split(|byte| *byte == b' ').next()?;
     std::str::from_utf8(digits).ok()?.parse().ok()
 }

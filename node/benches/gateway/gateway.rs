@@ -8,7 +8,7 @@ use std::process::Command;
 
 use crate::chat::Model;
 use crate::process::free_address;
-use crate::targets::Starter;
+use crate::targets::Launcher;
 
 /// Names a binary to measure instead of the one that Cargo built.
 const BINARY_VARIABLE: &str = "TOLLGATE_BENCH_GATEWAY";
@@ -25,23 +25,23 @@ pub(crate) fn binary() -> Result<PathBuf, String> {
 }
 
 /// Writes the manifests and returns the command that runs Tollgate at `address`.
-pub(crate) fn command(binary: &Path, address: SocketAddr, starter: &Starter) -> Result<Command, String> {
-    let manifests = starter.folder.join("manifests");
+pub(crate) fn command(binary: &Path, address: SocketAddr, launcher: &Launcher) -> Result<Command, String> {
+    let manifests = launcher.folder.join("manifests");
     let file = manifests.join("bench.yaml");
     std::fs::create_dir_all(&manifests)
-        .and_then(|()| std::fs::write(&file, manifest(starter.upstream)))
+        .and_then(|()| std::fs::write(&file, manifest(launcher.upstream)))
         .map_err(|error| format!("{}: {error}", file.display()))?;
     let mut command = Command::new(binary);
     command.arg("run").arg("-f").arg(&manifests);
     command.args(["--listen", &address.to_string(), "--admin", &free_address()?.to_string()]);
-    command.arg("--access-log").arg(starter.folder.join(ACCESS_LOG));
-    command.env("TOLLGATE_DATA", starter.folder.join("data"));
+    command.arg("--access-log").arg(launcher.folder.join(ACCESS_LOG));
+    command.env("TOLLGATE_DATA", launcher.folder.join("data"));
     Ok(command)
 }
 
 /// Truncates the access log, which would fill the disk in a long run. Returns its previous size in bytes.
-pub(crate) fn empty_access_log(starter: &Starter) -> usize {
-    let path = starter.folder.join(ACCESS_LOG);
+pub(crate) fn truncate_access_log(launcher: &Launcher) -> usize {
+    let path = launcher.folder.join(ACCESS_LOG);
     let Ok(file) = std::fs::OpenOptions::new().write(true).open(path) else {
         return 0;
     };
@@ -54,7 +54,7 @@ pub(crate) fn empty_access_log(starter: &Starter) -> usize {
 /// A manifest that routes every model to the provider.
 pub(crate) fn manifest(upstream: SocketAddr) -> String {
     let mut text = format!(
-        "{OWN}\
+        "{STATIC_RESOURCES}\
          ---\napiVersion: gateway.envoyproxy.io/v1alpha1\nkind: Backend\nmetadata: {{name: provider}}\n\
          spec:\n  endpoints: [{{ip: {{address: \"{}\", port: {}}}}}]\n\
          ---\napiVersion: aigateway.envoyproxy.io/v1beta1\nkind: AIGatewayRoute\nmetadata: {{name: bench}}\n\
@@ -72,7 +72,7 @@ pub(crate) fn manifest(upstream: SocketAddr) -> String {
 }
 
 /// The resources that have no parameters.
-const OWN: &str = "\
+const STATIC_RESOURCES: &str = "\
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata: {name: tollgate}

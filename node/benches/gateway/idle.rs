@@ -6,70 +6,70 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::chat::{self, Model};
-use crate::load::{self, Expect, Plan, succeeded};
-use crate::measure::{Memory, count};
-use crate::targets::{Kind, Starter, Target};
-use crate::wire::Wire;
+use crate::http1::Connection;
+use crate::load::{self, Expect, Plan, expect_success};
+use crate::measure::{Memory, to_f64};
+use crate::targets::{Launcher, Target, TargetKind};
 
 /// Keeps lazy initialization by the first requests from being attributed to the streams.
 const WARM_UP: Duration = Duration::from_millis(300);
 
 /// The wait before each memory reading.
-const SETTLE: Duration = Duration::from_millis(500);
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 /// The result for one proxy.
-pub(crate) struct Idle {
-    pub(crate) kind: Kind,
-    pub(crate) memory: Result<Held, String>,
+pub(crate) struct IdleResult {
+    pub(crate) kind: TargetKind,
+    pub(crate) memory: Result<IdleMemory, String>,
 }
 
 /// A proxy's resident memory before and after the streams were opened.
-pub(crate) struct Held {
+pub(crate) struct IdleMemory {
     pub(crate) streams: usize,
     pub(crate) before_kib: f64,
     pub(crate) after_kib: f64,
 }
 
-impl Held {
+impl IdleMemory {
     pub(crate) fn per_stream_kib(&self) -> f64 {
-        (self.after_kib - self.before_kib) / count(self.streams)
+        (self.after_kib - self.before_kib) / to_f64(self.streams)
     }
 }
 
 /// Measures each proxy with `streams` idle streams.
-pub(crate) async fn run(starter: &Starter, streams: usize) -> Vec<Idle> {
+pub(crate) async fn run(launcher: &Launcher, streams: usize) -> Vec<IdleResult> {
     eprintln!("… {streams} idle streams"); // Progress, kept out of the report.
     let mut all = Vec::new();
-    for kind in starter.kinds().into_iter().filter(|kind| *kind != Kind::Direct) {
-        let memory = measure(starter, kind, streams).await;
-        all.push(Idle { kind, memory });
+    for kind in launcher.kinds().into_iter().filter(|kind| *kind != TargetKind::Direct) {
+        let memory = measure(launcher, kind, streams).await;
+        all.push(IdleResult { kind, memory });
     }
     all
 }
 
-async fn measure(starter: &Starter, kind: Kind, streams: usize) -> Result<Held, String> {
-    let target = starter.start(kind).await?;
+async fn measure(launcher: &Launcher, kind: TargetKind, streams: usize) -> Result<IdleMemory, String> {
+    let target = launcher.start(kind).await?;
     let pid = target.pid().ok_or("the target has no proxy process")?;
-    warm(&target).await?;
-    sleep(SETTLE).await;
+    warm_up(&target).await?;
+    sleep(SETTLE_TIME).await;
     let before = Memory::of(pid)?;
     let request = chat::request(target.address, Model::Idle, 1);
     let mut open = Vec::with_capacity(streams);
     for _ in 0..streams {
-        let mut wire = Wire::connect(target.address).await?;
-        wire.send(&request).await?;
-        let mut body = succeeded(&mut wire).await?;
-        if wire.piece(&mut body).await?.is_none() {
+        let mut connection = Connection::connect(target.address).await?;
+        connection.send(&request).await?;
+        let mut body = expect_success(&mut connection).await?;
+        if connection.next_data(&mut body).await?.is_none() {
             return Err("the stream ended before its first chunk".to_owned());
         }
-        open.push(wire);
+        open.push(connection);
     }
-    sleep(SETTLE).await;
+    sleep(SETTLE_TIME).await;
     let after = Memory::of(pid)?;
-    Ok(Held { streams: open.len(), before_kib: before.now_kib, after_kib: after.now_kib })
+    Ok(IdleMemory { streams: open.len(), before_kib: before.now_kib, after_kib: after.now_kib })
 }
 
-async fn warm(target: &Target) -> Result<(), String> {
+async fn warm_up(target: &Target) -> Result<(), String> {
     let plan = Plan {
         addresses: vec![target.address],
         requests: vec![chat::request(target.address, Model::Stream, 1)],
@@ -77,7 +77,7 @@ async fn warm(target: &Target) -> Result<(), String> {
         expect: Expect::Stream,
         connections: 4,
         spread: Duration::ZERO,
-        every: None,
+        interval: None,
         warm_up: Duration::ZERO,
         window: WARM_UP,
     };

@@ -11,14 +11,14 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::chat::{self, CHUNKS, STREAM_END};
+use crate::http1::{Connection, find};
 use crate::measure::{Cpu, micros};
-use crate::wire::{Wire, find};
 
 /// The time that in-flight requests get to finish after the window.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The distance between the connections' starting positions in `Plan::order`.
-const APART: usize = 997;
+const START_OFFSET: usize = 997;
 
 /// The load for one measurement of one target.
 pub(crate) struct Plan {
@@ -32,7 +32,7 @@ pub(crate) struct Plan {
     /// Connection starts are spread evenly over this time, so that paced streams are not synchronized.
     pub(crate) spread: Duration,
     /// The minimum interval between the starts of two requests on a connection. `None` sends them back to back.
-    pub(crate) every: Option<Duration>,
+    pub(crate) interval: Option<Duration>,
     /// The time under load before the measurement window opens.
     pub(crate) warm_up: Duration,
     pub(crate) window: Duration,
@@ -56,7 +56,7 @@ pub(crate) struct Outcome {
     /// The CPU time of the measured processes.
     pub(crate) cpu: Option<Duration>,
     /// Time from the first request byte to the last response byte.
-    pub(crate) whole_us: Vec<f64>,
+    pub(crate) total_us: Vec<f64>,
     /// Time to the first byte of the response body.
     pub(crate) first_byte_us: Vec<f64>,
     /// Time from the provider sending a chunk to the client receiving it.
@@ -65,45 +65,45 @@ pub(crate) struct Outcome {
 
 /// State that the clients of one measurement share. Both flags are false during the warm-up.
 #[derive(Default)]
-struct Stage {
+struct SharedState {
     /// The window is open.
     measuring: AtomicBool,
     /// The window has closed.
-    over: AtomicBool,
+    done: AtomicBool,
     finished: AtomicUsize,
     chunks: AtomicUsize,
 }
 
-impl Stage {
+impl SharedState {
     fn measuring(&self) -> bool {
         self.measuring.load(Ordering::Relaxed)
     }
 
-    fn over(&self) -> bool {
-        self.over.load(Ordering::Relaxed)
+    fn done(&self) -> bool {
+        self.done.load(Ordering::Relaxed)
     }
 }
 
 /// Runs the load, and measures the CPU time of `processes` in the same window.
 pub(crate) async fn run(plan: Plan, processes: &[u32]) -> Result<Outcome, String> {
     let plan = Arc::new(plan);
-    let stage = Arc::new(Stage::default());
+    let state = Arc::new(SharedState::default());
     let mut clients = JoinSet::new();
     for number in 0..plan.connections {
-        let (plan, stage) = (Arc::clone(&plan), Arc::clone(&stage));
-        clients.spawn(async move { client(number, &plan, &stage).await });
+        let (plan, state) = (Arc::clone(&plan), Arc::clone(&state));
+        clients.spawn(async move { client(number, &plan, &state).await });
     }
     sleep(plan.spread + plan.warm_up).await;
-    let mut outcome = measure(&plan, &stage, processes).await?;
+    let mut outcome = measure(&plan, &state, processes).await?;
     loop {
-        let ended = timeout(PATIENCE, clients.join_next()).await;
-        match ended.map_err(|_| format!("no response within {} s", PATIENCE.as_secs()))? {
+        let ended = timeout(DRAIN_TIMEOUT, clients.join_next()).await;
+        match ended.map_err(|_| format!("no response within {} s", DRAIN_TIMEOUT.as_secs()))? {
             None => break,
             Some(client) => {
-                let part = client.map_err(|error| format!("a load client failed: {error}"))??;
-                outcome.whole_us.extend(part.whole_us);
-                outcome.first_byte_us.extend(part.first_byte_us);
-                outcome.delay_us.extend(part.delay_us);
+                let partial = client.map_err(|error| format!("a load client failed: {error}"))??;
+                outcome.total_us.extend(partial.total_us);
+                outcome.first_byte_us.extend(partial.first_byte_us);
+                outcome.delay_us.extend(partial.delay_us);
             }
         }
     }
@@ -113,77 +113,77 @@ pub(crate) async fn run(plan: Plan, processes: &[u32]) -> Result<Outcome, String
     Ok(outcome)
 }
 
-async fn measure(plan: &Plan, stage: &Stage, processes: &[u32]) -> Result<Outcome, String> {
+async fn measure(plan: &Plan, state: &SharedState, processes: &[u32]) -> Result<Outcome, String> {
     let cpu = || processes.iter().map(|process| Cpu::of(*process)).collect::<Result<Vec<Cpu>, String>>();
     let before = cpu()?;
     let start = Instant::now();
-    stage.measuring.store(true, Ordering::Relaxed);
+    state.measuring.store(true, Ordering::Relaxed);
     sleep(plan.window).await;
-    stage.measuring.store(false, Ordering::Relaxed);
-    stage.over.store(true, Ordering::Relaxed);
+    state.measuring.store(false, Ordering::Relaxed);
+    state.done.store(true, Ordering::Relaxed);
     let window = start.elapsed();
     let after = cpu()?;
     Ok(Outcome {
         window,
-        finished: stage.finished.load(Ordering::Relaxed),
-        chunks: stage.chunks.load(Ordering::Relaxed),
+        finished: state.finished.load(Ordering::Relaxed),
+        chunks: state.chunks.load(Ordering::Relaxed),
         cpu: (!after.is_empty())
             .then(|| after.iter().zip(before).map(|(after, before)| after.since(before)).sum()),
         ..Outcome::default()
     })
 }
 
-async fn client(number: usize, plan: &Plan, stage: &Stage) -> Result<Outcome, String> {
+async fn client(number: usize, plan: &Plan, state: &SharedState) -> Result<Outcome, String> {
     if !plan.spread.is_zero() {
         let share = u32::try_from(number).unwrap_or(0);
         let all = u32::try_from(plan.connections).unwrap_or(u32::MAX);
         sleep(plan.spread / all * share).await;
     }
-    let mut wire = Wire::connect(plan.addresses[number % plan.addresses.len()]).await?;
-    let mut part = Outcome::default();
-    let mut turn = number * APART;
-    let mut beat = plan.every.map(interval);
-    if let Some(beat) = &mut beat {
-        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut connection = Connection::connect(plan.addresses[number % plan.addresses.len()]).await?;
+    let mut partial = Outcome::default();
+    let mut position = number * START_OFFSET;
+    let mut ticker = plan.interval.map(interval);
+    if let Some(ticker) = &mut ticker {
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     }
-    while !stage.over() {
-        if let Some(beat) = &mut beat {
-            beat.tick().await;
+    while !state.done() {
+        if let Some(ticker) = &mut ticker {
+            ticker.tick().await;
         }
-        let request = &plan.requests[plan.order[turn % plan.order.len()]];
-        turn += 1;
-        exchange(&mut wire, (plan, request), stage, &mut part).await?;
+        let request = &plan.requests[plan.order[position % plan.order.len()]];
+        position += 1;
+        exchange(&mut connection, (plan, request), state, &mut partial).await?;
     }
-    Ok(part)
+    Ok(partial)
 }
 
 async fn exchange(
-    wire: &mut Wire,
+    connection: &mut Connection,
     (plan, request): (&Plan, &[u8]),
-    stage: &Stage,
-    part: &mut Outcome,
+    state: &SharedState,
+    partial: &mut Outcome,
 ) -> Result<(), String> {
     let start = Instant::now();
-    wire.send(request).await?;
+    connection.send(request).await?;
     let ended = match plan.expect {
         Expect::Body { bytes } => {
-            read_body(wire, bytes).await?;
+            read_body(connection, bytes).await?;
             true
         }
-        Expect::Stream => read_stream(wire, stage, (start, part)).await?,
+        Expect::Stream => read_stream(connection, state, (start, partial)).await?,
     };
-    if ended && stage.measuring() {
-        stage.finished.fetch_add(1, Ordering::Relaxed);
-        part.whole_us.push(micros(start.elapsed()));
+    if ended && state.measuring() {
+        state.finished.fetch_add(1, Ordering::Relaxed);
+        partial.total_us.push(micros(start.elapsed()));
     }
     Ok(())
 }
 
-async fn read_body(wire: &mut Wire, expected: usize) -> Result<(), String> {
-    let mut body = succeeded(wire).await?;
+async fn read_body(connection: &mut Connection, expected: usize) -> Result<(), String> {
+    let mut body = expect_success(connection).await?;
     let mut count = 0;
-    while let Some(piece) = wire.piece(&mut body).await? {
-        count += piece.len();
+    while let Some(data) = connection.next_data(&mut body).await? {
+        count += data.len();
     }
     if count == expected {
         Ok(())
@@ -194,24 +194,24 @@ async fn read_body(wire: &mut Wire, expected: usize) -> Result<(), String> {
 
 /// Returns false if the measurement ended before the stream did.
 async fn read_stream(
-    wire: &mut Wire,
-    stage: &Stage,
-    (start, part): (Instant, &mut Outcome),
+    connection: &mut Connection,
+    state: &SharedState,
+    (start, partial): (Instant, &mut Outcome),
 ) -> Result<bool, String> {
-    let mut body = succeeded(wire).await?;
-    let mut events = Events::default();
+    let mut body = expect_success(connection).await?;
+    let mut events = EventParser::default();
     let mut first_byte = None;
-    while let Some(piece) = wire.piece(&mut body).await? {
+    while let Some(data) = connection.next_data(&mut body).await? {
         first_byte.get_or_insert_with(|| start.elapsed());
-        if stage.over() {
+        if state.done() {
             return Ok(false);
         }
-        if stage.measuring() {
-            let seen = events.chunks;
-            events.take(piece, Some(&mut part.delay_us));
-            stage.chunks.fetch_add(events.chunks - seen, Ordering::Relaxed);
+        if state.measuring() {
+            let chunks_before = events.chunks;
+            events.feed(data, Some(&mut partial.delay_us));
+            state.chunks.fetch_add(events.chunks - chunks_before, Ordering::Relaxed);
         } else {
-            events.take(piece, None);
+            events.feed(data, None);
         }
     }
     if events.chunks != CHUNKS || !events.ended {
@@ -221,22 +221,22 @@ async fn read_stream(
             events.chunks
         ));
     }
-    if stage.measuring() {
-        part.first_byte_us.extend(first_byte.map(micros));
+    if state.measuring() {
+        partial.first_byte_us.extend(first_byte.map(micros));
     }
     Ok(true)
 }
 
 /// Reads the response headers, and fails unless the status is 200.
-pub(crate) async fn succeeded(wire: &mut Wire) -> Result<crate::wire::Body, String> {
-    let head = wire.head().await?.ok_or("the connection closed before a response")?;
+pub(crate) async fn expect_success(connection: &mut Connection) -> Result<crate::http1::BodyState, String> {
+    let head = connection.read_head().await?.ok_or("the connection closed before a response")?;
     let mut body = head.body;
     if head.status == 200 {
         return Ok(body);
     }
     let mut text = Vec::new();
-    while let Some(piece) = wire.piece(&mut body).await? {
-        text.extend_from_slice(piece);
+    while let Some(data) = connection.next_data(&mut body).await? {
+        text.extend_from_slice(data);
     }
     let text = String::from_utf8_lossy(&text);
     Err(format!("expected status 200, got {}: {}", head.status, text.trim_end()))
@@ -244,19 +244,19 @@ pub(crate) async fn succeeded(wire: &mut Wire) -> Result<crate::wire::Body, Stri
 
 /// An incremental parser for server-sent events.
 #[derive(Default)]
-struct Events {
-    unfinished: Vec<u8>,
+struct EventParser {
+    buffer: Vec<u8>,
     chunks: usize,
     ended: bool,
 }
 
-impl Events {
-    fn take(&mut self, piece: &[u8], mut delays_us: Option<&mut Vec<f64>>) {
+impl EventParser {
+    fn feed(&mut self, data: &[u8], mut delays_us: Option<&mut Vec<f64>>) {
         let now_us = chat::now_us();
-        self.unfinished.extend_from_slice(piece);
+        self.buffer.extend_from_slice(data);
         let mut used = 0;
-        while let Some(length) = find(&self.unfinished[used..], b"\n\n") {
-            let event = &self.unfinished[used..used + length];
+        while let Some(length) = find(&self.buffer[used..], b"\n\n") {
+            let event = &self.buffer[used..used + length];
             if let Some(sent_us) = chat::sent_us(event) {
                 self.chunks += 1;
                 if let Some(delays) = &mut delays_us {
@@ -266,6 +266,6 @@ impl Events {
             self.ended |= event == STREAM_END;
             used += length + 2;
         }
-        self.unfinished.drain(..used);
+        self.buffer.drain(..used);
     }
 }

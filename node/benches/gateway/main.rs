@@ -26,12 +26,13 @@
 //! Finally, the results are compared with the goals. A missed goal is only reported and never fails the run.
 
 mod bare_proxy;
-mod cell;
 mod chat;
 mod cluster;
+mod comparison;
 mod envoy;
 mod gateway;
 mod goals;
+mod http1;
 mod idle;
 mod load;
 mod measure;
@@ -41,7 +42,6 @@ mod report;
 mod scenarios;
 mod targets;
 mod upstream;
-mod wire;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -53,17 +53,17 @@ use tokio::signal::unix::{SignalKind, signal};
 use goals::Results;
 use options::{Options, Part};
 use scenarios::Scenarios;
-use targets::{Kind, Starter};
+use targets::{Launcher, TargetKind};
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let ended = match words[..] {
-        ["upstream", address] => play(address, None),
-        ["bare-proxy", address, upstream] => play(address, Some(upstream)),
+    let result = match words[..] {
+        ["upstream", address] => run_role(address, None),
+        ["bare-proxy", address, upstream] => run_role(address, Some(upstream)),
         _ => run(options::read()),
     };
-    match ended {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("{reason}");
@@ -73,7 +73,7 @@ fn main() -> ExitCode {
 }
 
 /// Runs as the provider or, if `upstream` is given, as the bare proxy.
-fn play(address: &str, upstream: Option<&str>) -> Result<(), String> {
+fn run_role(address: &str, upstream: Option<&str>) -> Result<(), String> {
     let parse = |text: &str| {
         text.parse::<SocketAddr>().map_err(|error| format!("expected an address, got {text}: {error}"))
     };
@@ -106,7 +106,7 @@ fn run(options: Option<Options>) -> Result<(), String> {
         let (mut interrupt, mut terminate) = (stop(SignalKind::interrupt())?, stop(SignalKind::terminate())?);
         // Leaving this block drops the child processes, which stops them.
         tokio::select! {
-            ended = measure(&options) => ended,
+            result = measure(&options) => result,
             _ = interrupt.recv() => Err("interrupted".to_owned()),
             _ = terminate.recv() => Err("terminated".to_owned()),
         }
@@ -117,18 +117,18 @@ async fn measure(options: &Options) -> Result<(), String> {
     let folder =
         tempfile::tempdir().map_err(|error| format!("cannot create a temporary directory: {error}"))?;
     print_conditions(options);
-    let starter = Starter::new(options, folder.path()).await?;
+    let launcher = Launcher::new(options, folder.path()).await?;
     let mut targets = Vec::new();
-    let alone = options.parts.iter().all(|part| *part == Part::Cluster);
-    for kind in starter.kinds().into_iter().filter(|_| !alone) {
-        match starter.start(kind).await {
+    let cluster_only = options.parts.iter().all(|part| *part == Part::Cluster);
+    for kind in launcher.kinds().into_iter().filter(|_| !cluster_only) {
+        match launcher.start(kind).await {
             Ok(target) => targets.push(target),
-            Err(reason) if kind == Kind::Envoy => targets::skipped("envoy", &reason),
+            Err(reason) if kind == TargetKind::Envoy => targets::warn_skipped("envoy", &reason),
             Err(reason) => return Err(reason),
         }
     }
     let mut scenarios =
-        Scenarios { options, starter: &starter, targets: &targets, resident: None, logged: None };
+        Scenarios { options, launcher: &launcher, targets: &targets, resident: None, logged: None };
     let mut results = Results::default();
     if options.parts.contains(&Part::Plain) {
         results.plain = scenarios.plain().await;
@@ -139,17 +139,17 @@ async fn measure(options: &Options) -> Result<(), String> {
     }
     results.resident = scenarios.resident;
     if let Some(logged) = scenarios.logged {
-        print_state(logged);
+        print_access_log_size(logged);
     }
     drop(targets);
     if options.parts.contains(&Part::Idle) {
-        results.idle = idle::run(&starter, scenarios::streams_that_fit()).await;
+        results.idle = idle::run(&launcher, scenarios::streams_that_fit()).await;
         report::print_idle(&results.idle);
     }
     if options.parts.contains(&Part::Cluster) {
-        cluster::compare(options, &starter)
+        cluster::compare(options, &launcher)
             .await
-            .unwrap_or_else(|reason| targets::skipped("cluster", &reason));
+            .unwrap_or_else(|reason| targets::warn_skipped("cluster", &reason));
     }
     goals::print(&results);
     println!("\nload average {} at the end", measure::load_average());
@@ -176,13 +176,13 @@ fn print_conditions(options: &Options) {
 }
 
 /// Prints the size of the access log, as evidence that the gateway did all of its work.
-fn print_state(logged: usize) {
+fn print_access_log_size(logged: usize) {
     if logged == 0 {
         println!(
             "\n!!! tollgate's access log is EMPTY: the gateway skipped work, so its results are invalid"
         );
     } else {
-        let mib = measure::count(logged) / (1024.0 * 1024.0);
+        let mib = measure::to_f64(logged) / (1024.0 * 1024.0);
         println!("\ntollgate wrote {mib:.1} MiB of access log during the run");
     }
 }

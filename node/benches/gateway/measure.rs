@@ -107,7 +107,7 @@ pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
 
 /// Converts a count to `f64`.
 #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^52")]
-pub(crate) fn count(value: usize) -> f64 {
+pub(crate) fn to_f64(value: usize) -> f64 {
     value as f64
 }
 

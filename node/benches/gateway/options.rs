@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 
-use crate::envoy::Wish;
+use crate::envoy::EnvoyMode;
 
 const DESCRIPTION: &str =
     "Benchmarks Tollgate against a bare hyper proxy, Envoy and direct requests to the provider.";
@@ -13,8 +13,8 @@ const USAGE: &str = "cargo bench -p tollgate --bench gateway -- [OPTIONS]";
 
 /// The raw command-line arguments.
 #[derive(Debug, Parser)]
-#[command(about = DESCRIPTION, override_usage = USAGE, after_help = READING)]
-struct Typed {
+#[command(about = DESCRIPTION, override_usage = USAGE, after_help = AFTER_HELP)]
+struct Arguments {
     /// Run one short round (under 40 seconds instead of 4 minutes), for rough results only
     #[arg(long)]
     quick: bool,
@@ -44,7 +44,7 @@ struct Typed {
     bench: bool,
 }
 
-const READING: &str = "\
+const AFTER_HELP: &str = "\
 Reading the report: `vs bare` is the ratio to the bare hyper proxy, and `added` is the difference from direct requests to
 the provider. Both are computed per round, and the median is shown. `CPU` covers only the proxy process, so it is the most
 reliable number on a busy machine. Requests per second are for one machine that the load, the provider and the proxy share.
@@ -69,13 +69,13 @@ pub(crate) struct Options {
     pub(crate) parts: Vec<Part>,
     pub(crate) rounds: usize,
     pub(crate) workers: usize,
-    pub(crate) envoy: Wish,
-    pub(crate) times: Times,
+    pub(crate) envoy: EnvoyMode,
+    pub(crate) durations: Durations,
 }
 
 /// The durations of the measurement windows.
 #[derive(Clone, Copy)]
-pub(crate) struct Times {
+pub(crate) struct Durations {
     pub(crate) warm_up: Duration,
     pub(crate) plain: Duration,
     /// For unpaced streams.
@@ -88,7 +88,7 @@ pub(crate) struct Times {
     pub(crate) cluster: Duration,
 }
 
-const FULL: Times = Times {
+const FULL: Durations = Durations {
     warm_up: Duration::from_millis(150),
     plain: Duration::from_millis(1100),
     burst: Duration::from_secs(1),
@@ -97,7 +97,7 @@ const FULL: Times = Times {
     cluster: Duration::from_secs(6),
 };
 
-const QUICK: Times = Times {
+const QUICK: Durations = Durations {
     warm_up: Duration::from_millis(100),
     plain: Duration::from_millis(300),
     burst: Duration::from_millis(300),
@@ -108,25 +108,25 @@ const QUICK: Times = Times {
 
 /// Parses the command line. Returns `None` unless the program was started by `cargo bench`.
 pub(crate) fn read() -> Option<Options> {
-    let typed = Typed::parse();
-    if !typed.bench {
+    let arguments = Arguments::parse();
+    if !arguments.bench {
         return None;
     }
-    let times = if typed.quick { QUICK } else { FULL };
-    let default_rounds = if typed.quick { 1 } else { 3 };
+    let durations = if arguments.quick { QUICK } else { FULL };
+    let default_rounds = if arguments.quick { 1 } else { 3 };
     let all = || Part::value_variants().to_vec();
     Some(Options {
-        parts: if typed.only.is_empty() { all() } else { typed.only },
-        rounds: typed.rounds.unwrap_or(default_rounds).into(),
-        workers: typed.workers.into(),
-        envoy: if typed.no_envoy { Wish::Skip } else { Wish::Measure },
-        times: Times {
-            warm_up: times.warm_up,
-            plain: times.plain * typed.longer,
-            burst: times.burst * typed.longer,
-            paced: times.paced * typed.longer,
-            many: times.many * typed.longer,
-            cluster: times.cluster * typed.longer,
+        parts: if arguments.only.is_empty() { all() } else { arguments.only },
+        rounds: arguments.rounds.unwrap_or(default_rounds).into(),
+        workers: arguments.workers.into(),
+        envoy: if arguments.no_envoy { EnvoyMode::Skip } else { EnvoyMode::Measure },
+        durations: Durations {
+            warm_up: durations.warm_up,
+            plain: durations.plain * arguments.longer,
+            burst: durations.burst * arguments.longer,
+            paced: durations.paced * arguments.longer,
+            many: durations.many * arguments.longer,
+            cluster: durations.cluster * arguments.longer,
         },
     })
 }

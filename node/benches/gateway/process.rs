@@ -10,10 +10,10 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 /// The time allowed for a process to start accepting connections.
-const START_LIMIT: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The time between SIGTERM and SIGKILL.
-const STOP_LIMIT: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 const POLL: Duration = Duration::from_millis(20);
 
@@ -45,19 +45,19 @@ impl Process {
     }
 
     /// Waits until the process accepts connections.
-    pub(crate) async fn accepts(&mut self, address: SocketAddr) -> Result<(), String> {
+    pub(crate) async fn wait_until_listening(&mut self, address: SocketAddr) -> Result<(), String> {
         let start = Instant::now();
         while TcpStream::connect(address).await.is_err() {
-            let ended = self.child.try_wait().map_err(|error| format!("{}: {error}", self.name))?;
-            if let Some(status) = ended {
-                return Err(format!("{} exited with {status}; {}", self.name, self.last_words()));
+            let exit = self.child.try_wait().map_err(|error| format!("{}: {error}", self.name))?;
+            if let Some(status) = exit {
+                return Err(format!("{} exited with {status}; {}", self.name, self.output_tail()));
             }
-            if start.elapsed() > START_LIMIT {
-                let limit = START_LIMIT.as_secs();
+            if start.elapsed() > START_TIMEOUT {
+                let limit = START_TIMEOUT.as_secs();
                 return Err(format!(
                     "{} does not accept connections on {address} after {limit} s; {}",
                     self.name,
-                    self.last_words()
+                    self.output_tail()
                 ));
             }
             sleep(POLL).await;
@@ -66,7 +66,7 @@ impl Process {
     }
 
     /// The last lines of the process's output.
-    pub(crate) fn last_words(&self) -> String {
+    pub(crate) fn output_tail(&self) -> String {
         let text = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
         format!("output: {}", lines[lines.len().saturating_sub(8)..].join("\n    "))
@@ -77,11 +77,11 @@ impl Drop for Process {
     fn drop(&mut self) {
         // The standard library can only send SIGKILL. Send SIGTERM through the shell first, so that logs are flushed.
         if matches!(self.child.try_wait(), Ok(None)) {
-            let ask = format!("kill {}", self.child.id());
-            let _asked = Command::new("sh").arg("-c").arg(ask).stderr(Stdio::null()).status();
+            let script = format!("kill {}", self.child.id());
+            let _signalled = Command::new("sh").arg("-c").arg(script).stderr(Stdio::null()).status();
         }
         let start = Instant::now();
-        while start.elapsed() < STOP_LIMIT {
+        while start.elapsed() < STOP_TIMEOUT {
             if matches!(self.child.try_wait(), Ok(Some(_))) {
                 return;
             }

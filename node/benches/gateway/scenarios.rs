@@ -3,20 +3,20 @@
 
 use std::time::Duration;
 
-use crate::cell::{Cell, Row, sample};
 use crate::chat::{self, Model};
+use crate::comparison::{Comparison, Row, sample};
 use crate::gateway;
 use crate::load::{self, Expect, Plan};
 use crate::measure::{Memory, open_files_limit};
 use crate::options::Options;
 use crate::report::{self, Column};
-use crate::targets::{Kind, Starter, Target};
+use crate::targets::{Launcher, Target, TargetKind};
 
 /// Resident memory is measured up to this many connections. Beyond that, the goal for idle streams applies.
 const USUAL_CONNECTIONS: usize = 64;
 
 /// The number of concurrent streams that a gateway must support.
-pub(crate) const MANY: usize = 1000;
+pub(crate) const MANY_STREAMS: usize = 1000;
 
 /// Paced streams start evenly spread over the duration of one stream, so that they stay out of phase.
 const STREAM_GAPS: u32 = 20;
@@ -27,7 +27,7 @@ const OTHER_FILES: usize = 200;
 /// Runs the load settings. The same target processes are used throughout.
 pub(crate) struct Scenarios<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) starter: &'a Starter,
+    pub(crate) launcher: &'a Launcher,
     pub(crate) targets: &'a [Target],
     /// Tollgate's memory, including its peak, with up to `USUAL_CONNECTIONS` connections.
     pub(crate) resident: Option<Memory>,
@@ -46,56 +46,57 @@ struct Setting {
 
 impl Scenarios<'_> {
     /// Measures non-streamed requests.
-    pub(crate) async fn plain(&mut self) -> Vec<Cell> {
+    pub(crate) async fn plain(&mut self) -> Vec<Comparison> {
         let shapes = [
             ("1 KB request, small response", Model::Small, 1, &[1, 16, 64][..]),
             ("64 KB request, small response", Model::Small, 64, &[1, 16, 64]),
             ("1 KB request, 64 KB response", Model::Large, 1, &[16]),
         ];
-        let window = self.options.times.plain;
-        let mut cells = Vec::new();
+        let window = self.options.durations.plain;
+        let mut comparisons = Vec::new();
         for (shape, model, kilobytes, connections) in shapes {
             for &connections in connections {
-                let title = format!("{shape}, {}", at_once(connections, "connection"));
+                let title = format!("{shape}, {}", pluralize(connections, "connection"));
                 let setting = Setting { title, model, kilobytes, connections, window };
-                cells.push(self.cell(setting, report::PLAIN).await);
+                comparisons.push(self.compare(setting, report::PLAIN).await);
             }
         }
-        cells
+        comparisons
     }
 
     /// Measures unpaced streams.
-    pub(crate) async fn bursts(&mut self) -> Vec<Cell> {
-        let window = self.options.times.burst;
-        let mut cells = Vec::new();
+    pub(crate) async fn bursts(&mut self) -> Vec<Comparison> {
+        let window = self.options.durations.burst;
+        let mut comparisons = Vec::new();
         for connections in [1, 64] {
-            let title = format!("20 chunks without a pause, {}", at_once(connections, "stream"));
+            let title = format!("20 chunks without a pause, {}", pluralize(connections, "stream"));
             let setting = Setting { title, model: Model::Stream, kilobytes: 1, connections, window };
-            cells.push(self.cell(setting, report::BURSTS).await);
+            comparisons.push(self.compare(setting, report::BURSTS).await);
         }
-        cells
+        comparisons
     }
 
     /// Measures streams that are paced like a real model's output.
-    pub(crate) async fn paced(&mut self) -> Vec<Cell> {
-        let times = self.options.times;
+    pub(crate) async fn paced(&mut self) -> Vec<Comparison> {
+        let durations = self.options.durations;
         let settings = [
-            (Model::Paced10, 1, times.paced),
-            (Model::Paced10, 64, times.paced),
-            (Model::Paced50, streams_that_fit(), times.many),
+            (Model::Paced10, 1, durations.paced),
+            (Model::Paced10, 64, durations.paced),
+            (Model::Paced50, streams_that_fit(), durations.many),
         ];
-        let mut cells = Vec::new();
+        let mut comparisons = Vec::new();
         for (model, connections, window) in settings {
-            let gap_ms = model.gap().as_millis();
-            let title = format!("20 chunks, one every {gap_ms} ms, {}", at_once(connections, "stream"));
+            let interval_ms = model.chunk_interval().as_millis();
+            let title =
+                format!("20 chunks, one every {interval_ms} ms, {}", pluralize(connections, "stream"));
             let setting = Setting { title, model, kilobytes: 1, connections, window };
-            cells.push(self.cell(setting, report::PACED).await);
+            comparisons.push(self.compare(setting, report::PACED).await);
         }
-        cells
+        comparisons
     }
 
     /// Measures one setting and prints it immediately, so that an interrupted run still gives results.
-    async fn cell(&mut self, setting: Setting, columns: &[Column]) -> Cell {
+    async fn compare(&mut self, setting: Setting, columns: &[Column]) -> Comparison {
         eprintln!("… {}", setting.title); // Progress, kept out of the report.
         let fresh = |target: &Target| Row { kind: target.kind, samples: Vec::new(), failure: None };
         let mut rows: Vec<Row> = self.targets.iter().map(fresh).collect();
@@ -110,18 +111,18 @@ impl Scenarios<'_> {
                 }
             }
         }
-        self.note_gateway(setting.connections);
-        let cell = Cell { title: setting.title, rows };
-        report::print_cell(&cell, columns);
-        cell
+        self.record_gateway_usage(setting.connections);
+        let comparison = Comparison { title: setting.title, rows };
+        report::print_comparison(&comparison, columns);
+        comparison
     }
 
-    fn note_gateway(&mut self, connections: usize) {
-        let gateway = self.targets.iter().find(|target| target.kind == Kind::Tollgate);
+    fn record_gateway_usage(&mut self, connections: usize) {
+        let gateway = self.targets.iter().find(|target| target.kind == TargetKind::Tollgate);
         let Some(pid) = gateway.and_then(Target::pid) else {
             return;
         };
-        let logged = gateway::empty_access_log(self.starter);
+        let logged = gateway::truncate_access_log(self.launcher);
         self.logged = Some(self.logged.unwrap_or(0) + logged);
         if connections <= USUAL_CONNECTIONS {
             self.resident = Memory::of(pid).ok().or(self.resident);
@@ -131,7 +132,7 @@ impl Scenarios<'_> {
 
 fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
     let expect = match setting.model {
-        Model::Small | Model::Large => Expect::Body { bytes: chat::answer_body(setting.model).len() },
+        Model::Small | Model::Large => Expect::Body { bytes: chat::response_body(setting.model).len() },
         Model::Stream | Model::Paced10 | Model::Paced50 | Model::Idle => Expect::Stream,
     };
     Plan {
@@ -140,9 +141,9 @@ fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
         order: vec![0],
         expect,
         connections: setting.connections,
-        spread: setting.model.gap() * STREAM_GAPS,
-        every: None,
-        warm_up: options.times.warm_up,
+        spread: setting.model.chunk_interval() * STREAM_GAPS,
+        interval: None,
+        warm_up: options.durations.warm_up,
         window: setting.window,
     }
 }
@@ -151,14 +152,14 @@ fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
 pub(crate) fn streams_that_fit() -> usize {
     let limit = open_files_limit();
     let fit = limit.saturating_sub(OTHER_FILES) / 2;
-    if fit < MANY {
+    if fit < MANY_STREAMS {
         println!(
-            "!!! only {fit} streams instead of {MANY}: a process may open only {limit} files (see `ulimit -n`)"
+            "!!! only {fit} streams instead of {MANY_STREAMS}: a process may open only {limit} files (see `ulimit -n`)"
         );
     }
-    MANY.min(fit).max(1)
+    MANY_STREAMS.min(fit).max(1)
 }
 
-fn at_once(number: usize, what: &str) -> String {
-    if number == 1 { format!("1 {what}") } else { format!("{number} {what}s") }
+fn pluralize(number: usize, noun: &str) -> String {
+    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }

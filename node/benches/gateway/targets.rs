@@ -10,7 +10,7 @@ use crate::{envoy, gateway};
 
 /// The kind of target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum TargetKind {
     /// The provider without a proxy.
     Direct,
     /// A minimal proxy on hyper.
@@ -19,7 +19,7 @@ pub(crate) enum Kind {
     Envoy,
 }
 
-impl Kind {
+impl TargetKind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Direct => "direct",
@@ -32,7 +32,7 @@ impl Kind {
 
 /// A running target.
 pub(crate) struct Target {
-    pub(crate) kind: Kind,
+    pub(crate) kind: TargetKind,
     pub(crate) address: SocketAddr,
     /// The proxy process. `None` for `Direct`.
     pub(crate) process: Option<Process>,
@@ -45,7 +45,7 @@ impl Target {
 }
 
 /// Starts targets, which all use the same upstream.
-pub(crate) struct Starter {
+pub(crate) struct Launcher {
     pub(crate) upstream: SocketAddr,
     pub(crate) folder: PathBuf,
     pub(crate) workers: usize,
@@ -54,15 +54,16 @@ pub(crate) struct Starter {
     _upstream: Process,
 }
 
-impl Starter {
+impl Launcher {
     /// Starts the upstream, and prints a warning for each target that is unavailable.
     pub(crate) async fn new(options: &Options, folder: &Path) -> Result<Self, String> {
-        let gateway = gateway::binary().map_err(|reason| skipped("tollgate", &reason)).ok();
-        let envoy = envoy::binary(options.envoy).map_err(|reason| skipped("envoy", &reason)).ok();
+        let gateway = gateway::binary().map_err(|reason| warn_skipped("tollgate", &reason)).ok();
+        let envoy = envoy::binary(options.envoy).map_err(|reason| warn_skipped("envoy", &reason)).ok();
         let upstream = free_address()?;
-        let mut command = role("upstream", upstream)?;
-        let mut process = Process::start("upstream", threads(&mut command, options.workers), folder)?;
-        process.accepts(upstream).await?;
+        let mut command = role_command("upstream", upstream)?;
+        let mut process =
+            Process::start("upstream", with_worker_threads(&mut command, options.workers), folder)?;
+        process.wait_until_listening(upstream).await?;
         Ok(Self {
             upstream,
             folder: folder.to_owned(),
@@ -74,31 +75,31 @@ impl Starter {
     }
 
     /// Returns the available targets.
-    pub(crate) fn kinds(&self) -> Vec<Kind> {
-        let mut kinds = vec![Kind::Direct, Kind::Bare];
-        kinds.extend(self.gateway.as_ref().map(|_| Kind::Tollgate));
-        kinds.extend(self.envoy.as_ref().map(|_| Kind::Envoy));
+    pub(crate) fn kinds(&self) -> Vec<TargetKind> {
+        let mut kinds = vec![TargetKind::Direct, TargetKind::Bare];
+        kinds.extend(self.gateway.as_ref().map(|_| TargetKind::Tollgate));
+        kinds.extend(self.envoy.as_ref().map(|_| TargetKind::Envoy));
         kinds
     }
 
     /// Starts a new target and waits until it accepts connections.
-    pub(crate) async fn start(&self, kind: Kind) -> Result<Target, String> {
+    pub(crate) async fn start(&self, kind: TargetKind) -> Result<Target, String> {
         let address = match kind {
-            Kind::Direct => self.upstream,
-            Kind::Bare | Kind::Tollgate | Kind::Envoy => free_address()?,
+            TargetKind::Direct => self.upstream,
+            TargetKind::Bare | TargetKind::Tollgate | TargetKind::Envoy => free_address()?,
         };
         let command = match kind {
-            Kind::Direct => None,
-            Kind::Bare => {
-                let mut command = role("bare-proxy", address)?;
+            TargetKind::Direct => None,
+            TargetKind::Bare => {
+                let mut command = role_command("bare-proxy", address)?;
                 command.arg(self.upstream.to_string());
                 Some(command)
             }
-            Kind::Tollgate => {
+            TargetKind::Tollgate => {
                 let binary = self.gateway.as_deref().ok_or("the tollgate binary was not found")?;
                 Some(gateway::command(binary, address, self)?)
             }
-            Kind::Envoy => {
+            TargetKind::Envoy => {
                 let binary = self.envoy.as_deref().ok_or("the envoy binary was not found")?;
                 let mut command = envoy::command(binary, address, self)?;
                 command.arg("--concurrency").arg(self.workers.to_string());
@@ -109,14 +110,15 @@ impl Starter {
             return Ok(Target { kind, address, process: None });
         };
         let name = kind.name().replace(' ', "-");
-        let mut process = Process::start(&name, threads(&mut command, self.workers), &self.folder)?;
-        process.accepts(address).await?;
+        let mut process =
+            Process::start(&name, with_worker_threads(&mut command, self.workers), &self.folder)?;
+        process.wait_until_listening(address).await?;
         Ok(Target { kind, address, process: Some(process) })
     }
 }
 
 /// Returns the command that runs this binary in another role.
-fn role(name: &str, address: SocketAddr) -> Result<Command, String> {
+fn role_command(name: &str, address: SocketAddr) -> Result<Command, String> {
     let this = std::env::current_exe().map_err(|error| format!("cannot find this executable: {error}"))?;
     let mut command = Command::new(this);
     command.arg(name).arg(address.to_string());
@@ -124,11 +126,11 @@ fn role(name: &str, address: SocketAddr) -> Result<Command, String> {
 }
 
 /// Sets the number of Tokio worker threads, so that all processes have the same number.
-pub(crate) fn threads(command: &mut Command, workers: usize) -> &mut Command {
+pub(crate) fn with_worker_threads(command: &mut Command, workers: usize) -> &mut Command {
     command.env("TOKIO_WORKER_THREADS", workers.to_string())
 }
 
 /// Prints a warning, so that a missing table row is noticed.
-pub(crate) fn skipped(name: &str, reason: &str) {
+pub(crate) fn warn_skipped(name: &str, reason: &str) {
     println!("!!! {name} is NOT measured: {reason}");
 }

@@ -7,46 +7,47 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep_until};
 
 use crate::chat::{self, Model};
-use crate::wire::{Wire, find};
+use crate::http1::{Connection, find};
 
 /// The model name is at the start of the body. This leaves room for anything that a proxy inserts before it.
-const OPENING_BYTES: usize = 512;
+const BODY_PREFIX_BYTES: usize = 512;
 
 /// Prebuilt responses.
-struct Answers {
+struct Responses {
     small: Vec<u8>,
     large: Vec<u8>,
 }
 
 /// Serves until the process exits.
 pub(crate) async fn serve(listener: TcpListener) -> Result<(), String> {
-    let answers = Arc::new(Answers { small: chat::answer(Model::Small), large: chat::answer(Model::Large) });
+    let responses =
+        Arc::new(Responses { small: chat::response(Model::Small), large: chat::response(Model::Large) });
     loop {
         let (stream, _peer) = listener.accept().await.map_err(|error| format!("accepting: {error}"))?;
-        let answers = Arc::clone(&answers);
+        let responses = Arc::clone(&responses);
         tokio::spawn(async move {
             // Clients disconnect mid-response when a measurement ends, so errors are expected.
-            let _ended = converse(stream, &answers).await;
+            let _ended = serve_connection(stream, &responses).await;
         });
     }
 }
 
-async fn converse(stream: TcpStream, answers: &Answers) -> Result<(), String> {
-    let mut wire = Wire::new(stream).map_err(|error| error.to_string())?;
-    while let Some(mut head) = wire.head().await? {
-        let mut opening = Vec::with_capacity(OPENING_BYTES);
-        while let Some(piece) = wire.piece(&mut head.body).await? {
-            let missing = OPENING_BYTES - opening.len();
-            opening.extend_from_slice(&piece[..piece.len().min(missing)]);
+async fn serve_connection(stream: TcpStream, responses: &Responses) -> Result<(), String> {
+    let mut connection = Connection::new(stream).map_err(|error| error.to_string())?;
+    while let Some(mut head) = connection.read_head().await? {
+        let mut prefix = Vec::with_capacity(BODY_PREFIX_BYTES);
+        while let Some(data) = connection.next_data(&mut head.body).await? {
+            let missing = BODY_PREFIX_BYTES - prefix.len();
+            prefix.extend_from_slice(&data[..data.len().min(missing)]);
         }
-        match model(&opening) {
-            Some(Model::Small) => wire.send(&answers.small).await?,
-            Some(Model::Large) => wire.send(&answers.large).await?,
+        match model(&prefix) {
+            Some(Model::Small) => connection.send(&responses.small).await?,
+            Some(Model::Large) => connection.send(&responses.large).await?,
             Some(model @ (Model::Stream | Model::Paced10 | Model::Paced50)) => {
-                stream_chunks(&mut wire, model).await?;
+                stream_chunks(&mut connection, model).await?;
             }
-            Some(Model::Idle) => return stay_silent(&mut wire).await,
-            None => wire.send(NO_SUCH_MODEL).await?,
+            Some(Model::Idle) => return stall(&mut connection).await,
+            None => connection.send(NO_SUCH_MODEL).await?,
         }
     }
     Ok(())
@@ -58,29 +59,29 @@ const NO_SUCH_MODEL: &[u8] =
 fn model(body: &[u8]) -> Option<Model> {
     const MARK: &[u8] = b"\"model\":";
     let rest = &body[find(body, MARK)? + MARK.len()..];
-    Model::named(rest.split(|byte| *byte == b'"').nth(1)?)
+    Model::from_name(rest.split(|byte| *byte == b'"').nth(1)?)
 }
 
-async fn stream_chunks(wire: &mut Wire, model: Model) -> Result<(), String> {
+async fn stream_chunks(connection: &mut Connection, model: Model) -> Result<(), String> {
     let start = Instant::now();
     let mut out = chat::STREAM_HEAD.to_vec();
     for number in 0..chat::CHUNKS {
-        if number > 0 && !model.gap().is_zero() {
+        if number > 0 && !model.chunk_interval().is_zero() {
             let number = u32::try_from(number).expect("a stream has few chunks");
-            sleep_until(start + model.gap() * number).await;
+            sleep_until(start + model.chunk_interval() * number).await;
         }
         chat::push_event(&mut out);
-        wire.send(&out).await?;
+        connection.send(&out).await?;
         out.clear();
     }
     chat::push_end(&mut out);
-    wire.send(&out).await
+    connection.send(&out).await
 }
 
-async fn stay_silent(wire: &mut Wire) -> Result<(), String> {
+async fn stall(connection: &mut Connection) -> Result<(), String> {
     let mut out = chat::STREAM_HEAD.to_vec();
     chat::push_event(&mut out);
-    wire.send(&out).await?;
-    wire.stirred().await;
+    connection.send(&out).await?;
+    connection.readable().await;
     Ok(())
 }

@@ -11,21 +11,21 @@ use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use tollgate_cluster::engine::sled::{Owner, SledEngine};
-use tollgate_cluster::engine::writer::{self, Done, Log};
+use tollgate_cluster::engine::writer::{self, Log, SyncCallback};
 use tollgate_cluster::engine::{LogEngine, Record};
 
 const ENTRY_BYTES: usize = 512;
 const BATCHES: [u64; 3] = [1, 16, 128];
 const ROUNDS: usize = 5;
-const ROUND: Duration = Duration::from_secs(1);
+const ROUND_DURATION: Duration = Duration::from_secs(1);
 /// The time unit of `/proc/self/stat` (`USER_HZ`) on Linux.
-const TICKS_A_SECOND: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Takes the first index and the batch size, appends the batch, and returns when it is durable.
 type Append = Box<dyn FnMut(u64, u64) -> io::Result<()>>;
 
 #[derive(Clone, Copy, Default)]
-struct Figures {
+struct Measurement {
     entries: f64,
     seconds: f64,
     cpu_seconds: f64,
@@ -40,17 +40,21 @@ fn main() -> io::Result<()> {
         "", "batch", "entries/s", "ratio", "p50 ms", "CPU us/entry"
     );
     for batch in BATCHES {
-        let at = |name: &str| folder.path().join(format!("{name}-{batch}"));
-        let (log, thread) = writer::start(new_engine(&at("log"))?)?;
-        let ways = [plain_file(&at("plain"))?, on_engine(new_engine(&at("engine"))?), through_writer(log)?];
-        let mut ways = ways.map(|append| (append, 1, Vec::new()));
+        let path_for = |name: &str| folder.path().join(format!("{name}-{batch}"));
+        let (log, thread) = writer::start(new_engine(&path_for("log"))?)?;
+        let variants = [
+            plain_file(&path_for("plain"))?,
+            on_engine(new_engine(&path_for("engine"))?),
+            through_writer(log)?,
+        ];
+        let mut variants = variants.map(|append| (append, 1, Vec::new()));
         for _round in 0..ROUNDS {
             // Interleave the variants, so that a load spike does not affect only one of them.
-            for (append, next, figures) in &mut ways {
-                figures.push(measure(append, next, batch)?);
+            for (append, next, measurements) in &mut variants {
+                measurements.push(measure(append, next, batch)?);
             }
         }
-        let [plain, engine, writer] = ways.map(|(_, _, figures)| median(figures));
+        let [plain, engine, writer] = variants.map(|(_, _, measurements)| median(measurements));
         print("plain append + fdatasync", batch, plain, plain);
         print("SledEngine", batch, engine, plain);
         print("SledEngine behind the writer", batch, writer, plain);
@@ -75,11 +79,11 @@ fn on_engine(mut engine: SledEngine) -> Append {
 fn through_writer(log: Log) -> io::Result<Append> {
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     Ok(Box::new(move |first, batch| {
-        let (told, outcome) = tokio::sync::oneshot::channel();
-        let done: Done = Box::new(move |result| drop(told.send(result)));
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        let done: SyncCallback = Box::new(move |result| drop(sender.send(result)));
         runtime.block_on(async {
             log.append(entries(first, batch), done).await?;
-            outcome.await.map_err(io::Error::other)?
+            receiver.await.map_err(io::Error::other)?
         })
     }))
 }
@@ -94,39 +98,39 @@ fn entries(first: u64, batch: u64) -> Vec<Record> {
 }
 
 /// Measures one round. Appends from index `next` and advances it.
-fn measure(append: &mut Append, next: &mut u64, batch: u64) -> io::Result<Figures> {
-    let (begun, cpu) = (Instant::now(), cpu_seconds()?);
-    let mut took = Vec::new();
-    while begun.elapsed() < ROUND {
-        let asked = Instant::now();
+fn measure(append: &mut Append, next: &mut u64, batch: u64) -> io::Result<Measurement> {
+    let (started, cpu) = (Instant::now(), cpu_seconds()?);
+    let mut latencies = Vec::new();
+    while started.elapsed() < ROUND_DURATION {
+        let append_started = Instant::now();
         append(*next, batch)?;
-        took.push(asked.elapsed());
+        latencies.push(append_started.elapsed());
         *next += batch;
     }
-    took.sort();
-    Ok(Figures {
-        entries: count(took.len()) * count(usize::try_from(batch).unwrap_or(usize::MAX)),
-        seconds: begun.elapsed().as_secs_f64(),
+    latencies.sort();
+    Ok(Measurement {
+        entries: to_f64(latencies.len()) * to_f64(usize::try_from(batch).unwrap_or(usize::MAX)),
+        seconds: started.elapsed().as_secs_f64(),
         cpu_seconds: cpu_seconds()? - cpu,
-        median_ms: took[took.len() / 2].as_secs_f64() * 1e3,
+        median_ms: latencies[latencies.len() / 2].as_secs_f64() * 1e3,
     })
 }
 
 /// Returns the round with the median throughput.
-fn median(mut rounds: Vec<Figures>) -> Figures {
+fn median(mut rounds: Vec<Measurement>) -> Measurement {
     rounds.sort_by(|one, other| (one.entries / one.seconds).total_cmp(&(other.entries / other.seconds)));
     rounds[rounds.len() / 2]
 }
 
-fn print(name: &str, batch: u64, figures: Figures, base: Figures) {
-    let rate = figures.entries / figures.seconds;
+fn print(name: &str, batch: u64, measurement: Measurement, base: Measurement) {
+    let rate = measurement.entries / measurement.seconds;
     let ratio = rate / (base.entries / base.seconds);
-    let cpu = figures.cpu_seconds / figures.entries * 1e6;
-    println!("{name:<34} {batch:>6} {rate:>11.0} {ratio:>6.2} {:>9.2} {cpu:>13.1}", figures.median_ms);
+    let cpu = measurement.cpu_seconds / measurement.entries * 1e6;
+    println!("{name:<34} {batch:>6} {rate:>11.0} {ratio:>6.2} {:>9.2} {cpu:>13.1}", measurement.median_ms);
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the counts stay far below 2^52")]
-fn count(number: usize) -> f64 {
+fn to_f64(number: usize) -> f64 {
     number as f64
 }
 
@@ -135,5 +139,5 @@ fn cpu_seconds() -> io::Result<f64> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
     let ticks: f64 = fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum();
-    Ok(ticks / TICKS_A_SECOND)
+    Ok(ticks / TICKS_PER_SECOND)
 }

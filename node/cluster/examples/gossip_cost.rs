@@ -5,8 +5,8 @@
 
 use std::error::Error;
 
-use tollgate_cluster::gossip::seal::{Key, Keyring};
-use tollgate_cluster::gossip::view::About;
+use tollgate_cluster::gossip::encrypt::{Key, Keyring};
+use tollgate_cluster::gossip::view::NodeInfo;
 use tollgate_cluster::gossip::{Config, Gossip, start};
 
 const MEASURED_ROUNDS: u32 = 40;
@@ -22,9 +22,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
             node,
             listen: ([127, 0, 0, 1], 0).into(),
             advertise: None,
-            seeds: nodes.iter().rev().step_by(10).map(|one| one.address().to_string()).collect(),
-            keys: Keyring::of(Key::derive(&[7; 32], "measured").map_err(|_| "the key is too short")?),
-            about: About::default(),
+            seeds: nodes.iter().rev().step_by(10).map(|peer| peer.address().to_string()).collect(),
+            keys: Keyring::single(Key::derive(&[7; 32], "measured").map_err(|_| "the key is too short")?),
+            info: NodeInfo::default(),
             interval: Config::INTERVAL * slower,
         };
         nodes.push(start(config).await?);
@@ -33,11 +33,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // Runs one gossip round of a busy cluster. Returns the number of nodes whose view is then incorrect.
     let mut round = async |nodes: &[Gossip]| {
         applied += 7;
-        for one in nodes {
-            one.say_applied(applied);
+        for peer in nodes {
+            peer.set_applied_index(applied);
         }
         tokio::time::sleep(Config::INTERVAL * slower).await;
-        nodes.iter().filter(|one| one.peers().borrow().len() != nodes.len()).count()
+        nodes.iter().filter(|peer| peer.peers().borrow().len() != nodes.len()).count()
     };
     while round(&nodes).await > 0 {}
     let sent = |nodes: &[Gossip]| nodes.iter().map(Gossip::sent_bytes).sum::<u64>();

@@ -15,45 +15,45 @@ pub fn now() -> NodeTime {
 /// Wall-clock time in Unix milliseconds, ignoring temporary jumps. The leader uses it to timestamp log entries. If it
 /// goes backwards, the ledger uses the previous timestamp instead.
 pub fn stamp() -> Timestamp {
-    static STEADY: Mutex<Steady> = Mutex::new(Steady { offset_ms: None, strange: None });
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    let wall_ms = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
-    let up_ms = i64::try_from(now().0).unwrap_or(i64::MAX);
-    let at = STEADY.lock().unwrap_or_else(PoisonError::into_inner).read(up_ms, wall_ms);
+    static FILTER: Mutex<JumpFilter> = Mutex::new(JumpFilter { offset_ms: None, pending_jump: None });
+    let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    let wall_ms = i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX);
+    let uptime_ms = i64::try_from(now().0).unwrap_or(i64::MAX);
+    let at = FILTER.lock().unwrap_or_else(PoisonError::into_inner).read(uptime_ms, wall_ms);
     Timestamp(at.unsigned_abs())
 }
 
 /// Filters wall-clock jumps by comparing with the boot clock. Cluster time never goes backwards, so a clock that is
 /// briefly one hour ahead would keep budgets closed for that hour.
 #[derive(Debug)]
-struct Steady {
+struct JumpFilter {
     /// Wall-clock time minus boot-clock time.
     offset_ms: Option<i64>,
     /// An offset that is not accepted yet, and the uptime at which it was first seen.
-    strange: Option<(i64, i64)>,
+    pending_jump: Option<(i64, i64)>,
 }
 
 /// A larger change of the offset between two readings is a jump.
-const SLEW_MS: i64 = 500;
+const MAX_SLEW_MS: i64 = 500;
 /// A jump that lasts this long is treated as intentional.
-const MEANT_MS: i64 = 60_000;
+const ACCEPT_JUMP_AFTER_MS: i64 = 60_000;
 
-impl Steady {
-    fn read(&mut self, up_ms: i64, wall_ms: i64) -> i64 {
-        let is_near = |one: i64, other: i64| one.abs_diff(other) <= SLEW_MS.unsigned_abs();
-        let seen = wall_ms - up_ms;
-        let offset = *self.offset_ms.get_or_insert(seen);
-        let since = match self.strange {
-            _ if is_near(seen, offset) => None,
-            Some((other, since)) if is_near(seen, other) => Some(since),
-            Some(_) | None => Some(up_ms),
+impl JumpFilter {
+    fn read(&mut self, uptime_ms: i64, wall_ms: i64) -> i64 {
+        let is_near = |one: i64, other: i64| one.abs_diff(other) <= MAX_SLEW_MS.unsigned_abs();
+        let observed = wall_ms - uptime_ms;
+        let offset = *self.offset_ms.get_or_insert(observed);
+        let since = match self.pending_jump {
+            _ if is_near(observed, offset) => None,
+            Some((other, since)) if is_near(observed, other) => Some(since),
+            Some(_) | None => Some(uptime_ms),
         };
-        self.strange = since.map(|since| (seen, since));
-        if since.is_none_or(|since| up_ms - since >= MEANT_MS) {
-            (self.offset_ms, self.strange) = (Some(seen), None);
+        self.pending_jump = since.map(|since| (observed, since));
+        if since.is_none_or(|since| uptime_ms - since >= ACCEPT_JUMP_AFTER_MS) {
+            (self.offset_ms, self.pending_jump) = (Some(observed), None);
             return wall_ms;
         }
-        up_ms + offset
+        uptime_ms + offset
     }
 }
 
@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn a_clock_that_jumps_is_followed_once_it_stays() {
         const HOUR: i64 = 3_600_000;
-        let mut steady = Steady { offset_ms: None, strange: None };
+        let mut steady = JumpFilter { offset_ms: None, pending_jump: None };
         #[rustfmt::skip]
         let rows = [
             // up      wall             read            why

@@ -16,9 +16,9 @@
 //! handling.
 
 pub mod clock;
+pub mod cluster_metrics;
 mod consensus;
 pub mod engine;
-pub mod figures;
 pub mod gossip;
 pub mod identity;
 pub mod members;

@@ -11,18 +11,18 @@ use chitchat::{ChitchatConfig, ChitchatId, FailureDetectorConfig, ProtocolVersio
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tollgate_cluster::gossip::health::Verdicts;
-use tollgate_cluster::gossip::open::Dropped;
-use tollgate_cluster::gossip::seal::{Key, Keyring};
-use tollgate_cluster::gossip::view::{About, Duty, NodeId, View};
+use tollgate_cluster::gossip::decrypt::DropReason;
+use tollgate_cluster::gossip::encrypt::{Key, Keyring};
+use tollgate_cluster::gossip::health::HealthReports;
+use tollgate_cluster::gossip::view::{NodeId, NodeInfo, ServingState, View};
 use tollgate_cluster::gossip::{Config, Gossip, StartError, start};
 use tollgate_cluster::raft::types::Member;
 
 const CLUSTER: &str = "5f0c";
 /// Much longer than any step takes. It only keeps a failing test from hanging.
-const BOUND: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Poll interval for counters that have no change notification.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 fn key(number: u8) -> Key {
     Key::derive(&[number; 32], CLUSTER).expect("32 bytes are long enough")
@@ -41,8 +41,8 @@ fn config(node: NodeId, seeds: &[SocketAddr]) -> Config {
         listen: ([127, 0, 0, 1], 0).into(),
         advertise: None,
         seeds: seeds.iter().map(ToString::to_string).collect(),
-        keys: Keyring::of(key(1)),
-        about: About {
+        keys: Keyring::single(key(1)),
+        info: NodeInfo {
             member,
             admin: String::new(),
             version: "0.1.0".into(),
@@ -64,8 +64,8 @@ async fn nodes(count: NodeId) -> Vec<Gossip> {
     nodes
 }
 
-async fn bounded<T>(what: &str, future: impl Future<Output = T>) -> T {
-    timeout(BOUND, future).await.unwrap_or_else(|_| panic!("not within {BOUND:?}: {what}"))
+async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
+    timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("not within {TIMEOUT:?}: {what}"))
 }
 
 /// Counts time in timer ticks of the test's only thread, which also runs the nodes. Time during which the machine does not
@@ -93,7 +93,7 @@ impl TickClock {
 }
 
 async fn until<T>(what: &str, watched: &mut watch::Receiver<T>, condition: impl FnMut(&T) -> bool) {
-    bounded(what, watched.wait_for(condition)).await.expect("gossip runs");
+    with_timeout(what, watched.wait_for(condition)).await.expect("gossip runs");
 }
 
 async fn until_all_see(nodes: &[Gossip], expected: &[NodeId]) {
@@ -103,18 +103,18 @@ async fn until_all_see(nodes: &[Gossip], expected: &[NodeId]) {
     }
 }
 
-fn count(node: &Gossip, why: Dropped) -> u64 {
+fn count(node: &Gossip, why: DropReason) -> u64 {
     node.dropped().into_iter().find(|(reason, _)| *reason == why).expect("every reason is counted").1
 }
 
 /// Polls until the node has dropped `at_least` datagrams for this reason.
-async fn until_dropped(node: &Gossip, why: Dropped, at_least: u64) {
+async fn until_dropped(node: &Gossip, why: DropReason, at_least: u64) {
     let reached = async {
         while count(node, why) < at_least {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    bounded(&format!("{at_least} datagrams dropped as {}", why.name()), reached).await;
+    with_timeout(&format!("{at_least} datagrams dropped as {}", why.name()), reached).await;
 }
 
 #[tokio::test]
@@ -124,7 +124,7 @@ async fn three_nodes_see_each_other_soon() {
     until_all_see(&nodes, &[1, 2, 3]).await;
     let took = started.elapsed();
     let view: View = nodes[0].peers().borrow().clone();
-    assert_eq!(view[&3].about, config(3, &[]).about);
+    assert_eq!(view[&3].info, config(3, &[]).info);
     assert_eq!(view[&3].gossip, nodes[2].address());
     assert!(took < Duration::from_secs(2), "it took {took:?}");
 }
@@ -150,24 +150,27 @@ async fn a_death_is_noticed_and_a_new_start_too() {
 async fn news_reach_all_within_two_rounds() {
     let nodes = nodes(5).await;
     until_all_see(&nodes, &[1, 2, 3, 4, 5]).await;
-    let said = TickClock::start();
-    nodes[1].say_unhealthy("eu/openai", SystemTime::now() + Duration::from_secs(30));
+    let published = TickClock::start();
+    nodes[1].announce_unhealthy("eu/openai", SystemTime::now() + Duration::from_secs(30));
     for node in [0, 2, 3, 4] {
-        let mut heard = nodes[node].unhealthy();
-        until("the verdict", &mut heard, |all| all.get("eu/openai").is_some_and(|v| v.by == [2].into()))
-            .await;
+        let mut reports = nodes[node].unhealthy();
+        until("the verdict", &mut reports, |all| {
+            all.get("eu/openai").is_some_and(|v| v.reporters == [2].into())
+        })
+        .await;
     }
-    let took = said.elapsed();
+    let took = published.elapsed();
     assert!(nodes[1].unhealthy().borrow().is_empty(), "a node does not receive its own reports");
 
-    nodes[1].say_duty(Duty::Draining);
-    nodes[1].say_applied(42);
+    nodes[1].announce_serving_state(ServingState::Draining);
+    nodes[1].set_applied_index(42);
     for node in &nodes {
-        let told = |view: &View| view[&2].news.duty == Duty::Draining && view[&2].applied == 42;
-        until("duty and applied index", &mut node.peers(), told).await;
+        let has_update =
+            |view: &View| view[&2].status.serving_state == ServingState::Draining && view[&2].applied == 42;
+        until("duty and applied index", &mut node.peers(), has_update).await;
     }
-    nodes[1].say_healthy("eu/openai");
-    until("the withdrawal of the report", &mut nodes[0].unhealthy(), Verdicts::is_empty).await;
+    nodes[1].announce_healthy("eu/openai");
+    until("the withdrawal of the report", &mut nodes[0].unhealthy(), HealthReports::is_empty).await;
     assert!(took < 2 * Config::INTERVAL, "it took {took:?}");
 }
 
@@ -175,10 +178,10 @@ async fn news_reach_all_within_two_rounds() {
 async fn a_verdict_ends_by_itself() {
     let nodes = nodes(2).await;
     until_all_see(&nodes, &[1, 2]).await;
-    nodes[1].say_unhealthy("eu/openai", SystemTime::now() + Duration::from_millis(700));
+    nodes[1].announce_unhealthy("eu/openai", SystemTime::now() + Duration::from_millis(700));
     until("the verdict", &mut nodes[0].unhealthy(), |all| all.contains_key("eu/openai")).await;
-    until("the expiry of the report", &mut nodes[0].unhealthy(), Verdicts::is_empty).await;
-    let unsaid = |view: &View| view[&2].news.unhealthy.is_empty();
+    until("the expiry of the report", &mut nodes[0].unhealthy(), HealthReports::is_empty).await;
+    let unsaid = |view: &View| view[&2].status.unhealthy.is_empty();
     until("the removal of the report from gossip", &mut nodes[0].peers(), unsaid).await;
 }
 
@@ -207,12 +210,12 @@ async fn a_rogue_without_the_key_appears_nowhere() {
     let rogue = spawn_chitchat(plain, said.into(), &UdpTransport).await.unwrap();
     // A Tollgate node with a different key: another cluster, or a guessed key.
     let mut other = config(2, &[nodes[0].address(), nodes[1].address()]);
-    other.keys = Keyring::of(key(2));
+    other.keys = Keyring::single(key(2));
     let other = start(other).await.unwrap();
 
     for node in &nodes {
-        until_dropped(node, Dropped::Truncated, 20).await;
-        until_dropped(node, Dropped::UnknownKey, 5).await;
+        until_dropped(node, DropReason::Truncated, 20).await;
+        until_dropped(node, DropReason::UnknownKey, 5).await;
     }
     let live = rogue.with_chitchat(|chitchat| chitchat.live_nodes().count()).await;
     assert_eq!(live, 1, "the rogue sees nobody but itself");
@@ -231,7 +234,7 @@ async fn keys_are_exchanged_without_a_gap() {
     let steps = [
         Keyring { send: old.clone(), also: Some(new.clone()) },
         Keyring { send: new.clone(), also: Some(old) },
-        Keyring::of(new),
+        Keyring::single(new),
     ];
     let mut applied = 0;
     for (step, ring) in steps.into_iter().enumerate() {
@@ -240,27 +243,27 @@ async fn keys_are_exchanged_without_a_gap() {
             // With this mix of keys, every node still receives every other node's updates.
             applied += 1;
             for (node, id) in nodes.iter().zip(1_u64..) {
-                node.say_applied(applied * 10 + id);
+                node.set_applied_index(applied * 10 + id);
             }
             for node in &nodes {
-                let heard = |view: &View| {
+                let has_updates = |view: &View| {
                     assert!(view.keys().eq(&[1, 2, 3]), "nobody goes missing: step {step}, {view:?}");
                     view.iter().all(|(id, peer)| peer.applied == applied * 10 + id)
                 };
-                until("updates during the rotation", &mut node.peers(), heard).await;
+                until("updates during the rotation", &mut node.peers(), has_updates).await;
             }
         }
     }
     for node in &nodes {
-        assert_eq!(count(node, Dropped::UnknownKey), 0, "no datagram was lost on the way");
+        assert_eq!(count(node, DropReason::UnknownKey), 0, "no datagram was lost on the way");
     }
     // A new node is accepted with the new key, but not with the old one.
     let mut late = config(4, &[nodes[0].address()]);
-    late.keys = Keyring::of(key(1));
+    late.keys = Keyring::single(key(1));
     let late = start(late).await.unwrap();
-    until_dropped(&nodes[0], Dropped::UnknownKey, 3).await;
+    until_dropped(&nodes[0], DropReason::UnknownKey, 3).await;
     assert!(nodes[0].peers().borrow().keys().eq(&[1, 2, 3]));
-    late.rotate(Keyring::of(key(2)));
+    late.rotate(Keyring::single(key(2)));
     until_all_see(&nodes, &[1, 2, 3, 4]).await;
 }
 
@@ -283,17 +286,17 @@ async fn junk_does_no_harm() {
         stranger.send_to(&junk, nodes[0].address()).await.unwrap();
     }
     let dropped = || nodes[0].dropped().iter().map(|(_, count)| count).sum::<u64>();
-    let most = async {
+    let enough_dropped = async {
         while dropped() < JUNK as u64 / 10 {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    bounded("junk is dropped", most).await;
-    nodes[0].say_unhealthy("eu/openai", SystemTime::now() + Duration::from_secs(30));
+    with_timeout("junk is dropped", enough_dropped).await;
+    nodes[0].announce_unhealthy("eu/openai", SystemTime::now() + Duration::from_secs(30));
     for node in &nodes[1..] {
         until("news after junk", &mut node.unhealthy(), |all| all.contains_key("eu/openai")).await;
     }
-    nodes[2].say_applied(7);
+    nodes[2].set_applied_index(7);
     until("updates from other nodes", &mut nodes[0].peers(), |view| view[&3].applied == 7).await;
     assert_eq!(fewest.load(Ordering::Relaxed), 3, "no node was considered dead");
 }
@@ -302,15 +305,15 @@ async fn junk_does_no_harm() {
 async fn what_cannot_work_is_refused_at_the_start() {
     let mut everywhere = config(1, &[]);
     everywhere.listen = ([0, 0, 0, 0], 0).into();
-    assert!(matches!(start(everywhere.clone()).await, Err(StartError::NoAddress(_))));
+    assert!(matches!(start(everywhere.clone()).await, Err(StartError::WildcardAddress(_))));
     everywhere.advertise = Some(([127, 0, 0, 1], 9).into());
     let node = start(everywhere).await.unwrap();
     assert_eq!(node.address().port(), 9);
     node.stop().await;
 
     let mut long = config(1, &[]);
-    long.about.member.name = "n".repeat(1_000);
-    assert!(matches!(start(long).await, Err(StartError::TooMuch(_))));
+    long.info.member.name = "n".repeat(1_000);
+    assert!(matches!(start(long).await, Err(StartError::InfoTooLarge(_))));
 
     let node = start(config(1, &[])).await.unwrap();
     let mut taken = config(2, &[]);

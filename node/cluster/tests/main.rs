@@ -7,7 +7,7 @@ mod log;
 mod membership;
 mod nodes;
 mod run;
+mod spending;
 mod store_suite;
 mod support;
 mod three_nodes;
-mod till;

@@ -17,27 +17,27 @@ use openraft::{Config, OptionalSend, Raft, RaftNetworkFactory, RaftNetworkV2};
 use tempfile::TempDir;
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::writer::{self, WriterThread};
-use tollgate_cluster::gossip::view::{About, News, NodeId, Peer, View};
-use tollgate_cluster::members::history::{History, Patience, Sight};
-use tollgate_cluster::members::plan::{Scene, plan};
+use tollgate_cluster::gossip::view::{NodeId, NodeInfo, NodeStatus, Peer, View};
+use tollgate_cluster::members::history::{History, Observation, Thresholds};
+use tollgate_cluster::members::plan::{PlanInput, plan};
 use tollgate_cluster::members::{Change, Revision, Step};
 use tollgate_cluster::raft::log_store::LogStore;
-use tollgate_cluster::raft::membership::{Undone, carry_out, seen};
+use tollgate_cluster::raft::membership::{ChangeError, apply_change, leader_status};
 use tollgate_cluster::raft::state_machine::{Offload, Setup, StateMachine};
 use tollgate_cluster::raft::types::{Member, Types};
 use tollgate_cluster::snapshots::folder::Disk;
-use tollgate_cluster::snapshots::{Shelf, SnapshotFile};
+use tollgate_cluster::snapshots::{SnapshotFile, SnapshotStore};
 
 type Node = Raft<Types, StateMachine>;
 
 /// Keeps a failing test from hanging.
-const BOUND: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The running nodes. Any other node is unreachable.
 #[derive(Clone, Default)]
 struct Nodes(Arc<Mutex<BTreeMap<NodeId, Node>>>);
 
-struct Way {
+struct LocalClient {
     nodes: Nodes,
     to: NodeId,
 }
@@ -62,8 +62,8 @@ impl Nodes {
     /// Returns the view that gossip would report.
     fn view(&self) -> View {
         let peer = |_| Peer {
-            about: About::default(),
-            news: News::default(),
+            info: NodeInfo::default(),
+            status: NodeStatus::default(),
             applied: 0,
             generation: 1,
             gossip: ([127, 0, 0, 1], 1).into(),
@@ -73,10 +73,10 @@ impl Nodes {
 }
 
 impl RaftNetworkFactory<Types> for Nodes {
-    type Network = Way;
+    type Network = LocalClient;
 
-    async fn new_client(&mut self, target: NodeId, _member: &Member) -> Way {
-        Way { nodes: self.clone(), to: target }
+    async fn new_client(&mut self, target: NodeId, _member: &Member) -> LocalClient {
+        LocalClient { nodes: self.clone(), to: target }
     }
 }
 
@@ -84,13 +84,13 @@ fn unreachable() -> Unreachable<Types> {
     Unreachable::from_string("it does not run")
 }
 
-impl Way {
+impl LocalClient {
     fn node(&self) -> Result<Node, RPCError<Types>> {
         self.nodes.find(self.to).ok_or_else(|| unreachable().into())
     }
 }
 
-impl RaftNetworkV2<Types> for Way {
+impl RaftNetworkV2<Types> for LocalClient {
     type SnapshotData = SnapshotFile;
 
     async fn append_entries(
@@ -129,17 +129,17 @@ impl RaftNetworkV2<Types> for Way {
 }
 
 /// Resources that must live as long as a node's Raft instance.
-struct Kept {
+struct NodeResources {
     _writer: WriterThread,
     _folder: TempDir,
 }
 
-async fn start(id: NodeId, nodes: &Nodes) -> io::Result<Kept> {
+async fn start(id: NodeId, nodes: &Nodes) -> io::Result<NodeResources> {
     let (log, writer) = writer::start(MemoryDisk::default().open())?;
     let folder = tempfile::tempdir()?;
-    let shelf = Shelf::open(Arc::new(Disk::open(folder.path().to_owned())?))?;
+    let snapshots = SnapshotStore::open(Arc::new(Disk::open(folder.path().to_owned())?))?;
     let setup = Setup { seed: id, listener: Arc::new(|_event| {}), offload: Offload::Threads };
-    let (machine, _damaged) = StateMachine::open(shelf, setup)?;
+    let (machine, _damaged) = StateMachine::open(snapshots, setup)?;
     let config = Config {
         heartbeat_interval: 50,
         election_timeout_min: 300,
@@ -150,7 +150,7 @@ async fn start(id: NodeId, nodes: &Nodes) -> io::Result<Kept> {
     let config = Arc::new(config.validate().expect("a valid configuration"));
     let raft = Raft::new(id, config, nodes.clone(), LogStore::open(log).await?, machine).await;
     nodes.put(id, raft.expect("it starts"));
-    Ok(Kept { _writer: writer, _folder: folder })
+    Ok(NodeResources { _writer: writer, _folder: folder })
 }
 
 fn member(region: &str) -> Member {
@@ -179,32 +179,32 @@ impl Controllers {
     }
 
     /// Runs each controller once.
-    async fn look(&mut self) {
-        let patience = Patience {
+    async fn step(&mut self) {
+        let thresholds = Thresholds {
             ready: Duration::from_millis(100),
             lost: Duration::from_millis(500),
-            answer: Duration::from_millis(400),
-            ..Patience::default()
+            response: Duration::from_millis(400),
+            ..Thresholds::default()
         };
         for id in self.nodes.ids() {
             let Some(raft) = self.nodes.find(id) else { continue };
-            let Some((membership, replication)) = seen(&raft) else {
+            let Some((membership, replication)) = leader_status(&raft) else {
                 self.histories.remove(&id);
                 continue;
             };
             let view = self.nodes.view();
-            let sight = Sight {
+            let observation = Observation {
                 view: &view,
                 membership: &membership,
                 replication: &replication,
                 leaving: &self.leaving,
             };
-            let history = self.histories.entry(id).or_insert_with(|| History::new(patience));
-            let standings = history.observe(sight, self.since.elapsed());
-            let (membership, standings) = (&membership, &standings);
-            let scene = Scene { leader: id, membership, standings, wanted: 3, preferred: &[] };
+            let history = self.histories.entry(id).or_insert_with(|| History::new(thresholds));
+            let statuses = history.observe(observation, self.since.elapsed());
+            let (membership, statuses) = (&membership, &statuses);
+            let scene = PlanInput { leader: id, membership, statuses, voter_count: 3, preferred: &[] };
             let Some(change) = plan(scene) else { continue };
-            if carry_out(&raft, &change).await.is_ok() {
+            if apply_change(&raft, &change).await.is_ok() {
                 self.done.push(change.step);
             }
         }
@@ -212,24 +212,24 @@ impl Controllers {
 
     /// Runs the controllers until a leader has this membership.
     async fn until(&mut self, voters: &[NodeId], all: &[NodeId]) {
-        let end = Instant::now() + BOUND;
+        let end = Instant::now() + TIMEOUT;
         while !self.has(voters, all) {
             assert!(Instant::now() < end, "{voters:?} of {all:?} were expected after {:?}", self.done);
-            self.look().await;
+            self.step().await;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     fn has(&self, voters: &[NodeId], all: &[NodeId]) -> bool {
         self.nodes.ids().into_iter().filter_map(|id| self.nodes.find(id)).any(|raft| {
-            seen(&raft).is_some_and(|(membership, _)| {
+            leader_status(&raft).is_some_and(|(membership, _)| {
                 membership.voters == [voters.iter().copied().collect()] && membership.nodes.keys().eq(all)
             })
         })
     }
 
     fn leader(&self) -> NodeId {
-        let leads = |id: &NodeId| self.nodes.find(*id).is_some_and(|raft| seen(&raft).is_some());
+        let leads = |id: &NodeId| self.nodes.find(*id).is_some_and(|raft| leader_status(&raft).is_some());
         self.nodes.ids().into_iter().find(leads).expect("one leads")
     }
 }
@@ -237,13 +237,13 @@ impl Controllers {
 #[tokio::test]
 async fn voters_come_are_replaced_and_go() {
     let nodes = Nodes::default();
-    let mut kept = vec![];
+    let mut resources = vec![];
     for id in 1..=4 {
-        kept.push(start(id, &nodes).await.unwrap());
+        resources.push(start(id, &nodes).await.unwrap());
     }
     let first = nodes.find(1).unwrap();
     first.initialize(BTreeMap::from([(1, member("eu"))])).await.unwrap();
-    first.wait(Some(BOUND)).current_leader(1, "alone, it leads").await.unwrap();
+    first.wait(Some(TIMEOUT)).current_leader(1, "alone, it leads").await.unwrap();
     for (id, region) in [(2, "eu"), (3, "us"), (4, "ap")] {
         // A leader whose lease has briefly expired refuses the change, and accepts it shortly after.
         while first.add_learner(id, member(region), false).await.is_err() {
@@ -253,12 +253,12 @@ async fn voters_come_are_replaced_and_go() {
 
     let mut controllers = Controllers::new(&nodes);
     controllers.until(&[1, 3, 4], &[1, 2, 3, 4]).await;
-    let odd = |step: &Step| matches!(step, Step::Vote(voters) if voters.len() == 3);
+    let odd = |step: &Step| matches!(step, Step::SetVoters(voters) if voters.len() == 3);
     assert!(controllers.done.iter().all(odd), "a region each, and never two voters: {:?}", controllers.done);
 
     // A change that is based on an outdated membership.
-    let stale = Change { on: Revision { term: 1, index: 1 }, step: Step::Remove(2) };
-    assert!(matches!(carry_out(&first, &stale).await, Err(Undone::Superseded(_))));
+    let stale = Change { based_on: Revision { term: 1, index: 1 }, step: Step::Remove(2) };
+    assert!(matches!(apply_change(&first, &stale).await, Err(ChangeError::Superseded(_))));
     assert!(controllers.has(&[1, 3, 4], &[1, 2, 3, 4]), "it changed nothing");
 
     // A voter is lost, and then forgotten.
@@ -271,18 +271,18 @@ async fn voters_come_are_replaced_and_go() {
     controllers.leaving.insert(1);
     controllers.until(&[2, 3], &[2, 3]).await;
     assert_ne!(controllers.leader(), 1);
-    let handed_over = controllers.done.iter().any(|step| matches!(step, Step::Lead(_)));
+    let handed_over = controllers.done.iter().any(|step| matches!(step, Step::TransferLeader(_)));
     assert!(handed_over, "{:?}", controllers.done);
 }
 
 #[tokio::test]
 async fn who_does_not_lead_sees_nothing() {
     let nodes = Nodes::default();
-    let _kept = start(1, &nodes).await.unwrap();
+    let _resources = start(1, &nodes).await.unwrap();
     let raft = nodes.find(1).unwrap();
-    assert!(seen(&raft).is_none());
-    let change = Change { on: Revision::default(), step: Step::Vote([1].into()) };
-    assert!(matches!(carry_out(&raft, &change).await, Err(Undone::Superseded(_))));
+    assert!(leader_status(&raft).is_none());
+    let change = Change { based_on: Revision::default(), step: Step::SetVoters([1].into()) };
+    assert!(matches!(apply_change(&raft, &change).await, Err(ChangeError::Superseded(_))));
     raft.shutdown().await.unwrap();
-    assert!(matches!(carry_out(&raft, &change).await, Err(Undone::Ended(_))));
+    assert!(matches!(apply_change(&raft, &change).await, Err(ChangeError::Stopped(_))));
 }

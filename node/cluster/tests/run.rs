@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tollgate_cluster::identity::token::JoinToken;
-use tollgate_cluster::run::{Door, Node, Settings, StartError};
+use tollgate_cluster::run::{ClusterListener, Node, Settings, StartError};
 use tollgate_cluster::state::cluster::FORMAT;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::time::Timestamp;
 
-const SOON: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
-fn settings(data: &Path, name: &str, door: Option<&Node>) -> Settings {
+fn settings(data: &Path, name: &str, seed: Option<&Node>) -> Settings {
     Settings {
         data: data.to_owned(),
-        door: Door::open("127.0.0.1:0".parse().unwrap(), None).unwrap(),
-        join: door.iter().map(|node| node.member().address.clone()).collect(),
+        listener: ClusterListener::bind("127.0.0.1:0".parse().unwrap(), None).unwrap(),
+        join: seed.iter().map(|node| node.member().address.clone()).collect(),
         token: None,
         voters: None,
         stays_learner: false,
@@ -31,13 +31,13 @@ fn settings(data: &Path, name: &str, door: Option<&Node>) -> Settings {
     }
 }
 
-async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + SOON;
+async fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        if let Some(seen) = look() {
-            return seen;
+        if let Some(value) = poll() {
+            return value;
         }
-        assert!(Instant::now() < deadline, "not within {SOON:?}: {what}");
+        assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {what}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -46,16 +46,16 @@ fn voters(node: &Node) -> Vec<u64> {
     node.metrics().membership_config.membership().voter_ids().collect()
 }
 
-async fn joined(folder: &Path, name: &str, door: &Node) -> Node {
-    let token: JoinToken = door.home().token().unwrap().unwrap();
-    let mut settings = settings(folder, name, Some(door));
+async fn joined(folder: &Path, name: &str, seed: &Node) -> Node {
+    let token: JoinToken = seed.identity().token().unwrap().unwrap();
+    let mut settings = settings(folder, name, Some(seed));
     settings.token = Some(token);
     Node::start(settings).await.unwrap()
 }
 
 async fn write(node: &Node) {
     let proposal = Proposal::Quota { at: Timestamp(1), commands: vec![Command::Tick] };
-    let written = node.forward().write_again(proposal, SOON).await.unwrap();
+    let written = node.forward().write_idempotent(proposal, TIMEOUT).await.unwrap();
     assert!(matches!(written.applied, Applied::Quota(_)), "{written:?}");
 }
 
@@ -78,26 +78,26 @@ async fn three_nodes_become_one_cluster_and_outlive_moves_and_stops() {
     write(&third).await;
 
     // A graceful stop transfers leadership, so another node becomes the leader immediately.
-    until("the first one leads", || first.leads().then_some(())).await;
+    until("the first one leads", || first.is_leader().then_some(())).await;
     stop(first).await;
     let leader =
-        until("another leader", || [&second, &third].into_iter().find(|node| node.leads()).map(Node::id));
+        until("another leader", || [&second, &third].into_iter().find(|node| node.is_leader()).map(Node::id));
     assert_ne!(leader.await, 1);
     write(&second).await;
 
     // All nodes stop and restart at new addresses, which they can learn only through gossip.
-    let door = second.member().address.clone();
+    let seed = second.member().address.clone();
     stop(second).await;
     stop(third).await;
     let mut moved = settings(folders[1].path(), "second", None);
-    moved.join = vec![door.clone()];
+    moved.join = vec![seed.clone()];
     let second = Node::start(moved).await.unwrap();
-    assert_ne!(second.member().address, door);
+    assert_ne!(second.member().address, seed);
     let third = Node::start(settings(folders[2].path(), "third", Some(&second))).await.unwrap();
     let first = Node::start(settings(folders[0].path(), "first", Some(&second))).await.unwrap();
     write(&first).await;
     let known = |node: &Node, id: u64| {
-        node.replica().look(|state| state.nodes().node(id).map(|node| node.member.address.clone()))
+        node.replica().with_state(|state| state.nodes().node(id).map(|node| node.member.address.clone()))
     };
     for (node, id) in [(&first, second.id()), (&second, third.id()), (&third, 1)] {
         let moved_to = [&first, &second, &third].into_iter().find(|node| node.id() == id).unwrap();
@@ -111,8 +111,8 @@ async fn three_nodes_become_one_cluster_and_outlive_moves_and_stops() {
 
 /// Copies the join token to `second`. The token is valid at any node of the cluster.
 fn second_with_token<'n>(second: &'n Node, first: &Node) -> &'n Node {
-    let token = first.home().token().unwrap().unwrap();
-    second.home().keep_token(&token).unwrap();
+    let token = first.identity().token().unwrap().unwrap();
+    second.identity().save_token(&token).unwrap();
     second
 }
 
@@ -125,7 +125,7 @@ async fn who_has_no_token_is_told_so() {
     let other = tempfile::tempdir().unwrap();
     let stranger = Node::start(settings(other.path(), "stranger", None)).await.unwrap();
     let mut wrong = settings(folders[1].path(), "second", Some(&first));
-    wrong.token = Some(stranger.home().token().unwrap().unwrap());
+    wrong.token = Some(stranger.identity().token().unwrap().unwrap());
     let error = Node::start(wrong).await.err().unwrap();
     assert!(matches!(error, StartError::Join(_)), "{error}");
     stop(first).await;
@@ -140,23 +140,24 @@ async fn what_a_leader_proposes_is_done_in_its_term_or_never() {
     let third = joined(folders[2].path(), "third", &first).await;
     let nodes = [&first, &second, &third];
     until("three voters", || (voters(&first).len() == 3).then_some(())).await;
-    let old = until("the first one leads", || first.leads_in()).await;
+    let old = until("the first one leads", || first.leader_term()).await;
     let tick = || Proposal::Quota { at: Timestamp(1), commands: vec![Command::Tick] };
-    first.forward().write_as_leader(tick(), old, SOON).await.unwrap();
+    first.forward().write_as_leader(tick(), old, TIMEOUT).await.unwrap();
 
-    first.hand_over().await;
-    let next = until("another one leads", || nodes[1..].iter().find(|node| node.leads_in().is_some())).await;
-    let error = first.forward().write_as_leader(tick(), old, SOON).await.unwrap_err();
-    assert!(error.is_certain(), "nobody else is asked: {error}");
+    first.transfer_leadership().await;
+    let next =
+        until("another one leads", || nodes[1..].iter().find(|node| node.leader_term().is_some())).await;
+    let error = first.forward().write_as_leader(tick(), old, TIMEOUT).await.unwrap_err();
+    assert!(error.is_definite_failure(), "nobody else is asked: {error}");
     // The first node becomes the leader again, but writes for its earlier term still fail.
     next.raft().trigger().transfer_leader(first.id()).await.unwrap();
     // Another election may follow immediately.
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        let new = until("the first one leads again", || first.leads_in()).await;
-        let error = first.forward().write_as_leader(tick(), old, SOON).await.unwrap_err();
-        assert!(new > old && error.is_certain(), "a term of its own that is over: {error}");
-        match first.forward().write_as_leader(tick(), new, SOON).await {
+        let new = until("the first one leads again", || first.leader_term()).await;
+        let error = first.forward().write_as_leader(tick(), old, TIMEOUT).await.unwrap_err();
+        assert!(new > old && error.is_definite_failure(), "a term of its own that is over: {error}");
+        match first.forward().write_as_leader(tick(), new, TIMEOUT).await {
             Ok(_) => break,
             Err(error) => assert!(Instant::now() < deadline, "in its term {new}: {error}"),
         }
@@ -171,22 +172,22 @@ async fn what_a_leader_proposes_is_done_in_its_term_or_never() {
 async fn a_node_reports_its_data_format_once_it_is_ready() {
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let first = Node::start(settings(folders[0].path(), "first", None)).await.unwrap();
-    let token = first.home().token().unwrap();
+    let token = first.identity().token().unwrap();
     let keeping =
         Settings { token, keep_format: true, ..settings(folders[1].path(), "second", Some(&first)) };
     let second = Node::start(keeping).await.unwrap();
     until("the second node knows the first", || {
-        second.replica().look(|state| state.nodes().node(first.id()).map(drop))
+        second.replica().with_state(|state| state.nodes().node(first.id()).map(drop))
     })
     .await;
     // The query is spelled out because released versions send it.
     let ask_peer = async |node: &Node| {
-        node.inquiry().clone().ask(r#"ledger:"Format""#.into(), SOON).await.remove(0).answer
+        node.inquiry().clone().query_all(r#"ledger:"Format""#.into(), TIMEOUT).await.remove(0).response
     };
 
     assert!(ask_peer(&second).await.is_err(), "a node that is still starting accepts no upgrade");
     for node in [&first, &second] {
-        node.inquiry().answer_with(Arc::new(|_| Vec::new()));
+        node.inquiry().set_handler(Arc::new(|_| Vec::new()));
     }
     assert_eq!(ask_peer(&second).await.unwrap(), FORMAT.to_string());
     assert_eq!(ask_peer(&first).await.unwrap(), "0", "--keep-format");

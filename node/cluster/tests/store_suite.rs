@@ -12,7 +12,7 @@ use tollgate_cluster::engine::writer::{self, WriterThread};
 use tollgate_cluster::raft::log_store::LogStore;
 use tollgate_cluster::raft::state_machine::{Offload, Setup, StateMachine};
 use tollgate_cluster::raft::types::Types;
-use tollgate_cluster::snapshots::Shelf;
+use tollgate_cluster::snapshots::SnapshotStore;
 use tollgate_cluster::snapshots::folder::Disk;
 
 struct OnDisk;
@@ -30,7 +30,8 @@ impl StoreBuilder<Types, LogStore<Types>, StateMachine, (WriterThread, TempDir)>
 }
 
 fn machine(folder: &Path) -> StateMachine {
-    let shelf = Shelf::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a shelf");
+    let shelf =
+        SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a shelf");
     let setup = Setup { seed: 1, listener: Arc::new(|_| {}), offload: Offload::Threads };
     StateMachine::open(shelf, setup).expect("an empty shelf").0
 }

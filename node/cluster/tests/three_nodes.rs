@@ -3,21 +3,21 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::nodes::{Node, SOON, found, join_at};
+use crate::nodes::{Node, TIMEOUT, bootstrap, join_at};
 use openraft::async_runtime::WatchReceiver;
 use tollgate_cluster::raft::types::Member;
-use tollgate_cluster::state::nodes::{Farewell, Registration};
+use tollgate_cluster::state::nodes::{NodeRemoval, Registration};
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::transport::{CallError, Refusal};
 use tollgate_ratelimit::time::Timestamp;
 
 /// Starts three voters. The second and the third node join through different nodes.
 async fn three() -> [Node; 3] {
-    let (one, token) = found().await;
+    let (one, token) = bootstrap().await;
     let two = join_at(&one, &token).await;
     one.raft.add_learner(two.id, two.member.clone(), true).await.unwrap();
     // A follower admits the third node: it has the CA from the log, and gets the id from the leader.
-    two.forward.catch_up(SOON).await.unwrap();
+    two.forward.catch_up(TIMEOUT).await.unwrap();
     let three = join_at(&two, &token).await;
     one.raft.add_learner(three.id, three.member.clone(), true).await.unwrap();
     let voters: BTreeSet<u64> = [one.id, two.id, three.id].into();
@@ -38,7 +38,7 @@ async fn leader_among<'a>(
     is_one: impl Fn(u64) -> bool + Sync,
 ) -> u64 {
     let node = nodes.into_iter().next().expect("a node");
-    let wait = node.raft.wait(Some(SOON));
+    let wait = node.raft.wait(Some(TIMEOUT));
     let known = wait.metrics(|metrics| metrics.current_leader.is_some_and(&is_one), "a leader").await;
     known.unwrap().current_leader.expect("as waited for")
 }
@@ -47,16 +47,16 @@ async fn leader_among<'a>(
 async fn what_one_node_writes_all_nodes_read() {
     let nodes = three().await;
     for (request, node) in (100..).zip(&nodes) {
-        let before = nodes[0].replica.look(|state| state.nodes().all().count());
-        let written = node.forward.write(registration(request), SOON).await.unwrap();
+        let before = nodes[0].replica.with_state(|state| state.nodes().all().count());
+        let written = node.forward.write(registration(request), TIMEOUT).await.unwrap();
         assert_eq!(written.applied, Applied::Registered { node: written.index });
         for reader in &nodes {
-            reader.forward.catch_up(SOON).await.unwrap();
-            assert_eq!(reader.names(), before + 1, "node {} read an old state", reader.id);
+            reader.forward.catch_up(TIMEOUT).await.unwrap();
+            assert_eq!(reader.registered_nodes(), before + 1, "node {} read an old state", reader.id);
         }
     }
     // A repeated request gets the same node id.
-    let again = nodes[2].forward.write(registration(100), SOON).await.unwrap();
+    let again = nodes[2].forward.write(registration(100), TIMEOUT).await.unwrap();
     assert!(matches!(again.applied, Applied::Registered { node } if node < again.index));
 }
 
@@ -71,13 +71,13 @@ async fn a_leader_is_lost_and_another_one_serves() {
     // Each node finds the new leader or becomes it. After a broken connection the outcome is unknown, but a
     // registration is idempotent and can be retried.
     for (request, node) in (120..).zip(&left) {
-        let written = node.forward.write_again(registration(request), SOON).await.unwrap();
+        let written = node.forward.write_idempotent(registration(request), TIMEOUT).await.unwrap();
         assert!(matches!(written.applied, Applied::Registered { .. }), "{written:?}");
     }
     println!("served again after {:?}", began.elapsed());
     for node in left {
-        node.forward.catch_up(SOON).await.unwrap();
-        assert_eq!(node.names(), 5);
+        node.forward.catch_up(TIMEOUT).await.unwrap();
+        assert_eq!(node.registered_nodes(), 5);
     }
 }
 
@@ -93,9 +93,9 @@ async fn without_a_majority_everybody_is_told_in_time() {
     let (left, within) = (leading.pop().unwrap(), Duration::from_secs(1));
     for attempt in 0..3 {
         let write = left.forward.write(registration(attempt), within);
-        let written = tokio::time::timeout(SOON, write).await.expect("the write gives up");
+        let written = tokio::time::timeout(TIMEOUT, write).await.expect("the write gives up");
         let read =
-            tokio::time::timeout(SOON, left.forward.catch_up(within)).await.expect("the read gives up");
+            tokio::time::timeout(TIMEOUT, left.forward.catch_up(within)).await.expect("the read gives up");
         assert!(written.is_err() && read.is_err(), "{written:?} {read:?}");
     }
 }
@@ -108,29 +108,29 @@ async fn leadership_is_handed_over() {
     let next = nodes.iter().find(|node| node.id != before).unwrap().id;
     leader.raft.trigger().transfer_leader(next).await.unwrap();
     assert_eq!(leader_among(&nodes, |leader| leader == next).await, next);
-    nodes[0].forward.write(registration(140), SOON).await.unwrap();
+    nodes[0].forward.write(registration(140), TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_comes_late_is_sent_a_snapshot() {
-    let (one, token) = found().await;
+    let (one, token) = bootstrap().await;
     for request in 0..50 {
-        one.forward.write(registration(request), SOON).await.unwrap();
+        one.forward.write(registration(request), TIMEOUT).await.unwrap();
     }
     let last = one.raft.metrics().borrow_watched().last_applied.expect("entries").index;
     one.raft.trigger().snapshot().await.unwrap();
-    let built = one.raft.wait(Some(SOON));
+    let built = one.raft.wait(Some(TIMEOUT));
     built
         .metrics(|metrics| metrics.snapshot.is_some_and(|snapshot| snapshot.index >= last), "snapshot")
         .await
         .unwrap();
     one.raft.trigger().purge_log(last).await.unwrap();
-    one.raft.wait(Some(SOON)).metrics(|metrics| metrics.purged.is_some(), "purged").await.unwrap();
+    one.raft.wait(Some(TIMEOUT)).metrics(|metrics| metrics.purged.is_some(), "purged").await.unwrap();
 
     let late = join_at(&one, &token).await;
     one.raft.add_learner(late.id, late.member.clone(), true).await.unwrap();
-    late.forward.catch_up(SOON).await.unwrap();
-    assert_eq!(late.names(), one.names());
+    late.forward.catch_up(TIMEOUT).await.unwrap();
+    assert_eq!(late.registered_nodes(), one.registered_nodes());
     let installed = late.raft.metrics().borrow_watched().snapshot;
     assert!(installed.is_some_and(|snapshot| snapshot.index >= last), "it came by entries: {installed:?}");
 }
@@ -140,9 +140,9 @@ async fn a_forgotten_node_is_told_so() {
     let nodes = three().await;
     let [one, two, three] = &nodes;
     one.raft.change_membership(BTreeSet::from([one.id, two.id]), false).await.unwrap();
-    let farewell = Proposal::Forget(Farewell { node: three.id, at: Timestamp(0) });
-    assert_eq!(one.forward.write(farewell, SOON).await.unwrap().applied, Applied::Forgotten);
-    let refused = three.forward.write(registration(160), SOON).await.unwrap_err();
+    let farewell = Proposal::Forget(NodeRemoval { node: three.id, at: Timestamp(0) });
+    assert_eq!(one.forward.write(farewell, TIMEOUT).await.unwrap().applied, Applied::Forgotten);
+    let refused = three.forward.write(registration(160), TIMEOUT).await.unwrap_err();
     assert_eq!(refused, CallError::Refused(Refusal::Forgotten { node: three.id }));
 }
 
@@ -150,20 +150,21 @@ async fn a_forgotten_node_is_told_so() {
 async fn all_are_asked_what_only_they_know_and_who_is_silent_is_named() {
     let mut nodes = three().await;
     let ask = async |node: &Node| {
-        node.forward.catch_up(SOON).await.unwrap();
-        let heard = node.inquiry.clone().ask("you?".into(), Duration::from_secs(2)).await;
-        let told = heard.into_iter().map(|one| (one.node, one.answer.map(|answer| answer.to_vec())));
-        told.collect::<std::collections::BTreeMap<_, _>>()
+        node.forward.catch_up(TIMEOUT).await.unwrap();
+        let results = node.inquiry.clone().query_all("you?".into(), Duration::from_secs(2)).await;
+        let responses =
+            results.into_iter().map(|one| (one.node, one.response.map(|response| response.to_vec())));
+        responses.collect::<std::collections::BTreeMap<_, _>>()
     };
     let [one, two, three] = [nodes[0].id, nodes[1].id, nodes[2].id];
-    nodes[1].inquiry.answer_with(std::sync::Arc::new(|question| [question, b" two"].concat()));
-    let told = ask(&nodes[0]).await;
-    assert_eq!(told.keys().copied().collect::<BTreeSet<_>>(), [two, three].into(), "all but node {one}");
-    assert_eq!(told[&two], Ok(b"you? two".to_vec()));
+    nodes[1].inquiry.set_handler(std::sync::Arc::new(|query| [query, b" two"].concat()));
+    let responses = ask(&nodes[0]).await;
+    assert_eq!(responses.keys().copied().collect::<BTreeSet<_>>(), [two, three].into(), "all but node {one}");
+    assert_eq!(responses[&two], Ok(b"you? two".to_vec()));
     let busy = Refusal::Busy { what: "this node is starting".to_owned() };
-    assert_eq!(told[&three], Err(CallError::Refused(busy)));
+    assert_eq!(responses[&three], Err(CallError::Refused(busy)));
 
     nodes[1].kill().await;
-    let told = ask(&nodes[2]).await;
-    assert!(told[&two].is_err() && told.contains_key(&one), "{told:?}");
+    let responses = ask(&nodes[2]).await;
+    assert!(responses[&two].is_err() && responses.contains_key(&one), "{responses:?}");
 }

@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Then {
     Close,
-    Silence,
+    Stall,
 }
 
 /// A running upstream, which stops when dropped.
@@ -23,12 +23,12 @@ pub struct Canned {
 }
 
 impl Canned {
-    pub async fn start(answer: &'static str, then: Then) -> Self {
-        Self::start_bytes(answer.as_bytes(), then).await
+    pub async fn start(response: &'static str, then: Then) -> Self {
+        Self::start_bytes(response.as_bytes(), then).await
     }
 
     /// Like `start`, for a binary response.
-    pub async fn start_bytes(answer: &'static [u8], then: Then) -> Self {
+    pub async fn start_bytes(response: &'static [u8], then: Then) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let served = Arc::new(AtomicU64::new(0));
@@ -41,8 +41,8 @@ impl Canned {
                 connections.spawn(async move {
                     if let Some(mut stream) = read_request(stream).await {
                         count.fetch_add(1, Ordering::Relaxed);
-                        let _the_gateway_may_leave = stream.write_all(answer).await;
-                        if then == Then::Silence {
+                        let _peer_may_disconnect = stream.write_all(response).await;
+                        if then == Then::Stall {
                             std::future::pending::<()>().await;
                         }
                     }

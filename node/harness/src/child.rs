@@ -47,7 +47,7 @@ impl Server {
             thread::spawn(move || {
                 for line in BufReader::new(stream).lines().map_while(Result::ok) {
                     output.lock().expect("the lock is not poisoned").push(line.clone());
-                    let _not_waited_for_any_more = sender.send(line);
+                    let _receiver_may_be_dropped = sender.send(line);
                 }
             });
         }
@@ -63,7 +63,7 @@ impl Server {
     }
 
     /// The last lines of output, to show when a test fails.
-    pub fn last_words(&self) -> String {
+    pub fn output_tail(&self) -> String {
         let output = self.output.lock().expect("the lock is not poisoned");
         output[output.len().saturating_sub(SHOWN_LINES)..].join("\n")
     }
@@ -75,10 +75,10 @@ impl Server {
             let line = match lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(line) => line,
                 Err(RecvTimeoutError::Timeout) => {
-                    panic!("not ready within {START_TIMEOUT:?}:\n{}", self.last_words())
+                    panic!("not ready within {START_TIMEOUT:?}:\n{}", self.output_tail())
                 }
                 Err(RecvTimeoutError::Disconnected) => {
-                    panic!("the server exited during startup:\n{}", self.last_words())
+                    panic!("the server exited during startup:\n{}", self.output_tail())
                 }
             };
             for (announcement, found) in announcements.iter().zip(&mut found) {

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use super::{Ask, PATIENCE};
+use super::{TestRequest, WAIT_TIMEOUT};
 
 /// A client for one address.
 #[derive(Clone, Copy, Debug)]
@@ -24,12 +24,12 @@ pub struct Client {
 
 /// A response with as much of its body as was received.
 #[derive(Debug)]
-pub struct Answer {
+pub struct TestResponse {
     pub status: u16,
     pub headers: HeaderMap,
     pub body: Bytes,
     /// Whether the body ended with an error before it was complete.
-    pub cut: bool,
+    pub truncated: bool,
 }
 
 /// A server-sent event.
@@ -40,7 +40,7 @@ pub struct Event {
 }
 
 /// A response whose body is still arriving. Dropping it disconnects the client.
-pub struct Flowing {
+pub struct StreamingResponse {
     pub head: Parts,
     body: Incoming,
     connection: Connection,
@@ -63,32 +63,32 @@ impl Client {
     }
 
     /// Sends a request on a new connection and reads the full response.
-    pub async fn send(&self, ask: &Ask) -> Answer {
+    pub async fn send(&self, ask: &TestRequest) -> TestResponse {
         self.open(ask).await.rest().await
     }
 
     /// Like `send`, with up to two retries as in the official SDKs. Honours `retry-after` and `x-should-retry: false`.
-    pub async fn send_as_sdks_do(&self, ask: &Ask) -> Answer {
-        let mut answer = self.send(ask).await;
+    pub async fn send_with_retries(&self, ask: &TestRequest) -> TestResponse {
+        let mut response = self.send(ask).await;
         for _ in 0..2 {
-            if answer.status == 200 || answer.header("x-should-retry") == Some("false") {
+            if response.status == 200 || response.header("x-should-retry") == Some("false") {
                 break;
             }
-            let after = answer.header("retry-after").and_then(|after| after.parse().ok());
+            let after = response.header("retry-after").and_then(|after| after.parse().ok());
             tokio::time::sleep(Duration::from_secs(after.unwrap_or(1))).await;
-            answer = self.send(ask).await;
+            response = self.send(ask).await;
         }
-        answer
+        response
     }
 
     /// Like [`Self::send`], but returns `None` if the connection fails before the response headers arrive.
-    pub async fn try_send(&self, ask: &Ask) -> Option<Answer> {
+    pub async fn try_send(&self, ask: &TestRequest) -> Option<TestResponse> {
         let stream = TcpStream::connect(self.address).await.ok()?;
         Some(try_open_over(stream, ask).await.ok()?.rest().await)
     }
 
     /// Sends a request and returns as soon as the response headers arrive.
-    pub async fn open(&self, ask: &Ask) -> Flowing {
+    pub async fn open(&self, ask: &TestRequest) -> StreamingResponse {
         let stream = TcpStream::connect(self.address).await.unwrap();
         open_over(stream, ask).await
     }
@@ -96,7 +96,7 @@ impl Client {
     /// Writes raw bytes, then reads until `enough` returns true or the connection closes.
     pub async fn raw(&self, bytes: &[u8], enough: impl Fn(&str) -> bool) -> String {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
-        let _it_may_have_heard_enough = stream.write_all(bytes).await;
+        let _peer_may_close_early = stream.write_all(bytes).await;
         let mut read = Vec::new();
         let reading = async {
             while !enough(&String::from_utf8_lossy(&read)) {
@@ -106,43 +106,49 @@ impl Client {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, reading).await.expect("timed out reading the response");
+        tokio::time::timeout(WAIT_TIMEOUT, reading).await.expect("timed out reading the response");
         String::from_utf8_lossy(&read).into_owned()
     }
 
     /// Sends a request over HTTP/2 with prior knowledge.
-    pub async fn send_h2(&self, ask: &Ask) -> Answer {
+    pub async fn send_h2(&self, ask: &TestRequest) -> TestResponse {
         let stream = TcpStream::connect(self.address).await.unwrap();
         send_h2_over(stream, ask).await
     }
 }
 
 /// Sends a request over HTTP/1.1 on an existing connection.
-pub async fn open_over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, ask: &Ask) -> Flowing {
+pub async fn open_over(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ask: &TestRequest,
+) -> StreamingResponse {
     try_open_over(stream, ask).await.expect("the connection failed before a response")
 }
 
 async fn try_open_over(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    ask: &Ask,
-) -> Result<Flowing, hyper::Error> {
+    ask: &TestRequest,
+) -> Result<StreamingResponse, hyper::Error> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let connection = Connection(tokio::spawn(async move {
-        let _what_went_wrong_shows_in_the_body = connection.await;
+        let _errors_surface_in_the_body = connection.await;
     }));
     let mut request = request(ask);
     let host = header::HeaderValue::from_static("localhost");
     request.headers_mut().entry(header::HOST).or_insert(host);
-    let response = in_time(sender.send_request(request)).await?;
-    Ok(Flowing::new(response, connection))
+    let response = with_timeout(sender.send_request(request)).await?;
+    Ok(StreamingResponse::new(response, connection))
 }
 
 /// Sends a request over HTTP/2 on an existing connection.
-pub async fn send_h2_over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, ask: &Ask) -> Answer {
+pub async fn send_h2_over(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ask: &TestRequest,
+) -> TestResponse {
     let io = TokioIo::new(stream);
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
     let connection = Connection(tokio::spawn(async move {
-        let _what_went_wrong_shows_in_the_body = connection.await;
+        let _errors_surface_in_the_body = connection.await;
     }));
     let mut request = request(ask);
     let host = request.headers_mut().remove("host");
@@ -150,11 +156,11 @@ pub async fn send_h2_over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + '
     let uri = format!("http://{host}{}", ask.path);
     *request.uri_mut() = uri.parse().unwrap();
     let response =
-        in_time(sender.send_request(request)).await.expect("the connection failed before a response");
-    Flowing::new(response, connection).rest().await
+        with_timeout(sender.send_request(request)).await.expect("the connection failed before a response");
+    StreamingResponse::new(response, connection).rest().await
 }
 
-fn request(ask: &Ask) -> Request<Full<Bytes>> {
+fn request(ask: &TestRequest) -> Request<Full<Bytes>> {
     let mut request = Request::builder().method(&ask.method).uri(ask.path.as_str());
     for (name, value) in &ask.headers {
         request = request.header(name, value);
@@ -162,20 +168,20 @@ fn request(ask: &Ask) -> Request<Full<Bytes>> {
     request.body(Full::new(ask.body.clone())).unwrap()
 }
 
-async fn in_time<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("timed out waiting for the response")
+async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(WAIT_TIMEOUT, future).await.expect("timed out waiting for the response")
 }
 
-impl Flowing {
+impl StreamingResponse {
     fn new(response: Response<Incoming>, connection: Connection) -> Self {
         let (head, body) = response.into_parts();
         Self { head, body, connection }
     }
 
     /// Returns the next chunk of the body, `None` at its end, or an error if it was truncated.
-    pub async fn piece(&mut self) -> Option<Result<Bytes, hyper::Error>> {
+    pub async fn next_chunk(&mut self) -> Option<Result<Bytes, hyper::Error>> {
         loop {
-            let frame = tokio::time::timeout(PATIENCE, self.body.frame()).await;
+            let frame = tokio::time::timeout(WAIT_TIMEOUT, self.body.frame()).await;
             match frame.expect("timed out waiting for the body")? {
                 Ok(frame) => {
                     if let Ok(data) = frame.into_data() {
@@ -188,22 +194,27 @@ impl Flowing {
     }
 
     /// Reads the rest of the body.
-    pub async fn rest(mut self) -> Answer {
+    pub async fn rest(mut self) -> TestResponse {
         let mut body = Vec::new();
-        let mut cut = false;
-        while let Some(piece) = self.piece().await {
-            let Ok(piece) = piece else {
-                cut = true;
+        let mut truncated = false;
+        while let Some(chunk) = self.next_chunk().await {
+            let Ok(chunk) = chunk else {
+                truncated = true;
                 break;
             };
-            body.extend_from_slice(&piece);
+            body.extend_from_slice(&chunk);
         }
         drop(self.connection);
-        Answer { status: self.head.status.as_u16(), headers: self.head.headers, body: body.into(), cut }
+        TestResponse {
+            status: self.head.status.as_u16(),
+            headers: self.head.headers,
+            body: body.into(),
+            truncated,
+        }
     }
 }
 
-impl Answer {
+impl TestResponse {
     pub fn text(&self) -> &str {
         std::str::from_utf8(&self.body).unwrap()
     }
@@ -236,7 +247,7 @@ impl Answer {
     /// Fails the test unless the response is complete and has this status.
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
-        assert!(self.status == status && !self.cut, "{self:?}");
+        assert!(self.status == status && !self.truncated, "{self:?}");
         self
     }
 }

@@ -8,37 +8,37 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::desk::{Asked, Desk, chat};
+use super::stub::{StubRequest, StubServer, chat};
 
 /// The client id and secret that the OpenID provider accepts.
 const CLIENT: &str = "gateway:s%26cret";
 
 /// The running mock services.
-pub struct Clouds {
-    pub desk: Desk,
+pub struct CloudMocks {
+    pub server: StubServer,
     shared: Arc<Shared>,
 }
 
 struct Shared {
-    life: Duration,
-    given: AtomicU64,
+    lifetime: Duration,
+    issued: AtomicU64,
     /// The issued credentials and their expiry times.
-    good: Mutex<BTreeMap<String, Instant>>,
+    expiries: Mutex<BTreeMap<String, Instant>>,
     /// A response that all services send instead of a credential.
-    slip: Mutex<Option<(u16, &'static str)>>,
+    forced_response: Mutex<Option<(u16, &'static str)>>,
 }
 
-impl Clouds {
+impl CloudMocks {
     /// Starts the services. Issued credentials are valid for `lifetime`.
-    pub async fn open(life: Duration) -> Self {
+    pub async fn start(lifetime: Duration) -> Self {
         let shared = Arc::new(Shared {
-            life,
-            given: AtomicU64::new(0),
-            good: Mutex::default(),
-            slip: Mutex::default(),
+            lifetime,
+            issued: AtomicU64::new(0),
+            expiries: Mutex::default(),
+            forced_response: Mutex::default(),
         });
-        let of_all = Arc::clone(&shared);
-        Self { desk: Desk::open(move |asked| of_all.answer(asked)).await, shared }
+        let state = Arc::clone(&shared);
+        Self { server: StubServer::start(move |request| state.respond(request)).await, shared }
     }
 
     /// The environment variables that point a node at these services.
@@ -51,13 +51,13 @@ impl Clouds {
             "CLOUDSDK_AUTH_TOKEN_HOST",
         ];
         names
-            .map(|name| (name, self.desk.url() + if name.ends_with("TOKEN_HOST") { "/user" } else { "" }))
+            .map(|name| (name, self.server.url() + if name.ends_with("TOKEN_HOST") { "/user" } else { "" }))
             .into()
     }
 
     /// The `oidc` and `aud` fields of a token exchange, which refer to a Secret named `client`.
     pub fn exchange(&self) -> String {
-        let issuer = format!("{}/issuer", self.desk.url());
+        let issuer = format!("{}/issuer", self.server.url());
         format!(
             "oidc: {{provider: {{issuer: \"{issuer}\"}}, clientID: gateway, clientSecret: {{name: client}}, scopes: [a, b]}}, aud: clouds"
         )
@@ -65,26 +65,29 @@ impl Clouds {
 
     /// Issues a token from the OpenID provider.
     pub fn identity(&self) -> String {
-        self.shared.give("identity")
+        self.shared.issue("identity")
     }
 
     /// The number of credentials issued.
-    pub fn given(&self) -> u64 {
-        self.shared.given.load(Ordering::SeqCst)
+    pub fn issued(&self) -> u64 {
+        self.shared.issued.load(Ordering::SeqCst)
     }
 
     /// Makes all services send this status and body. `None` restores normal responses.
-    pub fn slip(&self, slip: Option<(u16, &'static str)>) {
-        *self.shared.slip.lock().unwrap() = slip;
+    pub fn force_response(&self, response: Option<(u16, &'static str)>) {
+        *self.shared.forced_response.lock().unwrap() = response;
     }
 
     /// Starts an OpenAI-compatible upstream that accepts only unexpired tokens from these services.
-    pub async fn upstream(&self) -> Desk {
+    pub async fn upstream(&self) -> StubServer {
         let shared = Arc::clone(&self.shared);
-        Desk::open(move |asked| {
-            let shown = asked.header("authorization").unwrap_or_default();
-            if !shared.is_good(shown.trim_start_matches("Bearer ")) {
-                return (401, json!({"error": {"message": format!("not good: {shown}")}}).to_string());
+        StubServer::start(move |request| {
+            let authorization = request.header("authorization").unwrap_or_default();
+            if !shared.is_valid(authorization.trim_start_matches("Bearer ")) {
+                return (
+                    401,
+                    json!({"error": {"message": format!("not good: {authorization}")}}).to_string(),
+                );
             }
             (200, chat())
         })
@@ -93,37 +96,37 @@ impl Clouds {
 }
 
 impl Shared {
-    fn give(&self, to: &str) -> String {
-        let name = format!("{to}-{}", self.given.fetch_add(1, Ordering::SeqCst) + 1);
-        self.good.lock().unwrap().insert(name.clone(), Instant::now() + self.life);
+    fn issue(&self, prefix: &str) -> String {
+        let name = format!("{prefix}-{}", self.issued.fetch_add(1, Ordering::SeqCst) + 1);
+        self.expiries.lock().unwrap().insert(name.clone(), Instant::now() + self.lifetime);
         name
     }
 
-    fn is_good(&self, name: &str) -> bool {
-        self.good.lock().unwrap().get(name).is_some_and(|until| Instant::now() < *until)
+    fn is_valid(&self, name: &str) -> bool {
+        self.expiries.lock().unwrap().get(name).is_some_and(|until| Instant::now() < *until)
     }
 
-    fn answer(&self, asked: &Asked) -> (u16, String) {
-        if let Some((status, body)) = *self.slip.lock().unwrap() {
+    fn respond(&self, request: &StubRequest) -> (u16, String) {
+        if let Some((status, body)) = *self.forced_response.lock().unwrap() {
             return (status, body.to_owned());
         }
-        let answer = match asked.what.as_str() {
+        let response = match request.method_and_path.as_str() {
             "GET /issuer/.well-known/openid-configuration" => {
-                let issuer = format!("{}/issuer", asked.url);
+                let issuer = format!("{}/issuer", request.url);
                 Some(json!({"issuer": issuer, "token_endpoint": format!("{issuer}/token")}))
             }
-            "POST /issuer/token" => self.of_the_provider(asked),
-            "POST /a-tenant/oauth2/v2.0/token" => self.of_entra(asked),
-            "POST /v1/token" => self.of_google(asked),
-            "POST /user" => self.of_a_user(asked),
+            "POST /issuer/token" => self.oidc_token(request),
+            "POST /a-tenant/oauth2/v2.0/token" => self.entra_token(request),
+            "POST /v1/token" => self.google_sts_token(request),
+            "POST /user" => self.google_user_token(request),
             "POST /v1/projects/-/serviceAccounts/gemini@a-project.iam.gserviceaccount.com:generateAccessToken" => {
-                self.of_an_account(asked)
+                self.service_account_token(request)
             }
-            "POST /" => return self.of_amazon(asked),
+            "POST /" => return self.aws_credentials(request),
             other => panic!("unexpected request: {other}"),
         };
-        match answer {
-            Some(answer) => (200, answer.to_string()),
+        match response {
+            Some(response) => (200, response.to_string()),
             None => (
                 400,
                 json!({"error": "invalid_request", "error_description": "not as it should be"}).to_string(),
@@ -131,75 +134,76 @@ impl Shared {
         }
     }
 
-    fn token(&self, to: &str) -> Value {
-        json!({"access_token": self.give(to), "expires_in": self.life.as_secs(), "token_type": "Bearer"})
+    fn token(&self, prefix: &str) -> Value {
+        json!({"access_token": self.issue(prefix), "expires_in": self.lifetime.as_secs(), "token_type": "Bearer"})
     }
 
-    fn of_the_provider(&self, asked: &Asked) -> Option<Value> {
-        let field = |name, value: &str| asked.field(name).as_deref() == Some(value);
-        let right =
+    fn oidc_token(&self, request: &StubRequest) -> Option<Value> {
+        let field = |name, value: &str| request.field(name).as_deref() == Some(value);
+        let is_correct =
             field("grant_type", "client_credentials") && field("scope", "a b") && field("audience", "clouds");
-        (right && asked.login("authorization").as_deref() == Some(CLIENT)).then(|| self.token("identity"))
+        (is_correct && request.basic_auth("authorization").as_deref() == Some(CLIENT))
+            .then(|| self.token("identity"))
     }
 
     /// Returns whether a form field holds a valid token from the OpenID provider.
-    fn knows(&self, asked: &Asked, field: &str) -> bool {
-        asked.field(field).is_some_and(|token| token.starts_with("identity-") && self.is_good(&token))
+    fn has_valid_identity(&self, request: &StubRequest, field: &str) -> bool {
+        request.field(field).is_some_and(|token| token.starts_with("identity-") && self.is_valid(&token))
     }
 
-    fn of_entra(&self, asked: &Asked) -> Option<Value> {
-        let field = |name, value: &str| asked.field(name).as_deref() == Some(value);
-        let right = field("grant_type", "client_credentials")
+    fn entra_token(&self, request: &StubRequest) -> Option<Value> {
+        let field = |name, value: &str| request.field(name).as_deref() == Some(value);
+        let is_correct = field("grant_type", "client_credentials")
             && field("client_id", "an-app")
             && field("scope", "https://cognitiveservices.azure.com/.default")
             && field("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
-        (right && self.knows(asked, "client_assertion")).then(|| self.token("entra"))
+        (is_correct && self.has_valid_identity(request, "client_assertion")).then(|| self.token("entra"))
     }
 
-    fn of_google(&self, asked: &Asked) -> Option<Value> {
-        let field = |name, value: &str| asked.field(name).as_deref() == Some(value);
+    fn google_sts_token(&self, request: &StubRequest) -> Option<Value> {
+        let field = |name, value: &str| request.field(name).as_deref() == Some(value);
         let audience =
             "//iam.googleapis.com/projects/42/locations/global/workloadIdentityPools/pool/providers/provider";
-        let right = field("grant_type", "urn:ietf:params:oauth:grant-type:token-exchange")
+        let is_correct = field("grant_type", "urn:ietf:params:oauth:grant-type:token-exchange")
             && field("audience", audience)
             && field("scope", "https://www.googleapis.com/auth/cloud-platform")
             && field("requested_token_type", "urn:ietf:params:oauth:token-type:access_token");
-        let is_known = match asked.field("subject_token_type")?.as_str() {
-            "urn:ietf:params:oauth:token-type:jwt" => self.knows(asked, "subject_token"),
+        let is_known = match request.field("subject_token_type")?.as_str() {
+            "urn:ietf:params:oauth:token-type:jwt" => self.has_valid_identity(request, "subject_token"),
             "urn:ietf:params:aws:token-type:aws4_request" => {
-                is_signed(&asked.field("subject_token")?, audience)
+                is_signed(&request.field("subject_token")?, audience)
             }
             _ => false,
         };
-        (right && is_known).then(|| self.token("google"))
+        (is_correct && is_known).then(|| self.token("google"))
     }
 
-    fn of_a_user(&self, asked: &Asked) -> Option<Value> {
-        let right = asked.field("refresh_token").as_deref() == Some("of-a-user");
-        right.then(|| self.token("user"))
+    fn google_user_token(&self, request: &StubRequest) -> Option<Value> {
+        let is_correct = request.field("refresh_token").as_deref() == Some("of-a-user");
+        is_correct.then(|| self.token("user"))
     }
 
-    fn of_an_account(&self, asked: &Asked) -> Option<Value> {
-        let principal = asked.header("authorization")?.strip_prefix("Bearer ")?;
-        let wanted: Value = serde_json::from_str(&asked.body).unwrap();
-        let right = wanted["scope"] == json!(["https://www.googleapis.com/auth/cloud-platform"])
+    fn service_account_token(&self, request: &StubRequest) -> Option<Value> {
+        let principal = request.header("authorization")?.strip_prefix("Bearer ")?;
+        let wanted: Value = serde_json::from_str(&request.body).unwrap();
+        let is_correct = wanted["scope"] == json!(["https://www.googleapis.com/auth/cloud-platform"])
             && wanted["lifetime"] == "3600s";
-        (right && self.is_good(principal))
-            .then(|| json!({"accessToken": self.give("account"), "expireTime": self.end()}))
+        (is_correct && self.is_valid(principal))
+            .then(|| json!({"accessToken": self.issue("account"), "expireTime": self.expiry_time()}))
     }
 
-    fn of_amazon(&self, asked: &Asked) -> (u16, String) {
-        let field = |name, value: &str| asked.field(name).as_deref() == Some(value);
-        let right =
+    fn aws_credentials(&self, request: &StubRequest) -> (u16, String) {
+        let field = |name, value: &str| request.field(name).as_deref() == Some(value);
+        let is_correct =
             field("Action", "AssumeRoleWithWebIdentity") && field("RoleArn", "arn:aws:iam::1:role/models");
-        if !right || !self.knows(asked, "WebIdentityToken") {
+        if !is_correct || !self.has_valid_identity(request, "WebIdentityToken") {
             let error = "<Error><Code>InvalidIdentityToken</Code><Message>No such provider</Message></Error>";
             return (400, format!("<ErrorResponse>{error}</ErrorResponse>"));
         }
         let keys = format!(
             "<AccessKeyId>{}</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>{}</Expiration>",
-            self.give("ASIA"),
-            self.end()
+            self.issue("ASIA"),
+            self.expiry_time()
         );
         (
             200,
@@ -209,23 +213,22 @@ impl Shared {
         )
     }
 
-    fn end(&self) -> String {
-        let end = jiff::Timestamp::now() + self.life;
-        end.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+    fn expiry_time(&self) -> String {
+        let expiry = jiff::Timestamp::now() + self.lifetime;
+        expiry.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
     }
 }
 
 /// Returns whether the token is a signed AWS `GetCallerIdentity` request for this audience.
 fn is_signed(token: &str, audience: &str) -> bool {
-    let question: String = percent_encoding::percent_decode_str(token).decode_utf8().unwrap().into();
-    let question: Value = serde_json::from_str(&question).unwrap();
-    let headers = question["headers"].as_array().unwrap();
+    let request: String = percent_encoding::percent_decode_str(token).decode_utf8().unwrap().into();
+    let request: Value = serde_json::from_str(&request).unwrap();
+    let headers = request["headers"].as_array().unwrap();
     let header =
         |name| headers.iter().find(|header| header["key"] == name).unwrap()["value"].as_str().unwrap();
     let signed = "SignedHeaders=host;x-amz-date;x-goog-cloud-target-resource, Signature=";
-    question["method"] == "POST"
-        && question["url"]
-            == "https://sts.eu-west-1.amazonaws.com?Action=GetCallerIdentity&Version=2011-06-15"
+    request["method"] == "POST"
+        && request["url"] == "https://sts.eu-west-1.amazonaws.com?Action=GetCallerIdentity&Version=2011-06-15"
         && header("host") == "sts.eu-west-1.amazonaws.com"
         && header("x-goog-cloud-target-resource") == audience
         && header("authorization").contains("/eu-west-1/sts/aws4_request, ")

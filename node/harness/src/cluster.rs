@@ -14,10 +14,10 @@ pub struct Cluster {
     /// The binary for nodes that are started from now on.
     pub binary: PathBuf,
     data: Vec<TempDir>,
-    door: String,
+    join_address: String,
     manifest: String,
     /// The target number of voters.
-    wanted: usize,
+    target_voters: usize,
     /// The kubeconfig of the API server that the nodes watch, if any.
     kubeconfig: Option<String>,
     /// The indexes of the nodes that never vote.
@@ -31,7 +31,7 @@ pub struct Cluster {
 impl Cluster {
     /// Starts `count` nodes, and waits until they serve and the cluster has the expected voters.
     pub async fn start(count: usize, manifest: &str) -> Self {
-        Self::voting(count, 3, manifest).await
+        Self::with_voters(count, 3, manifest).await
     }
 
     /// Starts three nodes with these environment variables.
@@ -50,14 +50,14 @@ impl Cluster {
     }
 
     /// Starts one node per entry of `regions`. Only the first node votes.
-    pub async fn spread(regions: &[&'static str], manifest: &str) -> Self {
+    pub async fn in_regions(regions: &[&'static str], manifest: &str) -> Self {
         let mut cluster = Self { regions: regions.to_vec(), ..Self::empty(1, manifest) };
         cluster.grow(regions.len()).await;
         cluster
     }
 
     /// Starts three nodes that watch a Kubernetes API server.
-    pub async fn following(kubeconfig: &str) -> Self {
+    pub async fn with_kubernetes(kubeconfig: &str) -> Self {
         let mut cluster = Self::empty(3, "");
         cluster.kubeconfig = Some(kubeconfig.to_owned());
         cluster.grow(3).await;
@@ -65,21 +65,21 @@ impl Cluster {
     }
 
     /// Like `start`, with `target_voters` voters instead of three.
-    pub async fn voting(count: usize, wanted: usize, manifest: &str) -> Self {
-        let mut cluster = Self::empty(wanted, manifest);
+    pub async fn with_voters(count: usize, target_voters: usize, manifest: &str) -> Self {
+        let mut cluster = Self::empty(target_voters, manifest);
         cluster.grow(count).await;
         cluster
     }
 
-    fn empty(wanted: usize, manifest: &str) -> Self {
-        let (manifest, door) = (manifest.to_owned(), String::new());
+    fn empty(target_voters: usize, manifest: &str) -> Self {
+        let (manifest, join_address) = (manifest.to_owned(), String::new());
         Self {
             nodes: Vec::new(),
             binary: crate::binary(),
             data: Vec::new(),
-            door,
+            join_address,
             manifest,
-            wanted,
+            target_voters,
             kubeconfig: None,
             learners: Vec::new(),
             regions: Vec::new(),
@@ -91,7 +91,7 @@ impl Cluster {
         for _ in 0..count {
             self.add().await;
         }
-        self.voters(if count < self.wanted { 1 } else { self.wanted }).await;
+        self.voters(if count < self.target_voters { 1 } else { self.target_voters }).await;
     }
 
     /// Adds a node that never votes.
@@ -103,28 +103,28 @@ impl Cluster {
     /// Adds a node with a new data directory.
     pub async fn add(&mut self) {
         self.data.push(tempfile::tempdir().unwrap());
-        let node = self.node(self.nodes.len()).await;
+        let node = self.start_node(self.nodes.len()).await;
         self.nodes.push(Some(node));
     }
 
     /// Starts the node at `index` with its data directory, which may be new or hold earlier state.
-    async fn node(&mut self, place: usize) -> Gateway {
-        let first = self.door.is_empty();
-        let folder = self.data[place].path().to_str().unwrap().to_owned();
-        let name = format!("node-{place}");
+    async fn start_node(&mut self, index: usize) -> Gateway {
+        let first = self.join_address.is_empty();
+        let folder = self.data[index].path().to_str().unwrap().to_owned();
+        let name = format!("node-{index}");
         let token = self.data[0].path().join("join-token").to_str().unwrap().to_owned();
-        let voters = self.wanted.to_string();
+        let voters = self.target_voters.to_string();
         let mut arguments =
             vec!["--cluster", "127.0.0.1:0", "--data", &folder, "--node", &name, "--admission-wait", "3000"];
         arguments.extend(["--voters", &voters]);
-        let door = self.door.clone();
+        let join_address = self.join_address.clone();
         if !first {
-            arguments.extend(["--join", &door, "--join-token-file", &token]);
+            arguments.extend(["--join", &join_address, "--join-token-file", &token]);
         }
-        if self.learners.contains(&place) {
+        if self.learners.contains(&index) {
             arguments.push("--learner");
         }
-        arguments.extend(self.regions.get(place).into_iter().flat_map(|region| ["--region", region]));
+        arguments.extend(self.regions.get(index).into_iter().flat_map(|region| ["--region", region]));
         let manifest = if first { self.manifest.as_str() } else { "" };
         let mut variables: Vec<_> = self.variables.iter().map(|(name, value)| (&**name, &**value)).collect();
         if let Some(kubeconfig) = &self.kubeconfig {
@@ -134,43 +134,47 @@ impl Cluster {
         let settings = Settings { manifest, arguments: &arguments, variables: &variables };
         let mut node = Gateway::with_binary(&self.binary, settings).await;
         if first {
-            node.process.announced("cluster on ").await.trim_end_matches(',').clone_into(&mut self.door);
+            node.process
+                .announced("cluster on ")
+                .await
+                .trim_end_matches(',')
+                .clone_into(&mut self.join_address);
         }
         node
     }
 
     /// The cluster address that new nodes join.
-    pub fn door(&self) -> &str {
-        &self.door
+    pub fn join_address(&self) -> &str {
+        &self.join_address
     }
 
     /// The data directory of the node at `index`.
-    pub fn data(&self, place: usize) -> &std::path::Path {
-        self.data[place].path()
+    pub fn data(&self, index: usize) -> &std::path::Path {
+        self.data[index].path()
     }
 
     /// Kills the node at `index` with SIGKILL.
-    pub fn kill(&mut self, place: usize) {
-        drop(self.nodes[place].take());
+    pub fn kill(&mut self, index: usize) {
+        drop(self.nodes[index].take());
     }
 
     /// Stops the node at `index` gracefully and waits for it to exit, as in a rolling upgrade.
-    pub async fn stop(&mut self, place: usize) {
-        let mut node = self.nodes[place].take().unwrap();
+    pub async fn stop(&mut self, index: usize) {
+        let mut node = self.nodes[index].take().unwrap();
         node.process.terminate();
-        let status = node.process.ended().await;
+        let status = node.process.exited().await;
         assert!(status.success(), "{status}: {}", node.process.output());
     }
 
     /// Restarts the node at `index` with its existing data.
-    pub async fn restart(&mut self, place: usize) {
+    pub async fn restart(&mut self, index: usize) {
         // It can find the cluster through any running node.
-        self.door = {
-            let runs = self.nodes.iter_mut().flatten().next().unwrap();
-            runs.process.announced("cluster on ").await.trim_end_matches(',').to_owned()
+        self.join_address = {
+            let running_node = self.nodes.iter_mut().flatten().next().unwrap();
+            running_node.process.announced("cluster on ").await.trim_end_matches(',').to_owned()
         };
-        let node = self.node(place).await;
-        self.nodes[place] = Some(node);
+        let node = self.start_node(index).await;
+        self.nodes[index] = Some(node);
     }
 
     /// The running nodes.
@@ -183,19 +187,19 @@ impl Cluster {
         until("a leader", async || {
             let mut leaders = Vec::new();
             for node in self.running() {
-                let cluster = node.shown("/v1/status").await["cluster"].take();
+                let cluster = node.admin_json("/v1/status").await["cluster"].take();
                 leaders.push((cluster["leader"].as_u64()?, cluster["node"].as_u64()?));
             }
             let leader = leaders[0].0;
-            let agreed = leaders.iter().all(|(one, _)| *one == leader);
-            let runs = leaders.iter().any(|(_, id)| *id == leader);
-            if !(agreed && runs) {
+            let agreed = leaders.iter().all(|(reported, _)| *reported == leader);
+            let is_running = leaders.iter().any(|(_, id)| *id == leader);
+            if !(agreed && is_running) {
                 return None;
             }
-            for (place, node) in self.nodes.iter().enumerate() {
+            for (index, node) in self.nodes.iter().enumerate() {
                 let Some(node) = node else { continue };
-                if node.shown("/v1/status").await["cluster"]["node"] == leader {
-                    return Some(place);
+                if node.admin_json("/v1/status").await["cluster"]["node"] == leader {
+                    return Some(index);
                 }
             }
             None
@@ -204,13 +208,13 @@ impl Cluster {
     }
 
     /// Waits until the cluster has `count` voters.
-    pub async fn voters(&self, wanted: usize) {
-        until("voters", async || (self.voting_now().await.len() == wanted).then_some(())).await;
+    pub async fn voters(&self, count: usize) {
+        until("voters", async || (self.voter_ids().await.len() == count).then_some(())).await;
     }
 
     /// The ids of the current voters.
-    pub async fn voting_now(&self) -> Vec<u64> {
-        let nodes = self.running().next().unwrap().shown("/v1/nodes").await;
+    pub async fn voter_ids(&self) -> Vec<u64> {
+        let nodes = self.running().next().unwrap().admin_json("/v1/nodes").await;
         let voters = nodes.as_array().unwrap().iter().filter(|node| node["role"] == "voter");
         voters.map(|node| node["id"].as_u64().unwrap()).collect()
     }

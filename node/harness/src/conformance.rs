@@ -19,7 +19,7 @@ use std::{env, fs};
 
 use serde_json::Value;
 
-use super::install::finish;
+use super::install::run_with_timeout;
 use super::npm::Packages;
 
 /// The first suite version that supports revision 2026-07-28, and the Node.js version that it needs.
@@ -50,14 +50,14 @@ impl Suite {
     }
 
     /// Tests the server at `url` against a revision's required and extension scenarios.
-    pub fn serve(&self, revision: &str, url: &str) -> Report {
+    pub fn test_server(&self, revision: &str, url: &str) -> Report {
         let (report, text) = self.run(&["server", "--requirements", revision, "--url", url], &[]);
         assert!(!report.is_empty(), "no results:\n{text}");
         report
     }
 
     /// Runs one scenario with a client that takes the server's URL as its last argument.
-    pub fn drive(&self, revision: &str, scenario: &str, client: &Command) -> Scenario {
+    pub fn test_client(&self, revision: &str, scenario: &str, client: &Command) -> Scenario {
         let words = [client.get_program()].into_iter().chain(client.get_args());
         let command = words.map(|word| word.to_str().unwrap()).collect::<Vec<_>>().join(" ");
         let arguments = ["client", "--spec-version", revision, "--scenario", scenario, "--command", &command];
@@ -76,7 +76,7 @@ impl Suite {
         let path = env::join_paths([programs].into_iter().chain(env::split_paths(&others))).unwrap();
         command.envs(variables.iter().copied()).env("PATH", path);
         command.args(arguments).arg("--output-dir").arg(folder.path());
-        let output = finish(&mut command, TIMEOUT).unwrap();
+        let output = run_with_timeout(&mut command, TIMEOUT).unwrap();
         let text = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
         let prefix = if arguments[0] == "server" { "server-" } else { "" };
         let report = fs::read_dir(folder.path()).unwrap().map(|entry| read(&entry.unwrap().path(), prefix));
@@ -89,12 +89,12 @@ fn read(folder: &Path, prefix: &str) -> (String, Scenario) {
     let name = folder.file_name().unwrap().to_str().unwrap();
     let scenario = name[..name.len() - TIME_LENGTH].strip_prefix(prefix).unwrap();
     let checks = serde_json::from_slice(&fs::read(folder.join("checks.json")).unwrap()).unwrap();
-    (scenario.to_owned(), Scenario::of(checks))
+    (scenario.to_owned(), Scenario::from_checks(checks))
 }
 
 impl Scenario {
     /// A check that ran several times passes only if every run passed.
-    fn of(checks: Vec<Value>) -> Self {
+    fn from_checks(checks: Vec<Value>) -> Self {
         let mut scenario = Self::default();
         for check in checks {
             let name = format!("{} ({})", check["id"].as_str().unwrap(), check["name"].as_str().unwrap());
@@ -120,7 +120,7 @@ impl Scenario {
 }
 
 /// Lists the checks that pass directly but not through the gateway, with the reason for each.
-pub fn worse_than(direct: &Report, through: &Report) -> Vec<String> {
+pub fn regressions(direct: &Report, through: &Report) -> Vec<String> {
     let nothing = Scenario::default();
     let lost = direct.iter().flat_map(|(name, direct)| {
         let through = through.get(name).unwrap_or(&nothing);

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::{Answer, Ask};
+use crate::{TestRequest, TestResponse};
 
 /// The usage that every response reports.
 pub const INPUT_TOKENS: u64 = 11;
@@ -62,7 +62,7 @@ impl Format {
         }
     }
 
-    pub fn request(self, model: &str, prompt: &str, stream: bool) -> Ask {
+    pub fn request(self, model: &str, prompt: &str, stream: bool) -> TestRequest {
         let messages =
             || format!(r#""max_tokens":{MAX_TOKENS},"messages":[{{"role":"user","content":"{prompt}"}}]"#);
         let usage = if stream { r#","stream_options":{"include_usage":true}"# } else { "" };
@@ -82,18 +82,22 @@ impl Format {
             }
             Self::Transcriptions => {
                 let fields = [("model", model), ("stream", &stream.to_string())];
-                return crate::ask::form("/v1/audio/transcriptions", &fields, ("file", prompt.as_bytes()));
+                return crate::request::form(
+                    "/v1/audio/transcriptions",
+                    &fields,
+                    ("file", prompt.as_bytes()),
+                );
             }
             Self::Gemini => {
                 let verb = if stream { "streamGenerateContent?alt=sse" } else { "generateContent" };
                 let config = format!(r#""generationConfig":{{"maxOutputTokens":{MAX_TOKENS}}}"#);
                 let body =
                     format!(r#"{{{config},"contents":[{{"role":"user","parts":[{{"text":"{prompt}"}}]}}]}}"#);
-                return Ask::post(&format!("/v1beta/models/{model}:{verb}"), body);
+                return TestRequest::post(&format!("/v1beta/models/{model}:{verb}"), body);
             }
         };
         let stream = if stream { r#""stream":true,"# } else { "" };
-        Ask::post(path, format!(r#"{{"model":"{model}",{stream}{fields}}}"#))
+        TestRequest::post(path, format!(r#"{{"model":"{model}",{stream}{fields}}}"#))
     }
 
     /// A response that is not streamed.
@@ -115,7 +119,7 @@ impl Format {
 
     /// A stream: its opening events, one event per chunk, and its closing events.
     #[rustfmt::skip]
-    pub fn stream(self, pieces: &[&str]) -> Vec<String> {
+    pub fn stream(self, chunks: &[&str]) -> Vec<String> {
         let completed = format!(r#"{{"type":"response.completed","response":{}}}"#, Self::Responses.response("$"));
         let (opening, delta, closing): (&[&str], &str, &[&str]) = match self {
             Self::Chat => (
@@ -147,16 +151,16 @@ impl Format {
             Self::Transcriptions => (&[], r#"{"type":"transcript.text.delta","delta":"$"}"#, &[r#"{"type":"transcript.text.done","text":"$",USAGE}"#]),
             Self::Embeddings | Self::CohereEmbeddings => panic!("embeddings are not streamed"),
         };
-        let all = pieces.concat();
-        let joined = |templates: &[&str]| templates.iter().map(|one| event(&self.fill(&all, one))).collect::<String>();
-        let deltas = pieces.iter().map(|piece| event(&self.fill(piece, delta)));
+        let all = chunks.concat();
+        let joined = |templates: &[&str]| templates.iter().map(|template| event(&self.fill(&all, template))).collect::<String>();
+        let deltas = chunks.iter().map(|chunk| event(&self.fill(chunk, delta)));
         [joined(opening)].into_iter().chain(deltas).chain([joined(closing)]).collect()
     }
 
     /// Extracts the payload from a response. A stream must end with its normal final event.
     #[rustfmt::skip]
-    pub fn payload(self, response: &Answer) -> String {
-        let (whole, delta, end) = match self {
+    pub fn payload(self, response: &TestResponse) -> String {
+        let (complete, delta, end) = match self {
             Self::Chat => ("/choices/0/message/content", "/choices/0/delta/content", "[DONE]"),
             Self::Completions => ("/choices/0/text", "/choices/0/text", "[DONE]"),
             Self::Responses => ("/output/0/content/0/text", "/delta", "response.completed"),
@@ -171,7 +175,7 @@ impl Format {
         };
         let text = |json: Value, pointer| json.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
         if response.header("content-type") != Some("text/event-stream") {
-            return text(response.json(), whole);
+            return text(response.json(), complete);
         }
         let events = response.events();
         assert!(events.iter().rev().take(2).any(|event| event.data.contains(end)), "the stream ends with {:.300}", events.last().unwrap().data);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{Ask, Client, Process, until};
+use super::{Client, Process, TestRequest, until};
 
 /// A running gateway.
 pub struct Gateway {
@@ -64,24 +64,24 @@ impl Gateway {
         self.folder.path().join("manifest.yaml")
     }
 
-    pub async fn send(&self, ask: &Ask) -> super::Answer {
+    pub async fn send(&self, ask: &TestRequest) -> super::TestResponse {
         self.client.send(ask).await
     }
 
     /// Gets JSON from an admin API path.
-    pub async fn shown(&self, path: &str) -> Value {
-        self.admin.send(&Ask::get(path)).await.expect(200).json()
+    pub async fn admin_json(&self, path: &str) -> Value {
+        self.admin.send(&TestRequest::get(path)).await.expect(200).json()
     }
 
     pub async fn metrics(&self) -> String {
-        let answer = self.admin.send(&Ask::get("/metrics")).await;
-        answer.expect(200).text().to_owned()
+        let response = self.admin.send(&TestRequest::get("/metrics")).await;
+        response.expect(200).text().to_owned()
     }
 
     /// Waits until the model's ledger row has at least `requests` requests, and returns the row.
-    pub async fn booked(&self, model: &str, requests: u64) -> Value {
+    pub async fn ledger_row(&self, model: &str, requests: u64) -> Value {
         until(&format!("{requests} of {model} in the ledger"), async || {
-            let rows = self.shown("/v1/ledger").await["rows"].take();
+            let rows = self.admin_json("/v1/ledger").await["rows"].take();
             let mut rows = rows.as_array().unwrap().iter();
             let row = rows.find(|row| row["model"] == model)?;
             (row["requests"].as_u64()? >= requests).then(|| row.clone())
@@ -90,21 +90,21 @@ impl Gateway {
     }
 
     /// Waits for the access log line with this response's request id.
-    pub async fn logged(&self, answer: &super::Answer) -> Value {
-        let id = answer.header("x-tollgate-request-id").unwrap().to_owned();
+    pub async fn logged(&self, response: &super::TestResponse) -> Value {
+        let id = response.header("x-tollgate-request-id").unwrap().to_owned();
         self.logged_where(|line| line["request_id"] == id.as_str()).await
     }
 
     /// Waits for the first access log line that matches.
-    pub async fn logged_where(&self, is_it: impl Fn(&Value) -> bool) -> Value {
-        until("a line in the access log", async || self.log().into_iter().find(&is_it)).await
+    pub async fn logged_where(&self, matches: impl Fn(&Value) -> bool) -> Value {
+        until("a line in the access log", async || self.log().into_iter().find(&matches)).await
     }
 
     /// All complete lines of the access log.
     pub fn log(&self) -> Vec<Value> {
         let text = fs::read_to_string(self.folder.path().join("access.log")).unwrap();
-        let whole = text.rfind('\n').map_or("", |end| &text[..end]);
-        let lines = whole
+        let complete = text.rfind('\n').map_or("", |end| &text[..end]);
+        let lines = complete
             .lines()
             .map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}")));
         lines.collect()

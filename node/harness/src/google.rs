@@ -28,7 +28,7 @@ pub struct TokenEndpoint {
 }
 
 struct Shared {
-    given: AtomicU64,
+    issued: AtomicU64,
     /// The number of requests that are waiting for a response.
     waiting: AtomicU64,
     expires_in: AtomicU64,
@@ -52,7 +52,7 @@ impl TokenEndpoint {
         let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).unwrap();
         let key = RsaKeyPair::from_pkcs8(der.secret_pkcs8_der()).unwrap();
         let shared = Arc::new(Shared {
-            given: AtomicU64::new(0),
+            issued: AtomicU64::new(0),
             waiting: AtomicU64::new(0),
             expires_in: AtomicU64::new(expires_in),
             denies: AtomicBool::new(false),
@@ -61,18 +61,18 @@ impl TokenEndpoint {
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let of_all = Arc::clone(&shared);
+        let state = Arc::clone(&shared);
         let serving = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(answer(stream, Arc::clone(&of_all), address));
+                tokio::spawn(serve_connection(stream, Arc::clone(&state), address));
             }
         });
         Self { address, shared, serving }
     }
 
     /// The number of tokens issued.
-    pub fn given(&self) -> u64 {
-        self.shared.given.load(Ordering::SeqCst)
+    pub fn issued(&self) -> u64 {
+        self.shared.issued.load(Ordering::SeqCst)
     }
 
     /// The number of requests that are waiting for a response.
@@ -133,30 +133,30 @@ pub fn backends(address: &str) -> String {
         + &manifest::backend("claude", "{name: GCPAnthropic}", address)
 }
 
-async fn answer(mut stream: TcpStream, shared: Arc<Shared>, address: SocketAddr) {
+async fn serve_connection(mut stream: TcpStream, shared: Arc<Shared>, address: SocketAddr) {
     let Some(body) = read_body(&mut stream).await else { return };
     shared.waiting.fetch_add(1, Ordering::SeqCst);
     while shared.holds.load(Ordering::SeqCst) {
         tokio::time::sleep(super::POLL).await;
     }
     shared.waiting.fetch_sub(1, Ordering::SeqCst);
-    let (status, answer) = if shared.denies.load(Ordering::SeqCst) {
+    let (status, response) = if shared.denies.load(Ordering::SeqCst) {
         ("400 Bad Request", json!({"error": "invalid_grant", "error_description": "Invalid JWT Signature."}))
     } else {
         check(&body, &shared.public_key, address);
-        let number = shared.given.fetch_add(1, Ordering::SeqCst) + 1;
+        let number = shared.issued.fetch_add(1, Ordering::SeqCst) + 1;
         let expires_in = shared.expires_in.load(Ordering::SeqCst);
         let granted = json!({
             "access_token": format!("token-{number}"), "expires_in": expires_in, "token_type": "Bearer",
         });
         ("200 OK", granted)
     };
-    let body = answer.to_string();
+    let body = response.to_string();
     let length = body.len();
     let head = format!(
         "HTTP/1.1 {status}\r\ncontent-type: application/json\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n"
     );
-    let _it_may_be_gone = stream.write_all((head + &body).as_bytes()).await;
+    let _peer_may_disconnect = stream.write_all((head + &body).as_bytes()).await;
 }
 
 async fn read_body(stream: &mut TcpStream) -> Option<String> {
@@ -190,6 +190,6 @@ fn check(body: &str, public_key: &[u8], address: SocketAddr) {
     assert_eq!(claims["iss"], "gateway@a-project.iam.gserviceaccount.com");
     assert_eq!(claims["aud"], format!("http://{address}/token"));
     let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    let [issued, ends] = ["iat", "exp"].map(|claim| claims[claim].as_u64().unwrap());
-    assert!(issued <= now_s && now_s < ends && ends - issued <= 3_600, "{claims}");
+    let [issued, expires] = ["iat", "exp"].map(|claim| claims[claim].as_u64().unwrap());
+    assert!(issued <= now_s && now_s < expires && expires - issued <= 3_600, "{claims}");
 }

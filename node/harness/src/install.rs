@@ -22,7 +22,7 @@ const INSTALL_TIMEOUT: Duration = Duration::from_mins(15);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Returns the cache directory for a set of requirements.
-pub fn place(kind: &str, name: &str, requirements: &str) -> Result<PathBuf, String> {
+pub fn cache_path(kind: &str, name: &str, requirements: &str) -> Result<PathBuf, String> {
     let mut hasher = DefaultHasher::new();
     requirements.hash(&mut hasher);
     let folder = cache()?.join("tollgate").join(kind);
@@ -39,7 +39,10 @@ fn cache() -> Result<PathBuf, String> {
 }
 
 /// Runs `install` in `folder` unless it is already complete. A file lock serializes installers.
-pub fn made(folder: &Path, install: impl Fn(&Path) -> Result<(), String>) -> Result<PathBuf, String> {
+pub fn ensure_installed(
+    folder: &Path,
+    install: impl Fn(&Path) -> Result<(), String>,
+) -> Result<PathBuf, String> {
     let failed = |error: io::Error| format!("{}: {error}", folder.display());
     let lock = File::create(folder.with_extension("lock")).map_err(failed)?;
     lock.lock().map_err(failed)?; // Held until `lock` is dropped or the process exits.
@@ -60,7 +63,7 @@ pub fn made(folder: &Path, install: impl Fn(&Path) -> Result<(), String>) -> Res
 /// Runs an installation command. An error contains its output.
 pub fn run(command: &mut Command) -> Result<(), String> {
     let name = command.get_program().to_string_lossy().into_owned();
-    let output = finish(command, INSTALL_TIMEOUT).map_err(|error| format!("{name}: {error}"))?;
+    let output = run_with_timeout(command, INSTALL_TIMEOUT).map_err(|error| format!("{name}: {error}"))?;
     if output.status.success() {
         return Ok(());
     }
@@ -70,26 +73,26 @@ pub fn run(command: &mut Command) -> Result<(), String> {
 }
 
 /// Runs a command to completion and returns its output. Kills it after `timeout`.
-pub fn finish(command: &mut Command, timeout: Duration) -> io::Result<Output> {
+pub fn run_with_timeout(command: &mut Command, timeout: Duration) -> io::Result<Output> {
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let readers = [
         reader(child.stdout.take().expect("stdout is piped")),
         reader(child.stderr.take().expect("stderr is piped")),
     ];
     let deadline = Instant::now() + timeout;
-    let mut late = false;
+    let mut timed_out = false;
     let status = loop {
         if let Some(status) = child.try_wait()? {
             break status;
         }
-        if Instant::now() >= deadline && !late {
-            late = true;
+        if Instant::now() >= deadline && !timed_out {
+            timed_out = true;
             child.kill()?;
         }
         thread::sleep(POLL);
     };
     let [stdout, mut stderr] = readers.map(|reader| reader.join().expect("reading does not panic"));
-    if late {
+    if timed_out {
         stderr.extend_from_slice(format!("\nkilled: timed out after {timeout:?}\n").as_bytes());
     }
     Ok(Output { status, stdout, stderr })
@@ -98,7 +101,7 @@ pub fn finish(command: &mut Command, timeout: Duration) -> io::Result<Output> {
 fn reader(mut stream: impl io::Read + Send + 'static) -> thread::JoinHandle<Vec<u8>> {
     thread::spawn(move || {
         let mut bytes = Vec::new();
-        let _what_came_is_kept = stream.read_to_end(&mut bytes);
+        let _partial_output_is_kept = stream.read_to_end(&mut bytes);
         bytes
     })
 }

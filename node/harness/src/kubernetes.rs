@@ -16,14 +16,14 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::programs::{from_conda_forge, on_path};
-use super::{Ask, Client, Process, ports, until};
+use super::{Client, Process, TestRequest, ports, until};
 
 /// envtest's variable for a directory with kube-apiserver, etcd and kubectl.
-const FOLDER: &str = "KUBEBUILDER_ASSETS";
+const ASSETS_VARIABLE: &str = "KUBEBUILDER_ASSETS";
 /// Installed if a program is neither named by a variable nor on `PATH`.
 const PACKAGES: [&str; 3] = ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd=3.4.16"];
 /// envtest's variables for individual programs.
-const ONE_BY_ONE: [(&str, &str); 3] = [
+const PROGRAM_VARIABLES: [(&str, &str); 3] = [
     ("kube-apiserver", "TEST_ASSET_KUBE_APISERVER"),
     ("etcd", "TEST_ASSET_ETCD"),
     ("kubectl", "TEST_ASSET_KUBECTL"),
@@ -31,12 +31,12 @@ const ONE_BY_ONE: [(&str, &str); 3] = [
 /// The requirements to print when a test is skipped.
 pub const NEEDS: &str = "kube-apiserver, etcd and kubectl on PATH or in KUBEBUILDER_ASSETS, or micromamba";
 /// Third-party CRDs, which `tollgate crds` does not print.
-const OTHERS: &str = include_str!("kubernetes_kinds.yaml");
+const THIRD_PARTY_CRDS: &str = include_str!("kubernetes_kinds.yaml");
 const TOKEN: &str = "a-token-of-the-tests";
 /// The token of a user with restricted permissions.
-const LITTLE_TOKEN: &str = "another-token-of-the-tests";
+const RESTRICTED_TOKEN: &str = "another-token-of-the-tests";
 /// That user's role, which has no access to Secrets, Services or Pods.
-const LITTLE: &str = "\
+const RESTRICTED_ROLE: &str = "\
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: little}
@@ -73,7 +73,7 @@ pub struct Kubernetes {
 impl Programs {
     /// Finds or installs the programs. An error names the missing one and is a reason to skip the test.
     fn find() -> Result<Self, String> {
-        let folder = std::env::var_os(FOLDER).filter(|folder| !folder.is_empty()).map(PathBuf::from);
+        let folder = std::env::var_os(ASSETS_VARIABLE).filter(|folder| !folder.is_empty()).map(PathBuf::from);
         let find = |(program, variable): (&str, &str)| {
             let named = std::env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from);
             let path = named.or_else(|| Some(folder.as_ref()?.join(program)));
@@ -83,7 +83,7 @@ impl Programs {
             })?;
             path.is_file().then_some(path.clone()).ok_or_else(|| format!("{} does not exist", path.display()))
         };
-        let [server, etcd, kubectl] = ONE_BY_ONE.map(find);
+        let [server, etcd, kubectl] = PROGRAM_VARIABLES.map(find);
         Ok(Self { server: server?, etcd: etcd?, kubectl: kubectl? })
     }
 }
@@ -106,7 +106,7 @@ impl Kubernetes {
             .stderr(log(folder.path(), "etcd.log"))
             .spawn()
             .unwrap();
-        let tokens = format!("{TOKEN},admin,1,\"system:masters\"\n{LITTLE_TOKEN},little,2\n");
+        let tokens = format!("{TOKEN},admin,1,\"system:masters\"\n{RESTRICTED_TOKEN},little,2\n");
         fs::write(folder.path().join("tokens"), tokens).unwrap();
         let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         fs::write(folder.path().join("server.crt"), identity.cert.pem()).unwrap();
@@ -125,15 +125,15 @@ impl Kubernetes {
 
     /// The path of a kubeconfig for a user who cannot read Secrets.
     pub fn kubeconfig_without_secrets(&self) -> String {
-        self.apply(LITTLE);
+        self.apply(RESTRICTED_ROLE);
         let all = fs::read_to_string(self.path("kubeconfig")).unwrap();
-        fs::write(self.path("little"), all.replace(TOKEN, LITTLE_TOKEN)).unwrap();
+        fs::write(self.path("little"), all.replace(TOKEN, RESTRICTED_TOKEN)).unwrap();
         self.path("little").to_str().unwrap().to_owned()
     }
 
     /// Kills the API server and leaves etcd running.
     pub fn pause(&mut self) {
-        end(&mut self.server.take().unwrap());
+        kill(&mut self.server.take().unwrap());
     }
 
     /// Starts the API server and waits until it is ready.
@@ -184,21 +184,21 @@ impl Kubernetes {
         let (code, ours) = Process::run(&["crds"], &[]).await;
         assert_eq!(code, 0, "{ours}");
         // Third-party CRDs come first, because Tollgate's resources refer to them.
-        self.kubectl(&["apply", "--server-side", "-f", "-"], OTHERS);
-        let said = self.kubectl(&["apply", "--server-side", "-f", "-"], &ours);
-        assert!(!said.contains("Warning"), "{said}");
+        self.kubectl(&["apply", "--server-side", "-f", "-"], THIRD_PARTY_CRDS);
+        let text = self.kubectl(&["apply", "--server-side", "-f", "-"], &ours);
+        assert!(!text.contains("Warning"), "{text}");
         let established = ["wait", "--for", "condition=established", "--timeout", "30s", "crd", "--all"];
         self.kubectl(&established, "");
     }
 
     /// Runs kubectl and returns its output. Panics if it fails.
     pub fn kubectl(&self, arguments: &[&str], input: &str) -> String {
-        self.try_kubectl(arguments, input).unwrap_or_else(|said| panic!("kubectl {arguments:?}: {said}"))
+        self.try_kubectl(arguments, input).unwrap_or_else(|text| panic!("kubectl {arguments:?}: {text}"))
     }
 
     /// A client for concurrent requests, which kubectl cannot make.
     pub async fn client(&self) -> kube::Client {
-        let _another_test_may_have_done_so = rustls::crypto::ring::default_provider().install_default();
+        let _may_be_installed_already = rustls::crypto::ring::default_provider().install_default();
         let read = Kubeconfig::read_from(self.path("kubeconfig")).unwrap();
         let config = kube::Config::from_custom_kubeconfig(read, &KubeConfigOptions::default()).await.unwrap();
         kube::Client::try_from(config).unwrap()
@@ -215,11 +215,11 @@ impl Kubernetes {
     }
 
     /// Waits until the object's latest generation has a condition with this type and status, and returns the condition.
-    pub async fn condition(&self, (kind, name): (&str, &str), says: (&str, &str)) -> Value {
-        until(&format!("{kind} {name} to be {says:?}"), async || {
+    pub async fn condition(&self, (kind, name): (&str, &str), expected: (&str, &str)) -> Value {
+        until(&format!("{kind} {name} to be {expected:?}"), async || {
             let object = self.object(kind, name);
             let mut conditions = object["status"]["conditions"].as_array()?.iter();
-            let found = conditions.find(|one| one["type"] == says.0 && one["status"] == says.1)?;
+            let found = conditions.find(|item| item["type"] == expected.0 && item["status"] == expected.1)?;
             let is_new = found["observedGeneration"] == object["metadata"]["generation"];
             is_new.then(|| found.clone())
         })
@@ -227,24 +227,24 @@ impl Kubernetes {
     }
 
     /// Deletes an object directly in etcd, bypassing the API server, and compacts etcd's history.
-    pub async fn forget(&self, path: &str) {
+    pub async fn delete_and_compact(&self, path: &str) {
         let all = json!({"key": BASE64.encode("/"), "range_end": BASE64.encode("0"), "keys_only": true});
-        let all = self.ask_etcd("range", &all).await;
-        let is_it = |key: &&str| BASE64.decode(key).unwrap().ends_with(path.as_bytes());
-        let mut keys = all["kvs"].as_array().unwrap().iter().map(|one| one["key"].as_str().unwrap());
-        let key = keys.find(is_it).unwrap_or_else(|| panic!("no {path} in {all}"));
-        let deleted = self.ask_etcd("deleterange", &json!({"key": key})).await;
-        self.ask_etcd("compaction", &json!({"revision": deleted["header"]["revision"]})).await;
+        let all = self.etcd_request("range", &all).await;
+        let has_path = |key: &&str| BASE64.decode(key).unwrap().ends_with(path.as_bytes());
+        let mut keys = all["kvs"].as_array().unwrap().iter().map(|item| item["key"].as_str().unwrap());
+        let key = keys.find(has_path).unwrap_or_else(|| panic!("no {path} in {all}"));
+        let deleted = self.etcd_request("deleterange", &json!({"key": key})).await;
+        self.etcd_request("compaction", &json!({"revision": deleted["header"]["revision"]})).await;
     }
 
     /// Writes an object straight to etcd, so that the API server serves it without validating it.
     pub async fn store(&self, path: &str, object: &Value) {
         let [key, value] = [format!("/registry{path}"), object.to_string()].map(|text| BASE64.encode(text));
-        self.ask_etcd("put", &json!({"key": key, "value": value})).await;
+        self.etcd_request("put", &json!({"key": key, "value": value})).await;
     }
 
-    async fn ask_etcd(&self, what: &str, question: &Value) -> Value {
-        let ask = Ask::post(&format!("/v3/kv/{what}"), question.to_string());
+    async fn etcd_request(&self, operation: &str, body: &Value) -> Value {
+        let ask = TestRequest::post(&format!("/v3/kv/{operation}"), body.to_string());
         self.etcd.send(&ask).await.expect(200).json()
     }
 
@@ -261,9 +261,9 @@ impl Kubernetes {
             .unwrap();
         kubectl.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let output = kubectl.wait_with_output().unwrap();
-        let mut said = String::from_utf8_lossy(&output.stdout).into_owned();
-        write!(said, "{}", String::from_utf8_lossy(&output.stderr)).unwrap();
-        if output.status.success() { Ok(said) } else { Err(said) }
+        let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
+        write!(text, "{}", String::from_utf8_lossy(&output.stderr)).unwrap();
+        if output.status.success() { Ok(text) } else { Err(text) }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -273,8 +273,8 @@ impl Kubernetes {
 
 impl Drop for Kubernetes {
     fn drop(&mut self) {
-        self.server.iter_mut().for_each(end);
-        end(&mut self.database);
+        self.server.iter_mut().for_each(kill);
+        kill(&mut self.database);
     }
 }
 
@@ -289,7 +289,7 @@ pub async fn create(client: &kube::Client, path: &str, object: &Value) -> Result
     }
 }
 
-fn end(child: &mut Child) {
+fn kill(child: &mut Child) {
     let _already_ended = child.kill();
     let _reaped = child.wait();
 }

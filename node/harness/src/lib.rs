@@ -17,14 +17,12 @@
     reason = "public to this workspace's tests only"
 )]
 
-pub mod ask;
 pub mod canned;
 pub mod child;
 pub mod client;
 pub mod clouds;
 pub mod cluster;
 pub mod conformance;
-pub mod desk;
 pub mod formats;
 pub mod gateway;
 pub mod google;
@@ -34,30 +32,32 @@ pub mod manifest;
 pub mod manifest_builder;
 pub mod mock;
 pub mod npm;
-pub mod picky;
 pub mod ports;
 pub mod process;
 pub mod programs;
 pub mod proxy;
 pub mod python;
+pub mod request;
 pub mod schemas;
 pub mod simulator;
 pub mod skip;
+pub mod strict_upstream;
+pub mod stub;
 pub mod tls;
 pub mod tokens;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-pub use ask::Ask;
-pub use client::{Answer, Client};
+pub use client::{Client, TestResponse};
 pub use gateway::Gateway;
 pub use process::Process;
+pub use request::TestRequest;
 pub use simulator::Simulator;
 
 /// The limit for every wait. It is generous because tests share a busy machine. It is below the gateway's shortest
 /// default timeout (60 s), so a test of a shorter timeout fails if the default applies instead.
-pub const PATIENCE: Duration = Duration::from_secs(55);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(55);
 const POLL: Duration = Duration::from_millis(10);
 
 /// The `tollgate` binary that Cargo built for the running test.
@@ -68,13 +68,13 @@ pub fn binary() -> PathBuf {
 }
 
 /// Polls until `poll` returns a value. Panics after `WAIT_TIMEOUT`.
-pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+pub async fn until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = poll().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "timed out after {PATIENCE:?} waiting for: {what}");
+        assert!(Instant::now() < deadline, "timed out after {WAIT_TIMEOUT:?} waiting for: {what}");
         tokio::time::sleep(POLL).await;
     }
 }

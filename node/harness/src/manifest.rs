@@ -36,23 +36,23 @@ spec:
 
 /// The kind of API key, which selects the type and field of a BackendSecurityPolicy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyOf {
+pub enum KeyKind {
     OpenAi,
     Azure,
     Anthropic,
 }
 
 /// A backend's API key: a Secret and a BackendSecurityPolicy.
-pub fn key(backend: &str, of: KeyOf, key: &str) -> String {
-    key_with(backend, of, key, "")
+pub fn key(backend: &str, key_kind: KeyKind, key: &str) -> String {
+    key_with(backend, key_kind, key, "")
 }
 
 /// Like `key`, with additional fields of the policy's spec, one per line.
-pub fn key_with(backend: &str, of: KeyOf, key: &str, fields: &str) -> String {
-    let (kind, field) = match of {
-        KeyOf::OpenAi => ("APIKey", "apiKey"),
-        KeyOf::Azure => ("AzureAPIKey", "azureAPIKey"),
-        KeyOf::Anthropic => ("AnthropicAPIKey", "anthropicAPIKey"),
+pub fn key_with(backend: &str, key_kind: KeyKind, key: &str, fields: &str) -> String {
+    let (kind, field) = match key_kind {
+        KeyKind::OpenAi => ("APIKey", "apiKey"),
+        KeyKind::Azure => ("AzureAPIKey", "azureAPIKey"),
+        KeyKind::Anthropic => ("AnthropicAPIKey", "anthropicAPIKey"),
     };
     format!(
         "---
@@ -74,12 +74,12 @@ spec:
 
 /// An OpenAI backend with an API key.
 pub fn openai(name: &str, address: &str) -> String {
-    backend(name, "{name: OpenAI}", address) + &key(name, KeyOf::OpenAi, "key-of-the-backend")
+    backend(name, "{name: OpenAI}", address) + &key(name, KeyKind::OpenAi, "key-of-the-backend")
 }
 
 /// An Anthropic backend with an API key.
 pub fn anthropic(name: &str, address: &str) -> String {
-    backend(name, "{name: Anthropic}", address) + &key(name, KeyOf::Anthropic, "key-of-the-backend")
+    backend(name, "{name: Anthropic}", address) + &key(name, KeyKind::Anthropic, "key-of-the-backend")
 }
 
 /// A route. `rules` is a concatenation of [`rule`]s, and `fields` holds additional spec fields, one per line.

@@ -38,18 +38,18 @@ impl Manifest {
     pub fn backend(mut self, backend: &Backend<'_>) -> Self {
         let Backend { name, schema, url, key } = backend;
         let (host, port) = url.trim_start_matches("http://").rsplit_once(':').expect("a URL with a port");
-        let held = format!("{{secretRef: {{name: {name}}}}}");
+        let secret_ref = format!("{{secretRef: {{name: {name}}}}}");
         let (secret, policy) = match key {
-            Key::Bearer(key) => (format!("apiKey: {key}"), format!("type: APIKey, apiKey: {held}")),
+            Key::Bearer(key) => (format!("apiKey: {key}"), format!("type: APIKey, apiKey: {secret_ref}")),
             Key::Anthropic(key) => {
-                (format!("apiKey: {key}"), format!("type: AnthropicAPIKey, anthropicAPIKey: {held}"))
+                (format!("apiKey: {key}"), format!("type: AnthropicAPIKey, anthropicAPIKey: {secret_ref}"))
             }
             Key::Amazon(key) => (
                 format!(
                     "credentials: \"[default]\\naws_access_key_id=AKIATEST\\naws_secret_access_key={key}\\n\""
                 ),
                 format!(
-                    "type: AWSCredentials, awsCredentials: {{region: us-east-1, credentialsFile: {held}}}"
+                    "type: AWSCredentials, awsCredentials: {{region: us-east-1, credentialsFile: {secret_ref}}}"
                 ),
             ),
         };
@@ -107,7 +107,7 @@ spec: {{targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, n
 
     /// Returns the manifest as YAML.
     pub fn text(&self) -> String {
-        let routes = self.rules.chunks(MOST_RULES).enumerate();
+        let routes = self.rules.chunks(MAX_RULES).enumerate();
         let routes = routes.map(|(at, rules)| format!("---\n{}{}", route(at), rules.concat()));
         self.resources.clone() + &routes.collect::<Vec<_>>().concat()
     }
@@ -128,7 +128,7 @@ spec:
 ";
 
 /// The maximum number of rules in one route.
-const MOST_RULES: usize = 15;
+const MAX_RULES: usize = 15;
 
 fn route(number: usize) -> String {
     format!(

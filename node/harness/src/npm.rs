@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, iter};
 
-use super::install::{made, place, run};
+use super::install::{cache_path, ensure_installed, run};
 
 /// The requirements to print when a test that uses npm is skipped.
 pub const NPM: &str = "Node.js (20 or newer) with npm, and its registry or one like it";
@@ -19,7 +19,7 @@ pub struct Packages(PathBuf);
 impl Packages {
     /// Installs packages given as `name@version`. An error is a reason to skip the test.
     pub fn prepare(name: &str, packages: &[&str]) -> Result<Self, String> {
-        let folder = made(&place("test-packages", name, &packages.join(" "))?, |folder| {
+        let folder = ensure_installed(&cache_path("test-packages", name, &packages.join(" "))?, |folder| {
             let mut install = Command::new("npm");
             install.args(["install", "--no-audit", "--no-fund", "--prefix"]).arg(folder).args(packages);
             run(&mut install)

@@ -28,7 +28,7 @@ impl Process {
         let mut command = Command::new(binary);
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
-            let read = [
+            let prefixes = [
                 "OPENAI_",
                 "AZURE_",
                 "ANTHROPIC_",
@@ -49,7 +49,7 @@ impl Process {
                 "NO_PROXY",
                 "no_proxy",
             ];
-            if read.iter().any(|prefix| text.starts_with(prefix)) {
+            if prefixes.iter().any(|prefix| text.starts_with(prefix)) {
                 command.env_remove(&name);
             }
         }
@@ -65,15 +65,15 @@ impl Process {
             .spawn()
             .unwrap();
         let lines = Arc::default();
-        keep_lines(child.stdout.take().unwrap(), &lines);
-        keep_lines(child.stderr.take().unwrap(), &lines);
+        capture_lines(child.stdout.take().unwrap(), &lines);
+        capture_lines(child.stderr.take().unwrap(), &lines);
         Self { child, lines, _data: data }
     }
 
     /// Runs a command to completion, and returns its exit code and output.
     pub async fn run(arguments: &[&str], variables: &[(&str, &str)]) -> (i32, String) {
         let mut process = Self::start(arguments, variables);
-        let status = process.ended().await;
+        let status = process.exited().await;
         (status.code().expect("the process was not killed by a signal"), process.output())
     }
 
@@ -109,21 +109,21 @@ impl Process {
     }
 
     /// Sets the process's limit on open files.
-    pub fn limit_files(&self, most: u32) {
-        let (id, limit) = (self.child.id().to_string(), format!("--nofile={most}:"));
+    pub fn limit_files(&self, max: u32) {
+        let (id, limit) = (self.child.id().to_string(), format!("--nofile={max}:"));
         let set = Command::new("prlimit").args(["--pid", &id, &limit]).status();
         assert!(set.unwrap().success());
     }
 
     /// Sets the process's file size limit. Writes beyond it fail, as on a full disk.
-    pub fn limit_file_size(&self, most: &str) {
-        let (id, limit) = (self.child.id().to_string(), format!("--fsize={most}:"));
+    pub fn limit_file_size(&self, max: &str) {
+        let (id, limit) = (self.child.id().to_string(), format!("--fsize={max}:"));
         let set = Command::new("prlimit").args(["--pid", &id, &limit]).status();
         assert!(set.unwrap().success());
     }
 
     /// Waits until the process has exited and all of its output has been read.
-    pub async fn ended(&mut self) -> ExitStatus {
+    pub async fn exited(&mut self) -> ExitStatus {
         let status = until("the end of the process", async || self.child.try_wait().unwrap()).await;
         self.drained().await;
         status
@@ -147,7 +147,7 @@ impl Drop for Process {
     }
 }
 
-fn keep_lines(stream: impl Read + Send + 'static, lines: &Arc<Mutex<Vec<String>>>) {
+fn capture_lines(stream: impl Read + Send + 'static, lines: &Arc<Mutex<Vec<String>>>) {
     let lines = Arc::clone(lines);
     thread::spawn(move || {
         for line in BufReader::new(stream).lines().map_while(Result::ok) {

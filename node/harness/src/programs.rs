@@ -4,7 +4,7 @@ use std::env;
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::install::{made, place, run};
+use super::install::{cache_path, ensure_installed, run};
 
 /// Finds `program` on `PATH`. An error is a reason to skip.
 pub fn on_path(program: &str) -> Result<PathBuf, String> {
@@ -15,7 +15,7 @@ pub fn on_path(program: &str) -> Result<PathBuf, String> {
 
 /// Installs `packages` once, and returns the folder with their programs. An error is a reason to skip.
 pub fn from_conda_forge(name: &str, packages: &[&str]) -> Result<PathBuf, String> {
-    let folder = made(&place("test-programs", name, &packages.join(" "))?, |folder| {
+    let folder = ensure_installed(&cache_path("test-programs", name, &packages.join(" "))?, |folder| {
         let mut create = Command::new(on_path("micromamba")?);
         create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);
         // A package cache of its own: installations run in parallel.

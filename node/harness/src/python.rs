@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
 
-use super::install::{finish, made, place, run};
+use super::install::{cache_path, ensure_installed, run, run_with_timeout};
 
 /// The package installer for all other environments.
 const UV: &str = "uv==0.13.9";
@@ -36,11 +36,11 @@ impl Venv {
         let file = scripts().join("requirements").join(format!("{name}.txt"));
         let requirements =
             fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
-        let uv = made(&place(VENVS, "uv", UV)?, |folder| {
+        let uv = ensure_installed(&cache_path(VENVS, "uv", UV)?, |folder| {
             run(Command::new("python3").args(["-m", "venv"]).arg(folder))?;
             run(Command::new(python(folder)).args(["-m", "pip", "install", UV]))
         })?;
-        let venv = made(&place(VENVS, name, &requirements)?, |folder| {
+        let venv = ensure_installed(&cache_path(VENVS, name, &requirements)?, |folder| {
             run(Command::new("python3").args(["-m", "venv", "--without-pip"]).arg(folder))?;
             let mut install = Command::new(uv.join("bin/uv"));
             install.args(["pip", "install", "--python"]).arg(python(folder)).arg("-r").arg(&file);
@@ -71,8 +71,8 @@ impl Venv {
     pub fn run(&self, script: &Script<'_>) -> Result<String, String> {
         let mut command = self.command(script.name);
         command.envs(script.environment.iter().copied());
-        let output =
-            finish(&mut command, script.timeout).map_err(|error| format!("{}: {error}", script.name))?;
+        let output = run_with_timeout(&mut command, script.timeout)
+            .map_err(|error| format!("{}: {error}", script.name))?;
         let text =
             format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         if output.status.success() {

@@ -1,14 +1,14 @@
 //! A gateway with one backend per schema, all served by one simulator.
 
 use super::google::TokenEndpoint;
-use super::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
+use super::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
 use super::{Gateway, Simulator};
 
 /// The AWS access key that signs Bedrock requests, as `ID:SECRET`.
-const AMAZONS_KEY: &str = "AKIATEST:a+secret/that=signs";
+const AWS_KEY: &str = "AKIATEST:a+secret/that=signs";
 
 /// The processes of a test.
-pub struct Bed {
+pub struct TestBed {
     pub simulator: Simulator,
     pub gateway: Gateway,
     _tokens: TokenEndpoint,
@@ -17,8 +17,8 @@ pub struct Bed {
 /// Starts a test bed. `models` maps each model to a space-separated list of backends, in priority order. The backends
 /// are `openai`, `azure`, `anthropic`, `vertex`, `gemini` (with an API key), `claude-gcp`, `bedrock`, `claude-aws`,
 /// `openai-aws`, `cohere` and `typesafe`. `more` holds additional resources.
-pub async fn bed(models: &[(&str, &str)], more: &str) -> Bed {
-    let simulator = Simulator::start(&["--aws-key", AMAZONS_KEY]).await;
+pub async fn bed(models: &[(&str, &str)], more: &str) -> TestBed {
+    let simulator = Simulator::start(&["--aws-key", AWS_KEY]).await;
     let tokens = TokenEndpoint::start(3_600).await;
     let address = simulator.address();
     let keyed = |name, schema, of| backend(name, schema, &address) + &key(name, of, "key-of-the-backend");
@@ -32,25 +32,25 @@ pub async fn bed(models: &[(&str, &str)], more: &str) -> Bed {
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &address)
         + &anthropic("anthropic", &address)
-        + &keyed("azure", "{name: AzureOpenAI, version: \"2025-01-01\"}", KeyOf::Azure)
-        + &keyed("gemini", "{name: GCPVertexAI, prefix: v1beta}", KeyOf::OpenAi)
-        + &keyed("cohere", "{name: Cohere}", KeyOf::OpenAi)
-        + &keyed("typesafe", "{name: TypeSafe}", KeyOf::OpenAi)
+        + &keyed("azure", "{name: AzureOpenAI, version: \"2025-01-01\"}", KeyKind::Azure)
+        + &keyed("gemini", "{name: GCPVertexAI, prefix: v1beta}", KeyKind::OpenAi)
+        + &keyed("cohere", "{name: Cohere}", KeyKind::OpenAi)
+        + &keyed("typesafe", "{name: TypeSafe}", KeyKind::OpenAi)
         + &backend("vertex", "{name: GCPVertexAI}", &address)
         + &backend("claude-gcp", "{name: GCPAnthropic}", &address)
         + &backend("bedrock", "{name: AWSBedrock}", &address)
         + &backend("claude-aws", "{name: AWSAnthropic}", &address)
         + &backend("openai-aws", "{name: AWSOpenAI}", &address)
         + &tokens.policy(&["vertex", "claude-gcp"], "")
-        + &amazon(&["bedrock", "claude-aws", "openai-aws"])
+        + &aws_policy(&["bedrock", "claude-aws", "openai-aws"])
         + more
         + &route("all", "", &rules);
     let gateway = Gateway::start(&manifest).await;
-    Bed { simulator, gateway, _tokens: tokens }
+    TestBed { simulator, gateway, _tokens: tokens }
 }
 
-fn amazon(backends: &[&str]) -> String {
-    let (id, secret) = AMAZONS_KEY.split_once(':').unwrap();
+fn aws_policy(backends: &[&str]) -> String {
+    let (id, secret) = AWS_KEY.split_once(':').unwrap();
     let target =
         |name| format!("  - {{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: {name}}}\n");
     let targets = backends.iter().map(target).collect::<Vec<_>>().concat();

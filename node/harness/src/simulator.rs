@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Ask, Client, Process};
+use super::{Client, Process, TestRequest};
 
 /// A running simulator.
 pub struct Simulator {
@@ -40,7 +40,7 @@ impl Simulator {
     }
 
     /// The number of requests received for this model.
-    pub async fn asked(&self, model: &str) -> u64 {
+    pub async fn request_count(&self, model: &str) -> u64 {
         self.model(model).await["requests"].as_u64().unwrap_or(0)
     }
 
@@ -51,8 +51,8 @@ impl Simulator {
 
     /// The 100 most recent requests.
     pub async fn requests(&self) -> Vec<Value> {
-        let answer = self.client.send(&Ask::get("/simulate/requests")).await;
-        let Value::Array(requests) = answer.expect(200).json()["requests"].take() else {
+        let response = self.client.send(&TestRequest::get("/simulate/requests")).await;
+        let Value::Array(requests) = response.expect(200).json()["requests"].take() else {
             panic!("expected a list")
         };
         requests
@@ -61,11 +61,11 @@ impl Simulator {
     /// Resets the stats and replaces the failure script.
     pub async fn play(&self, script: &str) {
         let path = format!("/simulate/reset?fail={script}");
-        self.client.send(&Ask::post(&path, "")).await.expect(200);
+        self.client.send(&TestRequest::post(&path, "")).await.expect(200);
     }
 
     async fn stats(&self) -> Value {
-        let answer = self.client.send(&Ask::get("/simulate/stats")).await;
-        answer.expect(200).json()
+        let response = self.client.send(&TestRequest::get("/simulate/stats")).await;
+        response.expect(200).json()
     }
 }

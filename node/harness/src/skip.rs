@@ -18,13 +18,13 @@ pub fn skip(test: &str, reason: &str, needs: &str) {
         !denied,
         "{test}: {reason}\nto run it: {needs}\n{SKIPS} is `deny`, so the test cannot be skipped"
     );
-    say_skipped(test, reason, needs);
+    report_skip(test, reason, needs);
 }
 
 /// Like `skip`, but never panics. For tests whose requirements are rarely available.
-pub fn say_skipped(test: &str, reason: &str, needs: &str) {
+pub fn report_skip(test: &str, reason: &str, needs: &str) {
     let notice = format!("\nSKIPPED: {test}: {reason}\n         to run it: {needs}\n");
-    let _nobody_reads = std::io::stderr().write_all(notice.as_bytes());
+    let _stderr_may_be_closed = std::io::stderr().write_all(notice.as_bytes());
     if let Some(path) = std::env::var_os(SKIP_LOG) {
         let mut log = std::fs::File::options().create(true).append(true).open(path).unwrap();
         log.write_all(notice.trim_start().as_bytes()).unwrap();

@@ -59,12 +59,12 @@ impl Authority {
 }
 
 /// Terminates TLS in front of the simulator. Stops when dropped.
-pub struct Front {
+pub struct TlsTerminator {
     pub port: u16,
     serving: JoinHandle<()>,
 }
 
-impl Front {
+impl TlsTerminator {
     /// Starts a terminator that accepts these ALPN protocols.
     pub async fn start(identity: &Identity, simulator: &Simulator, protocols: &[&str]) -> Self {
         let chain = CertificateDer::from_pem_slice(identity.certificate.as_bytes()).unwrap();
@@ -79,7 +79,7 @@ impl Front {
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let behind = simulator.client.address;
+        let upstream = simulator.client.address;
         let serving = tokio::spawn(async move {
             let mut connections = tokio::task::JoinSet::new();
             loop {
@@ -89,8 +89,8 @@ impl Front {
                     let Ok(mut stream) = acceptor.accept(stream).await else {
                         return; // The client rejected the certificate's name.
                     };
-                    let mut behind = TcpStream::connect(behind).await.unwrap();
-                    let _either_side_left = tokio::io::copy_bidirectional(&mut stream, &mut behind).await;
+                    let mut upstream = TcpStream::connect(upstream).await.unwrap();
+                    let _either_side_closed = tokio::io::copy_bidirectional(&mut stream, &mut upstream).await;
                 });
             }
         });
@@ -98,7 +98,7 @@ impl Front {
     }
 }
 
-impl Drop for Front {
+impl Drop for TlsTerminator {
     fn drop(&mut self) {
         self.serving.abort();
     }

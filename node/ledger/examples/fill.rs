@@ -8,12 +8,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tollgate_cluster::run::{Door, Node, Settings};
+use tollgate_cluster::run::{ClusterListener, Node, Settings};
 use tollgate_cluster::state::archive::Step;
 use tollgate_cluster::state::history::Record;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock::stamp;
-use tollgate_ledger::archiver::{Archiver, Setup, VOLUME_ROWS};
+use tollgate_ledger::archiver::{Archiver, ArchiverSetup, VOLUME_ROWS};
 use tollgate_ledger::cluster::Cluster;
 use tollgate_ledger::folder::Folder;
 use tollgate_ledger::volume::{self, Consumers};
@@ -22,7 +22,7 @@ use tollgate_ratelimit::ledger::outcome::Outcome;
 use tollgate_ratelimit::ledger::rows::Rows;
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
-type Done<T = ()> = Result<T, Box<dyn Error>>;
+type FillResult<T = ()> = Result<T, Box<dyn Error>>;
 
 /// Model names and their prices in nano-dollars per input token.
 const MODELS: [(&str, u64); 4] =
@@ -30,14 +30,14 @@ const MODELS: [(&str, u64); 4] =
 const TEAMS: u64 = 50;
 const BATCH_ROWS: usize = 2_000;
 
-fn main() -> Done {
+fn main() -> FillResult {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [data, days, users] = &arguments[..] else { return Err("expected FOLDER DAYS USERS".into()) };
     let (data, days, users): (_, u32, u32) = (Path::new(data), days.parse()?, users.parse()?);
     if data.exists() {
         return Err("expected a folder that does not exist yet".into());
     }
-    let (runtime, begun, today) = (tokio::runtime::Runtime::new()?, Instant::now(), stamp().day());
+    let (runtime, started, today) = (tokio::runtime::Runtime::new()?, Instant::now(), stamp().day());
     let node = runtime.block_on(Node::start(settings(data)?)).map_err(|error| error.to_string())?;
     let cluster = Cluster { member: Arc::new(Box::new(node)), runtime: runtime.handle().clone() };
     cluster.catch_up()?;
@@ -46,7 +46,7 @@ fn main() -> Done {
         for first in (0..users).step_by(VOLUME_ROWS) {
             let mut rows = Rows::default();
             rows.archive();
-            for (key, row) in (first..users).take(VOLUME_ROWS).map(|at| row(day, at, users)) {
+            for (key, row) in (first..users).take(VOLUME_ROWS).map(|index| row(day, index, users)) {
                 rows.add(&key, &row);
             }
             let (volume, bytes) = volume::write(&rows, number, &Consumers::default())?;
@@ -58,12 +58,13 @@ fn main() -> Done {
             number += 1;
         }
     }
-    println!("{number} volumes written after {:.0?}", begun.elapsed());
+    println!("{number} volumes written after {:.0?}", started.elapsed());
     let consumers = Box::new(|| Some(Consumers::default()));
-    let archiver = Archiver::start(Setup { cluster: cluster.clone(), folder, is_lazy: false, consumers })?;
-    book(&cluster, today - 1, users)?;
+    let archiver =
+        Archiver::start(ArchiverSetup { cluster: cluster.clone(), folder, is_lazy: false, consumers })?;
+    record_day(&cluster, today - 1, users)?;
     archiver.close()?;
-    println!("last day recorded and closed after {:.0?}", begun.elapsed());
+    println!("last day recorded and closed after {:.0?}", started.elapsed());
     runtime.block_on(async {
         cluster.node().raft().trigger().snapshot().await?;
         while cluster.node().metrics().snapshot.is_none() {
@@ -74,16 +75,16 @@ fn main() -> Done {
     })
 }
 
-fn book(cluster: &Cluster, day: u32, users: u32) -> Done {
+fn record_day(cluster: &Cluster, day: u32, users: u32) -> FillResult {
     let write = |command| cluster.write(Proposal::Quota { at: stamp(), commands: vec![command] });
-    let incarnation = cluster.node().home().incarnation();
+    let incarnation = cluster.node().identity().incarnation();
     let opened = write(Command::OpenSession { node: NodeId(cluster.node().id()), incarnation })?;
     let Applied::Quota(outcomes) = opened else { return Err("cannot open a session".into()) };
     let [Outcome::SessionOpened { session, .. }] = outcomes[..] else {
         return Err("cannot open a session".into());
     };
     for (sequence, first) in (1..).zip((0..users).step_by(BATCH_ROWS)) {
-        let rows = (first..users).take(BATCH_ROWS).map(|at| row(day, at, users)).collect();
+        let rows = (first..users).take(BATCH_ROWS).map(|index| row(day, index, users)).collect();
         write(Command::Batches(vec![Batch { session, sequence, items: Vec::new(), rows }]))?;
     }
     write(Command::CloseSession { session })?;
@@ -91,11 +92,11 @@ fn book(cluster: &Cluster, day: u32, users: u32) -> Done {
 }
 
 /// Generates row `index` of a day. Users appear in a different order each day, spread over its hours.
-fn row(day: u32, at: u32, users: u32) -> (RowKey, Row) {
-    let id = (u64::from(at) + u64::from(day) * 7_919) * 2_654_435_761 % u64::from(users);
-    let dice: u64 = rand::random();
-    let (model, price) = MODELS[usize::from(dice.to_le_bytes()[7]) % MODELS.len()];
-    let (requests, input, output) = (1 + dice % 9, (dice >> 8) % 20_000, (dice >> 32) % 4_000);
+fn row(day: u32, index: u32, users: u32) -> (RowKey, Row) {
+    let id = (u64::from(index) + u64::from(day) * 7_919) * 2_654_435_761 % u64::from(users);
+    let random: u64 = rand::random();
+    let (model, price) = MODELS[usize::from(random.to_le_bytes()[7]) % MODELS.len()];
+    let (requests, input, output) = (1 + random % 9, (random >> 8) % 20_000, (random >> 32) % 4_000);
     let (consumer, team) = (format!("default/user-{id}"), format!("team-{}", id % TEAMS));
     let user = consumer.trim_start_matches("default/");
     let texts =
@@ -103,13 +104,13 @@ fn row(day: u32, at: u32, users: u32) -> (RowKey, Row) {
     let usage = Usage { input, output, total: input + output, ..Usage::default() };
     let row =
         Row { requests, usage, cost_nano_usd: price * (input + 8 * output), prices: 1, ..Row::default() };
-    (RowKey::detailed(&texts, day * 24 + at / users.div_ceil(24)), row)
+    (RowKey::detailed(&texts, day * 24 + index / users.div_ceil(24)), row)
 }
 
-fn settings(data: &Path) -> Done<Settings> {
+fn settings(data: &Path) -> FillResult<Settings> {
     Ok(Settings {
         data: data.to_owned(),
-        door: Door::open(([127, 0, 0, 1], 0).into(), None)?,
+        listener: ClusterListener::bind(([127, 0, 0, 1], 0).into(), None)?,
         join: Vec::new(),
         token: None,
         voters: None,

@@ -15,7 +15,7 @@ use tollgate_cluster::state::{Applied, Proposal, State};
 use crate::incidents::Search;
 
 /// The timeout of one call.
-const WITHIN: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Distinguishes ledger requests from other requests between nodes.
 pub const PREFIX: &str = "ledger:";
 
@@ -30,7 +30,7 @@ pub struct Cluster {
 
 /// A ledger request to a peer. An older version responds with an error or an unrelated response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Question {
+pub enum LedgerRequest {
     /// Asks whether the peer has this volume on disk.
     Has(Digest),
     /// Asks how many consecutive volumes the peer has, starting with the first.
@@ -42,18 +42,18 @@ pub enum Question {
 }
 
 /// A peer's response.
-pub struct Answered<T> {
+pub struct PeerResponse<T> {
     /// The peer's ID.
     pub node: u64,
     /// The peer's name.
     pub name: String,
     /// The decoded response, or the error.
-    pub answer: Result<T, String>,
+    pub response: Result<T, String>,
 }
 
-impl Question {
+impl LedgerRequest {
     /// Encodes the request for the wire.
-    pub fn bytes(&self) -> Bytes {
+    pub fn encode(&self) -> Bytes {
         format!("{PREFIX}{}", serde_json::json!(self)).into()
     }
 }
@@ -65,13 +65,13 @@ impl Cluster {
     }
 
     /// Reads this node's replica. No Raft entry is applied during the call.
-    pub fn look<T>(&self, at: impl FnOnce(&State) -> T) -> T {
-        self.node().replica().look(at)
+    pub fn with_state<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        self.node().replica().with_state(read)
     }
 
     /// Appends a record to the history. Fails if an older member could not read it.
     pub fn record(&self, record: Record) -> Result<(), String> {
-        if !self.look(State::keeps_history) {
+        if !self.with_state(State::keeps_history) {
             return Err(
                 "the cluster uses data format 1: a node is down, is outdated, or runs with --keep-format"
                     .to_owned(),
@@ -83,37 +83,44 @@ impl Cluster {
     /// Submits a proposal and waits until the leader has applied it.
     pub fn write(&self, proposal: Proposal) -> Result<Applied, String> {
         let forward = self.node().forward().clone();
-        let written = self.wait(async move { forward.write(proposal, WITHIN).await })?;
+        let written = self.block_on(async move { forward.write(proposal, CALL_TIMEOUT).await })?;
         let applied = written.map_err(|error| error.to_string())?.applied;
-        if let Applied::Refused(why) = applied { Err(why.to_string()) } else { Ok(applied) }
+        if let Applied::Refused(reason) = applied { Err(reason.to_string()) } else { Ok(applied) }
     }
 
     /// Waits until this node has applied all earlier writes.
     pub fn catch_up(&self) -> Result<(), String> {
         let forward = self.node().forward().clone();
-        self.wait(async move { forward.catch_up(WITHIN).await })?.map_err(|error| error.to_string())
+        self.block_on(async move { forward.catch_up(CALL_TIMEOUT).await })?.map_err(|error| error.to_string())
     }
 
     /// Sends a request to all peers and collects their responses.
-    pub fn ask<T: DeserializeOwned>(&self, question: &Question) -> Result<Vec<Answered<T>>, String> {
-        let heard = self.wait(self.node().inquiry().clone().ask(question.bytes(), WITHIN))?;
-        let read = |bytes: Bytes| {
+    pub fn broadcast<T: DeserializeOwned>(
+        &self,
+        request: &LedgerRequest,
+    ) -> Result<Vec<PeerResponse<T>>, String> {
+        let responses =
+            self.block_on(self.node().inquiry().clone().query_all(request.encode(), CALL_TIMEOUT))?;
+        let decode = |bytes: Bytes| {
             serde_json::from_slice(&bytes).map_err(|_| "the node runs another version".to_owned())
         };
-        let all = heard.into_iter().map(|one| Answered {
-            node: one.node,
-            name: one.name,
-            answer: one.answer.map_err(|error| error.to_string()).and_then(read),
+        let decoded = responses.into_iter().map(|reply| PeerResponse {
+            node: reply.node,
+            name: reply.name,
+            response: reply.response.map_err(|error| error.to_string()).and_then(decode),
         });
-        Ok(all.collect())
+        Ok(decoded.collect())
     }
 
-    pub(crate) fn fetch(&self, from: (u64, String), question: &Question) -> Option<Bytes> {
-        let (inquiry, question) = (self.node().inquiry().clone(), question.bytes());
-        self.wait(async move { inquiry.fetch(from, question, 2 * WITHIN).await }).ok()?.ok()
+    pub(crate) fn fetch(&self, from: (u64, String), request: &LedgerRequest) -> Option<Bytes> {
+        let (inquiry, request) = (self.node().inquiry().clone(), request.encode());
+        self.block_on(async move { inquiry.fetch(from, request, 2 * CALL_TIMEOUT).await }).ok()?.ok()
     }
 
-    fn wait<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Result<T, String> {
+    fn block_on<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, String> {
         let (done, result) = mpsc::sync_channel(1);
         self.runtime.spawn(async move { drop(done.send(task.await)) });
         result.recv().map_err(|_| "this node is shutting down".to_owned())

@@ -20,8 +20,8 @@ use crate::archiver::Archiver;
 use crate::folder::Folder;
 use crate::{outbound, threads};
 
-const ROUND: Duration = Duration::from_secs(1);
-const CALL_WITHIN: Duration = Duration::from_mins(2);
+const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The destination of exported volumes.
 pub struct Export {
@@ -31,15 +31,15 @@ pub struct Export {
 
 impl Export {
     /// Opens a folder, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
-    pub fn to(place: &str) -> Result<Self, String> {
-        let folder = match place.split_once("://") {
-            None => place,
+    pub fn open(destination: &str) -> Result<Self, String> {
+        let folder = match destination.split_once("://") {
+            None => destination,
             Some(("file", folder)) => folder,
             Some(("s3", rest)) if !rest.is_empty() && !rest.starts_with('/') => {
                 let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
                 let store = AmazonS3Builder::from_env()
                     .with_bucket_name(bucket)
-                    .with_http_connector(Outbound)
+                    .with_http_connector(StoreClient)
                     .with_retry(RetryConfig { max_retries: 2, ..RetryConfig::default() });
                 return Ok(Self {
                     store: Box::new(store.build().map_err(|error| error.to_string())?),
@@ -57,7 +57,7 @@ impl Export {
     pub fn start(self, archiver: Arc<Archiver>) -> Result<Arc<AtomicUsize>, String> {
         let exported = Arc::new(AtomicUsize::new(0));
         let (count, mut done) = (Arc::clone(&exported), BTreeSet::new());
-        threads::repeat("ledger export", ROUND, move || {
+        threads::spawn_periodic("ledger export", EXPORT_INTERVAL, move || {
             let (volumes, folder) = (archiver.archive().volumes, &archiver.setup.folder);
             for volume in volumes.iter() {
                 if !done.contains(&volume.digest) && folder.volume(volume.digest).exists() {
@@ -74,30 +74,32 @@ impl Export {
     async fn copy(&self, folder: &Folder, volume: &Volume) -> Result<(), String> {
         let path = self.prefix.clone().join(format!("{}.parquet", volume.digest));
         // With write-only credentials this HEAD request fails, and the same bytes are uploaded again.
-        if self.store.head(&path).await.is_ok_and(|there| there.size == volume.bytes) {
+        if self.store.head(&path).await.is_ok_and(|metadata| metadata.size == volume.bytes) {
             return Ok(());
         }
-        let bytes = folder.verified(volume.digest).map_err(|error| format!("{path}: {error}"))?;
+        let bytes = folder.read_verified(volume.digest).map_err(|error| format!("{path}: {error}"))?;
         self.store.put(&path, bytes.into()).await.map(drop).map_err(|error| error.to_string())
     }
 }
 
 /// The store's HTTP client.
 #[derive(Debug)]
-struct Outbound;
+struct StoreClient;
 
-impl HttpConnector for Outbound {
+impl HttpConnector for StoreClient {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(Self))
     }
 }
 
 #[async_trait::async_trait]
-impl HttpService for Outbound {
+impl HttpService for StoreClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (head, body) = request.into_parts();
-        let request = http::Request::from_parts(head, body.collect().await?.to_bytes());
-        let answer = outbound::call(request, CALL_WITHIN).await;
-        Ok(answer.map_err(|why| HttpError::new_boxed(HttpErrorKind::Request, why.into()))?.map(Into::into))
+        let (parts, body) = request.into_parts();
+        let request = http::Request::from_parts(parts, body.collect().await?.to_bytes());
+        let response = outbound::call(request, CALL_TIMEOUT).await;
+        Ok(response
+            .map_err(|error| HttpError::new_boxed(HttpErrorKind::Request, error.into()))?
+            .map(Into::into))
     }
 }

@@ -21,7 +21,7 @@ const OFFERED: &str = "offered";
 const SUMMARIES: &str = "summaries";
 const ROLLUPS: &str = "rollups";
 /// The chunk size for transferring volumes between nodes.
-const PIECE_BYTES: u64 = 512 << 10;
+const CHUNK_BYTES: u64 = 512 << 10;
 
 /// The ledger folder. One thread writes rollups, and another writes all other files.
 #[derive(Clone, Debug)]
@@ -36,7 +36,10 @@ impl Folder {
     /// The path of a committed or offered volume, if this node has it.
     pub fn find(&self, digest: Digest) -> Option<PathBuf> {
         // Check `VOLUMES` twice, because a commit may move the file between the checks.
-        [VOLUMES, OFFERED, VOLUMES].into_iter().map(|part| self.path(part, digest)).find(|path| path.exists())
+        [VOLUMES, OFFERED, VOLUMES]
+            .into_iter()
+            .map(|subfolder| self.path(subfolder, digest))
+            .find(|path| path.exists())
     }
 
     /// The path of a committed volume.
@@ -54,17 +57,17 @@ impl Folder {
 
     pub(crate) fn roll_up(&self, rollup: &Rollup) -> io::Result<()> {
         let volumes: Vec<PathBuf> = rollup.volumes.iter().map(|one| self.volume(*one)).collect();
-        self.write_as("partial-rollup", &self.rollup(rollup.name), |file| {
+        self.write_atomically("partial-rollup", &self.rollup(rollup.name), |file| {
             Ok(volume::rollup(&volumes, PART_ROWS, file)?)
         })
     }
 
     /// Removes all rollups except `wanted`. A month's rollup is superseded when a week or a late volume is added.
-    pub(crate) fn keep_rollups(&self, wanted: &[Rollup]) {
+    pub(crate) fn retain_rollups(&self, wanted: &[Rollup]) {
         let files =
             fs::read_dir(self.0.join(ROLLUPS)).into_iter().flatten().flatten().map(|file| file.path());
         for old in files.filter(|path| wanted.iter().all(|one| self.rollup(one.name) != *path)) {
-            let _tried_with_the_next = fs::remove_file(old);
+            let _retried_later = fs::remove_file(old);
         }
     }
 
@@ -85,12 +88,12 @@ impl Folder {
     }
 
     /// Removes files that were offered and never committed.
-    pub(crate) fn sweep(&self) {
-        let _there_may_be_none = fs::remove_dir_all(self.0.join(OFFERED));
+    pub(crate) fn remove_uncommitted(&self) {
+        let _may_not_exist = fs::remove_dir_all(self.0.join(OFFERED));
     }
 
     /// Reads a volume and verifies its digest. A damaged file is renamed, so that it is fetched again.
-    pub(crate) fn verified(&self, name: Digest) -> io::Result<Vec<u8>> {
+    pub(crate) fn read_verified(&self, name: Digest) -> io::Result<Vec<u8>> {
         let path = self.find(name).ok_or(io::ErrorKind::NotFound)?;
         let bytes = fs::read(&path)?;
         if digest(&bytes) == name {
@@ -102,26 +105,26 @@ impl Folder {
     }
 
     pub(crate) fn drop_summary(&self, digest: Digest) {
-        let _there_may_be_none = fs::remove_file(self.summary(digest));
+        let _may_not_exist = fs::remove_file(self.summary(digest));
     }
 
-    pub(crate) fn piece(&self, digest: Digest, offset: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn read_chunk(&self, digest: Digest, offset: u64) -> io::Result<Vec<u8>> {
         let mut file = File::open(self.find(digest).ok_or(io::ErrorKind::NotFound)?)?;
         file.seek(SeekFrom::Start(offset))?;
-        let mut piece = Vec::new();
-        file.take(PIECE_BYTES).read_to_end(&mut piece)?;
-        Ok(piece)
+        let mut chunk = Vec::new();
+        file.take(CHUNK_BYTES).read_to_end(&mut chunk)?;
+        Ok(chunk)
     }
 
-    fn path(&self, part: &str, digest: Digest) -> PathBuf {
-        self.0.join(part).join(format!("{digest}.parquet"))
+    fn path(&self, subfolder: &str, digest: Digest) -> PathBuf {
+        self.0.join(subfolder).join(format!("{digest}.parquet"))
     }
 
     fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        self.write_as("partial", path, |mut file| file.write_all(bytes))
+        self.write_atomically("partial", path, |mut file| file.write_all(bytes))
     }
 
-    fn write_as(
+    fn write_atomically(
         &self,
         partial: &str,
         path: &Path,

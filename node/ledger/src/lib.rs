@@ -12,8 +12,8 @@
 
 pub mod archiver;
 pub mod cluster;
+pub mod counters;
 pub mod export;
-pub mod figures;
 pub mod folder;
 pub mod incidents;
 pub mod outbound;

@@ -11,18 +11,18 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use tokio::runtime::Runtime;
 use tollgate_crds::Egress;
-use tollgate_upstream::connect::{Connector, Reach};
+use tollgate_upstream::connect::{Connector, TransportConfig};
 
-const MOST_ANSWER_BYTES: usize = 8 << 20;
-const POST_WITHIN: Duration = Duration::from_secs(10);
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
+const POST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An HTTP endpoint that accepts JSON.
-pub struct Receiver {
+pub struct JsonEndpoint {
     uri: Uri,
     headers: HeaderMap,
 }
 
-impl Receiver {
+impl JsonEndpoint {
     /// Validates the URL.
     pub fn new(url: &str, mut headers: HeaderMap) -> Result<Self, String> {
         let uri =
@@ -38,7 +38,7 @@ impl Receiver {
         *request.method_mut() = Method::POST;
         *request.uri_mut() = self.uri.clone();
         *request.headers_mut() = self.headers.clone();
-        Ok(runtime()?.block_on(call(request, POST_WITHIN))?.status())
+        Ok(runtime()?.block_on(call(request, POST_TIMEOUT))?.status())
     }
 }
 
@@ -49,17 +49,17 @@ pub(crate) fn runtime() -> Result<Runtime, String> {
         .map_err(|error| format!("cannot start the async runtime: {error}"))
 }
 
-pub(crate) async fn call(request: Request<Bytes>, within: Duration) -> Result<Response<Bytes>, String> {
+pub(crate) async fn call(request: Request<Bytes>, timeout: Duration) -> Result<Response<Bytes>, String> {
     let host = request.uri().host().unwrap_or_default().to_owned();
-    let connector = Connector::new(&Reach::other(request.uri(), Egress::Surroundings))?;
+    let connector = Connector::new(&TransportConfig::for_uri(request.uri(), Egress::Environment))?;
     let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
     let exchange = async {
-        let (head, body) = client.request(request.map(Full::new)).await?.into_parts();
-        let body = Limited::new(body, MOST_ANSWER_BYTES).collect().await?.to_bytes();
-        Ok::<_, Box<dyn Error + Send + Sync>>(Response::from_parts(head, body))
+        let (parts, body) = client.request(request.map(Full::new)).await?.into_parts();
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
+        Ok::<_, Box<dyn Error + Send + Sync>>(Response::from_parts(parts, body))
     };
-    let answer = tokio::time::timeout(within, exchange)
+    let result = tokio::time::timeout(timeout, exchange)
         .await
-        .map_err(|_| format!("{host}: no response within {within:?}"))?;
-    answer.map_err(|error| format!("{host}: {}", error.source().unwrap_or(&*error)))
+        .map_err(|_| format!("{host}: no response within {timeout:?}"))?;
+    result.map_err(|error| format!("{host}: {}", error.source().unwrap_or(&*error)))
 }

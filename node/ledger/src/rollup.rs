@@ -12,14 +12,14 @@ use tollgate_cluster::state::archive::{Digest, Volume};
 use crate::archiver::Archiver;
 use crate::folder::{Folder, digest};
 use crate::query::Period;
-use crate::threads::{gently, repeat};
+use crate::threads::{run_low_priority, spawn_periodic};
 
 /// The maximum number of hours that a time zone is behind and ahead of UTC.
-const ZONES: (u32, u32) = (12, 14);
+const MAX_ZONE_OFFSETS: (u32, u32) = (12, 14);
 /// The number of rows summed at a time (smaller in tests). A month with fewer rows needs no rollup.
 pub(crate) const PART_ROWS: usize = if cfg!(test) { 5_000 } else { 500_000 };
 const WEEK_HOURS: u32 = 7 * 24;
-const ROUND: Duration = Duration::from_secs(10);
+const BUILD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time range and the volumes that one rollup file covers.
 pub(crate) struct Rollup {
@@ -31,12 +31,12 @@ pub(crate) struct Rollup {
 
 /// The rollups that should exist for `volumes`: one per large month. For an unfinished month, it covers only complete
 /// weeks.
-pub(crate) fn wanted(volumes: &[Volume]) -> Vec<Rollup> {
+pub(crate) fn expected(volumes: &[Volume]) -> Vec<Rollup> {
     let newest = volumes.iter().map(|volume| volume.end_hour).max().unwrap_or(0);
     let mut months: BTreeMap<(u32, u32), (u64, BTreeSet<Digest>)> = BTreeMap::new();
     for volume in volumes {
-        let (first, end) = Period::Month.around(volume.first_hour, &TimeZone::UTC);
-        let (first, end) = (first.saturating_add(ZONES.0), end.saturating_sub(ZONES.1));
+        let (first, end) = Period::Month.bounds(volume.first_hour, &TimeZone::UTC);
+        let (first, end) = (first.saturating_add(MAX_ZONE_OFFSETS.0), end.saturating_sub(MAX_ZONE_OFFSETS.1));
         let end = if end < newest {
             end
         } else {
@@ -56,21 +56,21 @@ pub(crate) fn wanted(volumes: &[Volume]) -> Vec<Rollup> {
 /// Starts the thread that builds rollups.
 pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
     let mut failed = BTreeSet::new();
-    repeat("rollups", ROUND, move || {
-        let (folder, all) = (&archiver.setup.folder, wanted(&archiver.archive().volumes));
+    spawn_periodic("rollups", BUILD_INTERVAL, move || {
+        let (folder, all) = (&archiver.setup.folder, expected(&archiver.archive().volumes));
         for rollup in all.iter().rev().filter(|rollup| rollup.is_due(folder)) {
             if !failed.contains(&rollup.name) {
                 // A damaged volume is fetched again. Any other failure is retried only after a restart.
-                gently(|| {
+                run_low_priority(|| {
                     rollup
                         .volumes
                         .iter()
-                        .try_for_each(|one| folder.verified(*one).map(drop))
-                        .map_err(|why| why.to_string())
+                        .try_for_each(|one| folder.read_verified(*one).map(drop))
+                        .map_err(|error| error.to_string())
                 })?;
-                gently(|| folder.roll_up(rollup).map_err(|why| why.to_string()))
+                run_low_priority(|| folder.roll_up(rollup).map_err(|error| error.to_string()))
                     .inspect_err(|_| _ = failed.insert(rollup.name))?;
-                folder.keep_rollups(&all);
+                folder.retain_rollups(&all);
             }
         }
         Ok(())

@@ -3,27 +3,29 @@
 use std::time::{Duration, Instant};
 
 /// The nice increment. Under CPU contention, request threads get about 90% of a core.
-const NICER_BY: i32 = 10;
+const NICE_INCREMENT: i32 = 10;
 /// After each failure, the delay doubles up to this limit.
-const LONGEST_PAUSE: Duration = Duration::from_secs(8);
-const LOG_EVERY: Duration = Duration::from_mins(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Spawns a thread that calls `tick` repeatedly until the process exits. Failures are logged at most once a minute.
-pub fn repeat(
+pub fn spawn_periodic(
     name: &'static str,
-    pause: Duration,
-    mut round: impl FnMut() -> Result<(), String> + Send + 'static,
+    interval: Duration,
+    mut tick: impl FnMut() -> Result<(), String> + Send + 'static,
 ) -> Result<(), String> {
     let run = move || {
-        let (mut logged, mut wait) = (None::<Instant>, pause);
+        let (mut logged, mut delay) = (None::<Instant>, interval);
         loop {
-            std::thread::sleep(wait);
-            let failure = round().err();
-            if let Some(why) = failure.as_ref().filter(|_| logged.is_none_or(|at| at.elapsed() > LOG_EVERY)) {
+            std::thread::sleep(delay);
+            let failure = tick().err();
+            if let Some(error) =
+                failure.as_ref().filter(|_| logged.is_none_or(|at| at.elapsed() > LOG_INTERVAL))
+            {
                 logged = Some(Instant::now());
-                tracing::warn!("{name}: {why}");
+                tracing::warn!("{name}: {error}");
             }
-            wait = if failure.is_some() { (wait * 2).min(LONGEST_PAUSE) } else { pause };
+            delay = if failure.is_some() { (delay * 2).min(MAX_BACKOFF) } else { interval };
         }
     };
     let started = std::thread::Builder::new().name(name.to_owned()).spawn(run);
@@ -32,12 +34,14 @@ pub fn repeat(
 
 /// Runs `work` on a low-priority thread and waits for it. `work` must not take the state lock, which would cause
 /// priority inversion.
-pub(crate) fn gently<T: Send>(work: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
+pub(crate) fn run_low_priority<T: Send>(
+    work: impl FnOnce() -> Result<T, String> + Send,
+) -> Result<T, String> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("ledger".to_owned()).spawn_scoped(scope, || {
             // On other systems, `nice` would lower the priority of the whole process.
             if cfg!(target_os = "linux") {
-                let _it_works_at_any_priority = rustix::process::nice(NICER_BY);
+                let _best_effort = rustix::process::nice(NICE_INCREMENT);
             }
             work()
         });

@@ -18,28 +18,28 @@ use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::unit::Unit;
 
 use crate::cluster::Cluster;
-use crate::outbound::Receiver;
-use crate::survey::{self, Standing};
+use crate::outbound::JsonEndpoint;
+use crate::survey::{self, BucketUsage};
 use crate::threads;
 
-const ROUND: Duration = Duration::from_secs(1);
-const SAMPLE_EVERY: Duration = Duration::from_mins(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_mins(1);
 /// After scanning all buckets, the thread sleeps for this multiple of the scan time.
-const REST: u32 = 20;
+const SLEEP_FACTOR: u32 = 20;
 /// The limit on crossings per proposal, and on tracked buckets that caused a refusal.
-const MOST_AT_ONCE: usize = 1_000;
+const MAX_BATCH: usize = 1_000;
 /// How long a refusal is tracked. Spending from before the refusal reaches the ledger within this time.
-const REFUSED_FOR: Duration = Duration::from_secs(6);
+const REFUSAL_TTL: Duration = Duration::from_secs(6);
 
 /// Buckets that recently caused a refusal on this node.
 #[derive(Default)]
-pub struct Exhausted(Mutex<BTreeMap<BucketName, Instant>>);
+pub struct ExhaustedBuckets(Mutex<BTreeMap<BucketName, Instant>>);
 
-impl Exhausted {
+impl ExhaustedBuckets {
     /// Records that a request was refused because the balance of `bucket` was insufficient.
-    pub fn note(&self, bucket: &BucketName) {
+    pub fn record_refusal(&self, bucket: &BucketName) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.len() < MOST_AT_ONCE && !all.contains_key(bucket) {
+        if all.len() < MAX_BATCH && !all.contains_key(bucket) {
             all.insert(bucket.clone(), Instant::now());
         }
     }
@@ -48,70 +48,73 @@ impl Exhausted {
         let names: Vec<BucketName> = {
             let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             let names = all.keys().cloned().collect();
-            all.retain(|_, at| at.elapsed() < REFUSED_FOR);
+            all.retain(|_, at| at.elapsed() < REFUSAL_TTL);
             names
         };
-        let used_up = |name: &BucketName, state: &State| {
+        let exhausted_level = |name: &BucketName, state: &State| {
             let ledger = state.quota();
-            let budget = ledger.numbered(name.budget)?;
+            let budget = ledger.budget_by_id(name.budget)?;
             let view = ledger.bucket(name, budget.window.span_at(ledger.now())?.start)?;
-            let level =
-                level(&Standing::of(&Arc::new(budget.clone()), &view)).filter(|level| level.percent >= 80)?;
-            Some(Level { percent: 100, ..level }).filter(|level| state.history().warnings.is_news(level))
+            let level = level(&BucketUsage::from_view(&Arc::new(budget.clone()), &view))
+                .filter(|level| level.percent >= 80)?;
+            Some(Level { percent: 100, ..level }).filter(|level| state.history().warnings.is_change(level))
         };
-        names.iter().filter_map(|name| cluster.look(|state| used_up(name, state))).collect()
+        names.iter().filter_map(|name| cluster.with_state(|state| exhausted_level(name, state))).collect()
     }
 }
 
 /// Starts the sampling thread and, if a webhook is set, the warning and delivery threads.
-pub fn start(cluster: Cluster, webhook: Option<Receiver>) -> Result<Arc<Exhausted>, String> {
-    let exhausted = Arc::new(Exhausted::default());
+pub fn start(cluster: Cluster, webhook: Option<JsonEndpoint>) -> Result<Arc<ExhaustedBuckets>, String> {
+    let exhausted = Arc::new(ExhaustedBuckets::default());
     if let Some(webhook) = webhook {
         let (watching, delivering, exhausted) = (cluster.clone(), cluster.clone(), Arc::clone(&exhausted));
-        threads::repeat("budget warnings", ROUND, move || watch(&watching, &exhausted))?;
-        threads::repeat("budget webhook", ROUND, move || deliver(&delivering, &webhook))?;
+        threads::spawn_periodic("budget warnings", TICK_INTERVAL, move || {
+            record_crossings(&watching, &exhausted)
+        })?;
+        threads::spawn_periodic("budget webhook", TICK_INTERVAL, move || deliver(&delivering, &webhook))?;
     }
-    threads::repeat("budget samples", SAMPLE_EVERY, move || sample(&cluster))?;
+    threads::spawn_periodic("budget samples", SAMPLE_INTERVAL, move || sample(&cluster))?;
     Ok(exhausted)
 }
 
 fn sample(cluster: &Cluster) -> Result<(), String> {
-    if !cluster.node().leads() || !cluster.look(State::keeps_history) {
+    if !cluster.node().is_leader() || !cluster.with_state(State::keeps_history) {
         return Ok(());
     }
-    let scarcest = survey::scarcest(cluster, |_| {}).into_iter().filter(|one| !one.is_rate());
-    let samples: Vec<_> = scarcest.map(|one| (one.bucket, one.spent)).collect();
+    let fullest = survey::most_used(cluster, |_| {}).into_iter().filter(|usage| !usage.is_rate_limit());
+    let samples: Vec<_> = fullest.map(|usage| (usage.bucket, usage.spent)).collect();
     if samples.is_empty() { Ok(()) } else { cluster.record(Record::Samples(samples)) }
 }
 
-fn watch(cluster: &Cluster, exhausted: &Exhausted) -> Result<(), String> {
-    if !cluster.look(State::keeps_history) {
+fn record_crossings(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(), String> {
+    if !cluster.with_state(State::keeps_history) {
         return Ok(());
     }
-    let (mut levels, begun) = (exhausted.levels(cluster), Instant::now());
-    if cluster.node().leads() {
-        survey::scarcest(cluster, |standing| {
-            if levels.len() < MOST_AT_ONCE {
+    let (mut levels, started) = (exhausted.levels(cluster), Instant::now());
+    if cluster.node().is_leader() {
+        survey::most_used(cluster, |usage| {
+            if levels.len() < MAX_BATCH {
                 levels.extend(
-                    level(standing)
-                        .filter(|level| cluster.look(|state| state.history().warnings.is_news(level))),
+                    level(usage).filter(|level| {
+                        cluster.with_state(|state| state.history().warnings.is_change(level))
+                    }),
                 );
             }
         });
     }
-    let rest = (begun.elapsed() * REST).min(SAMPLE_EVERY);
+    let delay = (started.elapsed() * SLEEP_FACTOR).min(SAMPLE_INTERVAL);
     if !levels.is_empty() {
         cluster.record(Record::Levels(levels))?;
     }
-    std::thread::sleep(rest);
+    std::thread::sleep(delay);
     Ok(())
 }
 
-fn level(standing: &Standing) -> Option<Level> {
-    let Standing { bucket, spent, allowed, .. } = standing;
+fn level(usage: &BucketUsage) -> Option<Level> {
+    let BucketUsage { bucket, spent, allowed, .. } = usage;
     let reached =
-        THRESHOLDS.into_iter().rfind(|percent| standing.millionths() >= u128::from(*percent) * 10_000);
-    (!standing.is_rate()).then(|| Level {
+        THRESHOLDS.into_iter().rfind(|percent| usage.spent_millionths() >= u128::from(*percent) * 10_000);
+    (!usage.is_rate_limit()).then(|| Level {
         bucket: bucket.clone(),
         percent: reached.unwrap_or(0),
         spent: *spent,
@@ -121,15 +124,15 @@ fn level(standing: &Standing) -> Option<Level> {
 
 /// Delivers warnings in order, retrying each until it is accepted. If the leader fails before recording a delivery, the
 /// next leader resends the warning with the same `id`.
-fn deliver(cluster: &Cluster, webhook: &Receiver) -> Result<(), String> {
+fn deliver(cluster: &Cluster, webhook: &JsonEndpoint) -> Result<(), String> {
     let next = || {
-        cluster.look(|state| {
-            state.history().warnings.waiting.front().map(|warning| (warning.id, body(state, warning)))
+        cluster.with_state(|state| {
+            state.history().warnings.pending.front().map(|warning| (warning.id, webhook_body(state, warning)))
         })
     };
-    while cluster.node().leads() && next().is_some() {
+    while cluster.node().is_leader() && next().is_some() {
         cluster.catch_up()?;
-        let Some((id, body)) = next().filter(|_| cluster.node().leads()) else { break };
+        let Some((id, body)) = next().filter(|_| cluster.node().is_leader()) else { break };
         let status = webhook.post(body.to_string())?;
         match status.as_u16() {
             200..300 => {}
@@ -144,21 +147,21 @@ fn deliver(cluster: &Cluster, webhook: &Receiver) -> Result<(), String> {
     Ok(())
 }
 
-fn body(state: &State, Warning { id: (index, place), at, level }: &Warning) -> Value {
+fn webhook_body(state: &State, Warning { id: (index, position), at, level }: &Warning) -> Value {
     let Level { bucket: (end, bucket), percent, spent, allowed } = level;
-    let budget = state.quota().numbered(bucket.budget);
+    let budget = state.quota().budget_by_id(bucket.budget);
     let name = budget.map_or("(deleted)", |budget| &budget.name);
-    let whom = bucket.key.describe(budget.map_or(&[], |budget| &budget.per));
+    let subject = bucket.key.describe(budget.map_or(&[], |budget| &budget.per));
     let is_money = budget.is_some_and(|budget| budget.unit == Unit::Cost);
     let [used, of] =
         [spent, allowed].map(|amount| if is_money { format_usd(*amount) } else { amount.to_string() });
     // Chat applications parse `<…>` as a link or mention, and clients control some of these names.
-    let text = format!("Budget {name} for {whom} has reached {percent} %: {used} of {of}")
+    let text = format!("Budget {name} for {subject} has reached {percent} %: {used} of {of}")
         .replace('<', "‹")
         .replace('>', "›");
     json!({
-        "id": format!("{:032x}-{index}-{place}", u128::from_be_bytes(state.cluster_id())),
-        "text": text, "at_ms": at.0, "budget": name, "for": whom, "percent": percent,
+        "id": format!("{:032x}-{index}-{position}", u128::from_be_bytes(state.cluster_id())),
+        "text": text, "at_ms": at.0, "budget": name, "for": subject, "percent": percent,
         "counts": budget.map(|budget| budget.unit.name()), "spent": spent, "allowed": allowed,
         "until_ms": (*end < Span::ALWAYS.end).then_some(end.0),
     })

@@ -12,7 +12,7 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 /// The certificate chain that a TLS peer presented.
 #[derive(Clone, Copy, Debug)]
-pub struct Shown<'a> {
+pub struct PeerChain<'a> {
     /// The end-entity certificate.
     pub leaf: &'a CertificateDer<'a>,
     /// The intermediate certificates between the leaf and a root.
@@ -24,7 +24,12 @@ pub struct Shown<'a> {
 /// A trust policy for server certificates.
 pub trait TrustServer: fmt::Debug + Send + Sync {
     /// Verifies that the chain is valid for the server name. `ocsp` is the stapled OCSP response.
-    fn trust(&self, shown: Shown<'_>, called: &ServerName<'_>, ocsp: &[u8]) -> Result<(), Error>;
+    fn verify_server(
+        &self,
+        chain: PeerChain<'_>,
+        server_name: &ServerName<'_>,
+        ocsp: &[u8],
+    ) -> Result<(), Error>;
 }
 
 /// A trust policy for client certificates.
@@ -33,7 +38,7 @@ pub trait TrustClient: fmt::Debug + Send + Sync {
     fn authorities(&self) -> &[DistinguishedName];
 
     /// Verifies a client's certificate chain.
-    fn trust(&self, shown: Shown<'_>) -> Result<(), Error>;
+    fn verify_client(&self, chain: PeerChain<'_>) -> Result<(), Error>;
 }
 
 /// Adapts a trust policy to the verifier traits of rustls.
@@ -52,19 +57,29 @@ impl<T> Verifier<T> {
     fn tls12(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, shown, signature, &self.provider.signature_verification_algorithms)
+        verify_tls12_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn tls13(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, shown, signature, &self.provider.signature_verification_algorithms)
+        verify_tls13_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn schemes(&self) -> Vec<SignatureScheme> {
@@ -77,30 +92,30 @@ impl<T: TrustServer> ServerCertVerifier for Verifier<T> {
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        called: &ServerName<'_>,
+        server_name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.trust(Shown { leaf, intermediates, now }, called, ocsp)?;
+        self.trust.verify_server(PeerChain { leaf, intermediates, now }, server_name, ocsp)?;
         Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls12(message, shown, signature)
+        self.tls12(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls13(message, shown, signature)
+        self.tls13(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -119,26 +134,26 @@ impl<T: TrustClient> ClientCertVerifier for Verifier<T> {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.trust(Shown { leaf, intermediates, now })?;
+        self.trust.verify_client(PeerChain { leaf, intermediates, now })?;
         Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls12(message, shown, signature)
+        self.tls12(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.tls13(message, shown, signature)
+        self.tls13(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

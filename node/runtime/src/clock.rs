@@ -29,7 +29,7 @@ pub fn unix_hour(unix_ms: u64) -> u32 {
 }
 
 /// Formats a duration for humans, rounded up: `13 days`, `90 minutes`.
-pub fn in_words(time: Duration) -> String {
+pub fn format_duration(time: Duration) -> String {
     const UNITS: [(u64, &str); 3] = [(24 * HOUR_S, "days"), (HOUR_S, "hours"), (60, "minutes")];
     let seconds = u64::try_from(time.as_millis().div_ceil(1_000)).unwrap_or(u64::MAX).max(1);
     // Use the largest unit that fits twice, so that rounding up stays reasonably accurate.
@@ -40,7 +40,7 @@ pub fn in_words(time: Duration) -> String {
     }
 }
 
-const LONGEST: Duration = Duration::from_hours(24);
+const MAX_DURATION: Duration = Duration::from_hours(24);
 
 /// Parses a duration such as `250ms`, `1.5s`, `2m` or `1h`.
 pub fn duration(text: &str) -> Result<Duration, &'static str> {
@@ -57,7 +57,7 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
     };
     let number: f64 = number.parse().map_err(|_| EXPECTED)?;
     match Duration::try_from_secs_f64(number * scale) {
-        Ok(duration) if duration <= LONGEST => Ok(duration),
+        Ok(duration) if duration <= MAX_DURATION => Ok(duration),
         Ok(_) => Err("a duration of at most 24h"),
         Err(_) => Err(EXPECTED),
     }
@@ -65,12 +65,12 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
 
 /// Like [`duration`], but a number without a unit means seconds.
 pub fn seconds(text: &str) -> Result<Duration, &'static str> {
-    duration(text).or_else(|why| duration(&format!("{text}s")).map_err(|_| why))
+    duration(text).or_else(|error| duration(&format!("{text}s")).map_err(|_| error))
 }
 
 /// Like [`duration`], but a number without a unit means milliseconds.
 pub fn milliseconds(text: &str) -> Result<Duration, &'static str> {
-    duration(text).or_else(|why| duration(&format!("{text}ms")).map_err(|_| why))
+    duration(text).or_else(|error| duration(&format!("{text}ms")).map_err(|_| error))
 }
 
 #[cfg(test)]
@@ -90,7 +90,7 @@ mod tests {
             (1_132_027_000, "14 days"),
         ];
         for (ms, words) in rows {
-            assert_eq!(in_words(Duration::from_millis(ms)), words);
+            assert_eq!(format_duration(Duration::from_millis(ms)), words);
         }
     }
 

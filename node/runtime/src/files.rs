@@ -3,19 +3,19 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Upper bound for the open-file limit; more than any node needs.
-const MOST: u64 = 1 << 20;
+const MAX_OPEN_FILES: u64 = 1 << 20;
 
 /// Raises the soft open-file limit to the hard limit and returns the result. Many systems default to 1,024.
 pub fn raise_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let now = current.unwrap_or(MOST);
-    let wanted = maximum.unwrap_or(MOST).min(MOST);
-    if wanted <= now {
-        return now;
+    let soft_limit = current.unwrap_or(MAX_OPEN_FILES);
+    let target = maximum.unwrap_or(MAX_OPEN_FILES).min(MAX_OPEN_FILES);
+    if target <= soft_limit {
+        return soft_limit;
     }
-    match setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum }) {
-        Ok(()) => wanted,
-        Err(_) => now,
+    match setrlimit(Resource::Nofile, Rlimit { current: Some(target), maximum }) {
+        Ok(()) => target,
+        Err(_) => soft_limit,
     }
 }
 
@@ -33,7 +33,7 @@ mod tests {
     fn the_limit_is_as_high_as_it_may_be() {
         let raised = raise_limit();
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-        assert_eq!(current.unwrap_or(MOST), raised);
-        assert!(raised >= maximum.unwrap_or(MOST).min(MOST));
+        assert_eq!(current.unwrap_or(MAX_OPEN_FILES), raised);
+        assert!(raised >= maximum.unwrap_or(MAX_OPEN_FILES).min(MAX_OPEN_FILES));
     }
 }

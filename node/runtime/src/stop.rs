@@ -6,7 +6,7 @@ use std::future::Future;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Returns a future that completes on the first SIGTERM or SIGINT after this call.
-pub fn told_to_stop() -> Result<impl Future<Output = ()>, String> {
+pub fn shutdown_signal() -> Result<impl Future<Output = ()>, String> {
     let listen = |kind| signal(kind).map_err(|error| format!("cannot install a signal handler: {error}"));
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;

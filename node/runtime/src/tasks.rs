@@ -6,34 +6,34 @@ use tokio::sync::mpsc;
 
 /// Tracks tasks. Each task holds a clone of the sender, so the channel closes when the last task ends.
 pub struct Tasks {
-    ticket: mpsc::Sender<()>,
-    returned: mpsc::Receiver<()>,
+    sender: mpsc::Sender<()>,
+    receiver: mpsc::Receiver<()>,
 }
 
 /// Spawns tasks that shutdown waits for.
 #[derive(Clone)]
 pub struct Spawner {
-    ticket: mpsc::Sender<()>,
+    sender: mpsc::Sender<()>,
 }
 
 impl Default for Tasks {
     fn default() -> Self {
-        let (ticket, returned) = mpsc::channel(1);
-        Self { ticket, returned }
+        let (sender, receiver) = mpsc::channel(1);
+        Self { sender, receiver }
     }
 }
 
 impl Tasks {
     /// Returns a handle for spawning tracked tasks.
     pub fn spawner(&self) -> Spawner {
-        Spawner { ticket: self.ticket.clone() }
+        Spawner { sender: self.sender.clone() }
     }
 
     /// Waits until all tasks have ended and all spawners are dropped.
-    pub async fn ended(self) {
-        let Self { ticket, mut returned } = self;
-        drop(ticket);
-        let _nobody_sends = returned.recv().await;
+    pub async fn wait_for_all(self) {
+        let Self { sender, mut receiver } = self;
+        drop(sender);
+        let _closed = receiver.recv().await;
     }
 }
 
@@ -50,11 +50,11 @@ impl Spawner {
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
-        let ticket = self.ticket.clone();
+        let sender = self.sender.clone();
         handle.spawn(async move {
             task.await;
             tracing::trace!(name, "task ended");
-            drop(ticket);
+            drop(sender);
         });
     }
 }

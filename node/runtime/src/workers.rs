@@ -23,7 +23,7 @@ const STACK_BYTES: usize = 8 * 1024 * 1024;
 #[derive(Clone)]
 pub struct Workers {
     handles: Arc<[Handle]>,
-    turn: Arc<AtomicUsize>,
+    next_index: Arc<AtomicUsize>,
     stop: Arc<watch::Sender<bool>>,
     threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
 }
@@ -41,12 +41,12 @@ impl Workers {
             let thread = std::thread::Builder::new().name(format!("worker-{index}")).stack_size(STACK_BYTES);
             threads.push(thread.spawn(move || {
                 INDEX.set(index);
-                let _stopped_or_nobody_left = runtime.block_on(stopped.wait_for(|stopped| *stopped));
+                let _stopped_or_closed = runtime.block_on(stopped.wait_for(|stopped| *stopped));
             })?);
         }
         Ok(Self {
             handles: handles.into(),
-            turn: Arc::default(),
+            next_index: Arc::default(),
             stop: Arc::new(stop),
             threads: Arc::new(Mutex::new(threads)),
         })
@@ -54,16 +54,16 @@ impl Workers {
 
     /// Stops all workers and joins their threads. Running requests are dropped, which settles them.
     pub fn stop(&self) {
-        let _all_hear = self.stop.send(true);
+        let _sent = self.stop.send(true);
         for thread in self.threads.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
-            let _a_panic_was_logged = thread.join();
+            let _panic_already_logged = thread.join();
         }
     }
 
     /// Returns the next worker in round-robin order.
     pub fn next(&self) -> &Handle {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        &self.handles[turn % self.handles.len()]
+        let position = self.next_index.fetch_add(1, Ordering::Relaxed);
+        &self.handles[position % self.handles.len()]
     }
 }
 

@@ -8,44 +8,44 @@ mod stream;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Call, Finish, Part, Usage, answer};
-use super::ask::{Ask, Parallel, Tool, ToolChoice, flag, list, optional_count, strings};
 use super::content;
 use super::error::ApiError;
-use super::reply::{Asked, Form, Reply};
+use super::generate::{Completion, FinishReason, Part, ToolCall, Usage, generate};
+use super::reply::{HandlerContext, Payload, Reply};
+use super::request::{ModelRequest, ParallelCalls, Tool, ToolChoice, flag, list, optional_count, strings};
 use super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 
 /// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
 const THINKING_TOKENS: u64 = 16;
 
-pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    let mut ask = read(asked)?;
-    ask.output_cap = optional_count(asked.body, "max_tokens")?;
-    if ask.output_cap.is_none() {
+pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    let mut request = read(context)?;
+    request.output_cap = optional_count(context.body, "max_tokens")?;
+    if request.output_cap.is_none() {
         return Err(ApiError::field("max_tokens", "a whole number above 0"));
     }
-    let answer = answer(&ask, asked.voice, asked.fingerprint);
-    let cached = asked.cached_to_mark(&ask.prompt);
+    let completion = generate(&request, context.generation, context.fingerprint);
+    let cached = context.use_cache_to_breakpoint(&request.prompt);
     let usage = Usage {
-        input: ask.prompt.tokens(),
+        input: request.prompt.tokens(),
         cached: cached.read,
         cache_written: cached.written,
-        output: answer.output(),
-        reasoning: answer.reasoning(),
+        output: completion.output_tokens(),
+        reasoning: completion.reasoning_tokens(),
     };
-    let form = if flag(asked.body, "stream")? {
-        Form::Events(stream::events(asked, &answer, &usage))
+    let payload = if flag(context.body, "stream")? {
+        Payload::Events(stream::events(context, &completion, &usage))
     } else {
-        Form::Whole(whole(asked, &answer, &usage))
+        Payload::Json(full_response(context, &completion, &usage))
     };
-    Ok(Reply { usage, form })
+    Ok(Reply { usage, payload })
 }
 
 /// Counts input tokens without generating output. Records no usage.
-pub(crate) fn count_tokens(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    let ask = read(asked)?;
-    let body = json!({"input_tokens": ask.prompt.tokens()}).to_string();
-    Ok(Reply { usage: Usage::default(), form: Form::Whole(body.into()) })
+pub(crate) fn count_tokens(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    let request = read(context)?;
+    let body = json!({"input_tokens": request.prompt.tokens()}).to_string();
+    Ok(Reply { usage: Usage::default(), payload: Payload::Json(body.into()) })
 }
 
 pub(crate) fn models(names: &[String]) -> Value {
@@ -57,22 +57,22 @@ pub(crate) fn model(name: &str) -> Value {
     json!({"type": "model", "id": name, "display_name": name, "created_at": "2026-01-01T00:00:00Z"})
 }
 
-pub(super) fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
-    let body = asked.body;
-    let mut ask = Ask::new(asked.model);
-    read_tools(&mut ask, body)?;
+pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
+    let body = context.body;
+    let mut request = ModelRequest::new(context.model);
+    read_tools(&mut request, body)?;
     if !body["system"].is_null() {
-        ask.prompt.fixed(MESSAGE_TOKENS);
-        content::read(&mut ask.prompt, &body["system"])?;
+        request.prompt.add_fixed(MESSAGE_TOKENS);
+        content::read(&mut request.prompt, &body["system"])?;
     }
     for message in list(body, "messages")? {
-        ask.prompt.fixed(MESSAGE_TOKENS);
-        let content = content::read(&mut ask.prompt, &message["content"])?;
+        request.prompt.add_fixed(MESSAGE_TOKENS);
+        let content = content::read(&mut request.prompt, &message["content"])?;
         match message["role"].as_str() {
             Some("user") => {
-                ask.after_tool = content.tool_result;
+                request.after_tool_result = content.tool_result;
                 if !content.text.is_empty() {
-                    ask.question = content.text;
+                    request.user_message = content.text;
                 }
             }
             Some("assistant" | "system") => {}
@@ -81,13 +81,13 @@ pub(super) fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
             }
         }
     }
-    ask.prompt.fixed(PRIMING_TOKENS);
-    ask.stops = strings(body, "stop_sequences")?;
-    ask.schema = match &body["output_config"]["format"] {
+    request.prompt.add_fixed(PRIMING_TOKENS);
+    request.stop_sequences = strings(body, "stop_sequences")?;
+    request.schema = match &body["output_config"]["format"] {
         format if format["type"] == "json_schema" => Some(format["schema"].clone()),
         _ => None,
     };
-    ask.reasoning = match body["thinking"]["type"].as_str() {
+    request.reasoning = match body["thinking"]["type"].as_str() {
         Some("enabled") => match body["thinking"]["budget_tokens"].as_u64() {
             Some(budget) => budget.min(THINKING_TOKENS),
             None => return Err(ApiError::field("thinking.budget_tokens", "a whole number")),
@@ -95,27 +95,27 @@ pub(super) fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
         Some("adaptive") => THINKING_TOKENS,
         Some(_) | None => 0,
     };
-    Ok(ask)
+    Ok(request)
 }
 
-fn read_tools(ask: &mut Ask, body: &Value) -> Result<(), ApiError> {
+fn read_tools(request: &mut ModelRequest, body: &Value) -> Result<(), ApiError> {
     for tool in body["tools"].as_array().map_or(&[][..], Vec::as_slice) {
         let name = tool["name"].as_str().ok_or_else(|| ApiError::field("tools", "a name for each tool"))?;
         // A tool without a schema is a server-side tool, which the provider runs.
         if let Some(schema) = tool.get("input_schema") {
-            ask.tools.push(Tool { name: name.to_owned(), schema: schema.clone() });
+            request.tools.push(Tool { name: name.to_owned(), schema: schema.clone() });
         }
-        ask.prompt.text(&tool.to_string());
+        request.prompt.add_text(&tool.to_string());
         if !tool["cache_control"].is_null() {
-            ask.prompt.mark();
+            request.prompt.set_breakpoint();
         }
     }
     let choice = &body["tool_choice"];
-    ask.choice = match (choice["type"].as_str(), choice["name"].as_str()) {
+    request.choice = match (choice["type"].as_str(), choice["name"].as_str()) {
         (None | Some("auto"), _) => ToolChoice::Auto,
         (Some("none"), _) => ToolChoice::Never,
         (Some("any"), _) => ToolChoice::Any,
-        (Some("tool"), Some(name)) if ask.tools.iter().any(|tool| tool.name == name) => {
+        (Some("tool"), Some(name)) if request.tools.iter().any(|tool| tool.name == name) => {
             ToolChoice::Named(name.to_owned())
         }
         _ => {
@@ -123,17 +123,17 @@ fn read_tools(ask: &mut Ask, body: &Value) -> Result<(), ApiError> {
         }
     };
     if choice["disable_parallel_tool_use"] == true {
-        ask.parallel = Parallel::Forbidden;
+        request.parallel = ParallelCalls::Forbidden;
     }
     Ok(())
 }
 
-fn message(asked: &Asked<'_>) -> Value {
+fn message(context: &HandlerContext<'_>) -> Value {
     json!({
-        "id": asked.stamp.id("msg_"),
+        "id": context.meta.id("msg_"),
         "type": "message",
         "role": "assistant",
-        "model": asked.model,
+        "model": context.model,
         "content": [],
         "stop_reason": null,
         "stop_sequence": null,
@@ -152,24 +152,24 @@ fn usage_json(usage: &Usage, output: u64, reasoning: u64) -> Value {
     })
 }
 
-fn stop(finish: &Finish) -> (&'static str, Option<&str>) {
+fn stop_reason(finish: &FinishReason) -> (&'static str, Option<&str>) {
     match finish {
-        Finish::Stop => ("end_turn", None),
-        Finish::StopSequence(stop) => ("stop_sequence", Some(stop)),
-        Finish::Length => ("max_tokens", None),
-        Finish::Tools => ("tool_use", None),
+        FinishReason::Stop => ("end_turn", None),
+        FinishReason::StopSequence(stop) => ("stop_sequence", Some(stop)),
+        FinishReason::Length => ("max_tokens", None),
+        FinishReason::Tools => ("tool_use", None),
     }
 }
 
-fn whole(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Bytes {
-    let content: Vec<Value> = answer.parts.iter().map(block).collect();
-    let (reason, sequence) = stop(&answer.finish);
-    let mut whole = message(asked);
-    whole["content"] = Value::Array(content);
-    whole["stop_reason"] = reason.into();
-    whole["stop_sequence"] = sequence.into();
-    whole["usage"] = usage_json(usage, usage.output, usage.reasoning);
-    Bytes::from(whole.to_string())
+fn full_response(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Bytes {
+    let content: Vec<Value> = completion.parts.iter().map(block).collect();
+    let (reason, sequence) = stop_reason(&completion.finish);
+    let mut response = message(context);
+    response["content"] = Value::Array(content);
+    response["stop_reason"] = reason.into();
+    response["stop_sequence"] = sequence.into();
+    response["usage"] = usage_json(usage, usage.output, usage.reasoning);
+    Bytes::from(response.to_string())
 }
 
 fn block(part: &Part) -> Value {
@@ -187,11 +187,11 @@ fn block(part: &Part) -> Value {
     }
 }
 
-fn call_id(call: &Call) -> String {
+fn call_id(call: &ToolCall) -> String {
     format!("toolu_{}", call.id)
 }
 
 /// Returns an opaque signature that depends only on the reasoning text.
-fn signature(thought: &str) -> String {
-    format!("simulated{:016x}", super::text::fingerprint(thought.as_bytes()))
+fn signature(reasoning: &str) -> String {
+    format!("simulated{:016x}", super::text::fingerprint(reasoning.as_bytes()))
 }

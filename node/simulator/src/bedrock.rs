@@ -9,10 +9,10 @@ mod frames;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Call, Finish, Part, Usage, answer};
-use super::ask::{Ask, Parallel, Tool, ToolChoice, list, optional_count, strings};
 use super::error::ApiError;
-use super::reply::{Asked, Events, Form, Reply, Weight, chunks};
+use super::generate::{Completion, FinishReason, Part, ToolCall, Usage, generate};
+use super::reply::{Events, HandlerContext, Payload, Reply, TokenCount, chunks};
+use super::request::{ModelRequest, ParallelCalls, Tool, ToolChoice, list, optional_count, strings};
 use super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 use frames::Frames;
 
@@ -24,7 +24,7 @@ const SIGNATURE: &str = "c2ltdWxhdGVkIHNpZ25hdHVyZQ==";
 const VERSION: &str = "bedrock-2023-05-31";
 
 /// The top-level fields that Converse accepts.
-const MEMBERS: [&str; 12] = [
+const KNOWN_FIELDS: [&str; 12] = [
     "messages",
     "system",
     "inferenceConfig",
@@ -38,95 +38,95 @@ const MEMBERS: [&str; 12] = [
     "serviceTier",
     "outputConfig",
 ];
-const BLOCKS: [&str; 7] =
+const KNOWN_BLOCKS: [&str; 7] =
     ["text", "image", "document", "toolUse", "toolResult", "reasoningContent", "cachePoint"];
 
 /// Handles Converse and ConverseStream.
-pub(crate) fn reply(asked: &Asked<'_>, stream: bool) -> Result<Reply, ApiError> {
-    let ask = read(asked)?;
-    let answer = answer(&ask, asked.voice, asked.fingerprint);
-    let cached = asked.cached_to_mark(&ask.prompt);
+pub(crate) fn reply(context: &HandlerContext<'_>, stream: bool) -> Result<Reply, ApiError> {
+    let request = read(context)?;
+    let completion = generate(&request, context.generation, context.fingerprint);
+    let cached = context.use_cache_to_breakpoint(&request.prompt);
     let usage = Usage {
-        input: ask.prompt.tokens(),
+        input: request.prompt.tokens(),
         cached: cached.read,
         cache_written: cached.written,
-        output: answer.output(),
-        reasoning: answer.reasoning(),
+        output: completion.output_tokens(),
+        reasoning: completion.reasoning_tokens(),
     };
-    let form = if stream {
-        Form::Events(events(asked, &answer, &usage))
+    let payload = if stream {
+        Payload::Events(events(context, &completion, &usage))
     } else {
-        let content: Vec<Value> = answer.parts.iter().map(block).collect();
-        let whole = json!({
+        let content: Vec<Value> = completion.parts.iter().map(block).collect();
+        let response = json!({
             "output": {"message": {"role": "assistant", "content": content}},
-            "stopReason": stop_reason(&answer.finish),
+            "stopReason": stop_reason(&completion.finish),
             "usage": usage_json(&usage),
             "metrics": {"latencyMs": 1},
         });
-        Form::Whole(Bytes::from(whole.to_string()))
+        Payload::Json(Bytes::from(response.to_string()))
     };
-    Ok(Reply { usage, form })
+    Ok(Reply { usage, payload })
 }
 
 /// Handles InvokeModel. The body is in Anthropic's format, without `model` and `stream`, which the path specifies.
-pub(crate) fn invoke(asked: &Asked<'_>, stream: bool) -> Result<Reply, ApiError> {
-    if asked.body["anthropic_version"] != VERSION {
+pub(crate) fn invoke(context: &HandlerContext<'_>, stream: bool) -> Result<Reply, ApiError> {
+    if context.body["anthropic_version"] != VERSION {
         return Err(ApiError::field("anthropic_version", VERSION));
     }
-    if let Some(said) = ["model", "stream"].into_iter().find(|name| asked.body.get(name).is_some()) {
-        let message = format!("extraneous key [{said}] is not permitted");
+    if let Some(field) = ["model", "stream"].into_iter().find(|name| context.body.get(name).is_some()) {
+        let message = format!("extraneous key [{field}] is not permitted");
         return Err(ApiError::new(http::StatusCode::BAD_REQUEST, message));
     }
-    let mut body = asked.body.clone();
+    let mut body = context.body.clone();
     body["stream"] = stream.into();
-    let mut reply = super::anthropic::reply(&Asked { body: &body, ..*asked })?;
-    if let Form::Events(events) = &mut reply.form {
-        *events = frames::invoked(events, &reply.usage);
+    let mut reply = super::anthropic::reply(&HandlerContext { body: &body, ..*context })?;
+    if let Payload::Events(events) = &mut reply.payload {
+        *events = frames::wrap_anthropic_events(events, &reply.usage);
     }
     Ok(reply)
 }
 
-fn known(value: &Value, members: &[&str], what: &'static str) -> Result<(), ApiError> {
+fn reject_unknown_fields(value: &Value, allowed: &[&str], param: &'static str) -> Result<(), ApiError> {
     let mut names = value.as_object().into_iter().flat_map(serde_json::Map::keys);
-    match names.find(|name| !members.contains(&name.as_str())) {
+    match names.find(|name| !allowed.contains(&name.as_str())) {
         None => Ok(()),
-        Some(name) => Err(ApiError::field(what, &format!("no member {name:?}"))),
+        Some(name) => Err(ApiError::field(param, &format!("no member {name:?}"))),
     }
 }
 
-pub(super) fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
-    let body = asked.body;
-    known(body, &MEMBERS, "the body")?;
-    let mut ask = Ask::new(asked.model);
-    read_tools(&mut ask, &body["toolConfig"])?;
+pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
+    let body = context.body;
+    reject_unknown_fields(body, &KNOWN_FIELDS, "the body")?;
+    let mut request = ModelRequest::new(context.model);
+    read_tools(&mut request, &body["toolConfig"])?;
     if let Some(blocks) = body["system"].as_array() {
-        ask.prompt.fixed(MESSAGE_TOKENS);
+        request.prompt.add_fixed(MESSAGE_TOKENS);
         for block in blocks {
-            read_block(&mut ask, block)?;
+            read_block(&mut request, block)?;
         }
     }
-    let mut before = None;
+    let mut previous_role = None;
     let mut open_calls = Vec::new();
     for message in list(body, "messages")? {
         let role = message["role"].as_str();
-        if !matches!(role, Some("user" | "assistant")) || role == before {
+        if !matches!(role, Some("user" | "assistant")) || role == previous_role {
             return Err(ApiError::field("messages", "the roles user and assistant in turns"));
         }
-        before = role;
-        read_message(&mut ask, message, &mut open_calls)?;
+        previous_role = role;
+        read_message(&mut request, message, &mut open_calls)?;
     }
-    ask.prompt.fixed(PRIMING_TOKENS);
+    request.prompt.add_fixed(PRIMING_TOKENS);
     let config = &body["inferenceConfig"];
-    known(config, &["maxTokens", "temperature", "topP", "stopSequences"], "inferenceConfig")?;
-    ask.output_cap = optional_count(config, "maxTokens")?;
-    ask.stops = strings(config, "stopSequences")?;
+    reject_unknown_fields(config, &["maxTokens", "temperature", "topP", "stopSequences"], "inferenceConfig")?;
+    request.output_cap = optional_count(config, "maxTokens")?;
+    request.stop_sequences = strings(config, "stopSequences")?;
     let schema = body["outputConfig"]["textFormat"]["structure"]["jsonSchema"]["schema"].as_str();
-    ask.schema = schema
+    request.schema = schema
         .map(serde_json::from_str)
         .transpose()
         .map_err(|_| ApiError::field("outputConfig", "a schema that is JSON in a text"))?;
     let thinking = &body["additionalModelRequestFields"]["thinking"];
-    ask.reasoning = match (thinking["type"].as_str(), thinking["budget_tokens"].as_u64()) {
+    request.reasoning = match (thinking["type"].as_str(), thinking["budget_tokens"].as_u64()) {
         (Some("enabled"), Some(budget)) => budget.min(THINKING_TOKENS),
         (Some("adaptive"), _) => THINKING_TOKENS,
         (Some("disabled") | None, _) => 0,
@@ -134,12 +134,16 @@ pub(super) fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
             return Err(ApiError::field("thinking", "enabled with a budget, adaptive or disabled"));
         }
     };
-    Ok(ask)
+    Ok(request)
 }
 
 /// `open_calls` holds the ids of the previous message's tool calls, which need results.
-fn read_message(ask: &mut Ask, message: &Value, open_calls: &mut Vec<String>) -> Result<(), ApiError> {
-    ask.prompt.fixed(MESSAGE_TOKENS);
+fn read_message(
+    request: &mut ModelRequest,
+    message: &Value,
+    open_calls: &mut Vec<String>,
+) -> Result<(), ApiError> {
+    request.prompt.add_fixed(MESSAGE_TOKENS);
     let blocks = list(message, "content")?;
     let ids = |member: &str| -> Vec<String> {
         let ids = blocks.iter().filter_map(|block| block[member]["toolUseId"].as_str());
@@ -152,30 +156,30 @@ fn read_message(ask: &mut Ask, message: &Value, open_calls: &mut Vec<String>) ->
         return Err(ApiError::field("messages", "a toolResult for each toolUse of the message before"));
     }
     *open_calls = ids("toolUse");
-    let mut said = Vec::new();
+    let mut texts = Vec::new();
     for block in blocks {
-        read_block(ask, block)?;
-        said.extend(block["text"].as_str());
+        read_block(request, block)?;
+        texts.extend(block["text"].as_str());
     }
     if message["role"] == "user" {
-        ask.after_tool = !results.is_empty();
-        if !said.is_empty() {
-            ask.question = said.join(" ");
+        request.after_tool_result = !results.is_empty();
+        if !texts.is_empty() {
+            request.user_message = texts.join(" ");
         }
     }
     Ok(())
 }
 
-fn read_block(ask: &mut Ask, block: &Value) -> Result<(), ApiError> {
-    known(block, &BLOCKS, "content")?;
+fn read_block(request: &mut ModelRequest, block: &Value) -> Result<(), ApiError> {
+    reject_unknown_fields(block, &KNOWN_BLOCKS, "content")?;
     let Some((kind, value)) = block.as_object().and_then(|members| members.iter().next()) else {
         return Err(ApiError::field("content", "blocks with one member"));
     };
     match (kind.as_str(), value.as_str()) {
         ("text", Some("")) => return Err(ApiError::field("content", "text that is not blank")),
-        ("text", Some(text)) => ask.prompt.text(text),
-        ("cachePoint", _) => ask.prompt.mark(),
-        ("image" | "document", _) => ask.prompt.image(&value.to_string()),
+        ("text", Some(text)) => request.prompt.add_text(text),
+        ("cachePoint", _) => request.prompt.set_breakpoint(),
+        ("image" | "document", _) => request.prompt.add_image(&value.to_string()),
         // Reasoning from earlier turns is not billed again.
         ("reasoningContent", _) => match value["reasoningText"]["signature"].as_str() {
             Some(SIGNATURE) => {}
@@ -184,33 +188,33 @@ fn read_block(ask: &mut Ask, block: &Value) -> Result<(), ApiError> {
                 return Err(ApiError::field("signature", &message));
             }
         },
-        _ => ask.prompt.text(&value.to_string()),
+        _ => request.prompt.add_text(&value.to_string()),
     }
     Ok(())
 }
 
-fn read_tools(ask: &mut Ask, config: &Value) -> Result<(), ApiError> {
+fn read_tools(request: &mut ModelRequest, config: &Value) -> Result<(), ApiError> {
     for tool in config["tools"].as_array().map_or(&[][..], Vec::as_slice) {
         if tool.get("cachePoint").is_some() {
-            ask.prompt.mark();
+            request.prompt.set_breakpoint();
             continue;
         }
         let spec = &tool["toolSpec"];
         let name =
             spec["name"].as_str().ok_or_else(|| ApiError::field("toolConfig", "a name for each tool"))?;
-        ask.tools.push(Tool { name: name.to_owned(), schema: spec["inputSchema"]["json"].clone() });
-        ask.prompt.text(&tool.to_string());
+        request.tools.push(Tool { name: name.to_owned(), schema: spec["inputSchema"]["json"].clone() });
+        request.prompt.add_text(&tool.to_string());
     }
     let choice = config["toolChoice"].as_object().and_then(|choice| choice.iter().next());
-    ask.choice = match choice.map(|(kind, value)| (kind.as_str(), value["name"].as_str())) {
+    request.choice = match choice.map(|(kind, value)| (kind.as_str(), value["name"].as_str())) {
         None | Some(("auto", _)) => ToolChoice::Auto,
         Some(("any", _)) => ToolChoice::Any,
-        Some(("tool", Some(name))) if ask.tools.iter().any(|tool| tool.name == name) => {
+        Some(("tool", Some(name))) if request.tools.iter().any(|tool| tool.name == name) => {
             ToolChoice::Named(name.to_owned())
         }
         Some(_) => return Err(ApiError::field("toolChoice", "auto, any or one of the tools")),
     };
-    ask.parallel = Parallel::Allowed;
+    request.parallel = ParallelCalls::Allowed;
     Ok(())
 }
 
@@ -224,16 +228,16 @@ fn usage_json(usage: &Usage) -> Value {
     })
 }
 
-fn stop_reason(finish: &Finish) -> &'static str {
+fn stop_reason(finish: &FinishReason) -> &'static str {
     match finish {
-        Finish::Stop => "end_turn",
-        Finish::StopSequence(_) => "stop_sequence",
-        Finish::Length => "max_tokens",
-        Finish::Tools => "tool_use",
+        FinishReason::Stop => "end_turn",
+        FinishReason::StopSequence(_) => "stop_sequence",
+        FinishReason::Length => "max_tokens",
+        FinishReason::Tools => "tool_use",
     }
 }
 
-fn call_id(call: &Call) -> String {
+fn call_id(call: &ToolCall) -> String {
     format!("tooluse_{}", call.id)
 }
 
@@ -251,28 +255,28 @@ fn block(part: &Part) -> Value {
     }
 }
 
-fn events(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Events {
+fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Events {
     let mut frames = Frames::default();
-    frames.event("messageStart", &json!({"role": "assistant"}), Weight::Nothing);
-    for (index, part) in answer.parts.iter().enumerate() {
-        stream_part(&mut frames, (index, part), asked.voice.chunk_tokens);
+    frames.event("messageStart", &json!({"role": "assistant"}), TokenCount::Zero);
+    for (index, part) in completion.parts.iter().enumerate() {
+        stream_part(&mut frames, (index, part), context.generation.chunk_tokens);
     }
-    let stop = json!({"stopReason": stop_reason(&answer.finish)});
-    frames.event("messageStop", &stop, Weight::Nothing);
+    let stop = json!({"stopReason": stop_reason(&completion.finish)});
+    frames.event("messageStop", &stop, TokenCount::Zero);
     let metadata = json!({"usage": usage_json(usage), "metrics": {"latencyMs": 1}});
-    frames.event("metadata", &metadata, Weight::Nothing);
+    frames.event("metadata", &metadata, TokenCount::Zero);
     frames.finish()
 }
 
 fn stream_part(frames: &mut Frames, (index, part): (usize, &Part), chunk_tokens: usize) {
-    let (tokens, weight): (&[String], fn(u64) -> Weight) = match part {
-        Part::Reasoning(tokens) => (tokens, Weight::Reasoning),
-        Part::Text(tokens) => (tokens, Weight::Output),
+    let (tokens, token_count): (&[String], fn(u64) -> TokenCount) = match part {
+        Part::Reasoning(tokens) => (tokens, TokenCount::Reasoning),
+        Part::Text(tokens) => (tokens, TokenCount::Output),
         Part::Call(call) => {
             let start = json!({"toolUse": {"toolUseId": call_id(call), "name": call.name}});
             let start = json!({"contentBlockIndex": index, "start": start});
-            frames.event("contentBlockStart", &start, Weight::Output(call.name_tokens));
-            (&call.arguments, Weight::Output)
+            frames.event("contentBlockStart", &start, TokenCount::Output(call.name_tokens));
+            (&call.arguments, TokenCount::Output)
         }
     };
     let delta = |text: &str| match part {
@@ -280,15 +284,15 @@ fn stream_part(frames: &mut Frames, (index, part): (usize, &Part), chunk_tokens:
         Part::Text(_) => json!({"text": text}),
         Part::Call(_) => json!({"toolUse": {"input": text}}),
     };
-    let mut push = |delta: Value, weight| {
+    let mut push = |delta: Value, token_count| {
         let delta = json!({"contentBlockIndex": index, "delta": delta});
-        frames.event("contentBlockDelta", &delta, weight);
+        frames.event("contentBlockDelta", &delta, token_count);
     };
     for (text, count) in chunks(tokens, chunk_tokens) {
-        push(delta(&text), weight(count));
+        push(delta(&text), token_count(count));
     }
     if matches!(part, Part::Reasoning(_)) {
-        push(json!({"reasoningContent": {"signature": SIGNATURE}}), Weight::Nothing);
+        push(json!({"reasoningContent": {"signature": SIGNATURE}}), TokenCount::Zero);
     }
-    frames.event("contentBlockStop", &json!({"contentBlockIndex": index}), Weight::Nothing);
+    frames.event("contentBlockStop", &json!({"contentBlockIndex": index}), TokenCount::Zero);
 }

@@ -8,9 +8,9 @@ use std::sync::Mutex;
 use memchr::memmem;
 use serde_json::json;
 
-use super::answer::Voice;
 use super::error::ApiError;
-use super::reply::{Asked, Reply, Stamp};
+use super::generate::GenerationOptions;
+use super::reply::{HandlerContext, Reply, ResponseMeta};
 use super::route::Endpoint;
 use super::tokens::PrefixCache;
 use super::{anthropic, openai};
@@ -19,21 +19,21 @@ pub(crate) const MODEL: &str = "canned";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
-    Whole,
+    NonStreamed,
     Streamed,
     /// Streamed, with `include_usage` set.
-    Counted,
+    StreamedWithUsage,
 }
 
 /// A response for each chat endpoint and shape.
 pub(crate) struct Canned(Vec<(Endpoint, Shape, Reply)>);
 
 impl Canned {
-    pub(crate) fn new(voice: &Voice) -> Result<Self, ApiError> {
+    pub(crate) fn new(generation: &GenerationOptions) -> Result<Self, ApiError> {
         let mut all = Vec::new();
         for endpoint in [Endpoint::Chat, Endpoint::Responses, Endpoint::Messages] {
-            for shape in [Shape::Whole, Shape::Streamed, Shape::Counted] {
-                all.push((endpoint.clone(), shape, build(&endpoint, shape, voice)?));
+            for shape in [Shape::NonStreamed, Shape::Streamed, Shape::StreamedWithUsage] {
+                all.push((endpoint.clone(), shape, build(&endpoint, shape, generation)?));
             }
         }
         Ok(Self(all))
@@ -41,35 +41,35 @@ impl Canned {
 
     /// Returns `None` if the endpoint has no prebuilt response.
     pub(crate) fn find(&self, endpoint: &Endpoint, body: &[u8]) -> Option<&Reply> {
-        let shape = match (says(body, b"\"stream\""), says(body, b"\"include_usage\"")) {
-            (true, true) => Shape::Counted,
+        let shape = match (is_key_true(body, b"\"stream\""), is_key_true(body, b"\"include_usage\"")) {
+            (true, true) => Shape::StreamedWithUsage,
             (true, false) => Shape::Streamed,
-            (false, _) => Shape::Whole,
+            (false, _) => Shape::NonStreamed,
         };
         let found = self.0.iter().find(|(e, s, _)| e == endpoint && *s == shape);
         found.map(|(_, _, reply)| reply)
     }
 }
 
-fn build(endpoint: &Endpoint, shape: Shape, voice: &Voice) -> Result<Reply, ApiError> {
+fn build(endpoint: &Endpoint, shape: Shape, generation: &GenerationOptions) -> Result<Reply, ApiError> {
     let body = json!({
         "messages": [{"role": "user", "content": "hello"}],
         "input": "hello",
-        "max_tokens": voice.tokens.max(1),
-        "stream": shape != Shape::Whole,
-        "stream_options": {"include_usage": shape == Shape::Counted},
+        "max_tokens": generation.tokens.max(1),
+        "stream": shape != Shape::NonStreamed,
+        "stream_options": {"include_usage": shape == Shape::StreamedWithUsage},
     });
-    let asked = Asked {
+    let context = HandlerContext {
         body: &body,
         model: MODEL,
         fingerprint: 0,
-        voice,
-        stamp: Stamp { number: 0, created_s: 0 },
+        generation,
+        meta: ResponseMeta { number: 0, created_s: 0 },
         cache: &Mutex::new(PrefixCache::default()),
     };
     match endpoint {
-        Endpoint::Responses => openai::responses::reply(&asked),
-        Endpoint::Messages => anthropic::reply(&asked),
+        Endpoint::Responses => openai::responses::reply(&context),
+        Endpoint::Messages => anthropic::reply(&context),
         Endpoint::Chat
         | Endpoint::Completions
         | Endpoint::Embeddings
@@ -92,12 +92,12 @@ fn build(endpoint: &Endpoint, shape: Shape, voice: &Voice) -> Result<Reply, ApiE
         | Endpoint::Converse { .. }
         | Endpoint::Invoke { .. }
         | Endpoint::Models
-        | Endpoint::Model(_) => openai::chat::reply(&asked),
+        | Endpoint::Model(_) => openai::chat::reply(&context),
     }
 }
 
 /// Returns whether `key` has the value `true` in the body, without parsing the JSON.
-fn says(body: &[u8], key: &[u8]) -> bool {
+fn is_key_true(body: &[u8], key: &[u8]) -> bool {
     memmem::find_iter(body, key).any(|at| {
         let rest = body[at + key.len()..].trim_ascii_start();
         let value = rest.strip_prefix(b":").map(<[u8]>::trim_ascii_start);
@@ -122,7 +122,7 @@ mod tests {
             ("",                                        false),
         ];
         for (body, expected) in cases {
-            assert_eq!(says(body.as_bytes(), b"\"stream\""), expected, "{body}");
+            assert_eq!(is_key_true(body.as_bytes(), b"\"stream\""), expected, "{body}");
         }
     }
 }

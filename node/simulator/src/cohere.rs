@@ -6,33 +6,33 @@ pub(crate) mod chat;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::answer::Usage;
-use super::ask::{list, optional_count};
 use super::error::ApiError;
-use super::reply::{Asked, Form, Reply};
+use super::generate::Usage;
+use super::reply::{HandlerContext, Payload, Reply};
+use super::request::{list, optional_count};
 use super::tokens::Prompt;
 
-pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    let body = asked.body;
+pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    let body = context.body;
     let Some(query) = body["query"].as_str() else {
         return Err(ApiError::field("query", "a text"));
     };
-    let mut read = Prompt::new(asked.model);
+    let mut prompt = Prompt::new(context.model);
     let mut scored = Vec::new();
     for (index, document) in list(body, "documents")?.iter().enumerate() {
         let text = document.as_str().or_else(|| document["text"].as_str());
         let text = text.ok_or_else(|| ApiError::field("documents", "texts"))?;
-        read.text(query);
-        read.text(text);
+        prompt.add_text(query);
+        prompt.add_text(text);
         let shared = query.split_whitespace().filter(|word| text.contains(word)).count();
         scored.push((shared, index));
     }
     scored.sort_by_key(|(shared, index)| (std::cmp::Reverse(*shared), *index));
-    let most = optional_count(body, "top_n")?.and_then(|most| usize::try_from(most).ok());
+    let top_n = optional_count(body, "top_n")?.and_then(|top_n| usize::try_from(top_n).ok());
     let words = query.split_whitespace().count().max(1);
     let results: Vec<Value> = scored
         .into_iter()
-        .take(most.unwrap_or(usize::MAX))
+        .take(top_n.unwrap_or(usize::MAX))
         .map(|(shared, index)| json!({"index": index, "relevance_score": shared * 1_000 / words}))
         .map(|mut result| {
             let thousandths = result["relevance_score"].as_f64().unwrap_or_default();
@@ -40,9 +40,9 @@ pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
             result
         })
         .collect();
-    let usage = Usage { input: read.tokens(), ..Usage::default() };
-    let whole = json!({
-        "id": asked.stamp.id(""),
+    let usage = Usage { input: prompt.tokens(), ..Usage::default() };
+    let response = json!({
+        "id": context.meta.id(""),
         "results": results,
         "meta": {
             "api_version": {"version": "2"},
@@ -50,5 +50,5 @@ pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
             "tokens": {"input_tokens": usage.input, "output_tokens": 0},
         },
     });
-    Ok(Reply { usage, form: Form::Whole(Bytes::from(whole.to_string())) })
+    Ok(Reply { usage, payload: Payload::Json(Bytes::from(response.to_string())) })
 }

@@ -7,7 +7,7 @@ use super::error::ApiError;
 use super::tokens::Prompt;
 
 /// Deeper than any dialect nests content. The deepest real case is a tool result inside a message.
-const DEEPEST: u32 = 4;
+const MAX_DEPTH: u32 = 4;
 
 /// A summary of a message's content.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ fn read_into(prompt: &mut Prompt, content: &Value, found: &mut Content, depth: u
     match content {
         Value::Null => {}
         Value::String(text) => add(prompt, text, found),
-        Value::Array(blocks) if depth < DEEPEST => {
+        Value::Array(blocks) if depth < MAX_DEPTH => {
             for block in blocks {
                 read_block(prompt, block, found, depth)?;
             }
@@ -47,28 +47,28 @@ fn read_block(prompt: &mut Prompt, block: &Value, found: &mut Content, depth: u3
             Some(text) => add(prompt, text, found),
             None => return Err(ApiError::field("content.text", "a string")),
         },
-        "refusal" => prompt.text(block["refusal"].as_str().unwrap_or_default()),
+        "refusal" => prompt.add_text(block["refusal"].as_str().unwrap_or_default()),
         // Reasoning from earlier turns is not billed again.
         "thinking" | "redacted_thinking" | "reasoning" => {}
         "tool_use" => {
-            prompt.text(block["name"].as_str().unwrap_or_default());
-            prompt.text(&block["input"].to_string());
+            prompt.add_text(block["name"].as_str().unwrap_or_default());
+            prompt.add_text(&block["input"].to_string());
         }
         "tool_result" => {
             found.tool_result = true;
             read_into(prompt, &block["content"], &mut Content::default(), depth + 1)?;
         }
         // Each image, document or audio block has a fixed token cost.
-        _ => prompt.image(&block.to_string()),
+        _ => prompt.add_image(&block.to_string()),
     }
     if block.get("cache_control").is_some_and(|mark| !mark.is_null()) {
-        prompt.mark();
+        prompt.set_breakpoint();
     }
     Ok(())
 }
 
 fn add(prompt: &mut Prompt, text: &str, found: &mut Content) {
-    prompt.text(text);
+    prompt.add_text(text);
     if !found.text.is_empty() {
         found.text.push(' ');
     }

@@ -9,7 +9,7 @@ use super::script::{Schedule, Script};
 use super::server::Server;
 
 /// Returns the response, or `None` if the path is not under `/simulate/`.
-pub(crate) fn answer(server: &Server, method: &Method, uri: &Uri) -> Option<(StatusCode, Bytes)> {
+pub(crate) fn handle(server: &Server, method: &Method, uri: &Uri) -> Option<(StatusCode, Bytes)> {
     let name = uri.path().strip_prefix("/simulate/")?;
     let (status, body) = match (method, name) {
         (&Method::GET, "stats") => (StatusCode::OK, server.stats.to_json()),
@@ -27,7 +27,7 @@ pub(crate) fn answer(server: &Server, method: &Method, uri: &Uri) -> Option<(Sta
 /// Clears the counters, recorded requests and prefix cache, and restarts the script. `?fail=` replaces the script.
 fn reset(server: &Server, query: &str) -> (StatusCode, Value) {
     let given = query.split('&').find_map(|pair| pair.strip_prefix("fail="));
-    let script = match given.map(|text| decoded(text).parse::<Script>()) {
+    let script = match given.map(|text| decode_query_value(text).parse::<Script>()) {
         None => server.script(),
         Some(Ok(script)) => script,
         Some(Err(error)) => return (StatusCode::BAD_REQUEST, json!({"error": error.to_string()})),
@@ -37,7 +37,7 @@ fn reset(server: &Server, query: &str) -> (StatusCode, Value) {
 }
 
 /// Percent-decodes a query value. Invalid escapes and `+` are left unchanged.
-fn decoded(text: &str) -> String {
+fn decode_query_value(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
@@ -52,7 +52,7 @@ mod tests {
             ("429*2,ok", "429*2,ok"), ("429%2A2%2cok", "429*2,ok"), ("%", "%"), ("%4", "%4"), ("%zz", "%zz"), ("é%41", "éA"),
         ];
         for (text, expected) in cases {
-            assert_eq!(decoded(text), expected, "{text}");
+            assert_eq!(decode_query_value(text), expected, "{text}");
         }
     }
 }

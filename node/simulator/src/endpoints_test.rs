@@ -5,7 +5,7 @@ use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 
-use super::options::{Behaviour, Keys, Work};
+use super::options::{Authentication, Behaviour, ResponseMode};
 use super::test_client::{ANTHROPIC, Headers, OPENAI, Simulator};
 
 fn with(mut body: Value, more: &Value) -> Value {
@@ -310,8 +310,8 @@ async fn coheres_chat_says_the_same_whole_and_streamed() {
 
 #[tokio::test]
 async fn canned_answers_are_ordinary_ones() {
-    let work = Work::Canned;
-    let simulator = Simulator::start(Behaviour { work, ..Behaviour::default() }).await;
+    let work = ResponseMode::Canned;
+    let simulator = Simulator::start(Behaviour { mode: work, ..Behaviour::default() }).await;
     for (path, headers) in
         [("/v1/chat/completions", OPENAI), ("/v1/responses", OPENAI), ("/v1/messages", ANTHROPIC)]
     {
@@ -326,8 +326,8 @@ async fn canned_answers_are_ordinary_ones() {
 
 #[tokio::test]
 async fn speaks_http2_by_prior_knowledge() {
-    let keys = Keys::Ignored;
-    let simulator = Simulator::start(Behaviour { keys, ..Behaviour::default() }).await;
+    let keys = Authentication::Ignored;
+    let simulator = Simulator::start(Behaviour { auth: keys, ..Behaviour::default() }).await;
     let stream = tokio::net::TcpStream::connect(simulator.address).await.unwrap();
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();

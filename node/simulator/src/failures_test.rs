@@ -129,7 +129,7 @@ async fn a_client_that_leaves_is_counted_with_what_was_produced() {
 
 #[tokio::test]
 async fn cancelling_stops_the_generation() {
-    let behaviour = Behaviour { pace: Duration::from_millis(20), ..scripted("tokens=1000") };
+    let behaviour = Behaviour { token_interval: Duration::from_millis(20), ..scripted("tokens=1000") };
     let simulator = Simulator::start(behaviour).await;
     let mut body = hello(true);
     body["max_tokens"] = 1000.into();
@@ -143,7 +143,7 @@ async fn cancelling_stops_the_generation() {
 
 #[tokio::test]
 async fn keeps_its_pace() {
-    let paced = Behaviour { pace: Duration::from_millis(5), ..Behaviour::default() };
+    let paced = Behaviour { token_interval: Duration::from_millis(5), ..Behaviour::default() };
     #[rustfmt::skip]
     let cases = [
         // behaviour                            stream least_ms  why

@@ -6,10 +6,10 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Call, Finish, Part, Usage, answer};
-use super::ask::{Ask, Tool, ToolChoice, list, optional_count, strings};
 use super::error::ApiError;
-use super::reply::{Asked, Form, Frames, Reply, Weight, chunks};
+use super::generate::{Completion, FinishReason, Part, ToolCall, Usage, generate};
+use super::reply::{Frames, HandlerContext, Payload, Reply, TokenCount, chunks};
+use super::request::{ModelRequest, Tool, ToolChoice, list, optional_count, strings};
 use super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 
 /// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
@@ -17,10 +17,10 @@ const THINKING_TOKENS: u64 = 16;
 /// The signature of every function call, in base64.
 const SIGNATURE: &str = "c2ltdWxhdGVkIHNpZ25hdHVyZQ==";
 /// The placeholder that Google accepts when a call's signature has been lost.
-const UNSIGNED: &str = "skip_thought_signature_validator";
+const SKIP_SIGNATURE: &str = "skip_thought_signature_validator";
 
 /// The top-level fields that Gemini accepts.
-const MEMBERS: [&str; 8] = [
+const KNOWN_FIELDS: [&str; 8] = [
     "contents",
     "systemInstruction",
     "tools",
@@ -30,32 +30,32 @@ const MEMBERS: [&str; 8] = [
     "labels",
     "cachedContent",
 ];
-const PART_MEMBERS: [&str; 7] =
+const KNOWN_PART_FIELDS: [&str; 7] =
     ["text", "thought", "thoughtSignature", "inlineData", "fileData", "functionCall", "functionResponse"];
 
-pub(crate) fn reply(asked: &Asked<'_>, stream: bool) -> Result<Reply, ApiError> {
-    let ask = read(asked)?;
-    let answer = answer(&ask, asked.voice, asked.fingerprint);
-    let cached = asked.cached(&ask.prompt);
+pub(crate) fn reply(context: &HandlerContext<'_>, stream: bool) -> Result<Reply, ApiError> {
+    let request = read(context)?;
+    let completion = generate(&request, context.generation, context.fingerprint);
+    let cached = context.use_cache(&request.prompt);
     let usage = Usage {
-        input: ask.prompt.tokens(),
+        input: request.prompt.tokens(),
         cached: cached.read,
         cache_written: 0,
-        output: answer.output(),
-        reasoning: answer.reasoning(),
+        output: completion.output_tokens(),
+        reasoning: completion.reasoning_tokens(),
     };
-    let thoughts = &asked.body["generationConfig"]["thinkingConfig"]["includeThoughts"];
+    let thoughts = &context.body["generationConfig"]["thinkingConfig"]["includeThoughts"];
     let shown = if *thoughts == true { Thoughts::Shown } else { Thoughts::Hidden };
-    let form = if stream {
-        events(asked, (&answer, shown), &usage)
+    let payload = if stream {
+        events(context, (&completion, shown), &usage)
     } else {
-        let mut whole = head(asked);
-        let parts: Vec<Value> = answer.parts.iter().flat_map(|part| parts(part, shown)).collect();
-        whole["candidates"] = json!([candidate(&parts, Some(finish_reason(&answer.finish)))]);
-        whole["usageMetadata"] = usage_json(&usage);
-        Form::Whole(Bytes::from(whole.to_string()))
+        let mut response = envelope(context);
+        let parts: Vec<Value> = completion.parts.iter().flat_map(|part| parts(part, shown)).collect();
+        response["candidates"] = json!([candidate(&parts, Some(finish_reason(&completion.finish)))]);
+        response["usageMetadata"] = usage_json(&usage);
+        Payload::Json(Bytes::from(response.to_string()))
     };
-    Ok(Reply { usage, form })
+    Ok(Reply { usage, payload })
 }
 
 /// `GET /v1beta/models`
@@ -73,53 +73,53 @@ enum Thoughts {
     Hidden,
 }
 
-fn known(value: &Value, members: &[&str], what: &'static str) -> Result<(), ApiError> {
+fn reject_unknown_fields(value: &Value, allowed: &[&str], param: &'static str) -> Result<(), ApiError> {
     let mut names = value.as_object().into_iter().flat_map(serde_json::Map::keys);
-    match names.find(|name| !members.contains(&name.as_str())) {
+    match names.find(|name| !allowed.contains(&name.as_str())) {
         None => Ok(()),
-        Some(name) => Err(ApiError::field(what, &format!("no member {name:?}"))),
+        Some(name) => Err(ApiError::field(param, &format!("no member {name:?}"))),
     }
 }
 
-pub(super) fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
-    let body = asked.body;
-    known(body, &MEMBERS, "the body")?;
-    let mut ask = Ask::new(asked.model);
-    read_tools(&mut ask, body)?;
+pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
+    let body = context.body;
+    reject_unknown_fields(body, &KNOWN_FIELDS, "the body")?;
+    let mut request = ModelRequest::new(context.model);
+    read_tools(&mut request, body)?;
     if let Some(parts) = body["systemInstruction"]["parts"].as_array() {
-        ask.prompt.fixed(MESSAGE_TOKENS);
+        request.prompt.add_fixed(MESSAGE_TOKENS);
         for part in parts {
-            ask.prompt.text(part["text"].as_str().unwrap_or_default());
+            request.prompt.add_text(part["text"].as_str().unwrap_or_default());
         }
     }
     let mut open_calls = 0;
     for content in list(body, "contents")? {
-        ask.prompt.fixed(MESSAGE_TOKENS);
-        read_content(&mut ask, (asked.model, content), &mut open_calls)?;
+        request.prompt.add_fixed(MESSAGE_TOKENS);
+        read_content(&mut request, (context.model, content), &mut open_calls)?;
     }
-    ask.prompt.fixed(PRIMING_TOKENS);
+    request.prompt.add_fixed(PRIMING_TOKENS);
     let config = &body["generationConfig"];
-    ask.output_cap = optional_count(config, "maxOutputTokens")?;
-    ask.stops = strings(config, "stopSequences")?;
+    request.output_cap = optional_count(config, "maxOutputTokens")?;
+    request.stop_sequences = strings(config, "stopSequences")?;
     let json = config["responseMimeType"] == "application/json";
     let schema = &config["responseJsonSchema"];
-    ask.schema = json.then(|| if schema.is_null() { json!({"type": "object"}) } else { schema.clone() });
+    request.schema = json.then(|| if schema.is_null() { json!({"type": "object"}) } else { schema.clone() });
     let thinking = &config["thinkingConfig"];
-    ask.reasoning = match (thinking["thinkingBudget"].as_i64(), thinking["thinkingLevel"].as_str()) {
+    request.reasoning = match (thinking["thinkingBudget"].as_i64(), thinking["thinkingLevel"].as_str()) {
         (Some(_), Some(_)) => return Err(ApiError::field("thinkingConfig", "a budget or a level, not both")),
         (Some(budget), None) => {
-            u64::try_from(budget).map_or(THINKING_TOKENS, |most| most.min(THINKING_TOKENS))
+            u64::try_from(budget).map_or(THINKING_TOKENS, |budget| budget.min(THINKING_TOKENS))
         }
         (None, Some("LOW")) => THINKING_TOKENS / 2,
         (None, Some(_)) => THINKING_TOKENS,
         (None, None) => 0,
     };
-    Ok(ask)
+    Ok(request)
 }
 
 /// `open_calls` is the number of function calls in the previous content, which all need a response.
 fn read_content(
-    ask: &mut Ask,
+    request: &mut ModelRequest,
     (model, content): (&str, &Value),
     open_calls: &mut usize,
 ) -> Result<(), ApiError> {
@@ -132,42 +132,44 @@ fn read_content(
     }
     *open_calls = calls;
     match content["role"].as_str() {
-        Some("user") => ask.after_tool |= responses > 0,
+        Some("user") => request.after_tool_result |= responses > 0,
         Some("model") => {
             check_signatures(model, parts)?;
             // All user contents after this one form one turn: a reminder may follow the message or the results.
-            (ask.question, ask.after_tool) = (String::new(), false);
+            (request.user_message, request.after_tool_result) = (String::new(), false);
         }
         Some(_) | None => return Err(ApiError::field("contents", "the role user or model")),
     }
-    let mut said = String::new();
+    let mut message_text = String::new();
     for part in parts {
-        known(part, &PART_MEMBERS, "parts")?;
+        reject_unknown_fields(part, &KNOWN_PART_FIELDS, "parts")?;
         match part["text"].as_str() {
             // Reasoning from earlier turns is not billed again.
             Some(_) if part["thought"] == true => {}
             Some(text) => {
-                ask.prompt.text(text);
-                said.push_str(text);
+                request.prompt.add_text(text);
+                message_text.push_str(text);
             }
             None if part.get("inlineData").or(part.get("fileData")).is_some() => {
-                ask.prompt.image(&part.to_string());
+                request.prompt.add_image(&part.to_string());
             }
-            None => ask.prompt.text(&part.to_string()),
+            None => request.prompt.add_text(&part.to_string()),
         }
     }
-    if content["role"] == "user" && !said.is_empty() {
-        if !ask.question.is_empty() {
-            ask.question.push(' ');
+    if content["role"] == "user" && !message_text.is_empty() {
+        if !request.user_message.is_empty() {
+            request.user_message.push(' ');
         }
-        ask.question.push_str(said.trim_start());
+        request.user_message.push_str(message_text.trim_start());
     }
     Ok(())
 }
 
 fn check_signatures(model: &str, parts: &[Value]) -> Result<(), ApiError> {
     let signatures = parts.iter().filter_map(|part| part["thoughtSignature"].as_str());
-    if let Some(other) = signatures.into_iter().find(|by| ![SIGNATURE, UNSIGNED].contains(by)) {
+    if let Some(other) =
+        signatures.into_iter().find(|signature| ![SIGNATURE, SKIP_SIGNATURE].contains(signature))
+    {
         return Err(ApiError::field(
             "thoughtSignature",
             &format!("one that was given before, not {other:?}"),
@@ -182,7 +184,7 @@ fn check_signatures(model: &str, parts: &[Value]) -> Result<(), ApiError> {
     }
 }
 
-fn read_tools(ask: &mut Ask, body: &Value) -> Result<(), ApiError> {
+fn read_tools(request: &mut ModelRequest, body: &Value) -> Result<(), ApiError> {
     for tool in body["tools"].as_array().map_or(&[][..], Vec::as_slice) {
         for function in tool["functionDeclarations"].as_array().map_or(&[][..], Vec::as_slice) {
             let name = function["name"].as_str();
@@ -190,16 +192,16 @@ fn read_tools(ask: &mut Ask, body: &Value) -> Result<(), ApiError> {
             // Google accepts camelCase and snake_case field names. Its Python SDK sends this one in snake_case.
             let schemas = ["parametersJsonSchema", "parameters_json_schema", "parameters"];
             let schema = schemas.iter().find_map(|name| function.get(name)).cloned().unwrap_or_default();
-            ask.tools.push(Tool { name: name.to_owned(), schema });
+            request.tools.push(Tool { name: name.to_owned(), schema });
         }
-        ask.prompt.text(&tool.to_string());
+        request.prompt.add_text(&tool.to_string());
     }
     let calling = &body["toolConfig"]["functionCallingConfig"];
-    ask.choice = match (calling["mode"].as_str(), calling["allowedFunctionNames"][0].as_str()) {
+    request.choice = match (calling["mode"].as_str(), calling["allowedFunctionNames"][0].as_str()) {
         (None | Some("AUTO"), None) => ToolChoice::Auto,
         (Some("NONE"), None) => ToolChoice::Never,
         (Some("ANY"), None) => ToolChoice::Any,
-        (Some("ANY"), Some(name)) if ask.tools.iter().any(|tool| tool.name == name) => {
+        (Some("ANY"), Some(name)) if request.tools.iter().any(|tool| tool.name == name) => {
             ToolChoice::Named(name.to_owned())
         }
         _ => return Err(ApiError::field("toolConfig", "AUTO, NONE, or ANY, which may name functions")),
@@ -207,10 +209,10 @@ fn read_tools(ask: &mut Ask, body: &Value) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn head(asked: &Asked<'_>) -> Value {
+fn envelope(context: &HandlerContext<'_>) -> Value {
     json!({
-        "modelVersion": asked.model,
-        "responseId": asked.stamp.id(""),
+        "modelVersion": context.model,
+        "responseId": context.meta.id(""),
         "createTime": "2026-01-01T00:00:00Z",
     })
 }
@@ -234,10 +236,10 @@ fn usage_json(usage: &Usage) -> Value {
     })
 }
 
-fn finish_reason(finish: &Finish) -> &'static str {
+fn finish_reason(finish: &FinishReason) -> &'static str {
     match finish {
-        Finish::Stop | Finish::StopSequence(_) | Finish::Tools => "STOP",
-        Finish::Length => "MAX_TOKENS",
+        FinishReason::Stop | FinishReason::StopSequence(_) | FinishReason::Tools => "STOP",
+        FinishReason::Length => "MAX_TOKENS",
     }
 }
 
@@ -251,45 +253,49 @@ fn parts(part: &Part, thoughts: Thoughts) -> Vec<Value> {
 }
 
 /// Google signs only the first of several parallel calls. The simulator signs all of them, which Google also accepts.
-fn call_json(call: &Call) -> Value {
+fn call_json(call: &ToolCall) -> Value {
     let args = serde_json::from_str(&call.arguments.concat()).unwrap_or_else(|_| json!({}));
     json!({"functionCall": {"name": call.name, "args": args}, "thoughtSignature": SIGNATURE})
 }
 
-fn events(asked: &Asked<'_>, (answer, thoughts): (&Answer, Thoughts), usage: &Usage) -> Form {
+fn events(
+    context: &HandlerContext<'_>,
+    (completion, thoughts): (&Completion, Thoughts),
+    usage: &Usage,
+) -> Payload {
     let mut frames = Frames::default();
-    let mut push = |parts: Vec<Value>, weight| {
-        let mut chunk = head(asked);
+    let mut push = |parts: Vec<Value>, token_count| {
+        let mut chunk = envelope(context);
         chunk["candidates"] = json!([candidate(&parts, None)]);
         chunk["usageMetadata"] = json!({"trafficType": "ON_DEMAND"});
-        frames.data(&chunk.to_string(), weight);
+        frames.data(&chunk.to_string(), token_count);
     };
-    for part in &answer.parts {
+    for part in &completion.parts {
         match part {
             Part::Reasoning(tokens) if thoughts == Thoughts::Hidden => {
-                push(Vec::new(), Weight::Hidden(tokens.len() as u64));
+                push(Vec::new(), TokenCount::HiddenReasoning(tokens.len() as u64));
             }
             Part::Reasoning(tokens) => {
-                for (text, count) in chunks(tokens, asked.voice.chunk_tokens) {
-                    push(vec![json!({"text": text, "thought": true})], Weight::Reasoning(count));
+                for (text, count) in chunks(tokens, context.generation.chunk_tokens) {
+                    push(vec![json!({"text": text, "thought": true})], TokenCount::Reasoning(count));
                 }
             }
             Part::Text(tokens) => {
-                for (text, count) in chunks(tokens, asked.voice.chunk_tokens) {
-                    push(vec![json!({"text": text})], Weight::Output(count));
+                for (text, count) in chunks(tokens, context.generation.chunk_tokens) {
+                    push(vec![json!({"text": text})], TokenCount::Output(count));
                 }
             }
             Part::Call(call) => {
                 let tokens = call.name_tokens + call.arguments.len() as u64;
-                push(vec![call_json(call)], Weight::Output(tokens));
+                push(vec![call_json(call)], TokenCount::Output(tokens));
             }
         }
     }
-    let mut last = head(asked);
-    let nothing = vec![json!({"text": ""})];
-    last["candidates"] = json!([candidate(&nothing, Some(finish_reason(&answer.finish)))]);
+    let mut last = envelope(context);
+    let empty = vec![json!({"text": ""})];
+    last["candidates"] = json!([candidate(&empty, Some(finish_reason(&completion.finish)))]);
     last["usageMetadata"] = usage_json(usage);
-    frames.data(&last.to_string(), Weight::Nothing);
+    frames.data(&last.to_string(), TokenCount::Zero);
     let error = json!({"error": {"code": 503, "message": "simulated failure in the stream", "status": "UNAVAILABLE"}});
-    Form::Events(frames.finish(format!("data: {error}\n\n")))
+    Payload::Events(frames.finish(format!("data: {error}\n\n")))
 }

@@ -12,39 +12,39 @@
 //!
 //! For tests only: `GET /simulate/requests` shows credentials in full, so do not send real ones.
 
-mod answer;
 mod anthropic;
-mod ask;
+mod audio;
+mod aws_signature;
 mod bedrock;
 mod canned;
 mod cohere;
+mod connection;
 mod content;
 mod control;
-mod counts;
-mod deliver;
+mod count_tokens;
 mod embeddings;
 mod error;
-mod form;
-mod gate;
 mod gemini;
+mod generate;
+mod multipart;
 mod openai;
 mod options;
-mod play;
+mod playback;
 mod prepare;
 mod reply;
+mod request;
 mod respond;
+mod response_body;
 mod route;
 mod schema;
 mod script;
 mod server;
-mod signed;
-mod sound;
 mod stats;
 mod strict;
 mod text;
 mod tokens;
 mod typesafe;
-mod wire;
+mod validate;
 
 pub use options::{Behaviour, Options};
 pub use server::{run, serve};

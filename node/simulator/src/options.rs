@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use tollgate_runtime::clock::duration;
 
-use super::answer::{Persona, Voice};
+use super::aws_signature::AwsKey;
+use super::generate::{GenerationOptions, Persona};
 use super::script::Script;
-use super::signed::AwsKey;
 
 /// Run a simulated LLM provider with exact token counts, a configurable streaming rate and scripted failures
 ///
@@ -29,7 +29,7 @@ pub struct Options {
     pub(crate) latency: Duration,
 
     /// Output tokens per response, unless the request sets a lower limit
-    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u64).range(0..=MOST_TOKENS))]
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u64).range(0..=MAX_TOKENS))]
     pub(crate) tokens: u64,
 
     /// Output tokens per second for each response. 0 means as fast as possible
@@ -84,7 +84,7 @@ pub struct Options {
 }
 
 /// More than any model's maximum output.
-pub(crate) const MOST_TOKENS: u64 = 1_000_000;
+pub(crate) const MAX_TOKENS: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Dialects {
@@ -96,16 +96,16 @@ pub(crate) enum Dialects {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Keys {
+pub(crate) enum Authentication {
     /// Any key except `sk-bad` is accepted.
     Required,
     Ignored,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Work {
+pub(crate) enum ResponseMode {
     /// Each request is parsed and gets a generated response.
-    Read,
+    Generated,
     /// Chat requests get prebuilt responses.
     Canned,
 }
@@ -114,15 +114,15 @@ pub(crate) enum Work {
 #[derive(Clone, Debug)]
 pub struct Behaviour {
     pub(crate) dialects: Dialects,
-    pub(crate) keys: Keys,
+    pub(crate) auth: Authentication,
     pub(crate) aws_key: Option<AwsKey>,
-    pub(crate) work: Work,
+    pub(crate) mode: ResponseMode,
     /// Whether to reject requests that real providers reject.
     pub(crate) is_strict: bool,
-    pub(crate) voice: Voice,
+    pub(crate) generation: GenerationOptions,
     pub(crate) latency: Duration,
     /// Time per output token.
-    pub(crate) pace: Duration,
+    pub(crate) token_interval: Duration,
     pub(crate) script: Script,
     /// The accepted models. `None` accepts any name.
     pub(crate) models: Option<Vec<String>>,
@@ -132,29 +132,30 @@ impl Behaviour {
     /// The built-in demo model: a single model that needs no API key and replies with a greeting.
     pub fn demo() -> Self {
         Self {
-            keys: Keys::Ignored,
-            voice: Voice { persona: Persona::Demo, ..FILLER },
-            pace: Duration::from_millis(15),
+            auth: Authentication::Ignored,
+            generation: GenerationOptions { persona: Persona::Demo, ..DEFAULT_GENERATION },
+            token_interval: Duration::from_millis(15),
             models: Some(vec!["tollgate-demo".to_owned()]),
             ..Self::default()
         }
     }
 }
 
-const FILLER: Voice = Voice { seed: 0, tokens: 20, chunk_tokens: 1, persona: Persona::Filler };
+const DEFAULT_GENERATION: GenerationOptions =
+    GenerationOptions { seed: 0, tokens: 20, chunk_tokens: 1, persona: Persona::Filler };
 
 impl Default for Behaviour {
     /// The same as running the command without arguments.
     fn default() -> Self {
         Self {
             dialects: Dialects::All,
-            keys: Keys::Required,
+            auth: Authentication::Required,
             aws_key: None,
-            work: Work::Read,
+            mode: ResponseMode::Generated,
             is_strict: false,
-            voice: FILLER,
+            generation: DEFAULT_GENERATION,
             latency: Duration::ZERO,
-            pace: Duration::ZERO,
+            token_interval: Duration::ZERO,
             script: Script::default(),
             models: None,
         }
@@ -165,18 +166,18 @@ impl From<&Options> for Behaviour {
     fn from(options: &Options) -> Self {
         Self {
             dialects: options.dialect,
-            keys: if options.no_auth { Keys::Ignored } else { Keys::Required },
+            auth: if options.no_auth { Authentication::Ignored } else { Authentication::Required },
             aws_key: options.aws_key.clone(),
-            work: if options.canned { Work::Canned } else { Work::Read },
+            mode: if options.canned { ResponseMode::Canned } else { ResponseMode::Generated },
             is_strict: options.strict,
-            voice: Voice {
+            generation: GenerationOptions {
                 seed: options.seed,
                 tokens: options.tokens,
                 chunk_tokens: options.chunk_tokens as usize,
-                ..FILLER
+                ..DEFAULT_GENERATION
             },
             latency: options.latency,
-            pace: match options.rate {
+            token_interval: match options.rate {
                 rate if rate > 0.0 => Duration::from_secs_f64(1.0 / rate),
                 _ => Duration::ZERO,
             },
@@ -193,10 +194,10 @@ pub struct StartError(pub(super) String);
 
 fn rate(text: &str) -> Result<f64, &'static str> {
     /// One token per hour. Use `hang` for anything slower.
-    const SLOWEST: f64 = 1.0 / 3600.0;
+    const MIN_RATE: f64 = 1.0 / 3600.0;
     match text.parse::<f64>() {
         Ok(0.0) => Ok(0.0),
-        Ok(rate) if rate.is_finite() && rate >= SLOWEST => Ok(rate),
+        Ok(rate) if rate.is_finite() && rate >= MIN_RATE => Ok(rate),
         Ok(_) | Err(_) => Err("expected a number of tokens per second, or 0 for as fast as possible"),
     }
 }

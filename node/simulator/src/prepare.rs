@@ -11,9 +11,9 @@ use super::reply::Reply;
 use super::route::{Dialect, Endpoint, Route};
 use super::script::{Schedule, Script};
 use super::server::Server;
-use super::stats::Recorded;
+use super::stats::RecordedRequest;
 use super::text::mix;
-use super::{anthropic, canned, form, gate, gemini, openai, route, strict};
+use super::{anthropic, canned, gemini, multipart, openai, route, strict, validate};
 
 /// The header that sets the script for a single request.
 const SCRIPT_HEADER: &str = "x-simulate";
@@ -22,63 +22,63 @@ const SCRIPT_SUFFIX: &str = "+fail:";
 
 pub(crate) enum Prepared {
     /// A response about models, which is not counted or scripted.
-    List(Bytes),
-    Play(Box<Scene>),
+    Models(Bytes),
+    Accepted(Box<AcceptedRequest>),
 }
 
 /// A request that passed validation.
-pub(crate) struct Scene {
+pub(crate) struct AcceptedRequest {
     pub(crate) model: String,
     pub(crate) schedule: Arc<Schedule>,
     /// The seed for the schedule's random steps.
     pub(crate) seed: u64,
-    pub(crate) work: SceneWork,
+    pub(crate) source: ReplySource,
 }
 
-pub(crate) enum SceneWork {
+pub(crate) enum ReplySource {
     Prebuilt(Reply),
-    Read { endpoint: Endpoint, body: Value },
+    Generated { endpoint: Endpoint, body: Value },
 }
 
-pub(crate) fn prepare(server: &Server, request: &Recorded) -> Result<Prepared, ApiError> {
-    Gate { server, request }.prepare()
+pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prepared, ApiError> {
+    Preparer { server, request }.prepare()
 }
 
-struct Gate<'a> {
+struct Preparer<'a> {
     server: &'a Server,
-    request: &'a Recorded,
+    request: &'a RecordedRequest,
 }
 
-impl Gate<'_> {
+impl Preparer<'_> {
     fn prepare(&self) -> Result<Prepared, ApiError> {
         let Self { server, request } = self;
         let behaviour = &server.behaviour;
         let route = route::find(behaviour.dialects, &request.method, &request.uri, &request.headers)?;
-        gate::check(behaviour.keys, &route, request.uri.path(), &request.headers)?;
-        let is_amazons = route.dialect == Dialect::Amazon || request.uri.path().contains("/openai/v1/");
-        if let Some(key) = behaviour.aws_key.as_ref().filter(|_| is_amazons) {
+        validate::check(behaviour.auth, &route, request.uri.path(), &request.headers)?;
+        let is_bedrock = route.dialect == Dialect::Amazon || request.uri.path().contains("/openai/v1/");
+        if let Some(key) = behaviour.aws_key.as_ref().filter(|_| is_bedrock) {
             key.check(request)?;
         }
-        if let Some(list) = self.list(&route)? {
-            return Ok(Prepared::List(list));
+        if let Some(list) = self.models_response(&route)? {
+            return Ok(Prepared::Models(list));
         }
         let prebuilt = server.canned.as_ref().and_then(|canned| canned.find(&route.endpoint, &request.body));
         if let Some(reply) = prebuilt {
             let (schedule, seed) = self.schedule(None)?;
-            return Ok(Prepared::Play(Box::new(Scene {
+            return Ok(Prepared::Accepted(Box::new(AcceptedRequest {
                 model: canned::MODEL.to_owned(),
                 schedule,
                 seed,
-                work: SceneWork::Prebuilt(reply.clone()),
+                source: ReplySource::Prebuilt(reply.clone()),
             })));
         }
-        let body = match form::read(&request.headers, &request.body)? {
+        let body = match multipart::read(&request.headers, &request.body)? {
             Some(form) => form,
-            None => parsed(&request.body)?,
+            None => parse_json_object(&request.body)?,
         };
         if route.dialect == Dialect::Anthropic {
-            gate::check_sampling(&request.headers, &body)?;
-            gate::check_version(&route, &body)?;
+            validate::check_sampling(&request.headers, &body)?;
+            validate::check_version(&route, &body)?;
         }
         let named = match (route.deployment.as_ref().or(route.model.as_ref()), body["model"].as_str()) {
             (Some(_), Some(_)) if route.model.is_some() => {
@@ -92,31 +92,31 @@ impl Gate<'_> {
             Some((model, suffix)) => (model, Some(suffix)),
             None => (named, None),
         };
-        self.known(model)?;
+        self.check_model_exists(model)?;
         if behaviour.is_strict {
             strict::check(&route.endpoint, model, &body)?;
         }
         let (schedule, seed) = self.schedule(suffix)?;
-        Ok(Prepared::Play(Box::new(Scene {
+        Ok(Prepared::Accepted(Box::new(AcceptedRequest {
             model: model.to_owned(),
             schedule,
             seed,
-            work: SceneWork::Read { endpoint: route.endpoint, body },
+            source: ReplySource::Generated { endpoint: route.endpoint, body },
         })))
     }
 
     /// Returns the response to a model list or model lookup, or `None` for other endpoints.
-    fn list(&self, route: &Route) -> Result<Option<Bytes>, ApiError> {
+    fn models_response(&self, route: &Route) -> Result<Option<Bytes>, ApiError> {
         let default = ["simulated-model".to_owned()];
         let names = self.server.behaviour.models.as_deref().unwrap_or(&default);
         let created_s = self.server.started_unix_s;
-        let answer = match (&route.endpoint, route.dialect) {
+        let response = match (&route.endpoint, route.dialect) {
             (Endpoint::Models, Dialect::OpenAi | Dialect::Cohere) => openai::models(names, created_s),
             (Endpoint::Models, Dialect::Anthropic) => anthropic::models(names),
             // Amazon lists models through a different API.
             (Endpoint::Models, Dialect::Gemini | Dialect::Amazon) => gemini::models(names),
             (Endpoint::Model(name), dialect) => {
-                self.known(name)?;
+                self.check_model_exists(name)?;
                 match dialect {
                     Dialect::OpenAi | Dialect::Cohere => openai::model(name, created_s),
                     Dialect::Anthropic => anthropic::model(name),
@@ -150,10 +150,10 @@ impl Gate<'_> {
                 _,
             ) => return Ok(None),
         };
-        Ok(Some(Bytes::from(answer.to_string())))
+        Ok(Some(Bytes::from(response.to_string())))
     }
 
-    fn known(&self, model: &str) -> Result<(), ApiError> {
+    fn check_model_exists(&self, model: &str) -> Result<(), ApiError> {
         match &self.server.behaviour.models {
             Some(models) if !models.iter().any(|known| known == model) => {
                 let message = format!("The model {model:?} does not exist, these do: {models:?}");
@@ -166,7 +166,7 @@ impl Gate<'_> {
     /// Returns the request's schedule and seed. The script comes from the header, the model suffix or the server, in
     /// that order.
     fn schedule(&self, suffix: Option<&str>) -> Result<(Arc<Schedule>, u64), ApiError> {
-        let seed = self.server.behaviour.voice.seed;
+        let seed = self.server.behaviour.generation.seed;
         let header = match self.request.headers.get(SCRIPT_HEADER) {
             Some(value) => Some(String::from_utf8_lossy(value.as_bytes())),
             None => suffix.map(Into::into),
@@ -181,11 +181,11 @@ impl Gate<'_> {
     }
 }
 
-fn parsed(body: &[u8]) -> Result<Value, ApiError> {
-    let bad = |message: String| ApiError::new(StatusCode::BAD_REQUEST, message);
+fn parse_json_object(body: &[u8]) -> Result<Value, ApiError> {
+    let bad_request = |message: String| ApiError::new(StatusCode::BAD_REQUEST, message);
     match serde_json::from_slice(body) {
         Ok(Value::Object(object)) => Ok(Value::Object(object)),
-        Ok(_) => Err(bad("the body: expected a JSON object".to_owned())),
-        Err(error) => Err(bad(format!("the body is not valid JSON: {error}"))),
+        Ok(_) => Err(bad_request("the body: expected a JSON object".to_owned())),
+        Err(error) => Err(bad_request(format!("the body is not valid JSON: {error}"))),
     }
 }

@@ -6,24 +6,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::answer::{Usage, Voice};
+use super::generate::{GenerationOptions, Usage};
 use super::text::mix;
-use super::tokens::{Cached, PrefixCache, Prompt};
+use super::tokens::{CacheUsage, PrefixCache, Prompt};
 
 /// The input of an endpoint handler.
-pub(crate) struct Asked<'a> {
+pub(crate) struct HandlerContext<'a> {
     pub(crate) body: &'a Value,
     pub(crate) model: &'a str,
     /// The hash of the raw request body.
     pub(crate) fingerprint: u64,
-    pub(crate) voice: &'a Voice,
-    pub(crate) stamp: Stamp,
+    pub(crate) generation: &'a GenerationOptions,
+    pub(crate) meta: ResponseMeta,
     pub(crate) cache: &'a Mutex<PrefixCache>,
 }
 
 /// The request number and creation time, which distinguish responses that have the same text.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stamp {
+pub(crate) struct ResponseMeta {
     pub(crate) number: u64,
     pub(crate) created_s: u64,
 }
@@ -32,13 +32,13 @@ pub(crate) struct Stamp {
 #[derive(Clone, Debug)]
 pub(crate) struct Reply {
     pub(crate) usage: Usage,
-    pub(crate) form: Form,
+    pub(crate) payload: Payload,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Form {
+pub(crate) enum Payload {
     /// JSON.
-    Whole(Bytes),
+    Json(Bytes),
     /// Plain text.
     Text(Bytes),
     Events(Events),
@@ -56,29 +56,29 @@ pub(crate) struct Events {
 #[derive(Clone, Debug)]
 pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
-    pub(crate) weight: Weight,
+    pub(crate) token_count: TokenCount,
 }
 
 /// The tokens that a frame carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Weight {
+pub(crate) enum TokenCount {
     /// Framing only.
-    Nothing,
+    Zero,
     /// Output tokens that the client sees.
     Output(u64),
     /// Reasoning tokens that the client sees.
     Reasoning(u64),
     /// Reasoning tokens that are billed but not shown.
-    Hidden(u64),
+    HiddenReasoning(u64),
 }
 
-impl Asked<'_> {
-    pub(crate) fn cached(&self, prompt: &Prompt) -> Cached {
-        self.lock().visit(prompt)
+impl HandlerContext<'_> {
+    pub(crate) fn use_cache(&self, prompt: &Prompt) -> CacheUsage {
+        self.lock().lookup_and_store(prompt)
     }
 
-    pub(crate) fn cached_to_mark(&self, prompt: &Prompt) -> Cached {
-        self.lock().visit_marked(prompt)
+    pub(crate) fn use_cache_to_breakpoint(&self, prompt: &Prompt) -> CacheUsage {
+        self.lock().lookup_and_store_to_breakpoint(prompt)
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, PrefixCache> {
@@ -87,31 +87,31 @@ impl Asked<'_> {
     }
 }
 
-impl Stamp {
+impl ResponseMeta {
     pub(crate) fn id(self, prefix: &str) -> String {
         format!("{prefix}{:024x}", mix(0x1d, self.number))
     }
 }
 
-impl Weight {
-    pub(crate) fn tokens(self) -> u64 {
+impl TokenCount {
+    pub(crate) fn total(self) -> u64 {
         match self {
-            Self::Nothing => 0,
-            Self::Output(tokens) | Self::Reasoning(tokens) | Self::Hidden(tokens) => tokens,
+            Self::Zero => 0,
+            Self::Output(tokens) | Self::Reasoning(tokens) | Self::HiddenReasoning(tokens) => tokens,
         }
     }
 
     pub(crate) fn reasoning(self) -> u64 {
         match self {
-            Self::Nothing | Self::Output(_) => 0,
-            Self::Reasoning(tokens) | Self::Hidden(tokens) => tokens,
+            Self::Zero | Self::Output(_) => 0,
+            Self::Reasoning(tokens) | Self::HiddenReasoning(tokens) => tokens,
         }
     }
 
     /// Returns whether the frame counts as a chunk for the failure script.
     pub(crate) fn is_chunk(self) -> bool {
         match self {
-            Self::Nothing | Self::Hidden(_) => false,
+            Self::Zero | Self::HiddenReasoning(_) => false,
             Self::Output(_) | Self::Reasoning(_) => true,
         }
     }
@@ -123,12 +123,12 @@ pub(crate) struct Frames(Vec<Frame>);
 
 impl Frames {
     /// Adds an event without a name, as in OpenAI's Chat Completions.
-    pub(crate) fn data(&mut self, json: &str, weight: Weight) {
-        self.push(format!("data: {json}\n\n"), weight);
+    pub(crate) fn data(&mut self, json: &str, token_count: TokenCount) {
+        self.push(format!("data: {json}\n\n"), token_count);
     }
 
-    pub(crate) fn event(&mut self, name: &str, json: &str, weight: Weight) {
-        self.push(event(name, json), weight);
+    pub(crate) fn event(&mut self, name: &str, json: &str, token_count: TokenCount) {
+        self.push(event(name, json), token_count);
     }
 
     pub(crate) fn finish(self, error: String) -> Events {
@@ -136,9 +136,9 @@ impl Frames {
     }
 
     /// Adds bytes without event framing.
-    pub(crate) fn raw(&mut self, bytes: Bytes, weight: Weight) {
+    pub(crate) fn raw(&mut self, bytes: Bytes, token_count: TokenCount) {
         if !bytes.is_empty() {
-            self.0.push(Frame { bytes, weight });
+            self.0.push(Frame { bytes, token_count });
         }
     }
 
@@ -147,9 +147,9 @@ impl Frames {
         Events { frames: self.0.into(), error: Bytes::new(), content_type }
     }
 
-    fn push(&mut self, text: String, weight: Weight) {
+    fn push(&mut self, text: String, token_count: TokenCount) {
         let bytes = Bytes::from(text);
-        self.0.push(Frame { bytes, weight });
+        self.0.push(Frame { bytes, token_count });
     }
 }
 

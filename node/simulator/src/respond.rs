@@ -11,21 +11,21 @@ use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 
-use super::answer::{Usage, Voice};
-use super::deliver::{Outgoing, Whole};
+use super::connection::ResetFlag;
 use super::error::{ApiError, html};
-use super::play::{Play, Staging};
-use super::prepare::{Prepared, Scene, SceneWork, prepare};
-use super::reply::{Asked, Form, Reply, Stamp};
+use super::generate::{GenerationOptions, Usage};
+use super::playback::{Playback, PlaybackConfig};
+use super::prepare::{AcceptedRequest, Prepared, ReplySource, prepare};
+use super::reply::{HandlerContext, Payload, Reply, ResponseMeta};
+use super::response_body::{CompleteBody, ResponseBody};
 use super::route::{Dialect, Endpoint};
-use super::script::{Action, How, Manner};
+use super::script::{Action, FaultKind, ResponseOptions};
 use super::server::Server;
-use super::stats::{Outcome, Recorded};
+use super::stats::{Outcome, RecordedRequest};
 use super::text::{fingerprint, mix};
-use super::wire::Fate;
-use super::{anthropic, bedrock, cohere, control, counts, embeddings, gemini, openai, route, typesafe};
+use super::{anthropic, bedrock, cohere, control, count_tokens, embeddings, gemini, openai, route, typesafe};
 
-const MOST_BODY_BYTES: usize = 64 << 20;
+const MAX_BODY_BYTES: usize = 64 << 20;
 /// The stats key for requests whose model could not be determined.
 const NO_MODEL: &str = "-";
 const JSON: &str = "application/json";
@@ -33,14 +33,14 @@ const JSON: &str = "application/json";
 /// Handles a request. An error closes the connection without a response.
 pub(crate) async fn respond(
     server: Arc<Server>,
-    fate: Fate,
+    reset_flag: ResetFlag,
     request: Request<Incoming>,
-) -> io::Result<Response<Outgoing>> {
+) -> io::Result<Response<ResponseBody>> {
     let (head, body) = request.into_parts();
-    if let Some((status, body)) = control::answer(&server, &head.method, &head.uri) {
+    if let Some((status, body)) = control::handle(&server, &head.method, &head.uri) {
         return Ok(plain(status, "application/json", body));
     }
-    let (body, too_long) = match Limited::new(body, MOST_BODY_BYTES).collect().await {
+    let (body, too_long) = match Limited::new(body, MAX_BODY_BYTES).collect().await {
         Ok(body) => (body.to_bytes(), None),
         Err(error) if error.is::<LengthLimitError>() => {
             let error = ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "the body is over 64 MiB");
@@ -48,8 +48,8 @@ pub(crate) async fn respond(
         }
         Err(error) => return Err(io::Error::other(error)),
     };
-    let request = Arc::new(Recorded {
-        number: server.numbers.fetch_add(1, Relaxed),
+    let request = Arc::new(RecordedRequest {
+        number: server.next_request_number.fetch_add(1, Relaxed),
         at_ms: u64::try_from(server.started.elapsed().as_millis()).unwrap_or(u64::MAX),
         method: head.method,
         uri: head.uri,
@@ -58,13 +58,13 @@ pub(crate) async fn respond(
         body,
     });
     server.stats.record(request.clone());
-    let exchange = Exchange { server: &server, request: &request, fate };
+    let exchange = Exchange { server: &server, request: &request, reset_flag };
     let prepared = too_long.map_or_else(|| prepare(&server, &request), Err);
     match prepared {
-        Ok(Prepared::List(body)) => Ok(plain(StatusCode::OK, "application/json", body)),
-        Ok(Prepared::Play(scene)) => exchange.play(*scene).await,
+        Ok(Prepared::Models(body)) => Ok(plain(StatusCode::OK, "application/json", body)),
+        Ok(Prepared::Accepted(accepted)) => exchange.run_script(*accepted).await,
         Err(error) => {
-            server.stats.open(NO_MODEL).end(Outcome::Failed);
+            server.stats.track(NO_MODEL).end(Outcome::Failed);
             Ok(exchange.refusal(&error))
         }
     }
@@ -72,92 +72,99 @@ pub(crate) async fn respond(
 
 struct Exchange<'a> {
     server: &'a Server,
-    request: &'a Recorded,
-    fate: Fate,
+    request: &'a RecordedRequest,
+    reset_flag: ResetFlag,
 }
 
 impl Exchange<'_> {
-    async fn play(&self, scene: Scene) -> io::Result<Response<Outgoing>> {
-        let manner = scene.schedule.manner().clone();
-        let mut ticket = self.server.stats.open(manner.counted_as.as_ref().unwrap_or(&scene.model));
-        let broken = match scene.schedule.next(scene.seed) {
-            Action::Answer => None,
-            Action::Break(broken) => Some(*broken),
+    async fn run_script(&self, accepted: AcceptedRequest) -> io::Result<Response<ResponseBody>> {
+        let options = accepted.schedule.options().clone();
+        let mut tracker = self.server.stats.track(options.counted_as.as_ref().unwrap_or(&accepted.model));
+        let fault = match accepted.schedule.next(accepted.seed) {
+            Action::Respond => None,
+            Action::Fault(fault) => Some(*fault),
             Action::Drop => {
-                ticket.end(Outcome::Failed);
+                tracker.end(Outcome::Failed);
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
             // The tracker stays alive until the client disconnects.
             Action::Hang => std::future::pending().await,
             Action::Refuse(refusal) => {
-                self.pause(&manner, Duration::ZERO).await;
-                ticket.end(Outcome::Failed);
+                self.delay(&options, Duration::ZERO).await;
+                tracker.end(Outcome::Failed);
                 return Ok(self.refusal(&ApiError::scripted(refusal)));
             }
             Action::Html(status) => {
-                self.pause(&manner, Duration::ZERO).await;
-                ticket.end(Outcome::Failed);
+                self.delay(&options, Duration::ZERO).await;
+                tracker.end(Outcome::Failed);
                 return Ok(plain(*status, "text/html", html(*status)));
             }
         };
-        let reply = match self.reply(&scene, &manner) {
+        let reply = match self.reply(&accepted, &options) {
             Ok(reply) => reply,
             Err(error) => {
-                ticket.end(Outcome::Failed);
+                tracker.end(Outcome::Failed);
                 return Ok(self.refusal(&error));
             }
         };
-        ticket.read(&reply.usage);
-        let staging =
-            Staging { ticket, fate: self.fate.clone(), pace: self.server.behaviour.pace, manner, broken };
-        Ok(self.answer(reply, staging).await)
+        tracker.record_input(&reply.usage);
+        let config = PlaybackConfig {
+            tracker,
+            reset_flag: self.reset_flag.clone(),
+            token_interval: self.server.behaviour.token_interval,
+            options,
+            fault,
+        };
+        Ok(self.send(reply, config).await)
     }
 
-    fn reply(&self, scene: &Scene, manner: &Manner) -> Result<Reply, ApiError> {
-        let (endpoint, body) = match &scene.work {
-            SceneWork::Prebuilt(reply) => return Ok(reply.clone()),
-            SceneWork::Read { endpoint, body } => (endpoint, body),
+    fn reply(&self, accepted: &AcceptedRequest, options: &ResponseOptions) -> Result<Reply, ApiError> {
+        let (endpoint, body) = match &accepted.source {
+            ReplySource::Prebuilt(reply) => return Ok(reply.clone()),
+            ReplySource::Generated { endpoint, body } => (endpoint, body),
         };
-        let voice = Voice {
-            tokens: manner.tokens.unwrap_or(self.server.behaviour.voice.tokens),
-            ..self.server.behaviour.voice
+        let generation = GenerationOptions {
+            tokens: options.tokens.unwrap_or(self.server.behaviour.generation.tokens),
+            ..self.server.behaviour.generation
         };
-        let asked = Asked {
+        let context = HandlerContext {
             body,
-            model: &scene.model,
+            model: &accepted.model,
             fingerprint: fingerprint(&self.request.body),
-            voice: &voice,
-            stamp: Stamp {
+            generation: &generation,
+            meta: ResponseMeta {
                 number: self.request.number,
                 created_s: self.server.started_unix_s + self.request.at_ms / 1000,
             },
             cache: &self.server.cache,
         };
         match endpoint {
-            Endpoint::Chat => openai::chat::reply(&asked),
-            Endpoint::Completions => openai::completions::reply(&asked),
-            Endpoint::Embeddings => openai::embeddings::reply(&asked),
-            Endpoint::Embed(call) => embeddings::reply(&asked, *call),
-            Endpoint::Responses => openai::responses::reply(&asked),
-            Endpoint::Rerank => cohere::reply(&asked),
-            Endpoint::CohereChat => cohere::chat::reply(&asked),
-            Endpoint::Images => openai::images::generation(&asked),
-            Endpoint::ImageEdits => openai::images::edit(&asked),
-            Endpoint::ImageVariations => openai::images::variation(&asked),
-            Endpoint::Speech => openai::audio::speech(&asked),
-            Endpoint::Transcriptions => openai::audio::transcription(&asked),
-            Endpoint::Translations => openai::audio::translation(&asked),
-            Endpoint::SystemOne => typesafe::reply(&asked),
-            Endpoint::InputTokens => openai::counts::input_tokens(&asked),
-            Endpoint::Tokenize => openai::counts::tokenize(&asked),
-            Endpoint::CountContents => counts::google(&asked),
-            Endpoint::CountConverse => counts::amazon(&asked),
-            Endpoint::Messages => anthropic::reply(&asked),
-            Endpoint::CountTokens => anthropic::count_tokens(&asked),
-            Endpoint::Generate { stream } => gemini::reply(&asked, *stream),
-            Endpoint::Converse { stream } => bedrock::reply(&asked, *stream),
-            Endpoint::Invoke { stream: false } if asked.model.contains("embed") => embeddings::invoke(&asked),
-            Endpoint::Invoke { stream } => bedrock::invoke(&asked, *stream),
+            Endpoint::Chat => openai::chat::reply(&context),
+            Endpoint::Completions => openai::completions::reply(&context),
+            Endpoint::Embeddings => openai::embeddings::reply(&context),
+            Endpoint::Embed(api) => embeddings::reply(&context, *api),
+            Endpoint::Responses => openai::responses::reply(&context),
+            Endpoint::Rerank => cohere::reply(&context),
+            Endpoint::CohereChat => cohere::chat::reply(&context),
+            Endpoint::Images => openai::images::generation(&context),
+            Endpoint::ImageEdits => openai::images::edit(&context),
+            Endpoint::ImageVariations => openai::images::variation(&context),
+            Endpoint::Speech => openai::audio::speech(&context),
+            Endpoint::Transcriptions => openai::audio::transcription(&context),
+            Endpoint::Translations => openai::audio::translation(&context),
+            Endpoint::SystemOne => typesafe::reply(&context),
+            Endpoint::InputTokens => openai::count_tokens::input_tokens(&context),
+            Endpoint::Tokenize => openai::count_tokens::tokenize(&context),
+            Endpoint::CountContents => count_tokens::google(&context),
+            Endpoint::CountConverse => count_tokens::amazon(&context),
+            Endpoint::Messages => anthropic::reply(&context),
+            Endpoint::CountTokens => anthropic::count_tokens(&context),
+            Endpoint::Generate { stream } => gemini::reply(&context, *stream),
+            Endpoint::Converse { stream } => bedrock::reply(&context, *stream),
+            Endpoint::Invoke { stream: false } if context.model.contains("embed") => {
+                embeddings::invoke(&context)
+            }
+            Endpoint::Invoke { stream } => bedrock::invoke(&context, *stream),
             // Not reached: `prepare` responds to these endpoints.
             Endpoint::Models | Endpoint::Model(_) => {
                 Err(ApiError::new(StatusCode::NOT_FOUND, "no such path"))
@@ -165,43 +172,43 @@ impl Exchange<'_> {
         }
     }
 
-    async fn answer(&self, reply: Reply, staging: Staging) -> Response<Outgoing> {
-        let how = staging.broken.map(|broken| broken.how);
-        let (bytes, content_type) = match reply.form {
-            Form::Events(events) => {
-                self.pause(&staging.manner, Duration::ZERO).await;
+    async fn send(&self, reply: Reply, config: PlaybackConfig) -> Response<ResponseBody> {
+        let fault_kind = config.fault.map(|fault| fault.kind);
+        let (bytes, content_type) = match reply.payload {
+            Payload::Events(events) => {
+                self.delay(&config.options, Duration::ZERO).await;
                 let content_type = events.content_type;
-                let body = Outgoing::Play(Box::new(Play::events(events, staging)));
+                let body = ResponseBody::Playback(Box::new(Playback::events(events, config)));
                 return self.ok(content_type, body);
             }
-            Form::Whole(bytes) => (bytes, JSON),
-            Form::Text(bytes) => (bytes, "text/plain; charset=utf-8"),
+            Payload::Json(bytes) => (bytes, JSON),
+            Payload::Text(bytes) => (bytes, "text/plain; charset=utf-8"),
         };
         let output = u32::try_from(reply.usage.output).unwrap_or(u32::MAX);
-        self.pause(&staging.manner, staging.pace.saturating_mul(output)).await;
-        let mut ticket = staging.ticket;
-        match how {
-            Some(How::Error) => {
-                ticket.end(Outcome::Failed);
+        self.delay(&config.options, config.token_interval.saturating_mul(output)).await;
+        let mut tracker = config.tracker;
+        match fault_kind {
+            Some(FaultKind::Error) => {
+                tracker.end(Outcome::Failed);
                 let error = ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "simulated failure");
                 self.refusal(&error)
             }
-            Some(How::Garbage) => {
-                ticket.produced_whole(&reply.usage);
-                ticket.end(Outcome::Failed);
+            Some(FaultKind::Garbage) => {
+                tracker.record_output(&reply.usage);
+                tracker.end(Outcome::Failed);
                 let half = bytes.slice(..bytes.len() / 2);
-                self.ok(content_type, Outgoing::Plain(Full::new(half)))
+                self.ok(content_type, ResponseBody::Plain(Full::new(half)))
             }
-            Some(How::Reset | How::Cut | How::Stall) => {
-                let staging = Staging { ticket, ..staging };
-                self.in_halves((&bytes, content_type), how, reply.usage, staging)
+            Some(FaultKind::Reset | FaultKind::Cut | FaultKind::Stall) => {
+                let config = PlaybackConfig { tracker, ..config };
+                self.in_halves((&bytes, content_type), fault_kind, reply.usage, config)
             }
-            None if staging.manner.piece_bytes.is_some() => {
-                let staging = Staging { ticket, ..staging };
-                self.in_halves((&bytes, content_type), None, reply.usage, staging)
+            None if config.options.chunk_bytes.is_some() => {
+                let config = PlaybackConfig { tracker, ..config };
+                self.in_halves((&bytes, content_type), None, reply.usage, config)
             }
             None => {
-                let body = Outgoing::Whole(Whole { bytes, usage: reply.usage, ticket });
+                let body = ResponseBody::Complete(CompleteBody { bytes, usage: reply.usage, tracker });
                 let mut response = self.ok(content_type, body);
                 if self.dialect() == Dialect::Amazon {
                     let name = HeaderName::from_static("x-amzn-bedrock-input-token-count");
@@ -215,33 +222,33 @@ impl Exchange<'_> {
     fn in_halves(
         &self,
         (bytes, content_type): (&Bytes, &'static str),
-        how: Option<How>,
+        fault_kind: Option<FaultKind>,
         usage: Usage,
-        staging: Staging,
-    ) -> Response<Outgoing> {
-        let play = Play::halves(bytes, how, &usage, staging);
-        let mut response = self.ok(content_type, Outgoing::Play(Box::new(play)));
+        config: PlaybackConfig,
+    ) -> Response<ResponseBody> {
+        let playback = Playback::in_halves(bytes, fault_kind, &usage, config);
+        let mut response = self.ok(content_type, ResponseBody::Playback(Box::new(playback)));
         response.headers_mut().insert(CONTENT_LENGTH, bytes.len().into());
         response
     }
 
     /// Sleeps for the configured time to first byte, plus `extra`.
-    async fn pause(&self, manner: &Manner, and: Duration) {
-        let pause = manner.latency.unwrap_or(self.server.behaviour.latency) + and;
-        if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
+    async fn delay(&self, options: &ResponseOptions, extra: Duration) {
+        let delay = options.latency.unwrap_or(self.server.behaviour.latency) + extra;
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
         }
     }
 
-    fn ok(&self, content_type: &'static str, body: Outgoing) -> Response<Outgoing> {
+    fn ok(&self, content_type: &'static str, body: ResponseBody) -> Response<ResponseBody> {
         let mut response = Response::new(body);
         let content_type = HeaderValue::from_static(content_type);
         response.headers_mut().insert(CONTENT_TYPE, content_type);
-        self.sign(&mut response);
+        self.add_request_id(&mut response);
         response
     }
 
-    fn refusal(&self, error: &ApiError) -> Response<Outgoing> {
+    fn refusal(&self, error: &ApiError) -> Response<ResponseBody> {
         let body = error.body(self.dialect(), &self.request_id());
         let mut response = plain(error.status, "application/json", body);
         response.headers_mut().extend(error.headers.iter().cloned());
@@ -249,11 +256,11 @@ impl Exchange<'_> {
             let kind = HeaderValue::from_static(super::error::amazon_type(error.status.as_u16()));
             response.headers_mut().insert(HeaderName::from_static("x-amzn-errortype"), kind);
         }
-        self.sign(&mut response);
+        self.add_request_id(&mut response);
         response
     }
 
-    fn sign(&self, response: &mut Response<Outgoing>) {
+    fn add_request_id(&self, response: &mut Response<ResponseBody>) {
         let name = match self.dialect() {
             Dialect::OpenAi => HeaderName::from_static("x-request-id"),
             Dialect::Anthropic => HeaderName::from_static("request-id"),
@@ -267,16 +274,16 @@ impl Exchange<'_> {
 
     fn dialect(&self) -> Dialect {
         let request = self.request;
-        route::guess(self.server.behaviour.dialects, request.uri.path(), &request.headers)
+        route::infer_dialect(self.server.behaviour.dialects, request.uri.path(), &request.headers)
     }
 
     fn request_id(&self) -> String {
-        format!("req_{:016x}", mix(self.server.behaviour.voice.seed, self.request.number))
+        format!("req_{:016x}", mix(self.server.behaviour.generation.seed, self.request.number))
     }
 }
 
-fn plain(status: StatusCode, content_type: &'static str, body: Bytes) -> Response<Outgoing> {
-    let mut response = Response::new(Outgoing::Plain(Full::new(body)));
+fn plain(status: StatusCode, content_type: &'static str, body: Bytes) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::Plain(Full::new(body)));
     *response.status_mut() = status;
     let content_type = HeaderValue::from_static(content_type);
     response.headers_mut().insert(CONTENT_TYPE, content_type);

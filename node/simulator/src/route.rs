@@ -3,7 +3,7 @@
 use http::{HeaderMap, Method, StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 
-use super::embeddings::Call;
+use super::embeddings::EmbeddingApi;
 use super::error::ApiError;
 use super::options::Dialects;
 
@@ -22,7 +22,7 @@ pub(crate) enum Endpoint {
     Completions,
     Embeddings,
     /// Google's and Cohere's embedding APIs.
-    Embed(Call),
+    Embed(EmbeddingApi),
     Responses,
     Messages,
     CountTokens,
@@ -66,20 +66,20 @@ pub(crate) struct Route {
 }
 
 /// Infers the dialect, for errors and for paths that several dialects share.
-pub(crate) fn guess(dialects: Dialects, path: &str, headers: &HeaderMap) -> Dialect {
-    let says_anthropic = || path.contains("/messages") || headers.contains_key("anthropic-version");
+pub(crate) fn infer_dialect(dialects: Dialects, path: &str, headers: &HeaderMap) -> Dialect {
+    let looks_anthropic = || path.contains("/messages") || headers.contains_key("anthropic-version");
     match dialects {
         Dialects::Anthropic => Dialect::Anthropic,
         Dialects::Gemini => Dialect::Gemini,
         Dialects::Bedrock => Dialect::Amazon,
-        Dialects::All if ["/rerank", "/embed", "/chat"].iter().any(|end| path.ends_with(end)) => {
+        Dialects::All if ["/rerank", "/embed", "/chat"].iter().any(|suffix| path.ends_with(suffix)) => {
             Dialect::Cohere
         }
-        Dialects::All if amazon(path).is_some() => Dialect::Amazon,
-        Dialects::All if google(path).is_some_and(|(_, verb)| !verb.ends_with("awPredict")) => {
+        Dialects::All if parse_amazon_path(path).is_some() => Dialect::Amazon,
+        Dialects::All if parse_google_path(path).is_some_and(|(_, verb)| !verb.ends_with("awPredict")) => {
             Dialect::Gemini
         }
-        Dialects::All if google(path).is_some() || says_anthropic() => Dialect::Anthropic,
+        Dialects::All if parse_google_path(path).is_some() || looks_anthropic() => Dialect::Anthropic,
         Dialects::Openai | Dialects::All => Dialect::OpenAi,
     }
 }
@@ -93,19 +93,20 @@ pub(crate) fn find(
     let path = uri.path().trim_end_matches('/');
     let unknown =
         || ApiError::new(StatusCode::NOT_FOUND, format!("Unknown path: {method} {path}")).code("unknown_url");
-    let (endpoint, wanted, dialect) = endpoint(path, guess(dialects, path, headers)).ok_or_else(unknown)?;
-    let spoken = match dialects {
+    let (endpoint, allowed, dialect) =
+        endpoint(path, infer_dialect(dialects, path, headers)).ok_or_else(unknown)?;
+    let is_enabled = match dialects {
         Dialects::All => true,
         Dialects::Openai => dialect == Dialect::OpenAi,
         Dialects::Anthropic => dialect == Dialect::Anthropic,
         Dialects::Gemini => dialect == Dialect::Gemini,
         Dialects::Bedrock => dialect == Dialect::Amazon,
     };
-    if !spoken {
+    if !is_enabled {
         return Err(unknown());
     }
-    if method != wanted {
-        let message = format!("Method {method} is not allowed here, {wanted} is");
+    if method != allowed {
+        let message = format!("Method {method} is not allowed here, {allowed} is");
         return Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, message));
     }
     let deployment = deployment(path).map(str::to_owned);
@@ -113,9 +114,9 @@ pub(crate) fn find(
         return Err(ApiError::new(StatusCode::NOT_FOUND, "Resource not found: no api-version").code("404"));
     }
     // For Anthropic's token counting on Vertex AI, the model is in the body.
-    let named = google(path)
+    let named = parse_google_path(path)
         .filter(|_| endpoint != Endpoint::CountTokens)
-        .or_else(|| amazon(path))
+        .or_else(|| parse_amazon_path(path))
         .map(|(model, _)| percent_decode_str(model));
     let model = named.map(|model| model.decode_utf8_lossy().into_owned());
     if matches!(endpoint, Endpoint::Generate { stream: true }) && uri.query() != Some("alt=sse") {
@@ -125,16 +126,16 @@ pub(crate) fn find(
 }
 
 /// Returns the model and verb of a Google path.
-fn google(path: &str) -> Option<(&str, &str)> {
+fn parse_google_path(path: &str) -> Option<(&str, &str)> {
     path.rsplit_once("/models/")?.1.rsplit_once(':')
 }
 
 /// Returns the model and operation of an Amazon path.
-fn amazon(path: &str) -> Option<(&str, &str)> {
+fn parse_amazon_path(path: &str) -> Option<(&str, &str)> {
     path.rsplit_once("/model/")?.1.rsplit_once('/')
 }
 
-fn endpoint(path: &str, guessed: Dialect) -> Option<(Endpoint, Method, Dialect)> {
+fn endpoint(path: &str, inferred: Dialect) -> Option<(Endpoint, Method, Dialect)> {
     #[rustfmt::skip]
     const POSTS: [(&str, Endpoint, Dialect); 18] = [
         ("/chat/completions",      Endpoint::Chat,        Dialect::OpenAi),
@@ -151,19 +152,19 @@ fn endpoint(path: &str, guessed: Dialect) -> Option<(Endpoint, Method, Dialect)>
         ("/systemone",            Endpoint::SystemOne,   Dialect::OpenAi),
         ("/rerank",               Endpoint::Rerank,      Dialect::Cohere),
         ("/chat",                 Endpoint::CohereChat,  Dialect::Cohere),
-        ("/embed",                Endpoint::Embed(Call::Cohere), Dialect::Cohere),
+        ("/embed",                Endpoint::Embed(EmbeddingApi::Cohere), Dialect::Cohere),
         ("/tokenize",             Endpoint::Tokenize,    Dialect::OpenAi),
         ("/messages/count_tokens", Endpoint::CountTokens, Dialect::Anthropic),
         ("/messages",              Endpoint::Messages,    Dialect::Anthropic),
     ];
-    if let Some((_, verb)) = google(path) {
+    if let Some((_, verb)) = parse_google_path(path) {
         let (endpoint, dialect) = match verb {
             "generateContent" => (Endpoint::Generate { stream: false }, Dialect::Gemini),
             "streamGenerateContent" => (Endpoint::Generate { stream: true }, Dialect::Gemini),
             "countTokens" => (Endpoint::CountContents, Dialect::Gemini),
-            "predict" => (Endpoint::Embed(Call::Predict), Dialect::Gemini),
-            "embedContent" => (Endpoint::Embed(Call::EmbedContent), Dialect::Gemini),
-            "batchEmbedContents" => (Endpoint::Embed(Call::BatchEmbedContents), Dialect::Gemini),
+            "predict" => (Endpoint::Embed(EmbeddingApi::Predict), Dialect::Gemini),
+            "embedContent" => (Endpoint::Embed(EmbeddingApi::EmbedContent), Dialect::Gemini),
+            "batchEmbedContents" => (Endpoint::Embed(EmbeddingApi::BatchEmbedContents), Dialect::Gemini),
             "rawPredict" if path.contains("/models/count-tokens:") => {
                 (Endpoint::CountTokens, Dialect::Anthropic)
             }
@@ -172,7 +173,7 @@ fn endpoint(path: &str, guessed: Dialect) -> Option<(Endpoint, Method, Dialect)>
         };
         return Some((endpoint, Method::POST, dialect));
     }
-    if let Some((_, operation)) = amazon(path) {
+    if let Some((_, operation)) = parse_amazon_path(path) {
         let endpoint = match operation {
             "converse" => Endpoint::Converse { stream: false },
             "converse-stream" => Endpoint::Converse { stream: true },
@@ -183,16 +184,16 @@ fn endpoint(path: &str, guessed: Dialect) -> Option<(Endpoint, Method, Dialect)>
         };
         return Some((endpoint, Method::POST, Dialect::Amazon));
     }
-    for (end, endpoint, dialect) in POSTS {
-        if path.ends_with(end) {
+    for (suffix, endpoint, dialect) in POSTS {
+        if path.ends_with(suffix) {
             return Some((endpoint, Method::POST, dialect));
         }
     }
     if path.ends_with("/models") {
-        return Some((Endpoint::Models, Method::GET, guessed));
+        return Some((Endpoint::Models, Method::GET, inferred));
     }
     let (_, id) = path.rsplit_once("/models/")?;
-    Some((Endpoint::Model(id.to_owned()), Method::GET, guessed))
+    Some((Endpoint::Model(id.to_owned()), Method::GET, inferred))
 }
 
 fn deployment(path: &str) -> Option<&str> {

@@ -8,43 +8,43 @@ use std::cell::Cell;
 use serde_json::{Map, Value, json};
 
 /// Deeper than any real schema. Stops the expansion of recursive schemas.
-const DEEPEST: u32 = 24;
+const MAX_DEPTH: u32 = 24;
 /// The limit on values in one response, because a schema of a few lines can require billions.
-const MOST_VALUES: u32 = 10_000;
+const MAX_VALUES: u32 = 10_000;
 /// The limit on array items and string characters, regardless of the schema.
-const LONGEST: u64 = 1000;
+const MAX_LENGTH: u64 = 1000;
 
 /// Returns a value that matches `schema`.
 pub(crate) fn example(schema: &Value) -> Value {
-    let left = Cell::new(MOST_VALUES);
-    Example { root: schema, left }.of(schema, 0)
+    let remaining = Cell::new(MAX_VALUES);
+    Generator { root: schema, remaining }.generate(schema, 0)
 }
 
-struct Example<'a> {
+struct Generator<'a> {
     root: &'a Value,
     /// The number of values that may still be generated.
-    left: Cell<u32>,
+    remaining: Cell<u32>,
 }
 
-impl Example<'_> {
-    fn of(&self, schema: &Value, depth: u32) -> Value {
-        let left = self.left.get();
-        self.left.set(left.saturating_sub(1));
-        if depth > DEEPEST || left == 0 {
+impl Generator<'_> {
+    fn generate(&self, schema: &Value, depth: u32) -> Value {
+        let remaining = self.remaining.get();
+        self.remaining.set(remaining.saturating_sub(1));
+        if depth > MAX_DEPTH || remaining == 0 {
             return Value::Null;
         }
-        if let Some(fixed) = fixed(schema) {
+        if let Some(fixed) = fixed_value(schema) {
             return fixed.clone();
         }
         if let Some(target) = schema["$ref"].as_str() {
             return match target.strip_prefix('#').and_then(|path| self.root.pointer(path)) {
-                Some(target) => self.of(target, depth + 1),
+                Some(target) => self.generate(target, depth + 1),
                 None => Value::Null,
             };
         }
         for union in ["anyOf", "oneOf"] {
             if let Some(first) = schema[union].get(0) {
-                return self.of(first, depth + 1);
+                return self.generate(first, depth + 1);
             }
         }
         match kind(schema) {
@@ -61,17 +61,17 @@ impl Example<'_> {
         let mut object = Map::new();
         let parts = schema["allOf"].as_array().map_or(&[][..], Vec::as_slice);
         for part in parts {
-            if let Value::Object(fields) = self.of(part, depth + 1) {
+            if let Value::Object(fields) = self.generate(part, depth + 1) {
                 object.extend(fields);
             }
         }
         let required = schema["required"].as_array().map_or(&[][..], Vec::as_slice);
         for name in required.iter().filter_map(Value::as_str) {
-            if self.left.get() == 0 {
+            if self.remaining.get() == 0 {
                 break;
             }
             let value = match schema["properties"].get(name) {
-                Some(property) => self.of(property, depth + 1),
+                Some(property) => self.generate(property, depth + 1),
                 None => object.remove(name).unwrap_or(Value::Null),
             };
             object.insert(name.to_owned(), value);
@@ -80,17 +80,17 @@ impl Example<'_> {
     }
 
     fn array(&self, schema: &Value, depth: u32) -> Value {
-        let length = schema["minItems"].as_u64().unwrap_or(0).min(LONGEST);
+        let length = schema["minItems"].as_u64().unwrap_or(0).min(MAX_LENGTH);
         Value::Array(
             (0..length)
-                .take_while(|_| self.left.get() > 0)
-                .map(|_| self.of(&schema["items"], depth + 1))
+                .take_while(|_| self.remaining.get() > 0)
+                .map(|_| self.generate(&schema["items"], depth + 1))
                 .collect(),
         )
     }
 }
 
-fn fixed(schema: &Value) -> Option<&Value> {
+fn fixed_value(schema: &Value) -> Option<&Value> {
     schema.get("const").or_else(|| schema["enum"].get(0)).or_else(|| schema.get("default"))
 }
 
@@ -117,10 +117,10 @@ fn string(schema: &Value) -> String {
         Some("uri") => "https://example.com/",
         Some(_) | None => "example",
     };
-    let shortest = schema["minLength"].as_u64().unwrap_or(0).min(LONGEST);
-    let longest = schema["maxLength"].as_u64().unwrap_or(LONGEST);
-    let mut text: String = known.chars().take(to_usize(longest)).collect();
-    while (text.len() as u64) < shortest {
+    let min_length = schema["minLength"].as_u64().unwrap_or(0).min(MAX_LENGTH);
+    let max_length = schema["maxLength"].as_u64().unwrap_or(MAX_LENGTH);
+    let mut text: String = known.chars().take(to_usize(max_length)).collect();
+    while (text.len() as u64) < min_length {
         text.push('e');
     }
     text
@@ -132,14 +132,14 @@ fn number(schema: &Value) -> Value {
     {
         return step.clone();
     }
-    if let Some(least) = schema.get("minimum") {
-        return least.clone();
+    if let Some(minimum) = schema.get("minimum") {
+        return minimum.clone();
     }
-    if let Some(below) = schema["exclusiveMinimum"].as_i64() {
-        return json!(below.saturating_add(1));
+    if let Some(bound) = schema["exclusiveMinimum"].as_i64() {
+        return json!(bound.saturating_add(1));
     }
     match schema.get("maximum") {
-        Some(most) if most.as_f64().is_some_and(|most| most < 1.0) => most.clone(),
+        Some(maximum) if maximum.as_f64().is_some_and(|maximum| maximum < 1.0) => maximum.clone(),
         Some(_) | None => json!(1),
     }
 }

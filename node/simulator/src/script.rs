@@ -31,14 +31,14 @@ mod parse;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::text::{Dice, mix};
+use super::text::{SplitMix64, mix};
 
 /// A parsed failure script.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Script {
     steps: Vec<Step>,
-    chances: Vec<Chance>,
-    pub(crate) manner: Manner,
+    random_steps: Vec<RandomStep>,
+    pub(crate) options: ResponseOptions,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -49,7 +49,7 @@ struct Step {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Chance {
+struct RandomStep {
     action: Action,
     probability: f64,
 }
@@ -57,12 +57,12 @@ struct Chance {
 /// The action for one request.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Action {
-    Answer,
+    Respond,
     Refuse(Refusal),
     Html(http::StatusCode),
     Drop,
     Hang,
-    Break(Break),
+    Fault(BodyFault),
 }
 
 /// An error response in the dialect's format.
@@ -75,14 +75,14 @@ pub(crate) struct Refusal {
 
 /// A failure after the response has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Break {
-    pub(crate) how: How,
+pub(crate) struct BodyFault {
+    pub(crate) kind: FaultKind,
     /// The number of output chunks that are sent before the fault.
     pub(crate) after_chunks: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum How {
+pub(crate) enum FaultKind {
     Reset,
     Cut,
     Error,
@@ -92,7 +92,7 @@ pub(crate) enum How {
 
 /// Options that apply to every response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Manner {
+pub(crate) struct ResponseOptions {
     /// Extra time before each chunk.
     pub(crate) slow: Duration,
     /// Overrides `--latency`.
@@ -100,7 +100,7 @@ pub(crate) struct Manner {
     /// Overrides `--tokens`.
     pub(crate) tokens: Option<u64>,
     /// Splits the body into writes of this many bytes.
-    pub(crate) piece_bytes: Option<usize>,
+    pub(crate) chunk_bytes: Option<usize>,
     /// Sends an SSE comment before each event.
     pub(crate) comments: bool,
     /// Ends SSE lines with CRLF.
@@ -114,9 +114,9 @@ pub(crate) struct Manner {
 pub(crate) struct Schedule {
     script: Script,
     /// The number of requests so far.
-    asked: AtomicU64,
+    requests: AtomicU64,
     /// The number of requests that took a sequential step because no random step applied.
-    stepped: AtomicU64,
+    steps_taken: AtomicU64,
 }
 
 impl Schedule {
@@ -124,8 +124,8 @@ impl Schedule {
         Self { script, ..Self::default() }
     }
 
-    pub(crate) fn manner(&self) -> &Manner {
-        &self.script.manner
+    pub(crate) fn options(&self) -> &ResponseOptions {
+        &self.script.options
     }
 
     pub(crate) fn script(&self) -> &Script {
@@ -135,22 +135,22 @@ impl Schedule {
     /// Returns the action for the next request. The same seed gives the same sequence.
     pub(crate) fn next(&self, seed: u64) -> &Action {
         let script = &self.script;
-        if script.steps.is_empty() && script.chances.is_empty() {
-            return &Action::Answer;
+        if script.steps.is_empty() && script.random_steps.is_empty() {
+            return &Action::Respond;
         }
-        let number = self.asked.fetch_add(1, Ordering::Relaxed);
-        let mut dice = Dice::new(mix(seed, number));
-        let hit = script.chances.iter().find(|chance| dice.fraction() < chance.probability);
+        let number = self.requests.fetch_add(1, Ordering::Relaxed);
+        let mut rng = SplitMix64::new(mix(seed, number));
+        let hit = script.random_steps.iter().find(|random_step| rng.fraction() < random_step.probability);
         match hit {
-            Some(chance) => &chance.action,
-            None => script.step(self.stepped.fetch_add(1, Ordering::Relaxed)),
+            Some(random_step) => &random_step.action,
+            None => script.step(self.steps_taken.fetch_add(1, Ordering::Relaxed)),
         }
     }
 }
 
 impl Script {
     fn step(&self, number: u64) -> &Action {
-        let mut left = number;
+        let mut remaining = number;
         let last = self.steps.len().saturating_sub(1);
         for (index, step) in self.steps.iter().enumerate() {
             let times = match step.times {
@@ -158,12 +158,12 @@ impl Script {
                 None => 1,
                 Some(times) => times,
             };
-            if left < times {
+            if remaining < times {
                 return &step.action;
             }
-            left -= times;
+            remaining -= times;
         }
-        &Action::Answer
+        &Action::Respond
     }
 }
 

@@ -47,16 +47,16 @@ fn reads_manners_and_options() {
         "slow=200ms,latency=1.5s,tokens=9,bytes=7,comments,crlf,as=alice,429:retry-after=1:code=quota"
             .parse()
             .unwrap();
-    let expected = Manner {
+    let expected = ResponseOptions {
         slow: Duration::from_millis(200),
         latency: Some(Duration::from_millis(1500)),
         tokens: Some(9),
-        piece_bytes: Some(7),
+        chunk_bytes: Some(7),
         comments: true,
         crlf: true,
         counted_as: Some("alice".to_owned()),
     };
-    assert_eq!(script.manner, expected);
+    assert_eq!(script.options, expected);
     let Action::Refuse(refusal) = script.step(0) else {
         panic!("expected a refusal, got {:?}", script.step(0));
     };
@@ -104,11 +104,11 @@ fn refuses_what_it_cannot_play() {
 
 fn name(action: &Action) -> String {
     match action {
-        Action::Answer => "ok".to_owned(),
+        Action::Respond => "ok".to_owned(),
         Action::Refuse(refusal) => refusal.status.as_u16().to_string(),
         Action::Html(status) => format!("html{}", status.as_u16()),
         Action::Drop => "drop".to_owned(),
         Action::Hang => "hang".to_owned(),
-        Action::Break(Break { how, after_chunks }) => format!("{how:?}@{after_chunks}"),
+        Action::Fault(BodyFault { kind: how, after_chunks }) => format!("{how:?}@{after_chunks}"),
     }
 }

@@ -14,17 +14,17 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::canned::Canned;
-use super::options::{Behaviour, Dialects, Options, StartError, Work};
+use super::connection::{ResetFlag, ResettableStream};
+use super::options::{Behaviour, Dialects, Options, ResponseMode, StartError};
 use super::respond::respond;
 use super::script::{Schedule, Script};
 use super::stats::Stats;
 use super::tokens::PrefixCache;
-use super::wire::{Fate, Wire};
 
 /// The delay after a failed accept (usually caused by a lack of file descriptors), to avoid a busy loop.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// More streams than any load test opens on one connection.
-const MOST_H2_STREAMS: u32 = 10_000;
+const MAX_H2_STREAMS: u32 = 10_000;
 
 /// The state that all requests share.
 pub(crate) struct Server {
@@ -33,7 +33,7 @@ pub(crate) struct Server {
     pub(crate) stats: Stats,
     pub(crate) cache: Mutex<PrefixCache>,
     schedule: RwLock<Arc<Schedule>>,
-    pub(crate) numbers: AtomicU64,
+    pub(crate) next_request_number: AtomicU64,
     pub(crate) started: Instant,
     pub(crate) started_unix_s: u64,
 }
@@ -45,9 +45,9 @@ pub async fn run(options: Options) -> Result<(), StartError> {
         .await
         .map_err(|error| failed(&format!("cannot listen on {}", options.listen), error))?;
     let address = listener.local_addr().map_err(|error| failed("cannot read the local address", error))?;
-    let stop = interrupted().map_err(|error| failed("cannot install signal handlers", error))?;
+    let stop = shutdown_signal().map_err(|error| failed("cannot install signal handlers", error))?;
     let server = Server::new(Behaviour::from(&options)).map_err(|error| failed("cannot start", error))?;
-    let spoken = match options.dialect {
+    let dialects = match options.dialect {
         Dialects::Openai => "openai",
         Dialects::Anthropic => "anthropic",
         Dialects::Gemini => "gemini",
@@ -55,7 +55,7 @@ pub async fn run(options: Options) -> Result<(), StartError> {
         Dialects::All => "openai, anthropic, gemini, bedrock",
     };
     println!(
-        "simulate-provider listening on http://{address} ({spoken}; {} tokens per response; seed {})",
+        "simulate-provider listening on http://{address} ({dialects}; {} tokens per response; seed {})",
         options.tokens, options.seed
     );
     let server = Arc::new(server);
@@ -79,10 +79,10 @@ pub async fn serve(
 
 impl Server {
     fn new(behaviour: Behaviour) -> io::Result<Self> {
-        let canned = match behaviour.work {
-            Work::Read => None,
-            Work::Canned => {
-                Some(Canned::new(&behaviour.voice).map_err(|error| io::Error::other(error.message))?)
+        let canned = match behaviour.mode {
+            ResponseMode::Generated => None,
+            ResponseMode::Canned => {
+                Some(Canned::new(&behaviour.generation).map_err(|error| io::Error::other(error.message))?)
             }
         };
         let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
@@ -91,7 +91,7 @@ impl Server {
             stats: Stats::default(),
             cache: Mutex::default(),
             schedule: RwLock::new(Arc::new(Schedule::new(behaviour.script.clone()))),
-            numbers: AtomicU64::new(1),
+            next_request_number: AtomicU64::new(1),
             started: Instant::now(),
             // A clock set before 1970 only makes the response timestamps wrong.
             started_unix_s: since_epoch.map_or(0, |since| since.as_secs()),
@@ -124,9 +124,9 @@ async fn accept(listener: TcpListener, server: Arc<Server>, stop: impl Future<Ou
             () = &mut stop => return,
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
-                    connections.spawn(converse(stream, server.clone()));
+                    connections.spawn(serve_connection(stream, server.clone()));
                 }
-                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+                Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
             },
             Some(_) = connections.join_next(), if !connections.is_empty() => {}
         }
@@ -134,22 +134,22 @@ async fn accept(listener: TcpListener, server: Arc<Server>, stop: impl Future<Ou
 }
 
 /// Serves one connection until it closes.
-async fn converse(stream: TcpStream, server: Arc<Server>) {
+async fn serve_connection(stream: TcpStream, server: Arc<Server>) {
     // Fails only if the socket is already closed.
     let _ = stream.set_nodelay(true);
-    let fate = Fate::default();
+    let reset_flag = ResetFlag::default();
     let service = service_fn({
-        let fate = fate.clone();
-        move |request| respond(server.clone(), fate.clone(), request)
+        let reset_flag = reset_flag.clone();
+        move |request| respond(server.clone(), reset_flag.clone(), request)
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http2().max_concurrent_streams(MOST_H2_STREAMS);
+    builder.http2().max_concurrent_streams(MAX_H2_STREAMS);
     // An error is a client disconnect or a scripted failure. Both are counted in the stats.
-    let _ = builder.serve_connection(Wire::new(stream, fate), service).await;
+    let _ = builder.serve_connection(ResettableStream::new(stream, reset_flag), service).await;
 }
 
 /// Returns a future that completes on SIGINT or SIGTERM.
-fn interrupted() -> io::Result<impl Future<Output = ()>> {
+fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;

@@ -8,27 +8,27 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Uri, Version};
 use serde_json::{Map, Value, json};
 
-use super::answer::Usage;
-use super::reply::Weight;
+use super::generate::Usage;
+use super::reply::TokenCount;
 
 /// The number of recent requests that are kept.
-const REMEMBERED: usize = 100;
+const MAX_RECORDED_REQUESTS: usize = 100;
 /// A longer body is truncated in `/simulate/requests`.
-const REMEMBERED_BODY_BYTES: usize = 1 << 20;
+const MAX_SHOWN_BODY_BYTES: usize = 1 << 20;
 /// The number of models that are counted separately. Clients choose the names, so a limit is needed.
-const MODELS: usize = 1000;
+const MAX_MODELS: usize = 1000;
 /// The stats key for models beyond that limit.
 const OTHERS: &str = "(others)";
 
 #[derive(Debug, Default)]
 pub(crate) struct Stats {
     models: RwLock<BTreeMap<String, Arc<Counts>>>,
-    recent: Mutex<VecDeque<Arc<Recorded>>>,
+    recent: Mutex<VecDeque<Arc<RecordedRequest>>>,
 }
 
 /// A request as it was received.
 #[derive(Debug)]
-pub(crate) struct Recorded {
+pub(crate) struct RecordedRequest {
     /// Starts at 1.
     pub(crate) number: u64,
     /// Milliseconds since the simulator started.
@@ -43,7 +43,7 @@ pub(crate) struct Recorded {
 #[derive(Debug, Default)]
 struct Counts {
     requests: AtomicU64,
-    answered: AtomicU64,
+    completed: AtomicU64,
     failed: AtomicU64,
     cancelled: AtomicU64,
     open_streams: AtomicU64,
@@ -56,7 +56,7 @@ struct Counts {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    Answered,
+    Completed,
     Failed,
     /// The client disconnected before the response ended.
     Cancelled,
@@ -64,15 +64,15 @@ pub(crate) enum Outcome {
 
 impl Stats {
     /// Counts a new request for `model`. The returned tracker records its tokens and outcome.
-    pub(crate) fn open(&self, model: &str) -> Ticket {
+    pub(crate) fn track(&self, model: &str) -> RequestTracker {
         let counts = self.counts(model);
         counts.requests.fetch_add(1, Relaxed);
-        Ticket { counts, state: State::Open }
+        RequestTracker { counts, state: State::Open }
     }
 
-    pub(crate) fn record(&self, request: Arc<Recorded>) {
+    pub(crate) fn record(&self, request: Arc<RecordedRequest>) {
         let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        if recent.len() == REMEMBERED {
+        if recent.len() == MAX_RECORDED_REQUESTS {
             recent.pop_front();
         }
         recent.push_back(request);
@@ -88,18 +88,18 @@ impl Stats {
     pub(crate) fn to_json(&self) -> Value {
         let models = self.models.read().unwrap_or_else(PoisonError::into_inner);
         let mut total = BTreeMap::new();
-        let mut each = Map::new();
+        let mut by_model = Map::new();
         for (name, counts) in models.iter() {
             let listed = counts.list();
             for (name, count) in listed {
                 *total.entry(name).or_insert(0) += count;
             }
-            each.insert(name.clone(), json!(BTreeMap::from(listed)));
+            by_model.insert(name.clone(), json!(BTreeMap::from(listed)));
         }
         for (name, _) in Counts::default().list() {
             total.entry(name).or_insert(0);
         }
-        json!({"total": total, "models": each})
+        json!({"total": total, "models": by_model})
     }
 
     pub(crate) fn requests_to_json(&self) -> Value {
@@ -114,14 +114,14 @@ impl Stats {
             return counts;
         }
         let mut models = self.models.write().unwrap_or_else(PoisonError::into_inner);
-        let name = if models.len() < MODELS || models.contains_key(model) { model } else { OTHERS };
+        let name = if models.len() < MAX_MODELS || models.contains_key(model) { model } else { OTHERS };
         models.entry(name.to_owned()).or_default().clone()
     }
 }
 
 /// Counts one request. If it is dropped before `end`, the request counts as cancelled.
 #[derive(Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct RequestTracker {
     counts: Arc<Counts>,
     state: State,
 }
@@ -133,9 +133,9 @@ enum State {
     Ended,
 }
 
-impl Ticket {
+impl RequestTracker {
     /// Records the input tokens, which are charged regardless of the outcome.
-    pub(crate) fn read(&self, usage: &Usage) {
+    pub(crate) fn record_input(&self, usage: &Usage) {
         self.counts.input.fetch_add(usage.input, Relaxed);
         self.counts.cached.fetch_add(usage.cached, Relaxed);
         self.counts.cache_written.fetch_add(usage.cache_written, Relaxed);
@@ -148,12 +148,12 @@ impl Ticket {
         }
     }
 
-    pub(crate) fn produced(&self, weight: Weight) {
-        self.counts.output.fetch_add(weight.tokens(), Relaxed);
-        self.counts.reasoning.fetch_add(weight.reasoning(), Relaxed);
+    pub(crate) fn record_frame(&self, token_count: TokenCount) {
+        self.counts.output.fetch_add(token_count.total(), Relaxed);
+        self.counts.reasoning.fetch_add(token_count.reasoning(), Relaxed);
     }
 
-    pub(crate) fn produced_whole(&self, usage: &Usage) {
+    pub(crate) fn record_output(&self, usage: &Usage) {
         self.counts.output.fetch_add(usage.output, Relaxed);
         self.counts.reasoning.fetch_add(usage.reasoning, Relaxed);
     }
@@ -167,7 +167,7 @@ impl Ticket {
             return;
         }
         let counter = match outcome {
-            Outcome::Answered => &self.counts.answered,
+            Outcome::Completed => &self.counts.completed,
             Outcome::Failed => &self.counts.failed,
             Outcome::Cancelled => &self.counts.cancelled,
         };
@@ -175,7 +175,7 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for RequestTracker {
     fn drop(&mut self) {
         self.end(Outcome::Cancelled);
     }
@@ -185,7 +185,7 @@ impl Counts {
     fn list(&self) -> [(&'static str, u64); 10] {
         [
             ("requests", self.requests.load(Relaxed)),
-            ("answered", self.answered.load(Relaxed)),
+            ("answered", self.completed.load(Relaxed)),
             ("failed", self.failed.load(Relaxed)),
             ("cancelled", self.cancelled.load(Relaxed)),
             ("open_streams", self.open_streams.load(Relaxed)),
@@ -198,7 +198,7 @@ impl Counts {
     }
 }
 
-impl Recorded {
+impl RecordedRequest {
     fn to_json(&self) -> Value {
         let mut headers = Map::new();
         for name in self.headers.keys() {
@@ -210,7 +210,7 @@ impl Recorded {
                 .collect();
             headers.insert(name.to_string(), Value::String(values.join(", ")));
         }
-        let shown = &self.body[..self.body.len().min(REMEMBERED_BODY_BYTES)];
+        let shown = &self.body[..self.body.len().min(MAX_SHOWN_BODY_BYTES)];
         json!({
             "number": self.number,
             "at_ms": self.at_ms,
@@ -232,16 +232,16 @@ mod tests {
     #[test]
     fn counts_each_request_to_one_end() {
         let stats = Stats::default();
-        stats.open("a").end(Outcome::Answered);
-        stats.open("a").end(Outcome::Failed);
-        drop(stats.open("b"));
-        let mut ticket = stats.open("b");
+        stats.track("a").end(Outcome::Completed);
+        stats.track("a").end(Outcome::Failed);
+        drop(stats.track("b"));
+        let mut ticket = stats.track("b");
         ticket.begin_stream();
-        ticket.produced(Weight::Output(3));
-        ticket.produced(Weight::Hidden(2));
+        ticket.record_frame(TokenCount::Output(3));
+        ticket.record_frame(TokenCount::HiddenReasoning(2));
         let open = stats.to_json();
         assert_eq!(open["models"]["b"]["open_streams"], 1);
-        ticket.end(Outcome::Answered);
+        ticket.end(Outcome::Completed);
         ticket.end(Outcome::Failed);
         drop(ticket);
         let json = stats.to_json();
@@ -260,8 +260,8 @@ mod tests {
     #[test]
     fn model_names_are_bounded() {
         let stats = Stats::default();
-        for number in 0..=MODELS {
-            stats.open(&number.to_string()).end(Outcome::Answered);
+        for number in 0..=MAX_MODELS {
+            stats.track(&number.to_string()).end(Outcome::Completed);
         }
         assert_eq!(stats.to_json()["models"][OTHERS]["requests"], 1);
     }

@@ -11,7 +11,7 @@ use super::error::ApiError;
 use super::route::Endpoint;
 
 /// JSON Schema keywords that Claude's structured outputs reject.
-const REFUSED_IN_SCHEMAS: [&str; 13] = [
+const UNSUPPORTED_SCHEMA_KEYWORDS: [&str; 13] = [
     "minimum",
     "maximum",
     "exclusiveMinimum",
@@ -33,12 +33,12 @@ pub(crate) fn check(endpoint: &Endpoint, model: &str, body: &Value) -> Result<()
     } else if matches!(endpoint, Endpoint::Converse { .. }) {
         converse(body)
     } else if *endpoint == Endpoint::Chat {
-        each(&body["tools"]).try_for_each(|tool| of_name(&tool["function"]["name"]))?;
+        array_items(&body["tools"]).try_for_each(|tool| check_tool_name(&tool["function"]["name"]))?;
         chat(model, body)
     } else if *endpoint == Endpoint::Responses {
-        let mut functions = each(&body["tools"]).filter(|tool| tool["type"] == "function");
-        functions.try_for_each(|tool| of_name(&tool["name"]))?;
-        samplers(model, body, &body["reasoning"]["effort"])
+        let mut functions = array_items(&body["tools"]).filter(|tool| tool["type"] == "function");
+        functions.try_for_each(|tool| check_tool_name(&tool["name"]))?;
+        check_sampling(model, body, &body["reasoning"]["effort"])
     } else if *endpoint == Endpoint::CohereChat {
         cohere(body)
     } else {
@@ -47,61 +47,63 @@ pub(crate) fn check(endpoint: &Endpoint, model: &str, body: &Value) -> Result<()
 }
 
 fn chat(model: &str, body: &Value) -> Result<(), ApiError> {
-    if is_openais(model) {
+    if is_openai_model(model) {
         openai(model, body)
     } else if model.contains("mistral") {
         mistral(body)
     } else if model.contains("deepseek") || model.contains("kimi") {
         deepseek(body)
     } else {
-        template(body)
+        check_chat_template(body)
     }
 }
 
-fn is_openais(model: &str) -> bool {
+fn is_openai_model(model: &str) -> bool {
     model.starts_with("gpt-") && !model.starts_with("gpt-oss")
         || model.starts_with("o3")
         || model.starts_with("o4")
 }
 
 fn anthropic(model: &str, body: &Value) -> Result<(), ApiError> {
-    for block in each(&body["messages"]).flat_map(|message| each(&message["content"])) {
-        plain_id(block.get("id").or(block.get("tool_use_id")))?;
+    for block in array_items(&body["messages"]).flat_map(|message| array_items(&message["content"])) {
+        check_tool_call_id(block.get("id").or(block.get("tool_use_id")))?;
         let signature = block["signature"].as_str().unwrap_or_default();
         if block["type"] == "thinking" && (signature.is_empty() || signature.contains(':')) {
-            return refused("messages: Invalid `signature` in `thinking` block");
+            return reject("messages: Invalid `signature` in `thinking` block");
         }
-        if each(&block["content"]).any(|part| part.get("cache_control").is_some()) {
-            return refused(
+        if array_items(&block["content"]).any(|part| part.get("cache_control").is_some()) {
+            return reject(
                 "messages: cache_control: Extra inputs are not permitted inside tool_result.content",
             );
         }
     }
-    if each(&body["stop_sequences"]).any(|stop| stop.as_str().is_some_and(|stop| stop.trim().is_empty())) {
-        return refused("stop_sequences: each stop sequence must contain non-whitespace");
+    if array_items(&body["stop_sequences"])
+        .any(|stop| stop.as_str().is_some_and(|stop| stop.trim().is_empty()))
+    {
+        return reject("stop_sequences: each stop sequence must contain non-whitespace");
     }
     if body["metadata"]["user_id"].as_str().is_some_and(|user| user.contains('@')) {
-        return refused("metadata.user_id: it looks like an email address");
+        return reject("metadata.user_id: it looks like an email address");
     }
     let is_older = ["-3-", "-4-0", "-4-1", "-4-5"].iter().any(|version| model.contains(version));
-    if !is_older && each(&body["messages"]).last().is_some_and(|last| last["role"] == "assistant") {
-        return refused(
+    if !is_older && array_items(&body["messages"]).last().is_some_and(|last| last["role"] == "assistant") {
+        return reject(
             "This model does not support assistant message prefill. The conversation must end with a user message.",
         );
     }
-    let strict: Vec<&Value> = each(&body["tools"]).filter(|tool| tool["strict"] == true).collect();
+    let strict: Vec<&Value> = array_items(&body["tools"]).filter(|tool| tool["strict"] == true).collect();
     if strict.len() > 20 {
-        return refused("tools: too many strict tools");
+        return reject("tools: too many strict tools");
     }
-    let answers = &body["output_config"]["format"]["schema"];
-    strict.into_iter().map(|tool| &tool["input_schema"]).chain([answers]).try_for_each(schema)
+    let output_schema = &body["output_config"]["format"]["schema"];
+    strict.into_iter().map(|tool| &tool["input_schema"]).chain([output_schema]).try_for_each(schema)
 }
 
 /// These rules apply only to strict tools and structured output.
 fn schema(schema: &Value) -> Result<(), ApiError> {
     let Some(members) = schema.as_object() else { return Ok(()) };
-    if let Some(keyword) = members.keys().find(|name| REFUSED_IN_SCHEMAS.contains(&name.as_str())) {
-        return refused(&format!(
+    if let Some(keyword) = members.keys().find(|name| UNSUPPORTED_SCHEMA_KEYWORDS.contains(&name.as_str())) {
+        return reject(&format!(
             "schema: For '{}' type, property '{keyword}' is not supported",
             schema["type"]
         ));
@@ -109,48 +111,52 @@ fn schema(schema: &Value) -> Result<(), ApiError> {
     if (schema["type"] == "object" || members.contains_key("properties"))
         && schema["additionalProperties"] != false
     {
-        return refused("schema: For 'object' type, 'additionalProperties' must be explicitly set to false");
+        return reject("schema: For 'object' type, 'additionalProperties' must be explicitly set to false");
     }
     let named = ["properties", "$defs"].into_iter().filter_map(|name| members.get(name)?.as_object());
     named.flat_map(serde_json::Map::values).try_for_each(self::schema)?;
     members.get("items").map_or(Ok(()), self::schema)?;
-    each(&schema["anyOf"]).try_for_each(self::schema)
+    array_items(&schema["anyOf"]).try_for_each(self::schema)
 }
 
 fn openai(model: &str, body: &Value) -> Result<(), ApiError> {
-    for message in each(&body["messages"]) {
+    for message in array_items(&body["messages"]) {
         if message.get("reasoning_content").is_some() {
-            return refused("Unrecognized request argument supplied: messages.reasoning_content");
+            return reject("Unrecognized request argument supplied: messages.reasoning_content");
         }
-        let ids = each(&message["tool_calls"]).map(|call| &call["id"]).chain([&message["tool_call_id"]]);
+        let ids =
+            array_items(&message["tool_calls"]).map(|call| &call["id"]).chain([&message["tool_call_id"]]);
         if ids.filter_map(Value::as_str).any(|id| id.len() > 40) {
-            return refused(
+            return reject(
                 "Invalid 'messages.tool_calls.id': string too long. Expected a string with maximum length 40.",
             );
         }
     }
-    samplers(model, body, &body["reasoning_effort"])
+    check_sampling(model, body, &body["reasoning_effort"])
 }
 
 /// Reasoning models reject sampling parameters.
-fn samplers(model: &str, body: &Value, effort: &Value) -> Result<(), ApiError> {
-    let never = ["gpt-3", "gpt-4", "-chat"].iter().any(|name| model.contains(name));
-    let may_not = model.starts_with("gpt-5.") || model.starts_with("gpt-6");
-    if never && !effort.is_null() {
-        return refused("Unrecognized request argument supplied: reasoning_effort");
+fn check_sampling(model: &str, body: &Value, effort: &Value) -> Result<(), ApiError> {
+    let never_reasons = ["gpt-3", "gpt-4", "-chat"].iter().any(|name| model.contains(name));
+    let reasoning_is_optional = model.starts_with("gpt-5.") || model.starts_with("gpt-6");
+    if never_reasons && !effort.is_null() {
+        return reject("Unrecognized request argument supplied: reasoning_effort");
     }
-    let unknown = if may_not { "minimal" } else { "none" };
-    if effort == unknown {
-        return refused(&format!(
-            "Unsupported value: '{unknown}' is not supported with the '{model}' model."
+    let unsupported = if reasoning_is_optional { "minimal" } else { "none" };
+    if effort == unsupported {
+        return reject(&format!(
+            "Unsupported value: '{unsupported}' is not supported with the '{model}' model."
         ));
     }
-    if !is_openais(model) || never || (may_not && (effort == "none" || effort.is_null())) {
+    if !is_openai_model(model)
+        || never_reasons
+        || (reasoning_is_optional && (effort == "none" || effort.is_null()))
+    {
         return Ok(());
     }
     for name in ["temperature", "top_p", "stop", "presence_penalty", "frequency_penalty", "max_tokens"] {
         if !(body[name].is_null() || body[name] == 1 || body[name] == 1.0) {
-            return refused(&format!("Unsupported parameter: '{name}' is not supported with this model."));
+            return reject(&format!("Unsupported parameter: '{name}' is not supported with this model."));
         }
     }
     Ok(())
@@ -159,87 +165,90 @@ fn samplers(model: &str, body: &Value, effort: &Value) -> Result<(), ApiError> {
 /// Rejects fields that Mistral's SDK types do not have.
 fn mistral(body: &Value) -> Result<(), ApiError> {
     for name in ["max_completion_tokens", "stream_options", "reasoning_content"] {
-        let is_there =
-            body.get(name).is_some() || each(&body["messages"]).any(|message| message.get(name).is_some());
-        if is_there {
+        let is_present = body.get(name).is_some()
+            || array_items(&body["messages"]).any(|message| message.get(name).is_some());
+        if is_present {
             let message = format!("{name}: Extra inputs are not permitted (extra_forbidden)");
             return Err(ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, message));
         }
     }
-    let calls = each(&body["messages"]).flat_map(|message| each(&message["tool_calls"]));
-    let is_taken = |id: &str| id.len() == 9 && id.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    if calls.filter_map(|call| call["id"].as_str()).any(|id| !is_taken(id)) {
-        return refused("Tool call id must be a-z, A-Z, 0-9, with a length of 9.");
+    let calls = array_items(&body["messages"]).flat_map(|message| array_items(&message["tool_calls"]));
+    let is_valid = |id: &str| id.len() == 9 && id.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    if calls.filter_map(|call| call["id"].as_str()).any(|id| !is_valid(id)) {
+        return reject("Tool call id must be a-z, A-Z, 0-9, with a length of 9.");
     }
     Ok(())
 }
 
 fn deepseek(body: &Value) -> Result<(), ApiError> {
-    let mut said = each(&body["messages"]).filter(|message| message["role"] == "assistant");
-    if said.any(|message| message.get("reasoning_content").is_none()) {
-        return refused("The `reasoning_content` in the thinking mode must be passed back to the API.");
+    let mut assistant_messages =
+        array_items(&body["messages"]).filter(|message| message["role"] == "assistant");
+    if assistant_messages.any(|message| message.get("reasoning_content").is_none()) {
+        return reject("The `reasoning_content` in the thinking mode must be passed back to the API.");
     }
     Ok(())
 }
 
 /// The chat template rule of servers for open-weight models.
-fn template(body: &Value) -> Result<(), ApiError> {
-    let is_late = each(&body["messages"]).skip(1).any(|message| message["role"] == "system");
-    if is_late { refused("System message must be at the beginning.") } else { Ok(()) }
+fn check_chat_template(body: &Value) -> Result<(), ApiError> {
+    let is_late = array_items(&body["messages"]).skip(1).any(|message| message["role"] == "system");
+    if is_late { reject("System message must be at the beginning.") } else { Ok(()) }
 }
 
 fn cohere(body: &Value) -> Result<(), ApiError> {
     #[rustfmt::skip]
     let ranges = [("temperature", 0.0, 1.0), ("p", 0.01, 0.99), ("k", 0.0, 500.0), ("frequency_penalty", 0.0, 1.0), ("presence_penalty", 0.0, 1.0)];
-    for (name, least, most) in ranges {
-        if body[name].as_f64().is_some_and(|value| !(least..=most).contains(&value)) {
-            return refused(&format!("invalid request: {name} must be between {least} and {most}"));
+    for (name, min, max) in ranges {
+        if body[name].as_f64().is_some_and(|value| !(min..=max).contains(&value)) {
+            return reject(&format!("invalid request: {name} must be between {min} and {max}"));
         }
     }
     Ok(())
 }
 
 fn converse(body: &Value) -> Result<(), ApiError> {
-    let mut speaks_of_tools = false;
-    for block in each(&body["messages"]).flat_map(|message| each(&message["content"])) {
+    let mut uses_tools = false;
+    for block in array_items(&body["messages"]).flat_map(|message| array_items(&message["content"])) {
         for kind in ["toolUse", "toolResult"] {
-            speaks_of_tools |= block.get(kind).is_some();
-            plain_id(block[kind].get("toolUseId"))?;
+            uses_tools |= block.get(kind).is_some();
+            check_tool_call_id(block[kind].get("toolUseId"))?;
         }
     }
-    if speaks_of_tools && body["toolConfig"].is_null() {
-        return refused(
+    if uses_tools && body["toolConfig"].is_null() {
+        return reject(
             "The toolConfig field must be defined when using toolUse and toolResult content blocks.",
         );
     }
-    each(&body["toolConfig"]["tools"]).try_for_each(|tool| of_name(&tool["toolSpec"]["name"]))
+    array_items(&body["toolConfig"]["tools"]).try_for_each(|tool| check_tool_name(&tool["toolSpec"]["name"]))
 }
 
-fn of_name(name: &Value) -> Result<(), ApiError> {
+fn check_tool_name(name: &Value) -> Result<(), ApiError> {
     match name.as_str() {
-        Some(name) if name.len() > 64 || !is_plain(name) => {
-            refused("Invalid 'tools.function.name': expected a string that matches '^[a-zA-Z0-9_-]{1,64}$'.")
+        Some(name) if name.len() > 64 || !is_identifier(name) => {
+            reject("Invalid 'tools.function.name': expected a string that matches '^[a-zA-Z0-9_-]{1,64}$'.")
         }
         Some(_) | None => Ok(()),
     }
 }
 
-fn plain_id(id: Option<&Value>) -> Result<(), ApiError> {
+fn check_tool_call_id(id: Option<&Value>) -> Result<(), ApiError> {
     match id.and_then(Value::as_str) {
-        Some(id) if !is_plain(id) => refused("tool_use.id: String should match pattern '^[a-zA-Z0-9_-]+$'"),
+        Some(id) if !is_identifier(id) => {
+            reject("tool_use.id: String should match pattern '^[a-zA-Z0-9_-]+$'")
+        }
         Some(_) | None => Ok(()),
     }
 }
 
-fn is_plain(text: &str) -> bool {
+fn is_identifier(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'))
 }
 
-fn each(list: &Value) -> impl Iterator<Item = &Value> {
+fn array_items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn refused(message: &str) -> Result<(), ApiError> {
+fn reject(message: &str) -> Result<(), ApiError> {
     Err(ApiError::new(StatusCode::BAD_REQUEST, message))
 }
 

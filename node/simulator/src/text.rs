@@ -2,25 +2,25 @@
 
 /// The SplitMix64 generator, which is small, fast and gives the same sequence on every platform.
 #[derive(Clone, Debug)]
-pub(crate) struct Dice(u64);
+pub(crate) struct SplitMix64(u64);
 
-impl Dice {
+impl SplitMix64 {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    pub(crate) fn roll(&mut self) -> u64 {
+    pub(crate) fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         scramble(self.0)
     }
 
     /// Returns a number in `[0, 1)`.
     pub(crate) fn fraction(&mut self) -> f64 {
-        f64::from((self.roll() >> 32) as u32) / (f64::from(u32::MAX) + 1.0)
+        f64::from((self.next_u64() >> 32) as u32) / (f64::from(u32::MAX) + 1.0)
     }
 
     fn pick<'a>(&mut self, words: &[&'a str]) -> &'a str {
-        let index = self.roll() % words.len() as u64;
+        let index = self.next_u64() % words.len() as u64;
         words[usize::try_from(index).expect("the index is less than the list's length")]
     }
 }
@@ -39,20 +39,20 @@ pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
 
 /// Generates `tokens` tokens of filler text. A token is a word with its leading space, or a period.
 pub(crate) fn prose(seed: u64, tokens: u64) -> Vec<String> {
-    let mut dice = Dice::new(seed);
+    let mut rng = SplitMix64::new(seed);
     let mut left_in_sentence = 0;
     let mut out = Vec::with_capacity(usize::try_from(tokens).unwrap_or(0).min(1 << 16));
     for index in 0..tokens {
         let starts = left_in_sentence == 0;
         if starts {
-            left_in_sentence = 5 + dice.roll() % 8;
+            left_in_sentence = 5 + rng.next_u64() % 8;
         }
         left_in_sentence -= 1;
         if left_in_sentence == 0 {
             out.push(".".to_owned());
             continue;
         }
-        let word = dice.pick(WORDS);
+        let word = rng.pick(WORDS);
         let mut token = String::with_capacity(word.len() + 1);
         if index > 0 {
             token.push(' ');

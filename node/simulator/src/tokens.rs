@@ -20,19 +20,19 @@ pub(crate) const IMAGE_TOKENS: u64 = 85;
 /// The granularity of the cache.
 pub(crate) const BLOCK_TOKENS: u64 = 16;
 /// The cache's capacity: about one million tokens.
-const REMEMBERED_BLOCKS: usize = 1 << 16;
+const MAX_CACHED_BLOCKS: usize = 1 << 16;
 
 /// Counts the tokens of a text.
 pub(crate) fn count(text: &str) -> u64 {
     let mut tokens = 0;
-    each(text, |_| tokens += 1);
+    for_each_token(text, |_| tokens += 1);
     tokens
 }
 
 /// Splits a text into tokens. Whitespace goes with the following token, and trailing whitespace with the last one.
-pub(crate) fn pieces(text: &str) -> Vec<String> {
+pub(crate) fn split(text: &str) -> Vec<String> {
     let mut ends = Vec::new();
-    each(text, |range| ends.push(range.end));
+    for_each_token(text, |range| ends.push(range.end));
     if let Some(last) = ends.last_mut() {
         *last = text.len();
     }
@@ -44,48 +44,48 @@ pub(crate) fn pieces(text: &str) -> Vec<String> {
 #[derive(Clone, Debug)]
 pub(crate) struct Prompt {
     tokens: u64,
-    rolling: u64,
+    rolling_hash: u64,
     blocks: Vec<u64>,
     /// The token count at the last cache breakpoint (Anthropic's `cache_control`).
-    marked: Option<u64>,
+    breakpoint: Option<u64>,
 }
 
 impl Prompt {
     pub(crate) fn new(model: &str) -> Self {
-        Self { tokens: 0, rolling: fingerprint(model.as_bytes()), blocks: Vec::new(), marked: None }
+        Self { tokens: 0, rolling_hash: fingerprint(model.as_bytes()), blocks: Vec::new(), breakpoint: None }
     }
 
-    pub(crate) fn text(&mut self, text: &str) {
-        each(text, |range| {
-            self.token(fingerprint(&text.as_bytes()[range]));
+    pub(crate) fn add_text(&mut self, text: &str) {
+        for_each_token(text, |range| {
+            self.add_token(fingerprint(&text.as_bytes()[range]));
         });
     }
 
-    pub(crate) fn fixed(&mut self, tokens: u64) {
+    pub(crate) fn add_fixed(&mut self, tokens: u64) {
         for _ in 0..tokens {
-            self.token(0);
+            self.add_token(0);
         }
     }
 
     /// Adds an image. The cost is fixed, but different images give different prefixes.
-    pub(crate) fn image(&mut self, source: &str) {
-        self.token(fingerprint(source.as_bytes()));
-        self.fixed(IMAGE_TOKENS - 1);
+    pub(crate) fn add_image(&mut self, source: &str) {
+        self.add_token(fingerprint(source.as_bytes()));
+        self.add_fixed(IMAGE_TOKENS - 1);
     }
 
-    pub(crate) fn mark(&mut self) {
-        self.marked = Some(self.tokens);
+    pub(crate) fn set_breakpoint(&mut self) {
+        self.breakpoint = Some(self.tokens);
     }
 
     pub(crate) fn tokens(&self) -> u64 {
         self.tokens
     }
 
-    fn token(&mut self, token: u64) {
-        self.rolling = mix(self.rolling, token);
+    fn add_token(&mut self, token: u64) {
+        self.rolling_hash = mix(self.rolling_hash, token);
         self.tokens += 1;
         if self.tokens.is_multiple_of(BLOCK_TOKENS) {
-            self.blocks.push(self.rolling);
+            self.blocks.push(self.rolling_hash);
         }
     }
 
@@ -97,7 +97,7 @@ impl Prompt {
 
 /// The tokens that a prompt read from and wrote to the cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Cached {
+pub(crate) struct CacheUsage {
     pub(crate) read: u64,
     pub(crate) written: u64,
 }
@@ -111,33 +111,35 @@ pub(crate) struct PrefixCache {
 
 impl PrefixCache {
     /// Looks up and stores the cacheable prefix of the prompt.
-    pub(crate) fn visit(&mut self, prompt: &Prompt) -> Cached {
-        self.visit_up_to(prompt, prompt.tokens.saturating_sub(1))
+    pub(crate) fn lookup_and_store(&mut self, prompt: &Prompt) -> CacheUsage {
+        self.lookup_and_store_up_to(prompt, prompt.tokens.saturating_sub(1))
     }
 
     /// Like `lookup_and_store`, but only up to the last breakpoint. A prompt without a breakpoint is not cached.
-    pub(crate) fn visit_marked(&mut self, prompt: &Prompt) -> Cached {
-        match prompt.marked {
-            None => Cached::default(),
-            Some(marked) => self.visit_up_to(prompt, marked.min(prompt.tokens.saturating_sub(1))),
+    pub(crate) fn lookup_and_store_to_breakpoint(&mut self, prompt: &Prompt) -> CacheUsage {
+        match prompt.breakpoint {
+            None => CacheUsage::default(),
+            Some(breakpoint) => {
+                self.lookup_and_store_up_to(prompt, breakpoint.min(prompt.tokens.saturating_sub(1)))
+            }
         }
     }
 
-    fn visit_up_to(&mut self, prompt: &Prompt, tokens: u64) -> Cached {
+    fn lookup_and_store_up_to(&mut self, prompt: &Prompt, tokens: u64) -> CacheUsage {
         let blocks = prompt.blocks_within(tokens);
-        let seen = blocks.iter().take_while(|block| self.known.contains(block)).count();
-        for block in &blocks[seen..] {
-            self.remember(*block);
+        let hits = blocks.iter().take_while(|block| self.known.contains(block)).count();
+        for block in &blocks[hits..] {
+            self.store(*block);
         }
-        Cached { read: seen as u64 * BLOCK_TOKENS, written: (blocks.len() - seen) as u64 * BLOCK_TOKENS }
+        CacheUsage { read: hits as u64 * BLOCK_TOKENS, written: (blocks.len() - hits) as u64 * BLOCK_TOKENS }
     }
 
-    fn remember(&mut self, block: u64) {
+    fn store(&mut self, block: u64) {
         if !self.known.insert(block) {
             return;
         }
         self.order.push_back(block);
-        if self.order.len() > REMEMBERED_BLOCKS
+        if self.order.len() > MAX_CACHED_BLOCKS
             && let Some(oldest) = self.order.pop_front()
         {
             self.known.remove(&oldest);
@@ -146,7 +148,7 @@ impl PrefixCache {
 }
 
 /// Calls `call` with the byte range of each token, excluding leading whitespace.
-fn each(text: &str, mut call: impl FnMut(std::ops::Range<usize>)) {
+fn for_each_token(text: &str, mut call: impl FnMut(std::ops::Range<usize>)) {
     let mut word = None;
     for (at, c) in text.char_indices() {
         if c.is_alphanumeric() || c == '_' {
@@ -183,7 +185,7 @@ mod tests {
             ("end \n",           &["end \n"]),                      // what trails is kept
         ];
         for (text, expected) in cases {
-            assert_eq!(pieces(text), *expected, "{text:?}");
+            assert_eq!(split(text), *expected, "{text:?}");
             assert_eq!(count(text), expected.len() as u64, "{text:?}");
         }
     }
@@ -203,8 +205,8 @@ mod tests {
         ];
         for (step, (model, n, read, written)) in steps.into_iter().enumerate() {
             let mut prompt = Prompt::new(model);
-            prompt.text(&words(n));
-            assert_eq!(cache.visit(&prompt), Cached { read, written }, "step {step}");
+            prompt.add_text(&words(n));
+            assert_eq!(cache.lookup_and_store(&prompt), CacheUsage { read, written }, "step {step}");
         }
     }
 
@@ -212,21 +214,21 @@ mod tests {
     fn caches_only_up_to_the_mark_when_asked() {
         let mut cache = PrefixCache::default();
         let mut prompt = Prompt::new("m");
-        prompt.text(&"w ".repeat(20));
-        assert_eq!(cache.visit_marked(&prompt), Cached::default(), "no mark");
-        prompt.mark();
-        prompt.text(&"x ".repeat(50));
-        assert_eq!(cache.visit_marked(&prompt), Cached { read: 0, written: 16 });
-        assert_eq!(cache.visit_marked(&prompt), Cached { read: 16, written: 0 });
+        prompt.add_text(&"w ".repeat(20));
+        assert_eq!(cache.lookup_and_store_to_breakpoint(&prompt), CacheUsage::default(), "no mark");
+        prompt.set_breakpoint();
+        prompt.add_text(&"x ".repeat(50));
+        assert_eq!(cache.lookup_and_store_to_breakpoint(&prompt), CacheUsage { read: 0, written: 16 });
+        assert_eq!(cache.lookup_and_store_to_breakpoint(&prompt), CacheUsage { read: 16, written: 0 });
     }
 
     #[test]
     fn memory_is_bounded() {
         let mut cache = PrefixCache::default();
-        for block in 0..(REMEMBERED_BLOCKS as u64 + 10) {
-            cache.remember(block);
+        for block in 0..(MAX_CACHED_BLOCKS as u64 + 10) {
+            cache.store(block);
         }
-        assert_eq!(cache.known.len(), REMEMBERED_BLOCKS);
+        assert_eq!(cache.known.len(), MAX_CACHED_BLOCKS);
         assert!(!cache.known.contains(&0), "the oldest went first");
     }
 }

@@ -3,30 +3,30 @@
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
-use super::answer::Usage;
 use super::error::ApiError;
-use super::reply::{Asked, Form, Reply};
+use super::generate::Usage;
+use super::reply::{HandlerContext, Payload, Reply};
 use super::tokens::{Prompt, count};
 
-pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    let body = asked.body;
+pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    let body = context.body;
     if body["state"].is_null() {
         return Err(ApiError::field("state", "a text, an object or a list"));
     }
     let questions = body["questions"].as_object().filter(|questions| !questions.is_empty());
     let questions = questions.ok_or_else(|| ApiError::field("questions", "at least one, by name"))?;
-    let mut read = Prompt::new(asked.model);
-    read.text(&body["state"].to_string());
-    read.text(&body["questions"].to_string());
+    let mut prompt = Prompt::new(context.model);
+    prompt.add_text(&body["state"].to_string());
+    prompt.add_text(&body["questions"].to_string());
     let answers = questions.iter().map(|(name, question)| Ok((name.clone(), answer(question)?)));
     let answers = Value::Object(answers.collect::<Result<Map<_, _>, ApiError>>()?);
-    let usage = Usage { input: read.tokens(), output: count(&answers.to_string()), ..Usage::default() };
-    let whole = json!({
-        "model": asked.model,
+    let usage = Usage { input: prompt.tokens(), output: count(&answers.to_string()), ..Usage::default() };
+    let response = json!({
+        "model": context.model,
         "answers": answers,
         "usage": {"input_tokens": usage.input, "output_tokens": usage.output},
     });
-    Ok(Reply { usage, form: Form::Whole(Bytes::from(whole.to_string())) })
+    Ok(Reply { usage, payload: Payload::Json(Bytes::from(response.to_string())) })
 }
 
 fn answer(question: &Value) -> Result<Value, ApiError> {

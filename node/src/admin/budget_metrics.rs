@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use metrics::{Key, Label, Recorder as _};
 use metrics_exporter_prometheus::PrometheusBuilder;
-use tollgate_ledger::survey::{self, Standing};
+use tollgate_ledger::survey::{self, BucketUsage};
 use tollgate_ratelimit::unit::Unit;
 
 use crate::history::History;
@@ -23,17 +23,17 @@ pub(crate) fn render(History { cluster, archiver, incidents, exported, .. }: &Hi
         recorder.describe_gauge(name.into(), None, help.into());
         recorder.register_gauge(&Key::from_parts(name, labels.to_vec()), &METADATA).set(value);
     };
-    for standing in survey::scarcest(cluster, |_| {}) {
-        let Standing { budget, bucket: (_, bucket), spent, allowed, .. } = &standing;
+    for status in survey::most_used(cluster, |_| {}) {
+        let BucketUsage { budget, bucket: (_, bucket), spent, allowed, .. } = &status;
         let (unit, scale) = if budget.unit == Unit::Cost { ("usd", 1e9) } else { (budget.unit.name(), 1.0) };
         let labels = [
             Label::new("budget", budget.name.clone()),
             Label::new("bucket", bucket.key.describe(&budget.per).replace('\\', "%5C")),
             Label::new("unit", unit.to_owned()),
-            Label::new("kind", if standing.is_rate() { "rate" } else { "quota" }),
+            Label::new("kind", if status.is_rate_limit() { "rate" } else { "quota" }),
         ];
         let forecast =
-            standing.forecast(&standing.burn(cluster)).map(|forecast| (BUDGET_FORECAST, forecast.spent));
+            status.forecast(&status.burn(cluster)).map(|forecast| (BUDGET_FORECAST, forecast.spent));
         let amounts =
             [(BUDGET_LIMIT, *allowed), (BUDGET_SPENT, *spent), (BUDGET_LEFT, allowed.saturating_sub(*spent))];
         for (metric, amount) in amounts.into_iter().chain(forecast) {
@@ -42,9 +42,9 @@ pub(crate) fn render(History { cluster, archiver, incidents, exported, .. }: &Hi
     }
     let (archive, setup) = (archiver.archive(), &archiver.setup);
     let (rows, waiting) =
-        cluster.look(|state| (state.quota().rows().count(), state.history().warnings.waiting.len()));
+        cluster.with_state(|state| (state.quota().rows().count(), state.history().warnings.pending.len()));
     let missing =
-        archive.volumes.iter().filter(|one| !setup.is_lazy && setup.folder.find(one.digest).is_none());
+        archive.volumes.iter().filter(|volume| !setup.is_lazy && setup.folder.find(volume.digest).is_none());
     let exported = exported.as_ref().map_or(usize::MAX, |count| count.load(Ordering::Relaxed));
     for (metric, count) in [
         (WARNINGS_WAITING, waiting),

@@ -16,10 +16,10 @@ use super::route::Call;
 use super::schemas;
 
 /// The maximum number of buckets listed per budget.
-const MOST_BUCKETS: usize = 1_000;
+const MAX_BUCKETS: usize = 1_000;
 
 /// Buckets visited per read of the state. A read blocks writes, and this keeps it under a millisecond.
-const MOST_AT_ONCE: u32 = 2_000;
+const BUCKETS_PER_READ: u32 = 2_000;
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct BudgetList {
@@ -76,44 +76,44 @@ struct BucketStatus {
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<BudgetList> {
     let replica = admin.gateway.member.node.replica();
     // The ledger retains deleted budgets. Do not list them.
-    let (now, budgets) = replica.look(|state| {
+    let (now, budgets) = replica.with_state(|state| {
         let ledger = state.quota();
-        let wanted = ledger.budgets().filter(|(_, budget)| !budget.is_away());
-        let wanted: Vec<_> = wanted.map(|(id, budget)| (id, budget.clone())).collect();
-        (clock::stamp().max(ledger.now()), wanted)
+        let active = ledger.budgets().filter(|(_, budget)| !budget.is_retired());
+        let active: Vec<_> = active.map(|(id, budget)| (id, budget.clone())).collect();
+        (clock::stamp().max(ledger.now()), active)
     });
     let mut buckets: BTreeMap<_, Vec<BucketView>> = BTreeMap::new();
     let mut next = Some(0_u32);
-    while let Some(place) = next {
-        let places = place..place.saturating_add(MOST_AT_ONCE);
-        let (seen, then) = replica.look(|state| state.quota().buckets_at(now, places));
-        for bucket in seen {
+    while let Some(index) = next {
+        let range = index..index.saturating_add(BUCKETS_PER_READ);
+        let (page, next_index) = replica.with_state(|state| state.quota().buckets_at(now, range));
+        for bucket in page {
             buckets.entry(bucket.name.budget).or_default().push(bucket);
         }
-        next = then;
+        next = next_index;
     }
     let all = budgets.iter().map(|(id, budget)| {
-        let reserved = replica.look(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
-        one(budget, &buckets.remove(id).unwrap_or_default(), reserved, now)
+        let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
+        budget_status(budget, &buckets.remove(id).unwrap_or_default(), reserved, now)
     });
     Json(BudgetList { budgets: all.collect() })
 }
 
 /// Summarizes a budget. `left` and `left_for` describe the bucket with the lowest balance.
-fn one(
+fn budget_status(
     budget: &Budget,
     buckets: &[BucketView],
     reserved: BTreeMap<String, u64>,
     now: Timestamp,
 ) -> BudgetStatus {
     let current = || buckets.iter().filter(|bucket| bucket.window.start <= now && now < bucket.window.end);
-    let scarcest = current().min_by_key(|bucket| bucket.free);
-    let (most, is_rolling) = match &budget.window {
+    let lowest = current().min_by_key(|bucket| bucket.free);
+    let (capacity, is_rolling) = match &budget.window {
         Window::Rolling(rolling) => (rolling.burst, true),
         Window::Fixed(_) | Window::Lifetime => (budget.limit, false),
     };
-    let whole = match (scarcest, &budget.window) {
-        (Some(bucket), _) => Some(bucket.whole),
+    let full_at = match (lowest, &budget.window) {
+        (Some(bucket), _) => Some(bucket.full_at),
         (None, Window::Rolling(_)) => Some(now),
         (None, window) => window.span_at(now).map(|span| span.end),
     };
@@ -129,22 +129,22 @@ fn one(
         counts: budget.unit.name().to_owned(),
         spent: spent.fold(0, u64::saturating_add),
         held: current().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add),
-        left: i64::try_from(scarcest.map_or(i128::from(most), |bucket| bucket.free)).unwrap_or(i64::MAX),
+        left: i64::try_from(lowest.map_or(i128::from(capacity), |bucket| bucket.free)).unwrap_or(i64::MAX),
         adjusted: current().map(|bucket| bucket.adjusted).fold(0, i64::saturating_add),
-        left_for: scarcest.filter(|_| !per.is_empty()).map(|bucket| bucket.name.key.describe(&budget.per)),
+        left_for: lowest.filter(|_| !per.is_empty()).map(|bucket| bucket.name.key.describe(&budget.per)),
         divided_by: per,
-        whole_ms: whole.and_then(known),
-        buckets: buckets.iter().take(MOST_BUCKETS).map(|bucket| listed(budget, bucket)).collect(),
+        whole_ms: full_at.and_then(finite_ms),
+        buckets: buckets.iter().take(MAX_BUCKETS).map(|bucket| bucket_status(budget, bucket)).collect(),
     }
 }
 
-fn listed(budget: &Budget, bucket: &BucketView) -> BucketStatus {
+fn bucket_status(budget: &Budget, bucket: &BucketView) -> BucketStatus {
     BucketStatus {
         key: bucket.name.key.0.to_string(),
         r#for: bucket.name.key.describe(&budget.per),
         from_ms: bucket.window.start.0,
         until_ms: bucket.window.end.0,
-        whole_ms: known(bucket.whole),
+        whole_ms: finite_ms(bucket.full_at),
         allowed: i64::try_from(bucket.allowed).unwrap_or(i64::MAX),
         spent: bucket.spent,
         leased: bucket.outstanding,
@@ -155,6 +155,6 @@ fn listed(budget: &Budget, bucket: &BucketView) -> BucketStatus {
 }
 
 /// Returns `None` for `Timestamp::NEVER`.
-fn known(at: Timestamp) -> Option<u64> {
+fn finite_ms(at: Timestamp) -> Option<u64> {
     (at < Timestamp::NEVER).then_some(at.0)
 }

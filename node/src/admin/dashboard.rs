@@ -15,14 +15,14 @@ const DASHBOARD: &str = concat!(
     "</script>"
 );
 /// The Content Security Policy. The page may load from and connect to only this node.
-const DASHBOARD_MAY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; \
                              frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
 
 /// Returns the static page. It contains no data, and fetches that with the token that the user enters.
 pub(super) fn page() -> Response {
     let mut page = response(StatusCode::OK, "text/html; charset=utf-8", DASHBOARD);
     let headers = page.headers_mut();
-    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(DASHBOARD_MAY));
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(CONTENT_SECURITY_POLICY));
     headers.insert(header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     page

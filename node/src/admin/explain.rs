@@ -9,11 +9,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::{
-    Allowed, Consumer, ConsumerTable, Entrance, Holder, KeptBudget, KeyRefused, RequestFacts, Rule, Snapshot,
+    Allowlist, BudgetRequest, CompiledBudget, Consumer, ConsumerTable, InboundPort, KeyRecord, KeyRejection,
+    Rule, Snapshot,
 };
 use tollgate_ledger::cluster::Cluster;
-use tollgate_ledger::query::is_named;
-use tollgate_ledger::survey::Standing;
+use tollgate_ledger::query::matches_name;
+use tollgate_ledger::survey::BucketUsage;
 use tollgate_ratelimit::budget::{BucketName, Enforcement, Key, OnExhausted};
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
@@ -83,66 +84,67 @@ struct BackendVerdict {
 
 /// Handles `/v1/explain`.
 pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explanation> {
-    let call: ExplainRequest = body.json().await?;
-    let headers = call.headers.iter().map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
+    let request: ExplainRequest = body.json().await?;
+    let headers = request.headers.iter().map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
     let mut headers = headers.collect::<Option<HeaderMap>>().ok_or_else(|| {
         ApiError::bad_request("headers: expected valid HTTP header names and values".to_owned())
     })?;
-    if let Ok(model) = call.model.parse() {
+    if let Ok(model) = request.model.parse() {
         headers.insert("x-ai-eg-model", model);
     }
-    let _told_as_it_is = tokio::time::timeout(super::nodes::CATCH_UP, budgets_are_kept(&admin)).await;
-    let mut told = Explanation { model: call.model.clone(), ..Explanation::default() };
-    told.refused = follow(&admin, &call, &headers, &mut told).err();
-    Ok(Json(told))
+    let _ignore_timeout = tokio::time::timeout(super::nodes::LEADER_TIMEOUT, wait_for_budgets(&admin)).await;
+    let mut explanation = Explanation { model: request.model.clone(), ..Explanation::default() };
+    explanation.refused = evaluate(&admin, &request, &headers, &mut explanation).err();
+    Ok(Json(explanation))
 }
 
 /// Waits until the ledger has every configured budget. A real request also waits for a new budget.
-async fn budgets_are_kept(admin: &Admin) {
+async fn wait_for_budgets(admin: &Admin) {
     let (config, cluster) = (admin.gateway.config.latest(), &admin.gateway.history.cluster);
-    for kept in config.snapshot.quota.budgets.all() {
-        while cluster.look(|state| state.quota().budget(&kept.budget.name).is_none()) {
-            tokio::time::sleep(super::nodes::LOOK).await;
+    for configured in config.snapshot.quota.budgets.all() {
+        while cluster.with_state(|state| state.quota().budget(&configured.budget.name).is_none()) {
+            tokio::time::sleep(super::nodes::POLL_INTERVAL).await;
         }
     }
 }
 
 /// Records each step in `explanation`. An error is the reason why the request would be refused.
-fn follow(
+fn evaluate(
     admin: &Admin,
-    call: &ExplainRequest,
+    request: &ExplainRequest,
     headers: &HeaderMap,
-    told: &mut Explanation,
+    explanation: &mut Explanation,
 ) -> Result<(), String> {
     let config = admin.gateway.config.latest();
     let snapshot = &config.snapshot;
-    let rule = rule(snapshot, call, headers);
-    told.route = rule.map(|rule| {
+    let rule = rule(snapshot, request, headers);
+    explanation.route = rule.map(|rule| {
         let guard = rule.access.as_ref().filter(|access| access.jwt.is_some() || access.api_keys.is_some());
         let note = guard
             .map(|_| "a SecurityPolicy protects this route; its API keys and tokens are not checked here");
         MatchedRoute {
             route: rule.route.to_string(),
             gateway: rule.gateway.to_string(),
-            tags: rule.tags.of(headers),
+            tags: rule.tags.to_json(headers),
             note,
         }
     });
-    let holder = holder(&snapshot.quota.consumers, call)?;
+    let holder = holder(&snapshot.quota.consumers, request)?;
     let consumer = holder
-        .map_or_else(|| consumer(&snapshot.quota.consumers, call), |holder| Ok(Some(&holder.consumer)))?;
+        .map_or_else(|| consumer(&snapshot.quota.consumers, request), |holder| Ok(Some(&holder.consumer)))?;
     let api_key = holder.map(|holder| &*holder.key);
-    told.caller = Some(Caller {
+    explanation.caller = Some(Caller {
         consumer: consumer.map_or(ANONYMOUS, |one| &one.full_name).to_owned(),
         team: consumer.and_then(|one| one.team.clone()),
         key: api_key.map(str::to_owned),
     });
     let rule = rule.ok_or_else(|| {
-        format!("no route serves the model `{}` for this host and these headers", call.model)
+        format!("no route serves the model `{}` for this host and these headers", request.model)
     })?;
-    let limits: [Option<&Allowed>; 2] =
-        [consumer.map(|one| &one.allowed), holder.and_then(|one| one.allowed.as_deref())];
-    if let Some(what) = limits.into_iter().flatten().find_map(|allowed| allowed.call(rule, &call.model).err())
+    let limits: [Option<&Allowlist>; 2] =
+        [consumer.map(|one| &one.allowlist), holder.and_then(|one| one.allowlist.as_deref())];
+    if let Some(what) =
+        limits.into_iter().flatten().find_map(|allowed| allowed.check(rule, &request.model).err())
     {
         return Err(format!(
             "limitedTo of the consumer or its key does not allow this {}",
@@ -150,10 +152,10 @@ fn follow(
         ));
     }
     let backends = rule.candidates.iter().map(|candidate| {
-        let facts = RequestFacts {
+        let facts = BudgetRequest {
             consumer,
             api_key,
-            model: &call.model,
+            model: &request.model,
             rule,
             candidate,
             headers,
@@ -163,30 +165,34 @@ fn follow(
         };
         backend(&admin.gateway.history.cluster, snapshot, &facts)
     });
-    told.backends = backends.collect();
-    let mut ordinary = told.backends.iter().filter(|one| !one.context_window_fallback);
-    let decides = ordinary.find(|one| one.unpaid.is_none() || one.then == Some(OnExhausted::Refuse));
-    let decides = decides.or(told.backends.first()).ok_or("the route has no usable backend")?;
-    decides.unpaid.clone().map_or(Ok(()), Err)
+    explanation.backends = backends.collect();
+    let mut regular = explanation.backends.iter().filter(|one| !one.context_window_fallback);
+    let deciding = regular.find(|one| one.unpaid.is_none() || one.then == Some(OnExhausted::Refuse));
+    let deciding = deciding.or(explanation.backends.first()).ok_or("the route has no usable backend")?;
+    deciding.unpaid.clone().map_or(Ok(()), Err)
 }
 
 /// Returns the matching rule of the first listener that has one.
-fn rule<'s>(snapshot: &'s Snapshot, call: &ExplainRequest, headers: &HeaderMap) -> Option<&'s Arc<Rule>> {
-    let host = call.host.as_deref().unwrap_or("localhost").to_ascii_lowercase();
+fn rule<'s>(snapshot: &'s Snapshot, request: &ExplainRequest, headers: &HeaderMap) -> Option<&'s Arc<Rule>> {
+    let host = request.host.as_deref().unwrap_or("localhost").to_ascii_lowercase();
     snapshot.listeners.iter().find_map(|listener| {
-        let door = snapshot
-            .door(Entrance { port: listener.port, protocol: listener.protocol, is_own: false }, &host)?;
-        snapshot.routes.find_guarded(door, &host, &call.model, headers)
+        let listener_id = snapshot.find_listener(
+            InboundPort { port: listener.port, protocol: listener.protocol, is_node_address: false },
+            &host,
+        )?;
+        snapshot.routes.find_including_protected(listener_id, &host, &request.model, headers)
     })
 }
 
-fn holder<'t>(table: &'t ConsumerTable, call: &ExplainRequest) -> Result<Option<&'t Holder>, String> {
-    let Some(key) = call.key.as_ref().filter(|_| !table.is_open()) else { return Ok(None) };
+fn holder<'t>(table: &'t ConsumerTable, request: &ExplainRequest) -> Result<Option<&'t KeyRecord>, String> {
+    let Some(key) = request.key.as_ref().filter(|_| !table.allows_anonymous()) else { return Ok(None) };
     let now_s = clock::stamp().0 / 1_000;
     let holder = match table.find(key.as_bytes(), now_s) {
         Ok(holder) => holder,
-        Err(KeyRefused::Expired { key }) => return Err(format!("the key {key} has expired")),
-        Err(KeyRefused::Unknown) => only(table.keys().filter(|one| is_named(key, &one.key)), "key")?,
+        Err(KeyRejection::Expired { key }) => return Err(format!("the key {key} has expired")),
+        Err(KeyRejection::Unknown) => {
+            exactly_one(table.keys().filter(|one| matches_name(key, &one.key)), "key")?
+        }
     };
     if holder.not_after_s.is_some_and(|end_s| end_s <= now_s) {
         return Err(format!("the key {} has expired", holder.key));
@@ -196,16 +202,18 @@ fn holder<'t>(table: &'t ConsumerTable, call: &ExplainRequest) -> Result<Option<
 
 fn consumer<'t>(
     table: &'t ConsumerTable,
-    call: &ExplainRequest,
+    request: &ExplainRequest,
 ) -> Result<Option<&'t Arc<Consumer>>, String> {
-    match &call.consumer {
-        Some(name) => only(table.all().iter().filter(|one| is_named(name, &one.full_name)), "name").map(Some),
-        None if table.is_open() => Ok(None),
+    match &request.consumer {
+        Some(name) => {
+            exactly_one(table.all().iter().filter(|one| matches_name(name, &one.full_name)), "name").map(Some)
+        }
+        None if table.allows_anonymous() => Ok(None),
         None => Err("authentication is required: specify a key or a consumer".to_owned()),
     }
 }
 
-fn only<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<T, String> {
+fn exactly_one<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<T, String> {
     match (found.next(), found.next()) {
         (Some(one), None) => Ok(one),
         (Some(_), Some(_)) => Err(format!("several Consumers have this {what}: add the namespace")),
@@ -213,34 +221,38 @@ fn only<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<T, String> 
     }
 }
 
-fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &RequestFacts<'_>) -> BackendVerdict {
+fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &BudgetRequest<'_>) -> BackendVerdict {
     let (quota, candidate) = (&snapshot.quota, facts.candidate);
     let price = quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
     let (mut budgets, mut verdicts) = (Vec::new(), Vec::new());
-    quota.budgets.for_request(facts, &mut String::new(), |kept, key| {
-        let counts_cost = kept.budget.unit == Unit::Cost;
+    quota.budgets.for_request(facts, &mut String::new(), |configured, key| {
+        let counts_cost = configured.budget.unit == Unit::Cost;
         if counts_cost && price.is_some_and(|price| crate::quota::is_free(price)) {
             return;
         }
-        let standing = key.ok().and_then(|key| standing(cluster, kept, key));
-        let why = match &standing {
+        let status = key.ok().and_then(|key| bucket_status(cluster, configured, key));
+        let reason = match &status {
             None => Some("has no bucket for this request"),
-            Some(_) if kept.budget.enforcement == Enforcement::Shadow => None,
+            Some(_) if configured.budget.enforcement == Enforcement::Shadow => None,
             Some(_) if counts_cost && price.is_none() => Some("limits cost, but the model has no price"),
-            Some(standing) => (standing.spent >= standing.allowed).then_some("has nothing left"),
+            Some(status) => (status.spent >= status.allowed).then_some("has nothing left"),
         };
         verdicts.push((
-            kept.alternatives,
-            why.map(|why| (format!("{} {why}", kept.resource), kept.budget.on_exhausted)),
+            configured.alternative_group,
+            reason
+                .map(|reason| (format!("{} {reason}", configured.resource), configured.budget.on_exhausted)),
         ));
-        budgets.extend(standing.map(|standing| forecast::described(cluster, &standing)));
+        budgets.extend(status.map(|status| forecast::bucket_forecast(cluster, &status)));
     });
     let another_pays = |group: Option<u32>| {
-        group.is_some() && verdicts.iter().any(|(other, why)| *other == group && why.is_none())
+        group.is_some() && verdicts.iter().any(|(other, reason)| *other == group && reason.is_none())
     };
-    let (unpaid, then) =
-        verdicts.iter().filter(|(group, _)| !another_pays(*group)).find_map(|(_, why)| why.clone()).unzip();
-    let unpaid = quota.budgets.unread(facts).map(|budget| format!("{budget} is rejected")).or(unpaid);
+    let (unpaid, then) = verdicts
+        .iter()
+        .filter(|(group, _)| !another_pays(*group))
+        .find_map(|(_, reason)| reason.clone())
+        .unzip();
+    let unpaid = quota.budgets.find_invalid(facts).map(|budget| format!("{budget} is rejected")).or(unpaid);
     BackendVerdict {
         backend: candidate.backend.name.to_string(),
         served_model: facts.upstream_model().into_owned(),
@@ -255,17 +267,17 @@ fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &RequestFacts<'_>) -> 
 }
 
 /// Returns a bucket's status. An unused bucket has its full allowance.
-fn standing(cluster: &Cluster, kept: &KeptBudget, key: &str) -> Option<Standing> {
-    cluster.look(|state| {
+fn bucket_status(cluster: &Cluster, configured: &CompiledBudget, key: &str) -> Option<BucketUsage> {
+    cluster.with_state(|state| {
         let (ledger, now) = (state.quota(), clock::stamp().max(state.quota().now()));
-        let (id, budget) = ledger.budget(&kept.budget.name)?;
+        let (id, budget) = ledger.budget(&configured.budget.name)?;
         let (name, window) = (BucketName { budget: id, key: Key(key.into()) }, budget.window.span_at(now)?);
         let allowed =
             if let Window::Rolling(rolling) = &budget.window { rolling.burst } else { budget.limit };
         let budget = Arc::new(budget.clone());
         Some(match ledger.bucket_at(&name, window.start, now) {
-            Some(view) => Standing::of(&budget, &view),
-            None => Standing { budget, bucket: (window.end, name), window, spent: 0, allowed },
+            Some(view) => BucketUsage::from_view(&budget, &view),
+            None => BucketUsage { budget, bucket: (window.end, name), window, spent: 0, allowed },
         })
     })
 }

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tollgate_cluster::wallet::clock;
 use tollgate_ledger::cluster::Cluster;
-use tollgate_ledger::survey::{self, Standing};
+use tollgate_ledger::survey::{self, BucketUsage};
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::window::Window;
@@ -53,16 +53,16 @@ struct Refill {
 /// Handles `/v1/budgets/forecast`.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<Forecast> {
     let cluster = &admin.gateway.history.cluster;
-    let mut scarcest = survey::scarcest(cluster, |_| {});
-    scarcest.sort_by_key(|one| Reverse(one.millionths()));
-    let buckets = scarcest.iter().map(|one| described(cluster, one)).collect();
+    let mut most_used = survey::most_used(cluster, |_| {});
+    most_used.sort_by_key(|one| Reverse(one.spent_millionths()));
+    let buckets = most_used.iter().map(|one| bucket_forecast(cluster, one)).collect();
     Json(Forecast { now_ms: clock::stamp().0, buckets })
 }
 
-pub(super) fn described(cluster: &Cluster, standing: &Standing) -> BucketForecast {
-    let Standing { budget, bucket: (_, bucket), window, spent, allowed } = standing;
-    let burn = standing.burn(cluster);
-    let forecast = standing.forecast(&burn);
+pub(super) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> BucketForecast {
+    let BucketUsage { budget, bucket: (_, bucket), window, spent, allowed } = status;
+    let burn = status.burn(cluster);
+    let forecast = status.forecast(&burn);
     let refill = match &budget.window {
         Window::Rolling(rolling) => Some(Refill { amount: budget.limit, every_ms: rolling.period_ms }),
         Window::Fixed(_) | Window::Lifetime => None,
@@ -72,7 +72,7 @@ pub(super) fn described(cluster: &Cluster, standing: &Standing) -> BucketForecas
         r#for: bucket.key.describe(&budget.per),
         counts: budget.unit.name().to_owned(),
         enforcement: budget.enforcement,
-        is_rate: standing.is_rate(),
+        is_rate: status.is_rate_limit(),
         refill,
         from_ms: window.start.0,
         until_ms: (window.end < Span::ALWAYS.end).then_some(window.end.0),

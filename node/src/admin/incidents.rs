@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use tollgate_ledger::cluster::{Answered, Question};
-use tollgate_ledger::incidents::{Finds, Incident, MOST_FOUND, Search};
+use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
+use tollgate_ledger::incidents::{Incident, MAX_RESULTS, Search, SearchResults};
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
-use super::question::{self, moment_ms, pairs};
+use super::params::{self, pairs, parse_time_ms};
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 use super::spending;
@@ -56,22 +56,22 @@ pub(super) struct IncidentList {
 }
 
 pub(super) fn parameters() -> Vec<Parameter> {
-    let filters = Search::FIELDS.into_iter().filter(|name| *name != "kind").map(question::filter);
+    let filters = Search::FIELDS.into_iter().filter(|name| *name != "kind").map(params::filter);
     let kind = Parameter::new("kind", Values::OneOf(KINDS), "Only incidents of this kind.");
     let at = Parameter::new("at", Values::Text, "A day, or a time with one hour before and after it.");
-    filters.chain([kind, at, question::SINCE, question::UNTIL, question::TIME_ZONE]).collect()
+    filters.chain([kind, at, params::SINCE, params::UNTIL, params::TIME_ZONE]).collect()
 }
 
 /// Handles `/v1/incidents`.
 pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<IncidentList> {
-    let search = read(uri.query()).map_err(ApiError::bad_request)?;
+    let search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
     let result = search_cluster(&admin.gateway.history, &search)?;
     let suspects = search.filters.iter().filter(|_| result.incidents.is_empty());
     let unmatched = suspects.filter_map(|(name, pattern)| {
-        spending::unmatched(&admin, &Filter { field: Field::named(name)?, pattern: pattern.clone() })
+        spending::unmatched(&admin, &Filter { field: Field::parse(name)?, pattern: pattern.clone() })
     });
     Ok(Json(IncidentList {
-        more: result.incidents.len() == MOST_FOUND,
+        more: result.incidents.len() == MAX_RESULTS,
         since_ms: search.since_ms,
         until_ms: search.until_ms,
         unmatched: unmatched.collect(),
@@ -81,18 +81,25 @@ pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<IncidentLi
 
 /// Searches the incidents of every node. Blocks.
 pub(super) fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, ApiError> {
-    let others = history.cluster.ask(&Question::Incidents(search.clone())).map_err(ApiError::unavailable)?;
+    let others = history
+        .cluster
+        .broadcast(&LedgerRequest::Incidents(search.clone()))
+        .map_err(ApiError::unavailable)?;
     let node = history.cluster.node();
-    let here = Answered {
+    let local = PeerResponse {
         node: node.id(),
         name: node.member().name.clone(),
-        answer: Ok(history.incidents.search(search)),
+        response: Ok(history.incidents.search(search)),
     };
     let mut result = SearchResult::default();
-    for Answered { node, name, answer } in others.into_iter().chain([here]) {
-        let Finds { incidents, incomplete } =
-            answer.unwrap_or_else(|why| Finds { incomplete: Some(why), ..Finds::default() });
-        result.unanswered.extend(incomplete.map(|why| UnansweredNode { node, name: name.clone(), why }));
+    for PeerResponse { node, name, response: answer } in others.into_iter().chain([local]) {
+        let SearchResults { incidents, incomplete } = answer
+            .unwrap_or_else(|reason| SearchResults { incomplete: Some(reason), ..SearchResults::default() });
+        result.unanswered.extend(incomplete.map(|reason| UnansweredNode {
+            node,
+            name: name.clone(),
+            why: reason,
+        }));
         result.incidents.extend(incidents.into_iter().map(|incident| NodeIncident {
             incident,
             node,
@@ -100,20 +107,20 @@ pub(super) fn search_cluster(history: &History, search: &Search) -> Result<Searc
         }));
     }
     result.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
-    result.incidents.truncate(MOST_FOUND);
+    result.incidents.truncate(MAX_RESULTS);
     result.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
     Ok(result)
 }
 
-fn read(query: Option<&str>) -> Result<Search, String> {
+fn parse_query(query: Option<&str>) -> Result<Search, String> {
     let pairs = pairs(query);
-    let (now, mut search) = (question::now(&pairs)?, Search::default());
+    let (now, mut search) = (params::now(&pairs)?, Search::default());
     for (name, value) in &pairs {
         match name.as_str() {
-            "since" => search.since_ms = moment_ms(name, value, &now)?,
-            "until" => search.until_ms = Some(moment_ms(name, value, &now)?),
+            "since" => search.since_ms = parse_time_ms(name, value, &now)?,
+            "until" => search.until_ms = Some(parse_time_ms(name, value, &now)?),
             "at" => {
-                let at = moment_ms(name, value, &now)?;
+                let at = parse_time_ms(name, value, &now)?;
                 let is_day = !value.contains(':') && (value.contains('-') || value.ends_with("day"));
                 (search.since_ms, search.until_ms, search.near_ms) = if is_day {
                     (at, Some(at + DAY_MS), None)
@@ -127,7 +134,7 @@ fn read(query: Option<&str>) -> Result<Search, String> {
             }
             field if Search::FIELDS.contains(&field) => {
                 search.filters.retain(|(known, _)| known != field);
-                search.filters.push((name.clone(), question::pattern(name, value)?));
+                search.filters.push((name.clone(), params::pattern(name, value)?));
             }
             _ => {
                 return Err(format!(

@@ -6,37 +6,37 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_crds::{Holder, Written};
-use tollgate_ledger::query::{Field, Query, Unanswered};
-use tollgate_ratelimit::ledger::rows::{Column, Grain, Term};
+use tollgate_crds::{KeyRecord, ResourceSource};
+use tollgate_ledger::query::{Field, LedgerQueryError, Query};
+use tollgate_ratelimit::ledger::rows::{Column, Granularity, TimePeriod};
 
 use super::Admin;
 use super::reply::{ApiError, Json, JsonResult};
-use super::resources::{ChangeOptions, ChangeResult, Wish, change};
+use super::resources::{ChangeOptions, ChangeRequest, ChangeResult, change};
 use super::route::Call;
-use crate::config::entry::Holdings;
+use crate::config::entry::ResourceMap;
 
 /// The number of most recent volume rows searched for each key's last use.
 const SEARCHED_ROWS: u64 = 1_000_000;
-const NAMESPACE: &str = "default";
+const DEFAULT_NAMESPACE: &str = "default";
 
 /// A change to a Consumer's API keys.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct KeyWish {
+pub(super) struct KeyChange {
     /// `name` or `namespace/name`.
     consumer: String,
     /// A key to add, in the same format as in manifests. If `like` names an existing key, its `limitedTo` is copied.
     add: Option<Value>,
     /// A key to expire: its `name` and `notAfter`.
-    end: Option<End>,
+    end: Option<KeyExpiry>,
     /// The name of a key to revoke immediately.
     remove: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct End {
+struct KeyExpiry {
     name: String,
     not_after: String,
 }
@@ -59,13 +59,13 @@ struct KeyStatus {
 /// Lists the keys of all consumers.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<KeyList> {
     let config = admin.gateway.config.latest();
-    let mut keys: Vec<&Holder> = config.snapshot.quota.consumers.keys().collect();
+    let mut keys: Vec<&KeyRecord> = config.snapshot.quota.consumers.keys().collect();
     keys.sort_by(|one, other| one.key.cmp(&other.key));
     // List keys even if the ledger query fails, because an operator may need to revoke one.
     let last = last_used(&admin)
-        .inspect_err(|why| tracing::warn!("cannot determine when keys were last used: {why:?}"))
+        .inspect_err(|error| tracing::warn!("cannot determine when keys were last used: {error:?}"))
         .unwrap_or_default();
-    let shown = keys.into_iter().map(|Holder { consumer, key, not_after_s, .. }| {
+    let statuses = keys.into_iter().map(|KeyRecord { consumer, key, not_after_s, .. }| {
         let name = key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/');
         KeyStatus {
             consumer: consumer.full_name.clone(),
@@ -74,11 +74,11 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<KeyList> {
             last_used: last.get(&**key).cloned(),
         }
     });
-    Json(KeyList { keys: shown.collect() })
+    Json(KeyList { keys: statuses.collect() })
 }
 
 /// Maps each key's full name to the hour of its last use.
-fn last_used(admin: &Admin) -> Result<HashMap<String, String>, Unanswered> {
+fn last_used(admin: &Admin) -> Result<HashMap<String, String>, LedgerQueryError> {
     let (archiver, mut rows) = (&admin.gateway.history.archiver, 0);
     let too_old = archiver.archive().volumes.iter().rev().find_map(|volume| {
         rows += volume.rows;
@@ -87,33 +87,36 @@ fn last_used(admin: &Admin) -> Result<HashMap<String, String>, Unanswered> {
     let query = Query {
         hours: (too_old.unwrap_or(0), u32::MAX),
         group_by: [Column::Consumer, Column::Key].map(Field::Column).into(),
-        may_be_partial: true,
+        allow_partial: true,
         ..Query::default()
     };
     let lines = query.run(archiver)?.lines.into_iter();
     Ok(lines
         .map(|line| {
-            (line.values().collect::<Vec<_>>().join("/"), Term::of(Grain::Hour, line.last_hour).to_string())
+            (
+                line.values().collect::<Vec<_>>().join("/"),
+                TimePeriod::of(Granularity::Hour, line.last_hour).to_string(),
+            )
         })
         .collect())
 }
 
 /// Adds, expires or removes a key.
 pub(super) async fn edit(Call { admin, operator, body, .. }: Call) -> JsonResult<ChangeResult> {
-    let wish = Wish::Keys(body.json().await?);
-    change(&admin, &wish, ChangeOptions::DEFAULT, &operator).await
+    let request = ChangeRequest::Keys(body.json().await?);
+    change(&admin, &request, ChangeOptions::DEFAULT, &operator).await
 }
 
-impl KeyWish {
+impl KeyChange {
     /// Returns the Consumer with this change applied.
-    pub(super) fn written(&self, holdings: &Holdings) -> Result<Written, ApiError> {
-        let (namespace, name) = self.consumer.split_once('/').unwrap_or((NAMESPACE, &self.consumer));
-        let is_it =
+    pub(super) fn updated_consumer(&self, holdings: &ResourceMap) -> Result<ResourceSource, ApiError> {
+        let (namespace, name) = self.consumer.split_once('/').unwrap_or((DEFAULT_NAMESPACE, &self.consumer));
+        let is_match =
             |key: &ResourceKey| key.kind == "Consumer" && key.namespace == namespace && key.name == name;
-        let held = holdings.iter().find(|(key, _)| is_it(key)).map(|(_, held)| &held.entry.written);
-        let mut object = match held {
+        let stored = holdings.iter().find(|(key, _)| is_match(key)).map(|(_, stored)| &stored.entry.written);
+        let mut object = match stored {
             Some(written) => written
-                .as_written()
+                .to_raw_json()
                 .ok_or_else(|| ApiError::unprocessable("the stored Consumer is invalid"))?,
             None if self.add.is_some() && self.end.is_none() => json!({
                 "apiVersion": "tollgate.dev/v1alpha1", "kind": "Consumer",
@@ -129,7 +132,7 @@ impl KeyWish {
             .ok_or_else(|| ApiError::unprocessable("spec.apiKeys is not a list"))?;
         self.edit(keys)?;
         let text = object.to_string();
-        Ok(held.map_or_else(|| Written::plain("api", &text), |held| held.with_text(&text)))
+        Ok(stored.map_or_else(|| ResourceSource::plain("api", &text), |stored| stored.with_text(&text)))
     }
 
     fn edit(&self, keys: &mut Vec<Value>) -> Result<(), ApiError> {
@@ -150,7 +153,7 @@ impl KeyWish {
             }
             keys.push(add);
         }
-        if let Some(End { name, not_after }) = &self.end {
+        if let Some(KeyExpiry { name, not_after }) = &self.end {
             let key = keys.iter_mut().find(|key| key["name"] == **name).ok_or_else(|| missing(name))?;
             key["notAfter"] = json!(not_after);
         }

@@ -3,18 +3,18 @@
 //!
 //! [`routes`] lists every operation. [`router`] and [`openapi`] are built from that table.
 
+mod adjustments;
 pub(crate) mod audit;
 mod budget_metrics;
 mod budgets;
 mod dashboard;
-mod entries;
 mod explain;
 mod forecast;
 mod incidents;
 mod keys;
 mod nodes;
 mod openapi;
-mod question;
+mod params;
 pub(crate) mod refusals;
 mod regions;
 mod reply;
@@ -49,28 +49,28 @@ use crate::request::gateway::Gateway;
 use crate::telemetry::metrics::Gauges;
 
 /// The backoff after `accept` fails, for example when file descriptors run out.
-const ACCEPT_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
+const ACCEPT_BACKOFF: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// Pings detect dead HTTP/2 clients. HTTP/1 has a header read timeout instead.
-const PING_AFTER: std::time::Duration = std::time::Duration::from_secs(30);
+const PING_INTERVAL: std::time::Duration = std::time::Duration::from_secs(30);
 const PING_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
 
 /// The maximum number of concurrent requests. Further requests wait.
-const MOST_QUESTIONS: usize = 16;
+const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// Ledger queries have a separate limit, because they can take minutes and use a lot of memory.
-const MOST_QUERIES: usize = 4;
+const MAX_CONCURRENT_QUERIES: usize = 4;
 
 /// Concurrency limits of the admin API.
-pub(crate) struct Room {
-    questions: Arc<Semaphore>,
+pub(crate) struct ConcurrencyLimits {
+    requests: Arc<Semaphore>,
     queries: Arc<Semaphore>,
 }
 
-impl Default for Room {
+impl Default for ConcurrencyLimits {
     fn default() -> Self {
         Self {
-            questions: Semaphore::new(MOST_QUESTIONS).into(),
-            queries: Semaphore::new(MOST_QUERIES).into(),
+            requests: Semaphore::new(MAX_CONCURRENT_REQUESTS).into(),
+            queries: Semaphore::new(MAX_CONCURRENT_QUERIES).into(),
         }
     }
 }
@@ -86,11 +86,11 @@ pub(crate) struct Admin {
     pub(crate) token: Option<String>,
     /// The Kubernetes Secret from which new nodes read the join token.
     pub(crate) join_secret: Option<JoinSecret>,
-    pub(crate) room: Room,
+    pub(crate) limits: ConcurrencyLimits,
 }
 
 /// Rejects a non-loopback address if no token is set.
-pub(crate) fn check(address: SocketAddr, token: Option<&str>) -> Result<(), String> {
+pub(crate) fn check_address(address: SocketAddr, token: Option<&str>) -> Result<(), String> {
     if address.ip().is_loopback() || token.is_some_and(|token| !token.is_empty()) {
         Ok(())
     } else {
@@ -115,7 +115,7 @@ pub(crate) fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::R
                 Err(error) => {
                     // Errors such as too many open files are transient. Keep listening so that probes succeed later.
                     tracing::warn!(%error, "the admin API could not accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
@@ -129,9 +129,9 @@ pub(crate) fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::R
                 builder
                     .http2()
                     .timer(TokioTimer::new())
-                    .keep_alive_interval(PING_AFTER)
+                    .keep_alive_interval(PING_INTERVAL)
                     .keep_alive_timeout(PING_TIMEOUT);
-                let _client_went_away = builder.serve_connection(TokioIo::new(stream), service).await;
+                let _disconnected = builder.serve_connection(TokioIo::new(stream), service).await;
             });
         }
     })
@@ -147,27 +147,27 @@ async fn upkeep(prometheus: PrometheusHandle) {
 
 /// Checks the token. Without one, rejects cross-site requests from browsers.
 fn authenticate<B>(token: Option<&str>, request: &Request<B>) -> Result<(), ApiError> {
-    if token.is_none() && is_of_a_web_page(request.uri(), request.headers()) {
-        let why = "without TOLLGATE_ADMIN_TOKEN, the host must be an IP address or localhost, and cross-origin requests are forbidden";
-        return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+    if token.is_none() && is_cross_site(request.uri(), request.headers()) {
+        let message = "without TOLLGATE_ADMIN_TOKEN, the host must be an IP address or localhost, and cross-origin requests are forbidden";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }
-    let why = "expected the admin token as a bearer token; the CLI reads it from TOLLGATE_ADMIN_TOKEN";
+    let message = "expected the admin token as a bearer token; the CLI reads it from TOLLGATE_ADMIN_TOKEN";
     authorized(token, request.headers())
         .then_some(())
-        .ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, why))
+        .ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, message))
 }
 
 /// Detects cross-site browser requests, which can reach loopback from any page. `Origin` reveals state-changing
 /// requests, and `Host` reveals DNS rebinding.
-fn is_of_a_web_page(uri: &Uri, headers: &HeaderMap) -> bool {
+fn is_cross_site(uri: &Uri, headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|value: &http::HeaderValue| value.to_str().ok());
     let host = uri.authority().map(Authority::as_str).or_else(|| text(header::HOST)).unwrap_or_default();
     let name =
         host.rsplit_once(':').map_or(host, |(name, port)| if port.ends_with(']') { host } else { name });
     let is_address = name.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok();
-    let is_here = host.is_empty() || is_address || name == "localhost";
+    let is_local = host.is_empty() || is_address || name == "localhost";
     let origin = text(header::ORIGIN).map(|origin| origin.trim_start_matches("http://"));
-    !is_here || origin.is_some_and(|origin| origin != host)
+    !is_local || origin.is_some_and(|origin| origin != host)
 }
 
 /// Checks the bearer token in constant time to prevent timing attacks.
@@ -199,15 +199,15 @@ mod tests {
             (Some("127.0.0.1:1064"), Some("null"),                   true,  "a page from a file"),
             (Some("evil.example"),   None,                           true,  "a name that points here"),
         ];
-        for (host, origin, want, why) in rows {
+        for (host, origin, want, message) in rows {
             let mut headers = HeaderMap::new();
             for (name, value) in [(header::HOST, host), (header::ORIGIN, origin)] {
                 headers.extend(value.map(|value| (name, http::HeaderValue::from_static(value))));
             }
-            assert_eq!(is_of_a_web_page(&Uri::from_static("/v1/nodes"), &headers), want, "{why}");
+            assert_eq!(is_cross_site(&Uri::from_static("/v1/nodes"), &headers), want, "{message}");
         }
         let named = Uri::from_static("http://evil.example/v1/nodes");
-        assert!(is_of_a_web_page(&named, &HeaderMap::new()), "HTTP/2 has the host in its path");
+        assert!(is_cross_site(&named, &HeaderMap::new()), "HTTP/2 has the host in its path");
     }
 
     #[test]
@@ -220,7 +220,11 @@ mod tests {
             ("0.0.0.0:1064", Some("secret"), true),
         ];
         for (address, token, expected) in cases {
-            assert_eq!(check(address.parse().unwrap(), token).is_ok(), expected, "{address} {token:?}");
+            assert_eq!(
+                check_address(address.parse().unwrap(), token).is_ok(),
+                expected,
+                "{address} {token:?}"
+            );
         }
     }
 }

@@ -6,9 +6,9 @@ use futures_util::future::Either;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
-use tollgate_cluster::gossip::view::Duty;
-use tollgate_cluster::state::cluster::{Change, MOST_PREFERRED, Setting};
-use tollgate_cluster::state::nodes::Farewell;
+use tollgate_cluster::gossip::view::ServingState;
+use tollgate_cluster::state::cluster::{Change, MAX_PREFERRED, Setting};
+use tollgate_cluster::state::nodes::NodeRemoval;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
 
@@ -17,13 +17,13 @@ use super::route::Call;
 use crate::member::Member;
 
 /// How long a consistent read or a write waits for the leader.
-pub(super) const CATCH_UP: Duration = Duration::from_secs(5);
+pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for a promotion, which takes two log entries.
-const PROMOTION: Duration = Duration::from_secs(5);
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// A large snapshot takes seconds to write.
-const SNAPSHOT: Duration = Duration::from_mins(1);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
 /// The interval between checks for completion.
-pub(super) const LOOK: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct NodeStatus {
@@ -130,7 +130,7 @@ fn nodes(member: &Member) -> Vec<NodeStatus> {
     let node = &member.node;
     let metrics = node.metrics();
     let seen = node.gossip().peers().borrow().clone();
-    node.replica().look(|state| {
+    node.replica().with_state(|state| {
         let all = state.nodes().all().map(|(id, known)| {
             let peer = seen.get(&id);
             NodeStatus {
@@ -139,13 +139,13 @@ fn nodes(member: &Member) -> Vec<NodeStatus> {
                 address: known.member.address.clone(),
                 region: known.member.region.clone(),
                 zone: known.member.zone.clone(),
-                role: if votes(member, id) { "voter" } else { "learner" },
+                role: if is_voter(member, id) { "voter" } else { "learner" },
                 leader: metrics.current_leader == Some(id),
-                stays_learner: peer.map(|peer| peer.about.stays_learner),
+                stays_learner: peer.map(|peer| peer.info.stays_learner),
                 seen: peer.is_some(),
-                duty: peer.map(|peer| peer.news.duty.name()),
-                admin: peer.map(|peer| peer.about.admin.clone()),
-                version: peer.map(|peer| peer.about.version.clone()),
+                duty: peer.map(|peer| peer.status.serving_state.name()),
+                admin: peer.map(|peer| peer.info.admin.clone()),
+                version: peer.map(|peer| peer.info.version.clone()),
                 applied: peer.map(|peer| peer.applied),
             }
         });
@@ -165,7 +165,7 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
         name: node.member().name.clone(),
         address: node.member().address.clone(),
         leader: metrics.current_leader,
-        failure: member.failure().or_else(|| member.cut_off()),
+        failure: member.failure().or_else(|| member.partition_reason()),
         term: metrics.current_term,
         last_entry: last,
         applied,
@@ -195,17 +195,19 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
 /// Permanently removes a stopped node.
 pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgotten> {
     let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
-    if serves(member, node) {
-        let why = format!(
+    if is_serving(member, node) {
+        let reason = format!(
             "node {node} is still serving: stop it first, or make it leave the cluster (tollgate node leave)"
         );
-        return Err(ApiError::conflict(why));
+        return Err(ApiError::conflict(reason));
     }
-    let proposal = Proposal::Forget(Farewell { node, at: clock::stamp() });
+    let proposal = Proposal::Forget(NodeRemoval { node, at: clock::stamp() });
     let forward = member.node.forward().clone();
-    let written = on(member, async move { forward.write_again(proposal, CATCH_UP).await }).await;
-    if let Applied::Refused(why) = written.map_err(ApiError::unavailable)?.applied {
-        return Err(ApiError::not_found(why.to_string()));
+    let written =
+        on_cluster_runtime(member, async move { forward.write_idempotent(proposal, LEADER_TIMEOUT).await })
+            .await;
+    if let Applied::Refused(reason) = written.map_err(ApiError::unavailable)?.applied {
+        return Err(ApiError::not_found(reason.to_string()));
     }
     member.node.peers().forget(node);
     Ok(Json(Forgotten { forgotten: node }))
@@ -214,29 +216,30 @@ pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgott
 /// Makes a node a voter, replacing another voter if necessary.
 pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion, ApiError> {
     let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
-    caught_up(member).await.map_err(ApiError::unavailable)?;
-    let known = member.node.replica().look(|state| {
-        state.nodes().expect_known(node).map_err(|refused| refused.to_string())?;
+    catch_up(member).await.map_err(ApiError::unavailable)?;
+    let known = member.node.replica().with_state(|state| {
+        state.nodes().check_registered(node).map_err(|refused| refused.to_string())?;
         let cluster = state.cluster().ok_or("there is no cluster yet")?;
         let others = cluster.preferred.iter().filter(|one| **one != node);
-        let preferred: Vec<u64> = std::iter::once(node).chain(others.copied()).take(MOST_PREFERRED).collect();
+        let preferred: Vec<u64> = std::iter::once(node).chain(others.copied()).take(MAX_PREFERRED).collect();
         Ok::<_, String>(Change { expects: cluster.revision, setting: Setting::Preferred(preferred) })
     });
     let change = Proposal::Change(Box::new(known.map_err(ApiError::not_found)?));
-    if !serves(member, node) {
-        let why = format!("node {node} is unreachable or leaving: only a serving node can vote");
-        return Err(ApiError::conflict(why));
+    if !is_serving(member, node) {
+        let reason = format!("node {node} is unreachable or leaving: only a serving node can vote");
+        return Err(ApiError::conflict(reason));
     }
     if stays_learner(member, node) {
-        let why = format!("node {node} was started with --learner and cannot vote");
-        return Err(ApiError::conflict(why));
+        let reason = format!("node {node} was started with --learner and cannot vote");
+        return Err(ApiError::conflict(reason));
     }
     let forward = member.node.forward().clone();
-    let written = on(member, async move { forward.write(change, CATCH_UP).await }).await;
-    if let Applied::Refused(why) = written.map_err(ApiError::unavailable)?.applied {
-        return Err(ApiError::conflict(why.to_string()));
+    let written =
+        on_cluster_runtime(member, async move { forward.write(change, LEADER_TIMEOUT).await }).await;
+    if let Applied::Refused(reason) = written.map_err(ApiError::unavailable)?.applied {
+        return Err(ApiError::conflict(reason.to_string()));
     }
-    Ok(promoted(member, node).await)
+    Ok(wait_for_promotion(member, node).await)
 }
 
 fn node_id(text: &str) -> Result<u64, ApiError> {
@@ -244,22 +247,22 @@ fn node_id(text: &str) -> Result<u64, ApiError> {
 }
 
 /// Waits for the leader to promote the node. After a timeout, the promotion stays pending.
-async fn promoted(member: &Member, node: u64) -> Promotion {
-    let deadline = Instant::now() + PROMOTION;
-    while !votes(member, node) && Instant::now() < deadline {
-        sleep(LOOK).await;
+async fn wait_for_promotion(member: &Member, node: u64) -> Promotion {
+    let deadline = Instant::now() + PROMOTION_TIMEOUT;
+    while !is_voter(member, node) && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
     }
-    if votes(member, node) {
+    if is_voter(member, node) {
         return Either::Left(Json(Promoted { promoted: node }));
     }
-    let why = "the node will vote once it has the full log and the number of voters would be odd";
-    Either::Right(Json(PromotionPending { preferred: node, waits: why }))
+    let reason = "the node will vote once it has the full log and the number of voters would be odd";
+    Either::Right(Json(PromotionPending { preferred: node, waits: reason }))
 }
 
 /// Permanently removes this node from the cluster.
 pub(super) async fn leave(Call { admin, .. }: Call) -> Result<Accepted<Leaving>, ApiError> {
-    admin.gateway.history.archiver.may_leave().map_err(ApiError::conflict)?;
-    admin.gateway.member.ask_to_leave().map_err(ApiError::conflict)?;
+    admin.gateway.history.archiver.check_can_leave().map_err(ApiError::conflict)?;
+    admin.gateway.member.request_leave().map_err(ApiError::conflict)?;
     Ok(Json(Leaving { leaving: admin.gateway.member.node.id() }))
 }
 
@@ -269,46 +272,48 @@ pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWri
     let written = || member.node.metrics().snapshot.as_ref().map_or(0, |at| at.index);
     let applied = member.node.metrics().last_applied.as_ref().map_or(0, |at| at.index);
     let raft = member.node.raft().clone();
-    on(member, async move { raft.trigger().snapshot().await }).await.map_err(ApiError::unavailable)?;
-    let deadline = Instant::now() + SNAPSHOT;
+    on_cluster_runtime(member, async move { raft.trigger().snapshot().await })
+        .await
+        .map_err(ApiError::unavailable)?;
+    let deadline = Instant::now() + SNAPSHOT_TIMEOUT;
     while written() < applied && Instant::now() < deadline {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     if written() < applied {
-        let why = format!(
+        let reason = format!(
             "no snapshot includes entry {applied} after {} s; see the node's log",
-            SNAPSHOT.as_secs()
+            SNAPSHOT_TIMEOUT.as_secs()
         );
-        return Err(ApiError::unavailable(why));
+        return Err(ApiError::unavailable(reason));
     }
     Ok(Json(SnapshotWritten { node: member.node.id(), entry: written() }))
 }
 
 /// Whether the node is a voter. During joint consensus, it must be in both the old and the new configuration.
-fn votes(member: &Member, node: u64) -> bool {
+fn is_voter(member: &Member, node: u64) -> bool {
     let metrics = member.node.metrics();
     let mut sets = metrics.membership_config.membership().get_joint_config().iter();
     sets.all(|voters| voters.contains(&node))
 }
 
 /// Whether the node is reachable and serving requests.
-fn serves(member: &Member, node: u64) -> bool {
+fn is_serving(member: &Member, node: u64) -> bool {
     let peers = member.node.gossip().peers();
-    peers.borrow().get(&node).is_some_and(|peer| peer.news.duty == Duty::Serving)
+    peers.borrow().get(&node).is_some_and(|peer| peer.status.serving_state == ServingState::Serving)
 }
 
 fn stays_learner(member: &Member, node: u64) -> bool {
-    member.node.gossip().peers().borrow().get(&node).is_some_and(|peer| peer.about.stays_learner)
+    member.node.gossip().peers().borrow().get(&node).is_some_and(|peer| peer.info.stays_learner)
 }
 
 /// Waits until this node has applied all previously committed entries.
-pub(super) async fn caught_up(member: &Member) -> Result<(), String> {
+pub(super) async fn catch_up(member: &Member) -> Result<(), String> {
     let forward = member.node.forward().clone();
-    on(member, async move { forward.catch_up(CATCH_UP).await }).await
+    on_cluster_runtime(member, async move { forward.catch_up(LEADER_TIMEOUT).await }).await
 }
 
 /// Runs `task` on the cluster's runtime, which owns the peer connections.
-pub(super) async fn on<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
+pub(super) async fn on_cluster_runtime<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
     member: &Member,
     task: impl Future<Output = Result<T, E>> + Send + 'static,
 ) -> Result<T, String> {

@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use tollgate_ledger::incidents::{Incident, Incidents, MOST_FOUND, Search};
+use tollgate_ledger::incidents::{Incident, Incidents, MAX_RESULTS, Search};
 
 use super::incidents::{NodeIncident, UnansweredNode, search_cluster};
-use super::question::{filter, pairs, pattern};
+use super::params::{filter, pairs, pattern};
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter};
 
@@ -62,7 +62,7 @@ pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<RefusalLis
     all.unanswered.sort_by_key(|one| one.node);
     all.unanswered.dedup_by_key(|one| one.node);
     let refusals =
-        all.incidents.into_iter().take(MOST_FOUND).map(|NodeIncident { incident, node, node_name }| {
+        all.incidents.into_iter().take(MAX_RESULTS).map(|NodeIncident { incident, node, node_name }| {
             NodeRefusal { refusal: incident.into(), node, node_name }
         });
     Ok(Json(RefusalList { refusals: refusals.collect(), unanswered: all.unanswered }))
@@ -73,7 +73,7 @@ pub(crate) fn for_older_peer(incidents: &Incidents, consumer: Option<&str>) -> V
     let found = searches(consumer).into_iter().flat_map(|search| incidents.search(&search).incidents);
     let mut refusals: Vec<Refusal> = found.map(Refusal::from).collect();
     refusals.sort_by_key(|one| Reverse(one.time_ms));
-    refusals.truncate(MOST_FOUND);
+    refusals.truncate(MAX_RESULTS);
     serde_json::to_vec(&refusals).expect("refusals are plain data")
 }
 
@@ -125,7 +125,7 @@ mod tests {
         ];
         for (time_ms, (kind, reason, consumer, message)) in (now_ms..).zip(rows) {
             let incident = json!({"time_ms": time_ms, "kind": kind, "reason": reason, "consumer": consumer, "message": message, "count": 1});
-            incidents.keep(serde_json::from_value(incident).unwrap());
+            incidents.record(serde_json::from_value(incident).unwrap());
         }
         let found =
             |consumer| serde_json::from_slice::<Value>(&for_older_peer(&incidents, consumer)).unwrap();

@@ -16,11 +16,11 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::Settings;
 
-use super::nodes::{CATCH_UP, on};
+use super::nodes::{LEADER_TIMEOUT, on_cluster_runtime};
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 
-pub(super) const RECOVER: &str = "/v1/cluster/recover";
+pub(super) const RECOVER_PATH: &str = "/v1/cluster/recover";
 pub(super) const RECOVER_PARAMETERS: [Parameter; 1] =
     [Parameter::new("confirm", Values::Boolean, "Perform the recovery. Otherwise it is only previewed.")];
 pub(super) const RELEASE_PARAMETERS: [Parameter; 1] =
@@ -89,9 +89,9 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
     for (id, member) in metrics.membership_config.nodes() {
         regions.entry(&member.region).or_default().insert(*id);
     }
-    let shown = regions.iter().map(|(name, nodes)| {
+    let statuses = regions.iter().map(|(name, nodes)| {
         let voting = nodes.intersection(&voters).count();
-        let nearest = nodes.iter().filter_map(|id| node.peers().distances().to(*id)).min();
+        let nearest = nodes.iter().filter_map(|id| node.peers().round_trips().to(*id)).min();
         let group = groups.iter().rfind(|group| group.region == *name);
         let mandate_ms =
             group.filter(|group| group.phase == Phase::Open).map(|group| group.until.since(clock::stamp()));
@@ -102,8 +102,8 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
             voters: voting,
             leads: metrics.current_leader.is_some_and(|leader| nodes.contains(&leader)),
             round_trip_ms: nearest.map(|time| (time.as_secs_f64() * 1e4).round() / 10.0),
-            holds: held(node, nodes, groups.iter().filter(|group| group.region == *name)),
-            quota: group.map(Summary::state),
+            holds: leased(node, nodes, groups.iter().filter(|group| group.region == *name)),
+            quota: group.map(GroupSummary::state),
             quota_voters: group.map(|group| group.voters.clone()),
             advances: advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
             withheld: advances(
@@ -116,7 +116,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
             may_be_lost: 2 * voting < voters.len(),
         }
     });
-    Json(shown.collect())
+    Json(statuses.collect())
 }
 
 /// Runs [`recover_node`] on the cluster's runtime.
@@ -140,60 +140,61 @@ pub(super) async fn recover_node(node: &Node, query: Option<&str>) -> JsonResult
     groups.retain(|group| {
         2 * group.voters.iter().filter(|voter| lost.contains_key(voter)).count() >= group.voters.len()
     });
-    let told = Recovery {
+    let recovery = Recovery {
         recovered: is_confirmed,
         lost_nodes: nodes.collect(),
-        counted_as_spent: held(node, &lost.keys().copied().collect(), groups.iter()),
+        counted_as_spent: leased(node, &lost.keys().copied().collect(), groups.iter()),
         withheld: advances(node, groups.iter()),
         last_entry: node.metrics().last_log_index,
-        last_entry_age_s: clock::stamp().since(node.replica().look(|state| state.quota().now())) / 1_000,
+        last_entry_age_s: clock::stamp().since(node.replica().with_state(|state| state.quota().now()))
+            / 1_000,
     };
     if is_confirmed {
-        node.go_on_without(&lost).await.map_err(ApiError::unavailable)?;
+        node.recover_without(&lost).await.map_err(ApiError::unavailable)?;
     }
-    Ok(Json(told))
+    Ok(Json(recovery))
 }
 
 /// Releases the advances of a region's lost groups.
 pub(super) async fn release(Call { admin, uri, .. }: Call) -> JsonResult<Released> {
     let member = &admin.gateway.member;
-    let region = super::question::pairs(uri.query()).into_iter().find(|(name, _)| name == "region");
+    let region = super::params::pairs(uri.query()).into_iter().find(|(name, _)| name == "region");
     let (_, region) = region.ok_or_else(|| ApiError::bad_request("expected ?region=NAME"))?;
     let mut lost = groups(&member.node);
     lost.retain(|group| group.region == region && group.phase == Phase::Lost);
     if lost.is_empty() {
-        let why = format!(
+        let message = format!(
             "nothing is withheld for region `{region}`: its regional group counts as lost only after 30 s without contact and after \
              a majority of the group's nodes are removed (tollgate node forget)"
         );
-        return Err(ApiError::conflict(why));
+        return Err(ApiError::conflict(message));
     }
     let (freed, forward) = (advances(&member.node, lost.iter()), member.node.forward().clone());
     let commands = lost.iter().map(|group| RegionCommand::Release { group: group.id }.into()).collect();
     let proposal = Proposal::Quota { at: clock::stamp(), commands };
-    on(member, async move { forward.write_again(proposal, CATCH_UP).await })
+    on_cluster_runtime(member, async move { forward.write_idempotent(proposal, LEADER_TIMEOUT).await })
         .await
         .map_err(ApiError::unavailable)?;
     Ok(Json(Released { released: freed }))
 }
 
 /// A summary of a regional group.
-struct Summary {
+struct GroupSummary {
     id: SessionId,
     region: String,
     phase: Phase,
-    speaks: bool,
+    is_active: bool,
     until: Timestamp,
     voters: Vec<u64>,
     advances: Vec<(BudgetId, Amount)>,
 }
 
-impl Summary {
+impl GroupSummary {
     const fn state(&self) -> &'static str {
         match self.phase {
             Phase::Forming => "forming",
             Phase::Lost => "lost",
-            Phase::Open | Phase::Closing if !self.speaks => "silent",
+            Phase::Open | Phase::Closing if !self.is_active => "silent",
             Phase::Open => "open",
             Phase::Closing => "closing",
         }
@@ -201,14 +202,14 @@ impl Summary {
 }
 
 /// Returns the regional groups, oldest first.
-fn groups(node: &Node) -> Vec<Summary> {
-    node.replica().look(|state| {
-        let all = state.quota().groups().iter().map(|(id, group)| Summary {
+fn groups(node: &Node) -> Vec<GroupSummary> {
+    node.replica().with_state(|state| {
+        let all = state.quota().groups().iter().map(|(id, group)| GroupSummary {
             id: *id,
             region: group.region.clone(),
             phase: group.phase,
-            speaks: state.quota().speaks(*id),
-            until: group.ends(),
+            is_active: state.quota().is_active(*id),
+            until: group.expires_at(),
             voters: group.voters.iter().map(|voter| voter.0).collect(),
             advances: group.advances().collect(),
         });
@@ -216,28 +217,28 @@ fn groups(node: &Node) -> Vec<Summary> {
     })
 }
 
-fn advances<'a>(node: &Node, groups: impl Iterator<Item = &'a Summary>) -> Vec<BudgetAmount> {
+fn advances<'a>(node: &Node, groups: impl Iterator<Item = &'a GroupSummary>) -> Vec<BudgetAmount> {
     let mut sums = BTreeMap::new();
     add(&mut sums, groups.flat_map(|group| group.advances.iter().copied()));
-    named(node, sums)
+    budget_amounts(node, sums)
 }
 
 /// Sums the leases of these nodes and groups per budget. Reads one session at a time, so that log entries can be
 /// applied in between.
-fn held<'a>(
+fn leased<'a>(
     node: &Node,
     nodes: &BTreeSet<u64>,
-    groups: impl Iterator<Item = &'a Summary>,
+    groups: impl Iterator<Item = &'a GroupSummary>,
 ) -> Vec<BudgetAmount> {
     let replica = node.replica();
-    let sessions: Vec<_> = replica.look(|state| state.quota().sessions().collect());
-    let of_nodes =
+    let sessions: Vec<_> = replica.with_state(|state| state.quota().sessions().collect());
+    let node_sessions =
         sessions.into_iter().filter(|(_, of, ..)| nodes.contains(&of.0)).map(|(session, ..)| session);
     let mut sums = BTreeMap::new();
-    for session in of_nodes.chain(groups.map(|group| group.id)) {
-        replica.look(|state| add(&mut sums, state.quota().outstanding(session)));
+    for session in node_sessions.chain(groups.map(|group| group.id)) {
+        replica.with_state(|state| add(&mut sums, state.quota().outstanding(session)));
     }
-    named(node, sums)
+    budget_amounts(node, sums)
 }
 
 fn add(sums: &mut BTreeMap<BudgetId, Amount>, more: impl Iterator<Item = (BudgetId, Amount)>) {
@@ -247,10 +248,10 @@ fn add(sums: &mut BTreeMap<BudgetId, Amount>, more: impl Iterator<Item = (Budget
     }
 }
 
-fn named(node: &Node, sums: BTreeMap<BudgetId, Amount>) -> Vec<BudgetAmount> {
-    node.replica().look(|state| {
+fn budget_amounts(node: &Node, sums: BTreeMap<BudgetId, Amount>) -> Vec<BudgetAmount> {
+    node.replica().with_state(|state| {
         let named = sums.into_iter().filter_map(|(id, amount)| {
-            let budget = state.quota().numbered(id)?;
+            let budget = state.quota().budget_by_id(id)?;
             let text = if budget.unit == Unit::Cost { format_usd(amount) } else { amount.to_string() };
             Some(BudgetAmount { budget: budget.name.clone(), amount, text })
         });

@@ -172,7 +172,7 @@ impl ApiError {
 
 impl From<&Problem> for ConfigProblem {
     fn from(problem: &Problem) -> Self {
-        let Problem { resource, field, value, expected, severity, at } = problem.clone();
+        let Problem { resource, field, value, expected, severity, location: at } = problem.clone();
         let severity = match severity {
             Severity::Rejected => "rejected",
             Severity::NotHonoured => "not honoured",

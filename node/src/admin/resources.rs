@@ -9,32 +9,32 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep};
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_crds::{Problem, Severity, Written};
+use tollgate_crds::{Problem, ResourceSource, Severity};
 use tollgate_runtime::clock;
 
 use super::Admin;
-use super::keys::KeyWish;
-use super::question::pairs;
+use super::keys::KeyChange;
+use super::params::pairs;
 use super::reply::{ApiError, ConfigProblem, Content, JSON, Json, JsonResult, Location};
 use super::route::{Call, Parameter, RequestBody, Values};
-use crate::config::Active;
-use crate::config::edit::{Asked, Edits, Reach, apply, delete};
-use crate::config::entry::{Held, key_of, name_of};
-use crate::config::revision::Known;
-use crate::config::store::Unwritten;
+use crate::config::ActiveConfig;
+use crate::config::edit::{ApplyRequest, EditScope, Edits, apply, delete};
+use crate::config::entry::{StoredResource, key_of, name_of};
+use crate::config::revision::CompileContext;
+use crate::config::store::StoreWriteError;
 
 /// The base path of the resource endpoints.
 pub(crate) const PATH: &str = "/v1/resources";
 /// The media type that `tollgate apply` sends: resources with their substituted variables and source locations.
-pub(crate) const WRITTEN: &str = "application/vnd.tollgate.written+json";
+pub(crate) const WRITTEN_MEDIA_TYPE: &str = "application/vnd.tollgate.written+json";
 /// The maximum size of a request body.
-const MOST_BYTES: usize = 64 << 20;
+const MAX_BODY_BYTES: usize = 64 << 20;
 /// The timeout for each step of a change.
-const WITHIN: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of attempts when concurrent writes conflict.
-const MOST_CONFLICTS: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 /// The interval between checks that a change is active on this node.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) const LIST_PARAMETERS: [Parameter; 1] =
     [Parameter::new("kind", Values::Text, "Only resources of this kind.")];
@@ -84,49 +84,49 @@ struct ResourceChange {
 pub(super) fn manifests() -> [Content; 4] {
     let [yaml, x_yaml, json] =
         ["application/yaml", "application/x-yaml", JSON].map(Content::of::<Map<String, Value>>);
-    [yaml, x_yaml, json, Content::of::<Vec<Map<String, Value>>>(WRITTEN)]
+    [yaml, x_yaml, json, Content::of::<Vec<Map<String, Value>>>(WRITTEN_MEDIA_TYPE)]
 }
 
 pub(super) async fn put(Call { admin, operator, uri, body, .. }: Call) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
-    let wish = Wish::Apply(read(body, uri.query()).await?);
-    change(&admin, &wish, options, &operator).await
+    let request = ChangeRequest::Apply(read(body, uri.query()).await?);
+    change(&admin, &request, options, &operator).await
 }
 
 pub(super) async fn delete_listed(Call { admin, operator, uri, body, .. }: Call) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
     let keys = read(body, uri.query()).await?.load()?.loaded.iter().map(key_of).collect();
-    change(&admin, &Wish::Delete(keys), options, &operator).await
+    change(&admin, &ChangeRequest::Delete(keys), options, &operator).await
 }
 
 pub(super) async fn delete_one(Call { admin, operator, uri, path, .. }: Call) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
     let (key, _) = find(&admin.gateway.config.latest(), &path)?;
-    change(&admin, &Wish::Delete(vec![key]), options, &operator).await
+    change(&admin, &ChangeRequest::Delete(vec![key]), options, &operator).await
 }
 
 /// A requested change to the stored resources.
-pub(super) enum Wish {
-    Apply(Body),
-    Keys(KeyWish),
+pub(super) enum ChangeRequest {
+    Apply(Manifests),
+    Keys(KeyChange),
     Delete(Vec<ResourceKey>),
 }
 
 /// The resources in a request body.
-pub(super) enum Body {
+pub(super) enum Manifests {
     Text { name: String, text: String },
-    Written(Vec<Written>),
+    Written(Vec<ResourceSource>),
 }
 
 /// How a change is applied.
 #[derive(Clone, Copy)]
 pub(super) struct ChangeOptions {
     is_dry_run: bool,
-    reach: Reach,
+    reach: EditScope,
 }
 
 impl ChangeOptions {
-    pub(super) const DEFAULT: Self = Self { is_dry_run: false, reach: Reach::Own };
+    pub(super) const DEFAULT: Self = Self { is_dry_run: false, reach: EditScope::ApiOnly };
 }
 
 fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
@@ -134,7 +134,7 @@ fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
     for (name, value) in pairs(query) {
         match (name.as_str(), value.as_str()) {
             ("dry-run", "true" | "") => options.is_dry_run = true,
-            ("take-over", "true" | "") => options.reach = Reach::Files,
+            ("take-over", "true" | "") => options.reach = EditScope::ApiAndFiles,
             ("dry-run" | "take-over", "false") | ("file", _) => {}
             _ => {
                 let what = "expected dry-run=true, take-over=true or file=NAME";
@@ -145,82 +145,88 @@ fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
     Ok(options)
 }
 
-async fn read(body: RequestBody, query: Option<&str>) -> Result<Body, ApiError> {
+async fn read(body: RequestBody, query: Option<&str>) -> Result<Manifests, ApiError> {
     let kind = body.media_type.clone();
     // Prevents CSRF: browsers cannot send these content types cross-origin without a preflight.
     if !manifests().iter().any(|content| content.media_type == kind) {
-        let why = format!("expected the content type application/yaml or application/json, got `{kind}`");
-        return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+        let reason = format!("expected the content type application/yaml or application/json, got `{kind}`");
+        return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
     }
     let file = pairs(query).into_iter().find(|(name, _)| name == "file");
     let name = file.map_or_else(|| "api".to_owned(), |(_, file)| file);
-    let bytes =
-        body.bytes(MOST_BYTES).await.map_err(|why| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, why))?;
+    let bytes = body
+        .bytes(MAX_BODY_BYTES)
+        .await
+        .map_err(|reason| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, reason))?;
     let malformed =
-        |why: &dyn std::fmt::Display| ApiError::bad_request(format!("invalid request body: {why}"));
-    if kind == WRITTEN {
-        return serde_json::from_slice(&bytes).map(Body::Written).map_err(|error| malformed(&error));
+        |reason: &dyn std::fmt::Display| ApiError::bad_request(format!("invalid request body: {reason}"));
+    if kind == WRITTEN_MEDIA_TYPE {
+        return serde_json::from_slice(&bytes).map(Manifests::Written).map_err(|error| malformed(&error));
     }
     let text = std::str::from_utf8(&bytes).map_err(|error| malformed(&error))?;
-    Ok(Body::Text { name, text: text.to_owned() })
+    Ok(Manifests::Text { name, text: text.to_owned() })
 }
 
-impl Body {
-    fn load(&self) -> Result<Asked, ApiError> {
+impl Manifests {
+    fn load(&self) -> Result<ApplyRequest, ApiError> {
         let (mut loaded, mut problems) = (Vec::new(), Vec::new());
         match self {
             Self::Text { name, text } => (loaded, problems) = tollgate_crds::parse_as_is(name, text),
             Self::Written(all) => {
-                for (one, found) in all.iter().map(Written::load) {
+                for (one, found) in all.iter().map(ResourceSource::load) {
                     loaded.extend(one);
                     problems.extend(found);
                 }
             }
         }
         if loaded.is_empty() && problems.is_empty() {
-            let why = "expected at least one resource, got none".to_owned();
-            return Err(ApiError::bad_request(why));
+            let reason = "expected at least one resource, got none".to_owned();
+            return Err(ApiError::bad_request(reason));
         }
-        Ok(Asked { loaded, problems, at_s: clock::unix_ms() / 1_000, reach: Reach::Own })
+        Ok(ApplyRequest { loaded, problems, at_s: clock::unix_ms() / 1_000, scope: EditScope::ApiOnly })
     }
 }
 
 /// Validates and stores a change, retrying if a concurrent write conflicts.
 pub(super) async fn change(
     admin: &Admin,
-    wish: &Wish,
+    request: &ChangeRequest,
     options: ChangeOptions,
     by: &str,
 ) -> JsonResult<ChangeResult> {
     let (store, ChangeOptions { is_dry_run, reach }) = (&admin.store, options);
     let mut conflict = String::new();
-    for _ in 0..MOST_CONFLICTS {
-        if let Err(error) = store.catch_up(WITHIN).await {
+    for _ in 0..MAX_ATTEMPTS {
+        if let Err(error) = store.catch_up(CHANGE_TIMEOUT).await {
             return Err(ApiError::unavailable(format!("nothing was changed: {error}")));
         }
-        let standing = store.standing();
-        let applied = |body: &Body| {
-            let known = Known { counted: &|kept| store.counted(kept), offered: &store.offered };
-            body.load().map(|asked| apply(&standing.holdings, Asked { reach, ..asked }, known))
+        let current = store.view();
+        let applied = |body: &Manifests| {
+            let known =
+                CompileContext { check_budget: &|kept| store.check_budget(kept), defaults: &store.defaults };
+            body.load()
+                .map(|requested| apply(&current.resources, ApplyRequest { scope: reach, ..requested }, known))
         };
-        let edits = match wish {
-            Wish::Apply(body) => applied(body)?,
-            Wish::Keys(wish) => applied(&Body::Written(vec![wish.written(&standing.holdings)?]))?,
-            Wish::Delete(keys) => delete(&standing.holdings, keys, reach),
+        let edits = match request {
+            ChangeRequest::Apply(body) => applied(body)?,
+            ChangeRequest::Keys(request) => {
+                applied(&Manifests::Written(vec![request.updated_consumer(&current.resources)?]))?
+            }
+            ChangeRequest::Delete(keys) => delete(&current.resources, keys, reach),
         };
         let edits = edits.map_err(|problems| rejected(&problems))?;
         if is_dry_run || edits.changes.is_empty() {
-            return Ok(done(standing.revision, &edits, options));
+            return Ok(change_result(current.revision, &edits, options));
         }
-        match store.write(&edits.changes, by, WITHIN).await {
+        match store.write(&edits.changes, by, CHANGE_TIMEOUT).await {
             Ok(revision) => {
-                in_force(admin, revision).await;
-                return Ok(done(revision, &edits, options));
+                wait_until_active(admin, revision).await;
+                return Ok(change_result(revision, &edits, options));
             }
-            Err(Unwritten::Conflict(why)) => conflict = why,
-            Err(Unwritten::Refused(why)) => return Err(ApiError::unprocessable(why)),
-            Err(Unwritten::Unreachable(why)) => {
-                let message = format!("the change may not have been stored; retry it: {why}");
+            Err(StoreWriteError::Conflict(reason)) => conflict = reason,
+            Err(StoreWriteError::Refused(reason)) => return Err(ApiError::unprocessable(reason)),
+            Err(StoreWriteError::Unreachable(reason)) => {
+                let message = format!("the change may not have been stored; retry it: {reason}");
                 return Err(ApiError::unavailable(message));
             }
         }
@@ -229,16 +235,18 @@ pub(super) async fn change(
 }
 
 /// Waits until `revision` is active on this node, so that the client's next request sees the change.
-async fn in_force(admin: &Admin, revision: u64) {
-    let deadline = Instant::now() + WITHIN;
-    while admin.gateway.config.latest().standing.revision < revision && Instant::now() < deadline {
-        sleep(LOOK).await;
+async fn wait_until_active(admin: &Admin, revision: u64) {
+    let deadline = Instant::now() + CHANGE_TIMEOUT;
+    while admin.gateway.config.latest().view.revision < revision && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-fn done(revision: u64, edits: &Edits, options: ChangeOptions) -> Json<ChangeResult> {
-    let resources =
-        edits.done.iter().map(|(name, done)| ResourceChange { resource: name.clone(), action: done.word() });
+fn change_result(revision: u64, edits: &Edits, options: ChangeOptions) -> Json<ChangeResult> {
+    let resources = edits
+        .actions
+        .iter()
+        .map(|(name, done)| ResourceChange { resource: name.clone(), action: done.as_str() });
     let warnings = edits.warnings.iter().map(ToString::to_string).collect();
     Json(ChangeResult { revision, dry_run: options.is_dry_run, resources: resources.collect(), warnings })
 }
@@ -258,59 +266,59 @@ pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<ResourceLi
         }
     }
     let active = admin.gateway.config.latest();
-    let fits = |key: &ResourceKey| kind.as_ref().is_none_or(|kind| is_kind(kind, &key.kind));
-    let all = active.standing.holdings.iter().filter(|(key, _)| fits(key));
-    let resources = all.map(|(key, held)| shown(&active, key, held)).collect();
-    Ok(Json(ResourceList { revision: active.standing.revision, resources }))
+    let is_match = |key: &ResourceKey| kind.as_ref().is_none_or(|kind| is_kind(kind, &key.kind));
+    let all = active.view.resources.iter().filter(|(key, _)| is_match(key));
+    let resources = all.map(|(key, stored)| resource_status(&active, key, stored)).collect();
+    Ok(Json(ResourceList { revision: active.view.revision, resources }))
 }
 
-pub(super) async fn one(Call { admin, path, .. }: Call) -> JsonResult<ResourceStatus> {
+pub(super) async fn get(Call { admin, path, .. }: Call) -> JsonResult<ResourceStatus> {
     let active = admin.gateway.config.latest();
-    let (key, held) = find(&active, &path)?;
-    Ok(Json(shown(&active, &key, &held)))
+    let (key, stored) = find(&active, &path)?;
+    Ok(Json(resource_status(&active, &key, &stored)))
 }
 
 /// Finds a resource by `kind/namespace/name`, or by `kind/name` if it has no namespace.
-fn find(active: &Active, named: &[String]) -> Result<(ResourceKey, Arc<Held>), ApiError> {
-    let (kind, name) = (&named[0], &named[named.len() - 1]);
-    let namespace = if let [_, namespace, _] = named { namespace } else { "" };
-    let is_it =
+fn find(active: &ActiveConfig, segments: &[String]) -> Result<(ResourceKey, Arc<StoredResource>), ApiError> {
+    let (kind, name) = (&segments[0], &segments[segments.len() - 1]);
+    let namespace = if let [_, namespace, _] = segments { namespace } else { "" };
+    let is_match =
         |key: &ResourceKey| is_kind(kind, &key.kind) && key.namespace == namespace && key.name == *name;
-    let found = active.standing.holdings.iter().find(|(key, _)| is_it(key));
-    let found = found.map(|(key, held)| (key.clone(), Arc::clone(held)));
+    let found = active.view.resources.iter().find(|(key, _)| is_match(key));
+    let found = found.map(|(key, stored)| (key.clone(), Arc::clone(stored)));
     found.ok_or_else(|| ApiError::not_found(format!("there is no {kind} {namespace}/{name}")))
 }
 
 /// Matches a kind case-insensitively, in singular or plural: `budgets` matches `Budget`.
-pub(crate) fn is_kind(asked: &str, kind: &str) -> bool {
-    let (asked, kind) = (asked.to_ascii_lowercase(), kind.to_ascii_lowercase());
+pub(crate) fn is_kind(requested: &str, kind: &str) -> bool {
+    let (requested, kind) = (requested.to_ascii_lowercase(), kind.to_ascii_lowercase());
     let plural = kind.strip_suffix('y').map_or_else(|| format!("{kind}s"), |stem| format!("{stem}ies"));
-    asked == kind || asked == plural
+    requested == kind || requested == plural
 }
 
 /// Returns a resource's status, without secrets.
-fn shown(active: &Active, key: &ResourceKey, held: &Held) -> ResourceStatus {
+fn resource_status(active: &ActiveConfig, key: &ResourceKey, stored: &StoredResource) -> ResourceStatus {
     let name = name_of(key);
     let problems: Vec<&Problem> = active.problems.iter().filter(|one| one.resource == name).collect();
     let is_rejected = problems.iter().any(|one| one.severity == Severity::Rejected);
-    let status = match (is_rejected, held.entry.good.is_some()) {
+    let status = match (is_rejected, stored.entry.good.is_some()) {
         (false, _) => "good",
         (true, true) => "rejected: the last good version serves",
         (true, false) => "rejected",
     };
-    let written = &held.entry.written;
+    let written = &stored.entry.written;
     let ResourceKey { group, kind, namespace, name } = key.clone();
     ResourceStatus {
         group,
         kind,
         namespace,
         name,
-        source: held.entry.source.to_string(),
+        source: stored.entry.source.to_string(),
         at: Location { file: written.file.clone(), line: written.line },
-        revision: held.revision,
+        revision: stored.revision,
         status,
         problems: problems.into_iter().map(ConfigProblem::from).collect(),
-        object: written.shown(),
+        object: written.redacted(),
     }
 }
 
@@ -328,8 +336,8 @@ mod tests {
             ("budge",                 "Budget",                false),
             ("",                      "Budget",                false),
         ];
-        for (asked, kind, want) in rows {
-            assert_eq!(is_kind(asked, kind), want, "{asked}");
+        for (requested, kind, want) in rows {
+            assert_eq!(is_kind(requested, kind), want, "{requested}");
         }
     }
 }

@@ -72,8 +72,8 @@ async fn dispatch(
 ) -> Result<Response, ApiError> {
     let limit = match route.kind {
         Kind::Probe => return Ok((route.handler)(call(admin, path, request)?).await),
-        Kind::Standard => &admin.room.questions,
-        Kind::LedgerQuery => &admin.room.queries,
+        Kind::Standard => &admin.limits.requests,
+        Kind::LedgerQuery => &admin.limits.queries,
     };
     authenticate(admin.token.as_deref(), &request)?;
     let permit = Arc::clone(limit).acquire_owned().await;
@@ -84,7 +84,7 @@ async fn dispatch(
         let (uri, operator) = (call.uri.clone(), call.operator.clone());
         let response = runtime.block_on((route.handler)(call));
         if route.is_audited && response.status().is_success() {
-            audit::acted(&admin, uri.path(), operator);
+            audit::record_operation(&admin, uri.path(), operator);
         }
         response
     });
@@ -94,16 +94,16 @@ async fn dispatch(
 
 fn call(admin: Arc<Admin>, path: PathParameters, request: Request) -> Result<Call, ApiError> {
     let path = path.map_err(|rejection| ApiError::bad_request(rejection.body_text()))?;
-    let (head, stream) = request.into_parts();
-    let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let (parts, stream) = request.into_parts();
+    let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let media_type =
         content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    let peer = head.extensions.get().expect("`respond` adds the client's address");
+    let peer = parts.extensions.get().expect("`respond` adds the client's address");
     Ok(Call {
         admin,
-        operator: audit::operator(&head.headers, *peer),
+        operator: audit::operator(&parts.headers, *peer),
         path: path.iter().map(|(_, value)| value.to_owned()).collect(),
-        uri: head.uri,
+        uri: parts.uri,
         body: RequestBody { media_type, stream },
     })
 }

@@ -7,7 +7,7 @@ use http::Method;
 use super::reply::{Content, JSON};
 use super::route::{Kind, Route};
 use super::{
-    audit, budgets, entries, explain, forecast, incidents, keys, nodes, openapi, refusals, regions,
+    adjustments, audit, budgets, explain, forecast, incidents, keys, nodes, openapi, refusals, regions,
     resources, secrets, spending, status, volumes,
 };
 
@@ -44,11 +44,11 @@ fn usage() -> Vec<Route> {
             .body([Content::of::<explain::ExplainRequest>(JSON)]),
         Route::new(Method::GET, "/v1/budgets", budgets::list, "List the budgets and their balances."),
         Route::new(Method::GET, "/v1/budgets/forecast", forecast::list, "Forecast when the most used buckets run out."),
-        Route::new(Method::POST, entries::GIVE, entries::enter, "Add an amount to a budget for the current window.")
-            .body([Content::of::<entries::Wish>(JSON)]),
-        Route::new(Method::POST, "/v1/budgets/reset", entries::enter, "Restore a budget to its full amount.")
-            .body([Content::of::<entries::Wish>(JSON)]),
-        Route::new(Method::GET, "/v1/budgets/log", entries::log, "List the manual budget adjustments, oldest first."),
+        Route::new(Method::POST, adjustments::GIVE_PATH, adjustments::adjust, "Add an amount to a budget for the current window.")
+            .body([Content::of::<adjustments::AdjustmentRequest>(JSON)]),
+        Route::new(Method::POST, "/v1/budgets/reset", adjustments::adjust, "Restore a budget to its full amount.")
+            .body([Content::of::<adjustments::AdjustmentRequest>(JSON)]),
+        Route::new(Method::GET, "/v1/budgets/log", adjustments::log, "List the manual budget adjustments, oldest first."),
     ]
 }
 
@@ -64,15 +64,15 @@ fn configuration() -> Vec<Route> {
             .query(resources::CHANGE_PARAMETERS).body(resources::manifests()),
         Route::new(Method::DELETE, all, resources::delete_listed, "Delete the resources in the request body atomically.")
             .query(resources::CHANGE_PARAMETERS).body(resources::manifests()),
-        Route::new(Method::GET, namespaced, resources::one, "Get a resource."),
+        Route::new(Method::GET, namespaced, resources::get, "Get a resource."),
         Route::new(Method::DELETE, namespaced, resources::delete_one, "Delete a resource.")
             .query(resources::CHANGE_PARAMETERS),
-        Route::new(Method::GET, unnamespaced, resources::one, "Get a resource that has no namespace."),
+        Route::new(Method::GET, unnamespaced, resources::get, "Get a resource that has no namespace."),
         Route::new(Method::DELETE, unnamespaced, resources::delete_one, "Delete a resource that has no namespace.")
             .query(resources::CHANGE_PARAMETERS),
         Route::new(Method::GET, "/v1/keys", keys::list, "List the API keys of all consumers."),
         Route::new(Method::POST, "/v1/keys", keys::edit, "Add, expire or remove an API key of a consumer.")
-            .body([Content::of::<keys::KeyWish>(JSON)]),
+            .body([Content::of::<keys::KeyChange>(JSON)]),
         Route::new(Method::GET, "/v1/audit", audit::list, "List the changes that operators made, newest first.")
             .query(audit::PARAMETERS),
     ]
@@ -91,7 +91,7 @@ fn cluster() -> Vec<Route> {
         Route::new(Method::GET, "/v1/regions", regions::list, "List the regions with their nodes, latency and leases."),
         Route::new(Method::POST, "/v1/regions/release", regions::release, "Release the amounts withheld for a lost region.")
             .query(regions::RELEASE_PARAMETERS).audited(),
-        Route::new(Method::POST, regions::RECOVER, regions::recover, "Preview or perform recovery from the loss of a majority.")
+        Route::new(Method::POST, regions::RECOVER_PATH, regions::recover, "Preview or perform recovery from the loss of a majority.")
             .query(regions::RECOVER_PARAMETERS).audited(),
         Route::new(Method::POST, "/v1/cluster/join-token", secrets::join_token, "Rotate the join token.")
             .query(secrets::JOIN_TOKEN_PARAMETERS).audited(),

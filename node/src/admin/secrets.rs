@@ -6,18 +6,18 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use tollgate_cluster::identity::secret::Purpose;
+use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::cluster::{Change, Setting};
-use tollgate_cluster::state::sealed::Sealed;
 use tollgate_cluster::state::{Applied, Proposal};
 
-use super::nodes::{CATCH_UP, LOOK, caught_up, on};
-use super::question;
+use super::nodes::{LEADER_TIMEOUT, POLL_INTERVAL, catch_up, on_cluster_runtime};
+use super::params;
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 use crate::member::Member;
 
 /// How long to wait for reachable nodes to apply a rotation step. Other nodes read it from the log when they return.
-const HEARD: Duration = Duration::from_secs(5);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 const HOUR: Duration = Duration::from_hours(1);
 
 pub(super) const JOIN_TOKEN_PARAMETERS: [Parameter; 1] = [Parameter::new(
@@ -41,15 +41,15 @@ pub(super) struct GossipKeyRotated {
 /// Rotates the join token. The previous token becomes invalid.
 pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJoinToken> {
     let member = &admin.gateway.member;
-    let hours = question::valid_hours(uri.query()).map_err(ApiError::bad_request)?;
+    let hours = params::valid_hours(uri.query()).map_err(ApiError::bad_request)?;
     let expires = hours.and_then(|hours| SystemTime::now().checked_add(HOUR.checked_mul(hours)?));
     if hours.is_some() && expires.is_none() {
         return Err(ApiError::bad_request("valid_hours: value is too large"));
     }
-    let token = member.node.home().new_token(expires);
+    let token = member.node.identity().new_token(expires);
     change(member, Setting::JoinToken(Some(token.hash().0))).await.map_err(ApiError::unavailable)?;
-    if let Err(why) = member.node.home().keep_token(&token) {
-        tracing::warn!(%why, "cannot save the new join token in the data directory");
+    if let Err(error) = member.node.identity().save_token(&token) {
+        tracing::warn!(why = %error, "cannot save the new join token in the data directory");
     }
     if let Some(secret) = &admin.join_secret {
         member.runtime().spawn(secret.clone().replace(token.clone()));
@@ -61,45 +61,50 @@ pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJ
 /// communicate at every step.
 pub(super) async fn gossip_key(Call { admin, .. }: Call) -> JsonResult<GossipKeyRotated> {
     let member = &admin.gateway.member;
-    let (before, new) = {
-        let home = member.node.home();
+    let (old, new) = {
+        let home = member.node.identity();
         let (cluster, secret) = (home.name().cluster, home.secret().clone());
-        let sealed = |key: &[u8]| Sealed(secret.seal(cluster, Purpose::GossipKeys, key));
+        let encrypt = |key: &[u8]| Ciphertext(secret.encrypt(cluster, Purpose::GossipKeys, key));
         let fresh: [u8; 32] = rand::random();
-        let stored = member.node.replica().look(|state| state.cluster()?.secrets.gossip_keys.last().cloned());
-        (stored.unwrap_or_else(|| sealed(&secret.key(cluster, Purpose::GossipKeys))), sealed(&fresh))
+        let stored =
+            member.node.replica().with_state(|state| state.cluster()?.secrets.gossip_keys.last().cloned());
+        (stored.unwrap_or_else(|| encrypt(&secret.key(cluster, Purpose::GossipKeys))), encrypt(&fresh))
     };
-    let steps = [vec![new.clone(), before.clone()], vec![before, new.clone()], vec![new]];
-    let mut away = Vec::new();
+    let steps = [vec![new.clone(), old.clone()], vec![old, new.clone()], vec![new]];
+    let mut lagging = Vec::new();
     for keys in steps {
         let entry = change(member, Setting::GossipKeys(keys)).await.map_err(ApiError::unavailable)?;
-        away = heard(member, entry).await;
+        lagging = wait_until_applied(member, entry).await;
     }
-    Ok(Json(GossipKeyRotated { replaced: "gossip-key", away }))
+    Ok(Json(GossipKeyRotated { replaced: "gossip-key", away: lagging }))
 }
 
 /// Waits until all reachable nodes have applied `entry`. Returns the members that have not applied it.
-async fn heard(member: &Member, entry: u64) -> Vec<u64> {
-    let deadline = Instant::now() + HEARD;
+async fn wait_until_applied(member: &Member, entry: u64) -> Vec<u64> {
+    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
     let peers = member.node.gossip().peers();
     while peers.borrow().values().any(|peer| peer.applied < entry) && Instant::now() < deadline {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
-    let ids: Vec<u64> = member.node.replica().look(|state| state.nodes().all().map(|(id, _)| id).collect());
-    let heard = |id: &u64| peers.borrow().get(id).is_some_and(|peer| peer.applied >= entry);
-    ids.into_iter().filter(|id| *id != member.node.id() && !heard(id)).collect()
+    let ids: Vec<u64> =
+        member.node.replica().with_state(|state| state.nodes().all().map(|(id, _)| id).collect());
+    let has_applied = |id: &u64| peers.borrow().get(id).is_some_and(|peer| peer.applied >= entry);
+    ids.into_iter().filter(|id| *id != member.node.id() && !has_applied(id)).collect()
 }
 
 /// Commits a cluster setting and returns its log index.
 async fn change(member: &Member, setting: Setting) -> Result<u64, String> {
-    caught_up(member).await?;
-    let expects = member.node.replica().look(|state| state.cluster().map(|cluster| cluster.revision));
+    catch_up(member).await?;
+    let expects = member.node.replica().with_state(|state| state.cluster().map(|cluster| cluster.revision));
     let expects = expects.ok_or("there is no cluster yet")?;
     let proposal = Proposal::Change(Box::new(Change { expects, setting }));
     let forward = member.node.forward().clone();
-    match on(member, async move { forward.write(proposal, CATCH_UP).await }).await?.applied {
+    match on_cluster_runtime(member, async move { forward.write(proposal, LEADER_TIMEOUT).await })
+        .await?
+        .applied
+    {
         Applied::ClusterChanged { revision } => Ok(revision),
-        Applied::Refused(why) => Err(why.to_string()),
+        Applied::Refused(error) => Err(error.to_string()),
         Applied::Nothing
         | Applied::Quota(_)
         | Applied::Founded

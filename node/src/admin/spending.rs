@@ -1,7 +1,7 @@
 //! Usage and cost reports from the ledger. Any node can respond.
 
-mod asked;
 mod lines;
+mod request;
 
 use axum::response::Response;
 use http::StatusCode;
@@ -9,17 +9,17 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::Snapshot;
-use tollgate_ledger::query::{Filter, Found, Query, Unanswered, time};
+use tollgate_ledger::query::{Filter, LedgerQueryError, Query, QueryResult, time};
 use tollgate_ratelimit::ledger::rows::Column;
 
-pub(super) use self::asked::parameters;
+pub(super) use self::request::parameters;
 use super::Admin;
-use super::nodes::caught_up;
+use super::nodes::catch_up;
 use super::reply::{ApiError, Content, JSON, Reply, response};
 use super::route::Call;
 
 /// The maximum size of a response body.
-const MOST_BYTES: usize = 250 << 20;
+const MAX_RESPONSE_BYTES: usize = 250 << 20;
 const CSV: &str = "text/csv; charset=utf-8";
 
 #[derive(Serialize, JsonSchema)]
@@ -66,26 +66,27 @@ impl Reply for LedgerReply {
 
 /// Handles `/v1/ledger`.
 pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply, ApiError> {
-    let asked = asked::read(uri.query()).map_err(ApiError::bad_request)?;
-    let (history, query) = (&admin.gateway.history, &asked.query);
-    let freshness = if asked.is_of_replica {
-        let at = history.cluster.look(|state| state.quota().now());
+    let request = request::parse(uri.query()).map_err(ApiError::bad_request)?;
+    let (history, query) = (&admin.gateway.history, &request.query);
+    let freshness = if request.reads_replica {
+        let at = history.cluster.with_state(|state| state.quota().now());
         Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) }
     } else {
         let hint = "use freshness=replica to read this node's copy";
-        caught_up(&admin.gateway.member)
-            .await
-            .map_err(|why| ApiError::unavailable(format!("cannot read the latest state: {why}; {hint}")))?;
+        catch_up(&admin.gateway.member).await.map_err(|reason| {
+            ApiError::unavailable(format!("cannot read the latest state: {reason}; {hint}"))
+        })?;
         Freshness::Current("current")
     };
-    let found = query.run(&history.archiver).map_err(|why| match why {
-        Unanswered::TooLarge(why) => ApiError::bad_request(why),
-        Unanswered::Unavailable(why) => ApiError::unavailable(why),
+    let found = query.run(&history.archiver).map_err(|reason| match reason {
+        LedgerQueryError::TooLarge(reason) => ApiError::bad_request(reason),
+        LedgerQueryError::Unavailable(reason) => ApiError::unavailable(reason),
     })?;
-    let rows = found.lines.iter().map(|line| lines::described(query, line));
-    if asked.is_csv {
+    let rows = found.lines.iter().map(|line| lines::to_json(query, line));
+    if request.is_csv {
         let columns = lines::csv_columns(query);
-        let text = joined(lines::csv_head(&columns), rows.map(|row| lines::csv_line(&columns, &row)), "")?;
+        let text =
+            join_rows(lines::csv_header(&columns), rows.map(|row| lines::csv_line(&columns, &row)), "")?;
         return Ok(LedgerReply { media_type: CSV, text });
     }
     let suspects = query.filters.iter().filter(|_| found.lines.is_empty() && found.missing == 0);
@@ -97,15 +98,22 @@ pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply,
         rows: Vec::new(),
     };
     let report = serde_json::to_string(&report).expect("a report is plain data");
-    let head = report.strip_suffix("]}").expect("`rows` is the last field").to_owned();
-    Ok(LedgerReply { media_type: JSON, text: joined(head, rows.map(|row| row.to_string()), ",")? + "]}\n" })
+    let prefix = report.strip_suffix("]}").expect("`rows` is the last field").to_owned();
+    Ok(LedgerReply {
+        media_type: JSON,
+        text: join_rows(prefix, rows.map(|row| row.to_string()), ",")? + "]}\n",
+    })
 }
 
 /// Appends rows one at a time, because a JSON tree of all rows would use many times more memory.
-fn joined(mut text: String, lines: impl Iterator<Item = String>, between: &str) -> Result<String, ApiError> {
+fn join_rows(
+    mut text: String,
+    lines: impl Iterator<Item = String>,
+    separator: &str,
+) -> Result<String, ApiError> {
     for (at, line) in lines.enumerate() {
-        text.extend([if at == 0 { "" } else { between }, "\n", &line]);
-        if text.len() > MOST_BYTES {
+        text.extend([if at == 0 { "" } else { separator }, "\n", &line]);
+        if text.len() > MAX_RESPONSE_BYTES {
             return Err(ApiError::bad_request(
                 "the response exceeds 250 MiB: use CSV, `top` or a shorter time range".to_owned(),
             ));
@@ -115,7 +123,7 @@ fn joined(mut text: String, lines: impl Iterator<Item = String>, between: &str) 
 }
 
 /// Returns the caveats that apply to a report.
-fn notes(query: &Query, found: &Found) -> Vec<String> {
+fn notes(query: &Query, found: &QueryResult) -> Vec<String> {
     let is_shifted =
         found.lines.first().is_some_and(|line| time::local(line.last_hour, &query.zone).minute() != 0);
     let notes = [
@@ -124,23 +132,23 @@ fn notes(query: &Query, found: &Found) -> Vec<String> {
         (is_shifted, "rows are UTC hours: the hour spanning local midnight counts as the previous day"),
         (query.hours.1 <= query.hours.0, "the time range is empty: until is exclusive"),
     ];
-    notes.into_iter().filter(|(is_so, _)| *is_so).map(|(_, note)| note.to_owned()).collect()
+    notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()).collect()
 }
 
 /// Returns a message if a filter matches nothing in the configuration or the entire ledger. This distinguishes a typo
 /// from zero spending.
 pub(super) fn unmatched(admin: &Admin, filter: &Filter) -> Option<String> {
     let known = configured(&admin.gateway.config.latest().snapshot, filter.field.column());
-    if known.iter().any(|name| filter.takes(name)) {
+    if known.iter().any(|name| filter.matches(name)) {
         return None;
     }
-    let ever = Query { filters: vec![filter.clone()], ..Query::default() };
-    if !ever.run(&admin.gateway.history.archiver).ok()?.lines.is_empty() {
+    let all_time = Query { filters: vec![filter.clone()], ..Query::default() };
+    if !all_time.run(&admin.gateway.history.archiver).ok()?.lines.is_empty() {
         return None;
     }
     let typed = filter.pattern.trim().to_lowercase();
-    let alike = known.iter().find(|name| name.to_lowercase().contains(&typed));
-    let hint = alike.map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
+    let similar = known.iter().find(|name| name.to_lowercase().contains(&typed));
+    let hint = similar.map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
     Some(format!(
         "no {} matches `{}`, in the ledger or the configuration{hint}",
         filter.field, filter.pattern
@@ -167,7 +175,7 @@ fn configured(snapshot: &Snapshot, column: Column) -> Vec<String> {
             .collect(),
         Column::Route => rules.map(|rule| rule.route.to_string()).collect(),
         Column::Backend => snapshot.backends.iter().map(|one| one.name.to_string()).collect(),
-        Column::Tags => rules.map(|rule| rule.tags.of(&http::HeaderMap::new())).collect(),
+        Column::Tags => rules.map(|rule| rule.tags.to_json(&http::HeaderMap::new())).collect(),
         Column::EndUser | Column::Region => Vec::new(),
     }
 }

@@ -19,16 +19,16 @@ use tokio::time::{sleep, timeout};
 use tollgate_cluster::run::Node;
 
 use super::reply::{ApiError, Reply as _};
-use super::{ACCEPT_PAUSE, authenticate, regions};
+use super::{ACCEPT_BACKOFF, authenticate, regions};
 
 /// The duration of a normal startup. Until it elapses, connections wait in the accept queue.
-const USUAL: Duration = Duration::from_secs(5);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Applies separately to the request headers and the body.
-const READING: Duration = Duration::from_secs(1);
-const MOST_CONNECTIONS: usize = 256;
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_CONNECTIONS: usize = 256;
 
 /// The node's listeners, before the regular servers take them over.
-pub(crate) struct Starting {
+pub(crate) struct StartupServer {
     pub(crate) admin: std::net::TcpListener,
     pub(crate) clients: std::net::TcpListener,
     pub(crate) token: Option<String>,
@@ -36,8 +36,8 @@ pub(crate) struct Starting {
 
 /// The condition that startup is waiting for.
 #[derive(Clone, Copy)]
-pub(crate) enum Awaited<'a> {
-    Room,
+pub(crate) enum WaitingFor<'a> {
+    DiskSpace,
     Cluster,
     Leader(&'a Node),
 }
@@ -48,14 +48,14 @@ enum Port {
     Clients,
 }
 
-impl Starting {
+impl StartupServer {
     /// Serves requests until `step` completes.
-    pub(crate) async fn during<T>(&self, awaited: Awaited<'_>, step: impl Future<Output = T>) -> T {
+    pub(crate) async fn during<T>(&self, waiting_for: WaitingFor<'_>, step: impl Future<Output = T>) -> T {
         let mut step = pin!(step);
-        if let Ok(done) = timeout(USUAL, &mut step).await {
+        if let Ok(done) = timeout(GRACE_PERIOD, &mut step).await {
             return done;
         }
-        tracing::warn!("{}", awaited.why());
+        tracing::warn!("{}", waiting_for.message());
         let (Ok(admin), Ok(clients)) = (listener(&self.admin), listener(&self.clients)) else {
             return step.await;
         };
@@ -64,32 +64,38 @@ impl Starting {
             let (port, accepted) = tokio::select! {
                 done = &mut step => break done,
                 Some(()) = open.next() => continue,
-                accepted = admin.accept(), if open.len() < 2 * MOST_CONNECTIONS => (Port::Admin, accepted),
-                accepted = clients.accept(), if open.len() < MOST_CONNECTIONS => (Port::Clients, accepted),
+                accepted = admin.accept(), if open.len() < 2 * MAX_CONNECTIONS => (Port::Admin, accepted),
+                accepted = clients.accept(), if open.len() < MAX_CONNECTIONS => (Port::Clients, accepted),
             };
             match accepted {
-                Ok((stream, _peer)) => open.push(self.serve(stream, port, awaited)),
-                Err(_it_passes) => sleep(ACCEPT_PAUSE).await,
+                Ok((stream, _peer)) => open.push(self.serve(stream, port, waiting_for)),
+                Err(_transient) => sleep(ACCEPT_BACKOFF).await,
             }
         };
         open.count().await;
         done
     }
 
-    async fn serve(&self, stream: TcpStream, port: Port, awaited: Awaited<'_>) {
-        let service =
-            service_fn(
-                |request| async move { Ok::<_, Infallible>(self.answer(request, port, awaited).await) },
-            );
+    async fn serve(&self, stream: TcpStream, port: Port, waiting_for: WaitingFor<'_>) {
+        let service = service_fn(|request| async move {
+            Ok::<_, Infallible>(self.respond(request, port, waiting_for).await)
+        });
         let mut builder = Builder::new();
-        builder.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(READING);
-        let _client_went_away = builder.serve_connection(TokioIo::new(stream), service).await;
+        builder.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
+        let _disconnected = builder.serve_connection(TokioIo::new(stream), service).await;
     }
 
-    async fn answer(&self, mut request: Request<Incoming>, port: Port, awaited: Awaited<'_>) -> Response {
-        match (port, request.uri().path(), awaited) {
+    async fn respond(
+        &self,
+        mut request: Request<Incoming>,
+        port: Port,
+        waiting_for: WaitingFor<'_>,
+    ) -> Response {
+        match (port, request.uri().path(), waiting_for) {
             (Port::Admin, "/healthz", _) => return "ok\n".to_owned().into_response(),
-            (Port::Admin, regions::RECOVER, Awaited::Leader(node)) if request.method() == Method::POST => {
+            (Port::Admin, regions::RECOVER_PATH, WaitingFor::Leader(node))
+                if request.method() == Method::POST =>
+            {
                 return match authenticate(self.token.as_deref(), &request) {
                     Err(error) => error.into_response(),
                     Ok(()) => regions::recover_node(node, request.uri().query()).await.into_response(),
@@ -99,21 +105,23 @@ impl Starting {
         }
         // Closing a connection with unread data resets it, and the client loses the response.
         let read = async { while let Some(Ok(_)) = request.body_mut().frame().await {} };
-        let _too_slow = timeout(READING, read).await;
-        let mut answer = ApiError::unavailable(awaited.why()).into_response();
-        answer.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-        answer
+        let _timed_out = timeout(READ_TIMEOUT, read).await;
+        let mut response = ApiError::unavailable(waiting_for.message()).into_response();
+        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        response
     }
 }
 
-impl Awaited<'_> {
-    fn why(self) -> String {
-        let why = match self {
-            Self::Room => "its disk is full".to_owned(),
+impl WaitingFor<'_> {
+    fn message(self) -> String {
+        let reason = match self {
+            Self::DiskSpace => "its disk is full".to_owned(),
             Self::Cluster => "loading data or waiting to join the cluster".to_owned(),
-            Self::Leader(node) => node.cut_off().unwrap_or_else(|| "no leader has responded".to_owned()),
+            Self::Leader(node) => {
+                node.quorum_problem().unwrap_or_else(|| "no leader has responded".to_owned())
+            }
         };
-        format!("this node is starting: {why}")
+        format!("this node is starting: {reason}")
     }
 }
 

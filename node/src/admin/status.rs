@@ -8,17 +8,17 @@ use http::StatusCode;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
-use tollgate_cluster::figures;
+use tollgate_cluster::cluster_metrics;
 use tollgate_crds::Severity;
 use tollgate_ratelimit::budget::Enforcement;
 
 use tollgate_upstream::choice::Readiness;
-use tollgate_upstream::keys::Standing;
+use tollgate_upstream::keys::KeyStats;
 
 use super::nodes::ClusterStatus;
 use super::reply::{ApiError, ConfigProblem, Content, Json, Reply, response};
 use super::route::Call;
-use crate::config::{Active, endings};
+use crate::config::{ActiveConfig, expiry};
 
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -91,25 +91,25 @@ pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> 
     } else if let Some(failure) = admin.gateway.member.failure() {
         return Err(ApiError::unavailable(failure));
     } else {
-        return match admin.gateway.member.cut_off() {
+        return match admin.gateway.member.partition_reason() {
             // Without a leader, strict budgets have only this node's remaining leases.
-            Some(why) if has_strict_budgets(&config) && !admin.gateway.member.wallet.is_regional() => {
-                Err(ApiError::unavailable(format!("cannot renew leases for strict budgets: {why}")))
+            Some(cause) if has_strict_budgets(&config) && !admin.gateway.member.wallet.is_regional() => {
+                Err(ApiError::unavailable(format!("cannot renew leases for strict budgets: {cause}")))
             }
-            Some(why) => Ok(format!("ready\n{why}\n{}", remarks(&config))),
-            None => Ok(format!("ready\n{}", remarks(&config))),
+            Some(cause) => Ok(format!("ready\n{cause}\n{}", warnings(&config))),
+            None => Ok(format!("ready\n{}", warnings(&config))),
         };
     };
     Err(ApiError::unavailable(reason))
 }
 
-fn has_strict_budgets(config: &Active) -> bool {
+fn has_strict_budgets(config: &ActiveConfig) -> bool {
     config.snapshot.quota.budgets.all().iter().any(|kept| kept.budget.enforcement == Enforcement::Strict)
 }
 
 /// The liveness probe. Fails only if the node needs a restart.
 pub(super) async fn healthy(Call { admin, .. }: Call) -> Result<String, ApiError> {
-    match admin.gateway.member.ended() {
+    match admin.gateway.member.restart_reason() {
         Some(failure) => Err(ApiError::unavailable(format!("this node must be restarted: {failure}"))),
         None => Ok("ok\n".to_owned()),
     }
@@ -117,7 +117,7 @@ pub(super) async fn healthy(Call { admin, .. }: Call) -> Result<String, ApiError
 
 /// Returns warnings that do not affect readiness. The probe is unauthenticated, so they contain counts and kinds but no
 /// names.
-fn remarks(config: &Active) -> String {
+fn warnings(config: &ActiveConfig) -> String {
     let rejected = config.problems.iter().filter(|problem| problem.severity == Severity::Rejected);
     let mut kinds: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for problem in rejected {
@@ -126,22 +126,22 @@ fn remarks(config: &Active) -> String {
     }
     let rejected =
         kinds.into_iter().map(|(kind, all)| format!("{kind}: {} rejected in whole or in part\n", all.len()));
-    let mut remarks: String = rejected.collect();
-    let ending = endings::soon(&config.snapshot).len();
-    if ending > 0 {
-        let _strings_take_all = writeln!(remarks, "keys and certificates: {ending} expired or expiring soon");
+    let mut text: String = rejected.collect();
+    let expiring = expiry::expiring_soon(&config.snapshot).len();
+    if expiring > 0 {
+        let _infallible = writeln!(text, "keys and certificates: {expiring} expired or expiring soon");
     }
-    if !remarks.is_empty() {
-        remarks.push_str("GET /v1/status lists them\n");
+    if !text.is_empty() {
+        text.push_str("GET /v1/status lists them\n");
     }
-    remarks
+    text
 }
 
 #[expect(clippy::cast_precision_loss, reason = "running requests are far below 2^52")]
 pub(super) async fn metrics(Call { admin, .. }: Call) -> Metrics {
     admin.gauges.in_flight.set(admin.gateway.slots.held() as f64);
     let member = &admin.gateway.member;
-    figures::observe(&member.node, &member.wallet);
+    cluster_metrics::observe(&member.node, &member.wallet);
     Metrics(admin.prometheus.render() + &super::budget_metrics::render(&admin.gateway.history))
 }
 
@@ -150,18 +150,18 @@ pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {
     let now_ms = admin.gateway.elapsed_ms();
     let backends = config.snapshot.backends.iter().map(|backend| {
         let upstream = config.upstreams.get(&backend.name);
-        let readiness = upstream.map_or(Readiness::Broken, |upstream| upstream.readiness("", now_ms));
+        let readiness = upstream.map_or(Readiness::Unhealthy, |upstream| upstream.readiness("", now_ms));
         let health = match readiness {
             Readiness::Ready => "ready",
-            Readiness::Doubted => "doubted",
-            Readiness::Resting => "resting",
-            Readiness::Broken => "broken",
+            Readiness::Suspect => "doubted",
+            Readiness::Paused => "resting",
+            Readiness::Unhealthy => "broken",
         };
-        let keys = upstream.and_then(|upstream| upstream.proof.keys.as_ref());
-        let keys = keys.iter().flat_map(|keys| keys.standings(now_ms)).map(key).collect();
+        let keys = upstream.and_then(|upstream| upstream.auth.keys.as_ref());
+        let keys = keys.iter().flat_map(|keys| keys.stats(now_ms)).map(key_status).collect();
         BackendStatus {
             name: backend.name.to_string(),
-            usable: readiness <= Readiness::Doubted,
+            usable: readiness <= Readiness::Suspect,
             health,
             keys,
         }
@@ -176,13 +176,13 @@ pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {
             revision: config.revision,
             problems: config.problems.iter().map(ConfigProblem::from).collect(),
         },
-        ending: endings::soon(&config.snapshot).iter().map(endings::Ending::shown).collect(),
+        ending: expiry::expiring_soon(&config.snapshot).iter().map(expiry::Expiry::to_json).collect(),
         backends: backends.collect(),
         cluster: super::nodes::summary(&admin.gateway.member),
     })
 }
 
-fn key(key: Standing) -> BackendKeyStatus {
-    let Standing { number, running, requests, turned_away, rest_ms } = key;
+fn key_status(key: KeyStats) -> BackendKeyStatus {
+    let KeyStats { number, in_flight: running, requests, rejected: turned_away, pause_ms: rest_ms } = key;
     BackendKeyStatus { key: number, running, requests, turned_away, rests_ms: rest_ms }
 }

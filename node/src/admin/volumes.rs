@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use tollgate_ratelimit::ledger::rows::{Grain, Term};
+use tollgate_ratelimit::ledger::rows::{Granularity, TimePeriod};
 
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::Call;
@@ -32,14 +32,14 @@ struct VolumeStatus {
 
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<VolumeList> {
     let history = &admin.gateway.history;
-    let (format, rows, archive) = history.cluster.look(|state| {
+    let (format, rows, archive) = history.cluster.with_state(|state| {
         (
             state.cluster().map(|known| known.format),
             state.quota().rows().count(),
             state.history().archive.clone(),
         )
     });
-    let hour = |hour| Term::of(Grain::Hour, hour).to_string();
+    let hour = |hour| TimePeriod::of(Granularity::Hour, hour).to_string();
     let volumes = archive.volumes.iter().map(|one| VolumeStatus {
         digest: one.digest.to_string(),
         since: hour(one.first_hour),

@@ -4,14 +4,14 @@ use std::process::ExitCode;
 
 use serde_json::json;
 
-use super::look::{show, table};
-use crate::settings::AuditLook;
+use super::inspect::{show, table};
+use crate::settings::AuditArgs;
 
-pub(crate) fn run(AuditLook { resource, look, times, by, limit }: &AuditLook) -> ExitCode {
+pub(crate) fn run(AuditArgs { resource, look, times, by, limit }: &AuditArgs) -> ExitCode {
     let query = times.query(&[("resource", &Some(resource.join(" "))), ("by", by), ("limit", limit)]);
-    show(look, &format!("/v1/audit?{query}"), |answer| {
-        let rows = answer["changes"].as_array().into_iter().flatten().cloned().map(|mut row| {
-            row["at"] = json!(times.shown(&row["at_ms"]));
+    show(look, &format!("/v1/audit?{query}"), |response| {
+        let rows = response["changes"].as_array().into_iter().flatten().cloned().map(|mut row| {
+            row["at"] = json!(times.format_time(&row["at_ms"]));
             row
         });
         let columns = [
@@ -22,6 +22,6 @@ pub(crate) fn run(AuditLook { resource, look, times, by, limit }: &AuditLook) ->
             ("DETAIL", "detail"),
         ];
         table(&rows.collect(), &columns)
-            + if answer["more"] == true { "Raise --limit to see older changes.\n" } else { "" }
+            + if response["more"] == true { "Raise --limit to see older changes.\n" } else { "" }
     })
 }

@@ -8,62 +8,65 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tollgate_ratelimit::money::format_usd;
 
-use super::ask::{Message, ask, deliver};
+use super::admin_client::{RequestBody, call_admin, send_request};
 use super::fail;
-use super::look::{print, show, table, word};
-use crate::settings::{BudgetCommand, Entry};
+use super::inspect::{format_value, print, show, table};
+use crate::settings::{AdjustmentArgs, BudgetCommand};
 
 pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
     match command {
-        BudgetCommand::List(look) => show(look, "/v1/budgets", listed),
+        BudgetCommand::List(look) => show(look, "/v1/budgets", format_budgets),
         BudgetCommand::Forecast(look) => {
-            show(look, "/v1/budgets/forecast", |answer| forecasts(&answer["buckets"]))
+            show(look, "/v1/budgets/forecast", |response| format_forecasts(&response["buckets"]))
         }
         BudgetCommand::Show { name, look } => {
-            let budget = match ask(&look.ask, Method::GET, "/v1/budgets").and_then(|text| named(&text, name))
+            let budget = match call_admin(&look.ask, Method::GET, "/v1/budgets")
+                .and_then(|text| find_budget(&text, name))
             {
                 Ok(budget) => budget,
-                Err(why) => return fail(&why),
+                Err(message) => return fail(&message),
             };
-            if look.json { print(&format!("{budget:#}\n")) } else { print(&described(&budget)) }
+            if look.json { print(&format!("{budget:#}\n")) } else { print(&format_budget(&budget)) }
         }
-        BudgetCommand::Give { amount, entry } => enter(entry, "/v1/budgets/give", Some(amount)),
-        BudgetCommand::Reset(entry) => enter(entry, "/v1/budgets/reset", None),
-        BudgetCommand::Log(look) => show(look, "/v1/budgets/log", |answer| log(&answer["entries"])),
+        BudgetCommand::Give { amount, entry } => submit_adjustment(entry, "/v1/budgets/give", Some(amount)),
+        BudgetCommand::Reset(entry) => submit_adjustment(entry, "/v1/budgets/reset", None),
+        BudgetCommand::Log(look) => {
+            show(look, "/v1/budgets/log", |response| format_log(&response["entries"]))
+        }
     }
 }
 
 /// Submits an adjustment. The client generates the ID, so that a retry after a lost response is idempotent.
-fn enter(entry: &Entry, path: &str, amount: Option<&str>) -> ExitCode {
-    let Entry { name, whom, reason, by, id, look } = entry;
+fn submit_adjustment(entry: &AdjustmentArgs, path: &str, amount: Option<&str>) -> ExitCode {
+    let AdjustmentArgs { name, whom, reason, by, id, look } = entry;
     let id = id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
-    let mut wish = json!({"budget": name, "reason": reason, "by": by, "id": id});
+    let mut body = json!({"budget": name, "reason": reason, "by": by, "id": id});
     if let Some(whom) = whom {
-        wish["for"] = json!(whom);
+        body["for"] = json!(whom);
     }
     if let Some(amount) = amount {
-        wish["amount"] = json!(amount);
+        body["amount"] = json!(amount);
     }
-    let message = Message { kind: "application/json", body: Bytes::from(wish.to_string()) };
-    let text = match deliver(&look.ask, Method::POST, path, Some(message)) {
-        Ok(answer) => match answer.taken(&look.ask) {
+    let message = RequestBody { content_type: "application/json", body: Bytes::from(body.to_string()) };
+    let text = match send_request(&look.ask, Method::POST, path, Some(message)) {
+        Ok(response) => match response.into_text(&look.ask) {
             Ok(text) => text,
-            Err(why) => return fail(&why),
+            Err(message) => return fail(&message),
         },
-        Err(why) => return fail(&format!("{why}\nIt may have been applied. Retry with --id {id}")),
+        Err(message) => return fail(&format!("{message}\nIt may have been applied. Retry with --id {id}")),
     };
     if look.json {
         return print(&text);
     }
     match serde_json::from_str::<Value>(&text) {
-        Ok(entry) => print(&log(&json!([entry]))),
+        Ok(entry) => print(&format_log(&json!([entry]))),
         Err(error) => fail(&format!("expected JSON from {}: {error}", look.ask.admin)),
     }
 }
 
-fn listed(answer: &Value) -> String {
-    let rows = answer["budgets"].as_array().into_iter().flatten().map(|budget| {
-        let shown = |field: &str| amount(&budget["counts"], &budget[field]);
+fn format_budgets(response: &Value) -> String {
+    let rows = response["budgets"].as_array().into_iter().flatten().map(|budget| {
+        let shown = |field: &str| format_amount(&budget["counts"], &budget[field]);
         let limit = match budget["adjusted"].as_i64() {
             Some(more) if more > 0 => format!("{} +{}", shown("limit"), shown("adjusted")),
             Some(0) | None => shown("limit"),
@@ -75,7 +78,7 @@ fn listed(answer: &Value) -> String {
         };
         json!({
             "name": budget["name"], "unit": budget["counts"], "limit": limit, "spent": shown("spent"),
-            "held": shown("held"), "left": left, "whole": when(&budget["whole_ms"]),
+            "held": shown("held"), "left": left, "whole": format_time(&budget["whole_ms"]),
             "enforcement": enforcement(budget),
         })
     });
@@ -92,13 +95,13 @@ fn listed(answer: &Value) -> String {
     table(&rows.collect(), &columns)
 }
 
-fn described(budget: &Value) -> String {
+fn format_budget(budget: &Value) -> String {
     let counts = &budget["counts"];
     let rows = budget["buckets"].as_array().into_iter().flatten().map(|bucket| {
-        let shown = |field: &str| amount(counts, &bucket[field]);
+        let shown = |field: &str| format_amount(counts, &bucket[field]);
         json!({
             "for": bucket["for"], "allowed": shown("allowed"), "spent": shown("spent"), "held": shown("leased"),
-            "left": shown("left"), "whole": when(&bucket["whole_ms"]),
+            "left": shown("left"), "whole": format_time(&bucket["whole_ms"]),
         })
     });
     let columns = [
@@ -109,25 +112,28 @@ fn described(budget: &Value) -> String {
         ("LEFT", "left"),
         ("WHOLE AGAIN", "whole"),
     ];
-    let limit = amount(counts, &budget["limit"]);
-    format!("{}: {limit} {}, {}\n", word(&budget["name"]), word(counts), enforcement(budget))
+    let limit = format_amount(counts, &budget["limit"]);
+    format!("{}: {limit} {}, {}\n", format_value(&budget["name"]), format_value(counts), enforcement(budget))
         + &table(&rows.collect(), &columns)
 }
 
 /// Formats buckets with their balances and forecasts.
-pub(super) fn forecasts(buckets: &Value) -> String {
+pub(super) fn format_forecasts(buckets: &Value) -> String {
     let rows = buckets.as_array().into_iter().flatten().map(|bucket| {
         let mut row = bucket.clone();
         for field in ["allowed", "spent", "left", "forecast"] {
-            row[field] = json!(amount(&bucket["counts"], &bucket[field]));
+            row[field] = json!(format_amount(&bucket["counts"], &bucket[field]));
         }
-        row["ends"] =
-            json!(if bucket["refill"].is_null() { when(&bucket["until_ms"]) } else { "rolling".to_owned() });
+        row["ends"] = json!(if bucket["refill"].is_null() {
+            format_time(&bucket["until_ms"])
+        } else {
+            "rolling".to_owned()
+        });
         row["runs_out"] = match (bucket["forecast"].is_null(), &bucket["runs_out_ms"]) {
             _ if bucket["left"] == 0 => json!("used up"),
             (true, _) => Value::Null,
             (false, Value::Null) => json!("no"),
-            (false, at_ms) => json!(when(at_ms)),
+            (false, at_ms) => json!(format_time(at_ms)),
         };
         row
     });
@@ -145,13 +151,13 @@ pub(super) fn forecasts(buckets: &Value) -> String {
     table(&rows.collect(), &columns)
 }
 
-fn log(entries: &Value) -> String {
+fn format_log(entries: &Value) -> String {
     let lines = entries.as_array().into_iter().flatten().flat_map(|entry| {
         let changes = entry["changes"].as_array().into_iter().flatten();
         changes.map(move |change| {
             json!({
-                "at": when(&entry["at_ms"]), "by": entry["by"], "budget": change["budget"], "for": change["for"],
-                "given": amount(&change["counts"], &change["amount"]), "reason": entry["reason"], "id": entry["id"],
+                "at": format_time(&entry["at_ms"]), "by": entry["by"], "budget": change["budget"], "for": change["for"],
+                "given": format_amount(&change["counts"], &change["amount"]), "reason": entry["reason"], "id": entry["id"],
             })
         })
     });
@@ -168,18 +174,18 @@ fn log(entries: &Value) -> String {
 }
 
 /// Formats a cost as USD, and any other amount as a plain number.
-fn amount(counts: &Value, number: &Value) -> String {
+fn format_amount(counts: &Value, number: &Value) -> String {
     match number.as_i64() {
         Some(nano_usd) if counts == "cost" => {
             let sign = if nano_usd < 0 { "-" } else { "" };
             format!("{sign}{}", format_usd(nano_usd.unsigned_abs()))
         }
-        Some(_) | None => word(number),
+        Some(_) | None => format_value(number),
     }
 }
 
 /// Formats a Unix time in milliseconds as `2026-11-23 14:00:00Z`, or `never` if there is none.
-pub(super) fn when(at_ms: &Value) -> String {
+pub(super) fn format_time(at_ms: &Value) -> String {
     let at = at_ms.as_i64().and_then(|at_ms| Timestamp::from_millisecond(at_ms).ok());
     at.map_or_else(|| "never".to_owned(), |at| at.strftime("%Y-%m-%d %H:%M:%SZ").to_string())
 }
@@ -187,19 +193,19 @@ pub(super) fn when(at_ms: &Value) -> String {
 /// `strict`, `shadow` or `bounded`.
 fn enforcement(budget: &Value) -> String {
     let written = &budget["enforcement"];
-    if written.is_object() { "bounded".to_owned() } else { word(written).to_lowercase() }
+    if written.is_object() { "bounded".to_owned() } else { format_value(written).to_lowercase() }
 }
 
 /// Finds a budget by name. The namespace may be omitted if the name is unique.
-fn named(answer: &str, name: &str) -> Result<Value, String> {
-    let answer: Value =
-        serde_json::from_str(answer).map_err(|error| format!("invalid admin API response: {error}"))?;
-    let all = answer["budgets"].as_array().into_iter().flatten();
-    let is_it = |one: &&Value| {
+fn find_budget(response: &str, name: &str) -> Result<Value, String> {
+    let response: Value =
+        serde_json::from_str(response).map_err(|error| format!("invalid admin API response: {error}"))?;
+    let all = response["budgets"].as_array().into_iter().flatten();
+    let has_name = |one: &&Value| {
         let full = one["name"].as_str().unwrap_or_default();
         full == name || full.split_once('/').is_some_and(|(_, short)| short == name)
     };
-    let found: Vec<&Value> = all.filter(is_it).collect();
+    let found: Vec<&Value> = all.filter(has_name).collect();
     if let Some(one) = found.iter().find(|one| one["name"] == name) {
         return Ok((**one).clone());
     }
@@ -207,7 +213,7 @@ fn named(answer: &str, name: &str) -> Result<Value, String> {
         [one] => Ok((*one).clone()),
         [] => Err(format!("there is no budget `{name}`; see `tollgate budget list`")),
         several => {
-            let names: Vec<String> = several.iter().map(|one| word(&one["name"])).collect();
+            let names: Vec<String> = several.iter().map(|one| format_value(&one["name"])).collect();
             Err(format!("`{name}` matches several budgets: {}", names.join(", ")))
         }
     }
@@ -219,25 +225,25 @@ mod tests {
 
     #[test]
     fn a_budget_is_found_without_its_namespace_if_there_is_but_one() {
-        let answer = r#"{"budgets": [{"name": "a/x"}, {"name": "b/x"}, {"name": "b/y"}, {"name": "x"}, {"name": "b/p/0"}]}"#;
-        let of = |name| named(answer, name).map(|one| word(&one["name"]));
+        let response = r#"{"budgets": [{"name": "a/x"}, {"name": "b/x"}, {"name": "b/y"}, {"name": "x"}, {"name": "b/p/0"}]}"#;
+        let of = |name| find_budget(response, name).map(|one| format_value(&one["name"]));
         for (name, want) in [("b/x", "b/x"), ("y", "b/y"), ("x", "x"), ("p/0", "b/p/0")] {
             assert_eq!(of(name).as_deref(), Ok(want));
         }
-        assert!(of("z").is_err_and(|why| why.contains("there is no budget `z`")));
+        assert!(of("z").is_err_and(|message| message.contains("there is no budget `z`")));
         let two = r#"{"budgets": [{"name": "a/x"}, {"name": "b/x"}]}"#;
-        assert!(named(two, "x").is_err_and(|why| why.contains("a/x, b/x")));
+        assert!(find_budget(two, "x").is_err_and(|message| message.contains("a/x, b/x")));
     }
 
     #[test]
     fn budgets_are_listed_as_people_count() {
-        let answer = json!({"budgets": [
+        let response = json!({"budgets": [
             {"name": "a/money", "counts": "cost", "limit": 500_000_000_000_u64, "spent": 1_250_000_000, "held": 0, "adjusted": 5_000_000_000_u64,
              "left": -50_000_000, "left_for": null, "whole_ms": 1_800_000_000_000_u64, "enforcement": "Strict"},
             {"name": "a/each", "counts": "requests", "limit": 10, "spent": 12, "held": 1,
              "left": 0, "left_for": "user=alice", "whole_ms": null, "enforcement": {"Bounded": {"per_node": 1}}},
         ]});
-        let text = listed(&answer);
+        let text = format_budgets(&response);
         let lines: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         assert_eq!(

@@ -5,27 +5,27 @@ use std::process::ExitCode;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::ask::{Message, ask, tell};
-use super::budget::forecasts;
+use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
+use super::budget::format_forecasts;
 use super::fail;
-use super::look::{on_a_line, print, word};
-use crate::settings::{Explain, Times};
+use super::inspect::{format_value, print, sanitize};
+use crate::settings::{Explain, TimeRange};
 
-pub(crate) fn run(asked: &Explain) -> ExitCode {
-    explain(asked).unwrap_or_else(|why| fail(&why))
+pub(crate) fn run(args: &Explain) -> ExitCode {
+    explain(args).unwrap_or_else(|reason| fail(&reason))
 }
 
-fn explain(asked: &Explain) -> Result<ExitCode, String> {
-    let Explain { look, times, consumer, team, at, request, kind, model, key, host, header } = asked;
+fn explain(args: &Explain) -> Result<ExitCode, String> {
+    let Explain { look, times, consumer, team, at, request, kind, model, key, host, header } = args;
     let text = if model.is_some() {
         let headers: Value = header.iter().cloned().collect();
         let body =
             json!({"model": model, "key": key, "consumer": consumer, "host": host, "headers": headers});
-        tell(
+        call_admin_with_body(
             &look.ask,
             Method::POST,
             "/v1/explain",
-            Some(Message { kind: "application/json", body: body.to_string().into() }),
+            Some(RequestBody { content_type: "application/json", body: body.to_string().into() }),
         )?
     } else {
         let query = times.query(&[
@@ -35,87 +35,88 @@ fn explain(asked: &Explain) -> Result<ExitCode, String> {
             ("request_id", request),
             ("kind", kind),
         ]);
-        ask(&look.ask, Method::GET, &format!("/v1/incidents?{query}"))?
+        call_admin(&look.ask, Method::GET, &format!("/v1/incidents?{query}"))?
     };
-    let answer: Value =
+    let response: Value =
         serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
-    if let Some(why) = answer["unmatched"][0].as_str() {
-        return Err(why.to_owned());
+    if let Some(reason) = response["unmatched"][0].as_str() {
+        return Err(reason.to_owned());
     }
-    let lines = if model.is_some() { call(&answer) } else { incidents(&answer, times) };
+    let lines = if model.is_some() { format_dry_run(&response) } else { format_incidents(&response, times) };
     let printed =
-        print(&if look.json { text } else { lines.iter().map(|line| on_a_line(line) + "\n").collect() });
-    Ok(if answer["refused"].is_null() { printed } else { ExitCode::FAILURE })
+        print(&if look.json { text } else { lines.iter().map(|line| sanitize(line) + "\n").collect() });
+    Ok(if response["refused"].is_null() { printed } else { ExitCode::FAILURE })
 }
 
-fn incidents(answer: &Value, times: &Times) -> Vec<String> {
+fn format_incidents(response: &Value, times: &TimeRange) -> Vec<String> {
     let mut lines = Vec::new();
-    for one in list(&answer["incidents"]).rev() {
+    for item in list(&response["incidents"]).rev() {
         let [kind, reason, status, id] =
-            ["kind", "reason", "status", "request_id"].map(|field| word(&one[field]));
-        let others = one["count"]
+            ["kind", "reason", "status", "request_id"].map(|field| format_value(&item[field]));
+        let others = item["count"]
             .as_u64()
             .filter(|count| *count > 1)
             .map(|count| format!(" and {} similar", count - 1));
         lines.push(format!(
             "{}  {kind} ({reason}, {status})  {id}{}",
-            times.shown(&one["time_ms"]),
+            times.format_time(&item["time_ms"]),
             others.unwrap_or_default()
         ));
         lines.push(format!(
             "  {}",
-            facts(one, &["consumer", "key", "model", "route", "backend", "budget", "node_name"]).join(", ")
+            labeled_fields(item, &["consumer", "key", "model", "route", "backend", "budget", "node_name"])
+                .join(", ")
         ));
-        lines.push(format!("  {}", word(&one["message"])));
+        lines.push(format!("  {}", format_value(&item["message"])));
     }
     if lines.is_empty() {
-        let bounds = [("from", &answer["since_ms"]), ("until", &answer["until_ms"])];
+        let bounds = [("from", &response["since_ms"]), ("until", &response["until_ms"])];
         let bounds = bounds.map(|(name, at)| {
-            if at.as_u64() > Some(0) { format!(" {name} {}", times.shown(at)) } else { String::new() }
+            if at.as_u64() > Some(0) { format!(" {name} {}", times.format_time(at)) } else { String::new() }
         });
         lines.push(format!(
             "No matching request was refused, truncated or failed over{}. Incidents are kept for 30 days.",
             bounds.concat()
         ));
     }
-    if answer["more"] == true {
+    if response["more"] == true {
         lines.push("There may be more: specify a consumer or a shorter time range.".to_owned());
     }
-    lines.extend(
-        list(&answer["unanswered"])
-            .map(|node| format!("Node {} may have more: {}", word(&node["name"]), word(&node["why"]))),
-    );
+    lines.extend(list(&response["unanswered"]).map(|node| {
+        format!("Node {} may have more: {}", format_value(&node["name"]), format_value(&node["why"]))
+    }));
     lines
 }
 
-fn call(answer: &Value) -> Vec<String> {
-    let mut lines = facts(answer, &["consumer", "team", "key", "gateway", "route", "tags", "note"]);
-    for one in list(&answer["backends"]) {
+fn format_dry_run(response: &Value) -> Vec<String> {
+    let mut lines =
+        labeled_fields(response, &["consumer", "team", "key", "gateway", "route", "tags", "note"]);
+    for item in list(&response["backends"]) {
         let [backend, model, priority] =
-            ["backend", "served_model", "priority"].map(|field| word(&one[field]));
+            ["backend", "served_model", "priority"].map(|field| format_value(&item[field]));
         lines.extend([String::new(), format!("priority {priority}: {model} at {backend}")]);
-        if one["budgets"][0].is_null() {
+        if item["budgets"][0].is_null() {
             lines.push("  no budget covers it".to_owned());
         } else {
-            lines.extend(forecasts(&one["budgets"]).lines().map(|line| format!("  {line}")));
+            lines.extend(format_forecasts(&item["budgets"]).lines().map(|line| format!("  {line}")));
         }
-        lines.extend(one["unpaid"].as_str().map(|why| format!("  not paid: {why}")));
+        lines.extend(item["unpaid"].as_str().map(|reason| format!("  not paid: {reason}")));
     }
     lines.push(String::new());
-    lines.push(match answer["refused"].as_str() {
-        Some(why) => format!("Refused: {why}."),
+    lines.push(match response["refused"].as_str() {
+        Some(reason) => format!("Refused: {reason}."),
         None => "Admitted, if the remaining budget covers the request.".to_owned(),
     });
     lines
 }
 
 /// Returns `name: value` for each of `fields` that is a non-empty string.
-fn facts(of: &Value, fields: &[&str]) -> Vec<String> {
+fn labeled_fields(object: &Value, fields: &[&str]) -> Vec<String> {
     let fact = |field: &&str| {
         Some(format!(
             "{}: {}",
             field.trim_end_matches("_name"),
-            of[field].as_str().filter(|text| !text.is_empty())?
+            object[field].as_str().filter(|text| !text.is_empty())?
         ))
     };
     fields.iter().filter_map(fact).collect()

@@ -30,9 +30,9 @@ pub(crate) fn run(path: &Path) -> ExitCode {
     if let Err(error) = written {
         return fail(&format!("{}: {error}", path.display()));
     }
-    let named = path.display();
+    let file_name = path.display();
     println!(
-        "Wrote {named}. Start it with: tollgate run -f {named}\nClients must send this API key, which is not shown again: {key}"
+        "Wrote {file_name}. Start it with: tollgate run -f {file_name}\nClients must send this API key, which is not shown again: {key}"
     );
     if !PROVIDERS.iter().any(|(_, variable, ..)| is_set(variable)) {
         println!("Set OPENAI_API_KEY first: the file sends all requests to OpenAI.");
@@ -41,12 +41,12 @@ pub(crate) fn run(path: &Path) -> ExitCode {
 }
 
 fn manifest(is_set: &dyn Fn(&str) -> bool, key: &str) -> String {
-    let mut there: Vec<_> = PROVIDERS.into_iter().filter(|(_, variable, ..)| is_set(variable)).collect();
-    if there.is_empty() {
-        there.push(PROVIDERS[0]);
+    let mut available: Vec<_> = PROVIDERS.into_iter().filter(|(_, variable, ..)| is_set(variable)).collect();
+    if available.is_empty() {
+        available.push(PROVIDERS[0]);
     }
     let (mut rules, mut backends) = (String::new(), String::new());
-    for (priority, (name, _, models, model)) in there.into_iter().enumerate() {
+    for (priority, (name, _, models, model)) in available.into_iter().enumerate() {
         writeln!(rules, "  - models: [\"{models}\"]\n    backendRefs: [{{name: {name}}}]")
             .and_then(|()| writeln!(backends, "    - {{name: {name}, model: {model}, priority: {priority}}}"))
             .expect("writing to a string cannot fail");
@@ -89,14 +89,14 @@ mod tests {
             (&["ANTHROPIC_API_KEY"],                   &["anthropic"]),
             (&["OPENAI_API_KEY", "GEMINI_API_KEY"],    &["openai", "gemini"]),
         ];
-        for (set, named) in rows {
+        for (set, file_name) in rows {
             let text = manifest(&|name| set.contains(&name), "sk-1");
             let (loaded, problems) = tollgate_crds::parse("first.yaml", &text, &|_| None);
             assert_eq!((loaded.len(), problems), (3, Vec::new()), "{text}");
             for (name, ..) in PROVIDERS {
                 assert_eq!(
                     text.contains(&format!("{{name: {name}")),
-                    named.contains(&name),
+                    file_name.contains(&name),
                     "{set:?} {name}"
                 );
             }

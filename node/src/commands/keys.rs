@@ -9,61 +9,63 @@ use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Value, json};
 
-use super::ask::{Message, ask, tell};
-use super::budget::when;
+use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
+use super::budget::format_time;
 use super::fail;
-use super::look::{print, show, table};
-use crate::settings::{Ask, KeyCommand, NewKey};
+use super::inspect::{print, show, table};
+use crate::settings::{AdminArgs, CreateKeyArgs, KeyCommand};
 
 const PATH: &str = "/v1/keys";
 /// Lets SDKs and people recognize a Tollgate key.
 const PREFIX: &str = "sk-tollgate-";
 /// Random bytes in a key: 256 bits cannot be guessed.
-const BYTES: usize = 32;
+const KEY_BYTES: usize = 32;
 
 pub(crate) fn run(command: &KeyCommand) -> ExitCode {
-    let done = match command {
-        KeyCommand::List(look) => return show(look, PATH, listed),
+    let result = match command {
+        KeyCommand::List(look) => return show(look, PATH, format_keys),
         KeyCommand::Create(new) => create(new),
         KeyCommand::Replace { key, until, ask } => replace(ask, key, *until),
-        KeyCommand::Delete { key, ask } => parted(key).and_then(|(consumer, name)| {
-            change(ask, &json!({"consumer": consumer, "remove": name}))?;
+        KeyCommand::Delete { key, ask } => split_key_name(key).and_then(|(consumer, name)| {
+            update_keys(ask, &json!({"consumer": consumer, "remove": name}))?;
             eprintln!("{key} is revoked");
             Ok(String::new())
         }),
     };
-    match done {
+    match result {
         Ok(key) if key.is_empty() => ExitCode::SUCCESS,
         Ok(key) => print(&format!("{key}\n")),
-        Err(why) => fail(&why),
+        Err(message) => fail(&message),
     }
 }
 
-fn create(NewKey { consumer, name, until, models, at_once, ask }: &NewKey) -> Result<String, String> {
-    let name = name.clone().map_or_else(|| free_name(ask, consumer, "key"), Ok)?;
-    let (key, hash) = fresh()?;
-    let mut written = json!({"name": name, "hash": hash});
+fn create(
+    CreateKeyArgs { consumer, name, until, models, at_once, ask }: &CreateKeyArgs,
+) -> Result<String, String> {
+    let name = name.clone().map_or_else(|| unused_name(ask, consumer, "key"), Ok)?;
+    let (key, hash) = generate_key()?;
+    let mut spec = json!({"name": name, "hash": hash});
     if let Some(until) = until {
-        written["notAfter"] = json!(until.to_string());
+        spec["notAfter"] = json!(until.to_string());
     }
     if !models.is_empty() {
-        written["limitedTo"]["models"] = json!(models);
+        spec["limitedTo"]["models"] = json!(models);
     }
-    if let Some(most) = at_once {
-        written["limitedTo"]["requestsAtOnce"] = json!(most);
+    if let Some(max) = at_once {
+        spec["limitedTo"]["requestsAtOnce"] = json!(max);
     }
-    change(ask, &json!({"consumer": consumer, "add": written}))?;
+    update_keys(ask, &json!({"consumer": consumer, "add": spec}))?;
     eprintln!("{consumer}/{name} is now valid on all nodes. The key is not shown again:");
     Ok(key)
 }
 
-fn replace(ask: &Ask, old: &str, until: Timestamp) -> Result<String, String> {
-    let (consumer, name) = parted(old)?;
+fn replace(ask: &AdminArgs, old: &str, until: Timestamp) -> Result<String, String> {
+    let (consumer, name) = split_key_name(old)?;
     let stem = name.trim_end_matches(|c: char| c.is_ascii_digit()).trim_end_matches('-');
-    let next = free_name(ask, consumer, if stem.is_empty() { name } else { stem })?;
-    let (key, hash) = fresh()?;
+    let next = unused_name(ask, consumer, if stem.is_empty() { name } else { stem })?;
+    let (key, hash) = generate_key()?;
     let end = json!({"name": name, "notAfter": until.to_string()});
-    change(
+    update_keys(
         ask,
         &json!({"consumer": consumer, "add": {"name": next, "hash": hash, "like": name}, "end": end}),
     )?;
@@ -72,8 +74,8 @@ fn replace(ask: &Ask, old: &str, until: Timestamp) -> Result<String, String> {
 }
 
 /// Generates a key and returns it with its hash.
-fn fresh() -> Result<(String, String), String> {
-    let mut bytes = [0; BYTES];
+fn generate_key() -> Result<(String, String), String> {
+    let mut bytes = [0; KEY_BYTES];
     SystemRandom::new()
         .fill(&mut bytes)
         .map_err(|_| "the system's random number generator failed".to_owned())?;
@@ -83,25 +85,25 @@ fn fresh() -> Result<(String, String), String> {
 }
 
 /// Splits `CONSUMER/KEY`. The consumer may include its namespace.
-fn parted(key: &str) -> Result<(&str, &str), String> {
+fn split_key_name(key: &str) -> Result<(&str, &str), String> {
     let named = key.rsplit_once('/').filter(|(consumer, name)| !consumer.is_empty() && !name.is_empty());
     named.ok_or_else(|| format!("expected CONSUMER/KEY, as shown by `tollgate key list`, got `{key}`"))
 }
 
 /// Returns the first `{stem}-N` that the consumer has never used as a key name, because the ledger identifies keys by
 /// name.
-fn free_name(whom: &Ask, consumer: &str, stem: &str) -> Result<String, String> {
+fn unused_name(target: &AdminArgs, consumer: &str, stem: &str) -> Result<String, String> {
     let rows = |path: &str, field: &str| {
-        let answer = ask(whom, Method::GET, path)?;
-        let mut answer: Value =
-            serde_json::from_str(&answer).map_err(|error| format!("{}: {error}", whom.admin))?;
-        Ok::<_, String>(answer[field].as_array_mut().map(std::mem::take).unwrap_or_default())
+        let response = call_admin(target, Method::GET, path)?;
+        let mut response: Value =
+            serde_json::from_str(&response).map_err(|error| format!("{}: {error}", target.admin))?;
+        Ok::<_, String>(response[field].as_array_mut().map(std::mem::take).unwrap_or_default())
     };
     let full = if consumer.contains('/') { consumer.to_owned() } else { format!("default/{consumer}") };
-    let booked =
-        format!("/v1/ledger?group_by=key&freshness=replica&consumer={}", super::look::escaped(&full));
-    let booked = rows(&booked, "rows").or_else(|_| rows(&format!("{booked}&partial=true"), "rows"));
-    let all = [rows(PATH, "keys")?, booked?].concat();
+    let recorded =
+        format!("/v1/ledger?group_by=key&freshness=replica&consumer={}", super::inspect::escape_query(&full));
+    let recorded = rows(&recorded, "rows").or_else(|_| rows(&format!("{recorded}&partial=true"), "rows"));
+    let all = [rows(PATH, "keys")?, recorded?].concat();
     let is_taken = |name: &str| {
         let of_consumer = |one: &Value| {
             let full = one["consumer"].as_str().unwrap_or_default();
@@ -116,15 +118,18 @@ fn free_name(whom: &Ask, consumer: &str, stem: &str) -> Result<String, String> {
         .ok_or_else(|| format!("all names {stem}-N are taken; use --name"))
 }
 
-fn change(whom: &Ask, wish: &Value) -> Result<(), String> {
-    let message = Message { kind: "application/json", body: wish.to_string().into() };
-    tell(whom, Method::POST, PATH, Some(message)).map(|_| ())
+fn update_keys(target: &AdminArgs, body: &Value) -> Result<(), String> {
+    let message = RequestBody { content_type: "application/json", body: body.to_string().into() };
+    call_admin_with_body(target, Method::POST, PATH, Some(message)).map(|_| ())
 }
 
-fn listed(answer: &Value) -> String {
-    let rows = answer["keys"].as_array().into_iter().flatten().map(|key| {
-        let until =
-            if key["not_after_ms"].is_null() { json!("for ever") } else { json!(when(&key["not_after_ms"])) };
+fn format_keys(response: &Value) -> String {
+    let rows = response["keys"].as_array().into_iter().flatten().map(|key| {
+        let until = if key["not_after_ms"].is_null() {
+            json!("for ever")
+        } else {
+            json!(format_time(&key["not_after_ms"]))
+        };
         json!({"consumer": key["consumer"], "key": key["key"], "until": until, "used": key["last_used"]})
     });
     let columns = [("CONSUMER", "consumer"), ("KEY", "key"), ("VALID UNTIL", "until"), ("LAST USED", "used")];

@@ -7,46 +7,47 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::ask::ask;
+use super::admin_client::call_admin;
 use super::fail;
-use super::look::{escaped, print, show, table, usd, word};
-use crate::settings::{LedgerLook, VolumeCommand};
+use super::inspect::{escape_query, format_value, print, show, table, usd};
+use crate::settings::{LedgerArgs, VolumeCommand};
 
 /// The response of `/v1/ledger`. Older nodes send only `rows`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Answer {
+struct LedgerResponse {
     fields: Option<Vec<String>>,
     notes: Vec<String>,
     unmatched: Vec<String>,
     rows: Vec<Box<RawValue>>,
 }
 
-pub(crate) fn run(look: &LedgerLook) -> ExitCode {
-    report(look).unwrap_or_else(|why| fail(&why))
+pub(crate) fn run(look: &LedgerArgs) -> ExitCode {
+    report(look).unwrap_or_else(|message| fail(&message))
 }
 
-fn report(look: &LedgerLook) -> Result<ExitCode, String> {
-    let get = |more: &str| ask(&look.look.ask, Method::GET, &(path(look) + more));
+fn report(look: &LedgerArgs) -> Result<ExitCode, String> {
+    let get = |more: &str| call_admin(&look.look.ask, Method::GET, &(path(look) + more));
     let read = |text: &str| {
-        serde_json::from_str::<Answer>(text).map_err(|error| format!("invalid admin API response: {error}"))
+        serde_json::from_str::<LedgerResponse>(text)
+            .map_err(|error| format!("invalid admin API response: {error}"))
     };
     let text = get(if look.csv { "&format=csv" } else { "" })?;
     // CSV cannot carry notes. If there may be any, a second query for the total fetches them.
-    let answer =
+    let response =
         match (look.csv, text.lines().nth(1).is_none() || look.partial || look.times.time_zone.is_some()) {
             (false, _) => read(&text)?,
             (true, true) => read(&get("&group_by=")?)?,
-            (true, false) => Answer::default(),
+            (true, false) => LedgerResponse::default(),
         };
-    let printed = print(&if look.csv || look.look.json { text } else { described(&answer) });
-    for note in &answer.notes {
+    let printed = print(&if look.csv || look.look.json { text } else { format_report(&response) });
+    for note in &response.notes {
         eprintln!("tollgate: note: {note}");
     }
-    if answer.unmatched.is_empty() { Ok(printed) } else { Err(answer.unmatched.join("; ")) }
+    if response.unmatched.is_empty() { Ok(printed) } else { Err(response.unmatched.join("; ")) }
 }
 
-fn path(look: &LedgerLook) -> String {
+fn path(look: &LedgerArgs) -> String {
     let query = look.times.query(&[
         ("consumer", &look.consumer),
         ("key", &look.key),
@@ -64,17 +65,20 @@ fn path(look: &LedgerLook) -> String {
         ("freshness", &look.replica.then(|| "replica".to_owned())),
         ("partial", &look.partial.then(|| "true".to_owned())),
     ]);
-    let tags: Vec<String> =
-        look.tag.iter().map(|(name, value)| format!("&tag:{}={}", escaped(name), escaped(value))).collect();
+    let tags: Vec<String> = look
+        .tag
+        .iter()
+        .map(|(name, value)| format!("&tag:{}={}", escape_query(name), escape_query(value)))
+        .collect();
     format!("/v1/ledger?{query}{}", tags.concat())
 }
 
-fn described(answer: &Answer) -> String {
-    let rows = || answer.rows.iter().filter_map(|row| serde_json::from_str::<Value>(row.get()).ok());
+fn format_report(response: &LedgerResponse) -> String {
+    let rows = || response.rows.iter().filter_map(|row| serde_json::from_str::<Value>(row.get()).ok());
     let last = rows().next_back().unwrap_or_default();
-    let of_older =
+    let legacy_fields =
         || ["organization", "team", "consumer", "key", "model", "backend"].map(str::to_owned).into();
-    let mut fields = answer.fields.clone().unwrap_or_else(of_older);
+    let mut fields = response.fields.clone().unwrap_or_else(legacy_fields);
     fields.extend([if last["month"].is_null() { "day" } else { "month" }, "hour"].map(str::to_owned));
     fields.retain(|field| !last[field].is_null());
     fields.extend(["requests", "input", "output", "total", "usd"].map(str::to_owned));
@@ -85,20 +89,20 @@ fn described(answer: &Answer) -> String {
             .map(|field| (field, row.get(field).unwrap_or(&row["usage"][field]).clone()))
             .collect::<Value>()
     });
-    let heads: Vec<String> = fields.iter().map(|field| field.to_uppercase()).collect();
+    let headings: Vec<String> = fields.iter().map(|field| field.to_uppercase()).collect();
     let columns: Vec<(&str, &str)> =
-        heads.iter().zip(&fields).map(|(head, field)| (&**head, &**field)).collect();
+        headings.iter().zip(&fields).map(|(head, field)| (&**head, &**field)).collect();
     table(&flat.collect(), &columns)
 }
 
 pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
     let (VolumeCommand::List(look) | VolumeCommand::Close(look)) = command;
     if matches!(command, VolumeCommand::Close(_))
-        && let Err(why) = ask(&look.ask, Method::POST, "/v1/volumes/close")
+        && let Err(message) = call_admin(&look.ask, Method::POST, "/v1/volumes/close")
     {
-        return fail(&why);
+        return fail(&message);
     }
-    show(look, "/v1/volumes", |answer| {
+    show(look, "/v1/volumes", |response| {
         let columns = [
             ("DIGEST", "digest"),
             ("SINCE", "since"),
@@ -108,11 +112,11 @@ pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
             ("HERE", "here"),
         ];
         let exported =
-            answer["exported"].as_u64().map(|count| format!(", {count} exported")).unwrap_or_default();
-        let (format, rows) = (word(&answer["format"]), word(&answer["rows_in_memory"]));
+            response["exported"].as_u64().map(|count| format!(", {count} exported")).unwrap_or_default();
+        let (format, rows) = (format_value(&response["format"]), format_value(&response["rows_in_memory"]));
         format!(
             "{}\ndata format {format}, {rows} rows in memory{exported}\n",
-            table(&answer["volumes"], &columns)
+            table(&response["volumes"], &columns)
         )
     })
 }

@@ -1,14 +1,15 @@
 //! The CLI's subcommands.
 
-mod ask;
+mod admin_client;
 pub(crate) mod audit;
 pub(crate) mod budget;
 pub(crate) mod crds;
 pub(crate) mod explain;
+pub(crate) mod help;
 pub(crate) mod init;
+pub(crate) mod inspect;
 pub(crate) mod keys;
 pub(crate) mod ledger;
-pub(crate) mod look;
 pub(crate) mod refusals;
 pub(crate) mod regions;
 pub(crate) mod resources;
@@ -16,7 +17,6 @@ pub(crate) mod run;
 pub(crate) mod simulate_provider;
 mod times;
 pub(crate) mod top;
-pub(crate) mod typed;
 pub(crate) mod validate;
 
 use std::process::ExitCode;

@@ -5,19 +5,19 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
-use super::budget::when;
-use super::look::{escaped, show, table, word};
-use crate::settings::RefusalsLook;
+use super::budget::format_time;
+use super::inspect::{escape_query, format_value, show, table};
+use crate::settings::RefusalsArgs;
 
-pub(crate) fn run(asked: &RefusalsLook) -> ExitCode {
-    let of = asked.consumer.as_ref().map(|name| format!("?consumer={}", escaped(name)));
-    show(&asked.look, &format!("/v1/refusals{}", of.unwrap_or_default()), described)
+pub(crate) fn run(args: &RefusalsArgs) -> ExitCode {
+    let query = args.consumer.as_ref().map(|name| format!("?consumer={}", escape_query(name)));
+    show(&args.look, &format!("/v1/refusals{}", query.unwrap_or_default()), format_refusals)
 }
 
-fn described(answer: &Value) -> String {
-    let rows = answer["refusals"].as_array().into_iter().flatten().map(|one| {
-        let mut row = one.clone();
-        row["at"] = json!(when(&one["time_ms"]));
+fn format_refusals(response: &Value) -> String {
+    let rows = response["refusals"].as_array().into_iter().flatten().map(|refusal| {
+        let mut row = refusal.clone();
+        row["at"] = json!(format_time(&refusal["time_ms"]));
         row
     });
     let columns = [
@@ -30,9 +30,10 @@ fn described(answer: &Value) -> String {
         ("WHAT THE CLIENT WAS TOLD", "message"),
     ];
     let mut text = table(&rows.collect(), &columns);
-    for silent in answer["unanswered"].as_array().into_iter().flatten() {
-        let (node, name, why) = (word(&silent["node"]), word(&silent["name"]), word(&silent["why"]));
-        let _to_a_string_always_succeeds = writeln!(text, "node {node} ({name}) did not answer: {why}");
+    for peer in response["unanswered"].as_array().into_iter().flatten() {
+        let (node, name, reason) =
+            (format_value(&peer["node"]), format_value(&peer["name"]), format_value(&peer["why"]));
+        let _to_a_string_always_succeeds = writeln!(text, "node {node} ({name}) did not answer: {reason}");
     }
     text
 }
@@ -43,7 +44,7 @@ mod tests {
 
     #[test]
     fn refusals_are_listed_and_silent_nodes_named() {
-        let text = described(&json!({
+        let text = format_refusals(&json!({
             "refusals": [{"time_ms": 0, "node_name": "a", "consumer": null, "model": "m", "status": 429, "reason": "budget", "message": "no more"}],
             "unanswered": [{"node": 2, "name": "b", "why": "away"}],
         }));

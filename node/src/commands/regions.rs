@@ -5,26 +5,29 @@ use std::process::ExitCode;
 use http::Method;
 use serde_json::Value;
 
-use super::ask::ask;
+use super::admin_client::call_admin;
 use super::fail;
-use super::look::escaped;
-use super::look::{print, show, table, word};
-use crate::settings::{Ask, Look, RegionCommand};
+use super::inspect::escape_query;
+use super::inspect::{format_value, print, show, table};
+use crate::settings::{AdminArgs, QueryArgs, RegionCommand};
 
 /// Maximum number of budgets listed in a table cell.
-const MOST_NAMED: usize = 3;
+const MAX_LISTED_BUDGETS: usize = 3;
 
 pub(crate) fn run(command: &RegionCommand) -> ExitCode {
     match command {
-        RegionCommand::List(look) => show(look, "/v1/regions", listed),
-        RegionCommand::Release { region, ask: whom } => {
-            let region = escaped(region);
-            match ask(whom, Method::POST, &format!("/v1/regions/release?region={region}")) {
-                Ok(told) => {
-                    let told: Value = serde_json::from_str(&told).unwrap_or_default();
-                    print(&format!("released in each bucket: {}\n", amounts(&told["released"], usize::MAX)))
+        RegionCommand::List(look) => show(look, "/v1/regions", format_regions),
+        RegionCommand::Release { region, ask: target } => {
+            let region = escape_query(region);
+            match call_admin(target, Method::POST, &format!("/v1/regions/release?region={region}")) {
+                Ok(response) => {
+                    let response: Value = serde_json::from_str(&response).unwrap_or_default();
+                    print(&format!(
+                        "released in each bucket: {}\n",
+                        format_amounts(&response["released"], usize::MAX)
+                    ))
                 }
-                Err(why) => fail(&why),
+                Err(message) => fail(&message),
             }
         }
     }
@@ -32,24 +35,25 @@ pub(crate) fn run(command: &RegionCommand) -> ExitCode {
 
 /// Formats the region table. It is empty for a single region without a regional group, and for an older node that
 /// reports no regions.
-pub(super) fn described(whom: &Ask) -> String {
-    let told = ask(whom, Method::GET, "/v1/regions").unwrap_or_default();
-    let regions: Value = serde_json::from_str(&told).unwrap_or_default();
+pub(super) fn status_table(target: &AdminArgs) -> String {
+    let response = call_admin(target, Method::GET, "/v1/regions").unwrap_or_default();
+    let regions: Value = serde_json::from_str(&response).unwrap_or_default();
     if regions[1].is_null() && regions[0]["quota"].is_null() {
         String::new()
     } else {
-        format!("\n{}", listed(&regions))
+        format!("\n{}", format_regions(&regions))
     }
 }
 
-fn listed(regions: &Value) -> String {
+fn format_regions(regions: &Value) -> String {
     let (mut regions, mut notes) = (regions.as_array().cloned().unwrap_or_default(), Vec::new());
     for region in &mut regions {
         if !region["withheld"][0].is_null() {
-            let (name, withheld) = (word(&region["name"]), amounts(&region["withheld"], MOST_NAMED));
+            let (name, withheld) =
+                (format_value(&region["name"]), format_amounts(&region["withheld"], MAX_LISTED_BUDGETS));
             notes.push(format!("withheld from each bucket because {name} may have spent it: {withheld}; see `tollgate region release --help`\n"));
         }
-        region["advances"] = amounts(&region["advances"], MOST_NAMED).into();
+        region["advances"] = format_amounts(&region["advances"], MAX_LISTED_BUDGETS).into();
         region["trip"] = region["round_trip_ms"].as_f64().map(|ms| format!("{ms} ms")).into();
         region["alone"] = region["alone_s"]
             .as_u64()
@@ -62,7 +66,7 @@ fn listed(regions: &Value) -> String {
         }
         region["loss"] =
             if region["may_be_lost"] == true { "the rest goes on" } else { "no majority" }.into();
-        region["holds"] = amounts(&region["holds"], MOST_NAMED).into();
+        region["holds"] = format_amounts(&region["holds"], MAX_LISTED_BUDGETS).into();
     }
     let columns = [
         ("REGION", "name"),
@@ -81,23 +85,23 @@ fn listed(regions: &Value) -> String {
 }
 
 /// Runs `tollgate node recover` and prints what is lost. Fails unless the cluster was recovered.
-pub(super) fn recover(look: &Look, path: &str) -> ExitCode {
-    let text = match ask(&look.ask, Method::POST, path) {
+pub(super) fn recover(look: &QueryArgs, path: &str) -> ExitCode {
+    let text = match call_admin(&look.ask, Method::POST, path) {
         Ok(text) => text,
-        Err(why) => return fail(&why),
+        Err(message) => return fail(&message),
     };
-    let told: Value = serde_json::from_str(&text).unwrap_or_default();
+    let response: Value = serde_json::from_str(&text).unwrap_or_default();
     let columns = [("LOST", "id"), ("NAME", "name"), ("ADDRESS", "address"), ("REGION", "region")];
     let costs = format!(
         "{}\nleased to these nodes and counted as spent: {}\nadvanced to their regions and withheld from each bucket: {}\nthis node's last log entry is {}, from {} s ago: later usage and changes are lost\n",
-        table(&told["lost_nodes"], &columns),
-        amounts(&told["counted_as_spent"], usize::MAX),
-        amounts(&told["withheld"], usize::MAX),
-        told["last_entry"],
-        told["last_entry_age_s"],
+        table(&response["lost_nodes"], &columns),
+        format_amounts(&response["counted_as_spent"], usize::MAX),
+        format_amounts(&response["withheld"], usize::MAX),
+        response["last_entry"],
+        response["last_entry_age_s"],
     );
     print(if look.json { &text } else { &costs });
-    if told["recovered"] == true {
+    if response["recovered"] == true {
         return print(if look.json { "" } else { "cluster recovered; this node is the leader\n" });
     }
     fail(
@@ -106,13 +110,13 @@ pub(super) fn recover(look: &Look, path: &str) -> ExitCode {
     )
 }
 
-fn amounts(held: &Value, most: usize) -> String {
-    let held = held.as_array().map_or(&[][..], Vec::as_slice);
-    let mut named: Vec<String> = held
+fn format_amounts(amounts: &Value, max: usize) -> String {
+    let amounts = amounts.as_array().map_or(&[][..], Vec::as_slice);
+    let mut parts: Vec<String> = amounts
         .iter()
-        .take(most)
-        .map(|one| format!("{} of {}", word(&one["text"]), word(&one["budget"])))
+        .take(max)
+        .map(|one| format!("{} of {}", format_value(&one["text"]), format_value(&one["budget"])))
         .collect();
-    named.extend((held.len() > most).then(|| format!("{} more", held.len() - most)));
-    if named.is_empty() { "nothing".to_owned() } else { named.join(", ") }
+    parts.extend((amounts.len() > max).then(|| format!("{} more", amounts.len() - max)));
+    if parts.is_empty() { "nothing".to_owned() } else { parts.join(", ") }
 }

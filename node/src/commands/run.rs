@@ -13,7 +13,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use super::fail;
 use crate::settings::Run;
-use crate::wiring::{self, Ended};
+use crate::wiring::{self, ExitReason};
 
 pub(crate) fn run(settings: &Run) -> ExitCode {
     let filter = match filter() {
@@ -26,14 +26,14 @@ pub(crate) fn run(settings: &Run) -> ExitCode {
         .with_target(false);
     tracing_subscriber::registry().with(lines.with_filter(filter)).init();
     match wiring::run(settings) {
-        Ok(Ended::Told) => ExitCode::SUCCESS,
-        Ok(Ended::ToBeStartedAnew) => start_anew(),
+        Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
+        Ok(ExitReason::Restart) => restart(),
         Err(reason) => fail(&reason),
     }
 }
 
 /// Restarts with `exec`, so that no supervisor is needed.
-fn start_anew() -> ExitCode {
+fn restart() -> ExitCode {
     let mut arguments = std::env::args_os();
     let name = arguments.next();
     let program = std::env::current_exe().ok().or(name.map(Into::into)).unwrap_or_default();

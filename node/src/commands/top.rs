@@ -12,20 +12,20 @@ use http::Method;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::ask::ask;
+use super::admin_client::call_admin;
 use super::fail;
-use super::look::{NODES, print, table, usd, word};
-use crate::settings::{Ask, Top};
+use super::inspect::{NODE_COLUMNS, format_value, print, table, usd};
+use crate::settings::{AdminArgs, Top};
 
 /// Moves the cursor to the top left and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
 /// Maximum rows in a table.
-const MOST_LINES: usize = 12;
+const MAX_LINES: usize = 12;
 /// Width of a bar, in characters.
-const BAR: usize = 20;
+const BAR_WIDTH: usize = 20;
 
 /// The data from one poll of a node.
-struct Seen {
+struct Sample {
     at: Instant,
     status: Value,
     /// Today's ledger rows, by consumer.
@@ -35,14 +35,14 @@ struct Seen {
 
 pub(crate) fn top(settings: &Top) -> ExitCode {
     let interval = settings.interval.max(Duration::from_millis(100));
-    let mut before: Option<Seen> = None;
+    let mut before: Option<Sample> = None;
     loop {
-        let now = match see(&settings.ask) {
+        let now = match poll(&settings.ask) {
             Ok(now) => now,
-            Err(why) if before.is_none() => return fail(&why),
+            Err(message) if before.is_none() => return fail(&message),
             // The node may recover, so keep the last screen and retry.
-            Err(why) => {
-                eprintln!("tollgate: {why}");
+            Err(message) => {
+                eprintln!("tollgate: {message}");
                 sleep(interval);
                 continue;
             }
@@ -66,34 +66,35 @@ pub(crate) fn top(settings: &Top) -> ExitCode {
     }
 }
 
-fn see(whom: &Ask) -> Result<Seen, String> {
-    let asked = |path: &str| -> Result<Value, String> {
-        let text = ask(whom, Method::GET, path)?;
-        serde_json::from_str(&text).map_err(|error| format!("expected JSON from {}: {error}", whom.admin))
+fn poll(target: &AdminArgs) -> Result<Sample, String> {
+    let fetch = |path: &str| -> Result<Value, String> {
+        let text = call_admin(target, Method::GET, path)?;
+        serde_json::from_str(&text).map_err(|error| format!("expected JSON from {}: {error}", target.admin))
     };
-    let list = |answer: Value, field: &str| answer[field].as_array().cloned().unwrap_or_default();
+    let list = |response: Value, field: &str| response[field].as_array().cloned().unwrap_or_default();
     let today = Timestamp::now().strftime("%Y-%m-%d");
     let path = format!("/v1/ledger?group_by=consumer&freshness=replica&since={today}");
-    Ok(Seen {
-        status: asked("/v1/status")?,
-        rows: list(asked(&path)?, "rows"),
-        budgets: list(asked("/v1/budgets")?, "budgets"),
+    Ok(Sample {
+        status: fetch("/v1/status")?,
+        rows: list(fetch(&path)?, "rows"),
+        budgets: list(fetch("/v1/budgets")?, "budgets"),
         at: Instant::now(),
     })
 }
 
-fn screen(before: Option<&Seen>, now: &Seen) -> String {
+fn screen(before: Option<&Sample>, now: &Sample) -> String {
     let cluster = &now.status["cluster"];
-    let mut text = format!("cluster {}  leader {}\n\n", word(&cluster["id"]), word(&cluster["leader"]));
-    text += &table(&cluster["nodes"], NODES);
+    let mut text =
+        format!("cluster {}  leader {}\n\n", format_value(&cluster["id"]), format_value(&cluster["leader"]));
+    text += &table(&cluster["nodes"], NODE_COLUMNS);
     let wallet = &cluster["wallet"];
     let _to_a_string_always_succeeds = writeln!(
         text,
         "\nnode {}: requests running {}, waiting for leases {}, leases {}\n",
-        word(&cluster["node"]),
-        word(&now.status["running_requests"]),
-        word(&wallet["waiting"]),
-        word(&wallet["leases"])
+        format_value(&cluster["node"]),
+        format_value(&now.status["running_requests"]),
+        format_value(&wallet["waiting"]),
+        format_value(&wallet["leases"])
     );
     text += &consumers(before, now);
     text += "\n";
@@ -101,26 +102,29 @@ fn screen(before: Option<&Seen>, now: &Seen) -> String {
     text
 }
 
-fn consumers(before: Option<&Seen>, now: &Seen) -> String {
-    let earlier: BTreeMap<String, (u64, u64)> =
-        before.iter().flat_map(|seen| &seen.rows).map(|row| (word(&row["consumer"]), spent(row))).collect();
-    let passed_ms = before.map_or(0, |seen| now.at.duration_since(seen.at).as_millis());
-    let rate = |now: u64, then: u64| rate(now.saturating_sub(then), passed_ms);
+fn consumers(before: Option<&Sample>, now: &Sample) -> String {
+    let earlier: BTreeMap<String, (u64, u64)> = before
+        .iter()
+        .flat_map(|sample| &sample.rows)
+        .map(|row| (format_value(&row["consumer"]), spent(row)))
+        .collect();
+    let elapsed_ms = before.map_or(0, |sample| now.at.duration_since(sample.at).as_millis());
+    let rate = |now: u64, then: u64| rate(now.saturating_sub(then), elapsed_ms);
     let mut lines: Vec<(Reverse<u64>, Reverse<u64>, Value)> = now.rows.iter().map(|row| {
-        let name = word(&row["consumer"]);
+        let name = format_value(&row["consumer"]);
         let (requests, tokens) = spent(row);
         // A consumer that is missing from the previous sample starts from zero.
         let (requests_then, tokens_then) = earlier.get(&name).copied().unwrap_or_default();
-        let faster = tokens.saturating_sub(tokens_then);
+        let new_tokens = tokens.saturating_sub(tokens_then);
         let line = json!({
             "consumer": name, "requests_s": rate(requests, requests_then), "tokens_s": rate(tokens, tokens_then),
             "requests": requests, "tokens": tokens, "usd": usd(row),
         });
-        (Reverse(faster), Reverse(tokens), line)
+        (Reverse(new_tokens), Reverse(tokens), line)
     }).collect();
-    lines.sort_by_key(|(faster, tokens, _)| (*faster, *tokens));
+    lines.sort_by_key(|(new_tokens, tokens, _)| (*new_tokens, *tokens));
     let all = lines.len();
-    let shown: Vec<Value> = lines.into_iter().take(MOST_LINES).map(|(_, _, line)| line).collect();
+    let shown: Vec<Value> = lines.into_iter().take(MAX_LINES).map(|(_, _, line)| line).collect();
     let columns = [
         ("CONSUMER, TODAY", "consumer"),
         ("REQUESTS/S", "requests_s"),
@@ -129,7 +133,7 @@ fn consumers(before: Option<&Seen>, now: &Seen) -> String {
         ("TOKENS", "tokens"),
         ("USD", "usd"),
     ];
-    table(&Value::from(shown), &columns) + &more(all)
+    table(&Value::from(shown), &columns) + &overflow_line(all)
 }
 
 /// Formats the buckets, lowest remaining share first.
@@ -142,18 +146,18 @@ fn budgets(budgets: &[Value]) -> String {
             let limit = budget["limit"].as_u64().unwrap_or(0).max(1);
             let left = number("left").saturating_add(number("leased")).min(limit);
             let thousandths = u64::try_from(u128::from(left) * 1_000 / u128::from(limit)).unwrap_or(0);
-            let cells = usize::try_from(thousandths).unwrap_or(0) * BAR / 1_000;
+            let cells = usize::try_from(thousandths).unwrap_or(0) * BAR_WIDTH / 1_000;
             let line = json!({
                 "budget": budget["name"], "key": bucket["key"], "unit": budget["unit"], "limit": limit,
                 "leased": bucket["leased"], "left": bucket["left"],
-                "bar": format!("{:<width$} {}%", "#".repeat(cells), thousandths / 10, width = BAR),
+                "bar": format!("{:<width$} {}%", "#".repeat(cells), thousandths / 10, width = BAR_WIDTH),
             });
             lines.push((thousandths, line));
         }
     }
     lines.sort_by_key(|(left, _)| *left);
     let all = lines.len();
-    let shown: Vec<Value> = lines.into_iter().take(MOST_LINES).map(|(_, line)| line).collect();
+    let shown: Vec<Value> = lines.into_iter().take(MAX_LINES).map(|(_, line)| line).collect();
     let columns = [
         ("BUDGET", "budget"),
         ("KEY", "key"),
@@ -163,11 +167,11 @@ fn budgets(budgets: &[Value]) -> String {
         ("FREE", "left"),
         ("NOT SPENT", "bar"),
     ];
-    table(&Value::from(shown), &columns) + &more(all)
+    table(&Value::from(shown), &columns) + &overflow_line(all)
 }
 
-fn more(all: usize) -> String {
-    if all > MOST_LINES { format!("… and {} more\n", all - MOST_LINES) } else { String::new() }
+fn overflow_line(all: usize) -> String {
+    if all > MAX_LINES { format!("… and {} more\n", all - MAX_LINES) } else { String::new() }
 }
 
 /// Requests and tokens of a row.
@@ -176,11 +180,11 @@ fn spent(row: &Value) -> (u64, u64) {
 }
 
 /// Formats a rate per second, with one decimal place.
-fn rate(count: u64, passed_ms: u128) -> String {
-    if passed_ms == 0 {
+fn rate(count: u64, elapsed_ms: u128) -> String {
+    if elapsed_ms == 0 {
         return "-".to_owned();
     }
-    let tenths = u128::from(count) * 10_000 / passed_ms;
+    let tenths = u128::from(count) * 10_000 / elapsed_ms;
     format!("{}.{}", tenths / 10, tenths % 10)
 }
 
@@ -188,9 +192,9 @@ fn rate(count: u64, passed_ms: u128) -> String {
 mod tests {
     use super::*;
 
-    fn seen(at: Instant, rows: &[(&str, u64, u64)], budgets: &Value) -> Seen {
+    fn seen(at: Instant, rows: &[(&str, u64, u64)], budgets: &Value) -> Sample {
         let row = |(consumer, requests, total): &(&str, u64, u64)| json!({"consumer": consumer, "requests": requests, "usage": {"total": total}, "cost_usd": "0.10"});
-        Seen {
+        Sample {
             at,
             status: json!({"cluster": {"id": "c", "leader": 2, "node": 1, "nodes": [], "wallet": {}}, "running_requests": 3}),
             rows: rows.iter().map(row).collect(),

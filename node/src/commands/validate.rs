@@ -25,23 +25,23 @@ pub(crate) fn run(settings: &Validate) -> ExitCode {
         }
     }
     let count = resources.len();
-    let (_snapshot, found) = tollgate_crds::compile(&config::with_lacking(resources));
+    let (_snapshot, found) = tollgate_crds::compile(&config::add_defaults(resources));
     problems.extend(found);
     for problem in &problems {
         println!("{problem}");
     }
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Rejected).count();
-    let remarks = match problems.len() - errors {
+    let warnings = match problems.len() - errors {
         0 => String::new(),
         some => format!(", {some} warnings about ignored settings"),
     };
     if count == 0 && problems.is_empty() {
-        let named: Vec<String> = settings.files.iter().map(|path| path.display().to_string()).collect();
-        fail(&format!("no resources found in {}", named.join(", ")))
+        let paths: Vec<String> = settings.files.iter().map(|path| path.display().to_string()).collect();
+        fail(&format!("no resources found in {}", paths.join(", ")))
     } else if errors == 0 {
-        println!("{count} resources, no problems{remarks}");
+        println!("{count} resources, no problems{warnings}");
         ExitCode::SUCCESS
     } else {
-        fail(&format!("{count} resources, {errors} problems{remarks}"))
+        fail(&format!("{count} resources, {errors} problems{warnings}"))
     }
 }

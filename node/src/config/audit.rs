@@ -3,44 +3,47 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use tollgate_cluster::state::history::Audited;
+use tollgate_cluster::state::history::AuditEntry;
 use tollgate_cluster::wallet::clock;
-use tollgate_crds::Written;
+use tollgate_crds::ResourceSource;
 
-use super::entry::{Holdings, name_of};
+use super::entry::{ResourceMap, name_of};
 use super::plan::Change;
 
 /// Max entries for one write. Further changes are only counted, so that one large import cannot fill the log.
-const MOST_AT_ONCE: usize = 1_000;
+const MAX_ENTRIES_PER_WRITE: usize = 1_000;
 /// Kinds that are not audited, because controllers change them constantly.
-const NOT_BY_PEOPLE: [&str; 3] = ["EndpointSlice", "Endpoints", "Pod"];
+const UNAUDITED_KINDS: [&str; 3] = ["EndpointSlice", "Endpoints", "Pod"];
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Returns one entry for each resource whose content changed.
-pub(super) fn of(holdings: &Holdings, changes: &[Change], by: &str) -> Vec<Audited> {
+pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> Vec<AuditEntry> {
     let at = clock::stamp();
     let entry = |action: &str, resource, detail| {
-        Audited { at, by: by.to_owned(), action: action.to_owned(), resource, detail }.shortened()
+        AuditEntry { at, by: by.to_owned(), action: action.to_owned(), resource, detail }.truncated()
     };
     let mut changes: Vec<&Change> =
-        changes.iter().filter(|change| !NOT_BY_PEOPLE.contains(&&*change.key.kind)).collect();
+        changes.iter().filter(|change| !UNAUDITED_KINDS.contains(&&*change.key.kind)).collect();
     changes.sort_by_key(|change| change.key.kind != "Budget"); // Budgets first, so that they are listed.
     let mut changes = changes.into_iter();
     let described = changes.by_ref().filter_map(|change| {
-        let before = holdings.get(&change.key).map(|held| &held.entry.written);
+        let before = resources.get(&change.key).map(|stored| &stored.entry.written);
         let (action, detail) = difference(before, change.entry.as_ref().map(|entry| &entry.written))?;
         Some(entry(action, name_of(&change.key), detail))
     });
-    let mut all: Vec<Audited> = described.take(MOST_AT_ONCE).collect();
+    let mut all: Vec<AuditEntry> = described.take(MAX_ENTRIES_PER_WRITE).collect();
     if changes.len() > 0 {
         all.push(entry("changed", format!("up to {} more resources", changes.len()), String::new()));
     }
     all
 }
 
-fn difference(before: Option<&Written>, after: Option<&Written>) -> Option<(&'static str, String)> {
+fn difference(
+    before: Option<&ResourceSource>,
+    after: Option<&ResourceSource>,
+) -> Option<(&'static str, String)> {
     let Some(after) = after else { return Some(("deleted", String::new())) };
-    let is_only_moved = |before: &Written| {
+    let is_only_moved = |before: &ResourceSource| {
         let mut moved = before.clone();
         moved.line = after.line;
         moved == *after
@@ -51,10 +54,10 @@ fn difference(before: Option<&Written>, after: Option<&Written>) -> Option<(&'st
     let mut fields = Vec::new();
     compare(
         "",
-        (&before.map_or(Value::Null, |before| content(before.shown())), &content(after.shown())),
+        (&before.map_or(Value::Null, |before| content(before.redacted())), &content(after.redacted())),
         &mut fields,
     );
-    let loaded = |written: &Written| written.load().0.map(|loaded| content(loaded.json));
+    let loaded = |written: &ResourceSource| written.load().0.map(|loaded| content(loaded.json));
     match before {
         None => Some(("created", fields.join("; "))),
         Some(_) if !fields.is_empty() => Some(("changed", fields.join("; "))),
@@ -79,12 +82,12 @@ fn compare(path: &str, (old, new): (&Value, &Value), fields: &mut Vec<String>) {
         return;
     }
     let names: BTreeSet<&String> =
-        [old, new].into_iter().filter_map(Value::as_object).flat_map(|one| one.keys()).collect();
+        [old, new].into_iter().filter_map(Value::as_object).flat_map(|object| object.keys()).collect();
     for name in names {
         compare(format!("{path}.{name}").trim_start_matches('.'), (&old[name], &new[name]), fields);
     }
-    for at in 0..[old, new].into_iter().filter_map(Value::as_array).map(Vec::len).max().unwrap_or(0) {
-        compare(&format!("{path}[{at}]"), (&old[at], &new[at]), fields);
+    for index in 0..[old, new].into_iter().filter_map(Value::as_array).map(Vec::len).max().unwrap_or(0) {
+        compare(&format!("{path}[{index}]"), (&old[index], &new[index]), fields);
     }
     // The audit log is unencrypted and outlives the resource, so it must not contain key hashes or header values.
     let is_hidden = matches!(path.rsplit('.').next(), Some("hash" | "inline"))
@@ -116,7 +119,8 @@ mod tests {
             (secret, Some("a secret or the value of a variable")),
             (comment, None),
         ] {
-            let [before, after] = ["1", "2"].map(|value| Written::plain("f", &text.replace('X', value)));
+            let [before, after] =
+                ["1", "2"].map(|value| ResourceSource::plain("f", &text.replace('X', value)));
             assert_eq!(difference(Some(&before), Some(&after)).map(|(_, detail)| detail).as_deref(), want);
             assert!(!difference(None, Some(&after)).unwrap().1.contains("sk-"));
         }

@@ -6,90 +6,93 @@ use std::time::{Duration, Instant};
 use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
-use tollgate_crds::KeptBudget;
+use tollgate_crds::CompiledBudget;
 use tollgate_ratelimit::ledger::outcome::Outcome;
 use tollgate_ratelimit::ledger::regions::RegionCommand;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Command, Ledger};
 
-use super::{Active, Config};
+use super::{ActiveConfig, Config};
 use crate::member::Member;
 
 /// Number of calendar window boundaries to precompute: over a year of daily windows.
-const BOUNDARIES: usize = 400;
+const CALENDAR_BOUNDARIES: usize = 400;
 /// Interval between checks for a new configuration revision.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Budgets are reconciled this often even without a change, because the precomputed boundaries run out.
-const EVEN_IF_QUIET: Duration = Duration::from_mins(1);
+const RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 /// Timeout for one call to the cluster.
-const TRY: Duration = Duration::from_secs(5);
+const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Max commands in one Raft log entry.
-const MOST_COMMANDS: usize = 1_000;
+const MAX_COMMANDS: usize = 1_000;
 
 /// Returns the commands that make the ledger's budgets match `wanted`.
-pub(crate) fn commands(wanted: &[KeptBudget], ledger: &Ledger, now: Timestamp) -> Vec<Command> {
+pub(crate) fn commands(wanted: &[CompiledBudget], ledger: &Ledger, now: Timestamp) -> Vec<Command> {
     let now = now.max(ledger.now());
     // Skip budgets with an unknown time zone: `compile` has already reported them.
-    let wanted = wanted.iter().filter_map(|kept| kept.definition(now, BOUNDARIES).ok());
-    ledger.towards(wanted.collect(), now)
+    let wanted = wanted.iter().filter_map(|compiled| compiled.definition(now, CALENDAR_BOUNDARIES).ok());
+    ledger.reconcile(wanted.collect(), now)
 }
 
 /// Returns the commands that update regional reserves. They must be applied after the commands for their budgets.
-fn reserves(wanted: &[KeptBudget], ledger: &Ledger) -> impl Iterator<Item = Command> {
-    let differs = |kept: &&KeptBudget| match ledger.budget(&kept.budget.name) {
-        Some((id, known)) if let Some(reserved) = ledger.reserved(id) => {
-            known.is_away() || *reserved != kept.reserved
+fn reserve_commands(wanted: &[CompiledBudget], ledger: &Ledger) -> impl Iterator<Item = Command> {
+    let differs = |compiled: &&CompiledBudget| match ledger.budget(&compiled.budget.name) {
+        Some((id, current)) if let Some(reserved) = ledger.reserved(id) => {
+            current.is_retired() || *reserved != compiled.reserved
         }
-        Some(_) | None => !kept.reserved.is_empty(),
+        Some(_) | None => !compiled.reserved.is_empty(),
     };
-    let command = |kept: &KeptBudget| {
-        RegionCommand::Reserve { name: kept.budget.name.clone(), reserved: kept.reserved.clone() }.into()
+    let command = |compiled: &CompiledBudget| {
+        RegionCommand::Reserve { name: compiled.budget.name.clone(), reserved: compiled.reserved.clone() }
+            .into()
     };
     wanted.iter().filter(differs).map(command)
 }
 
 /// Updates the ledger's budgets after each configuration change, while this node is the leader.
-pub(crate) async fn keep(config: Config, member: Arc<Member>) {
+pub(crate) async fn reconcile(config: Config, member: Arc<Member>) {
     let mut last: Option<(u64, Instant)> = None;
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let active = config.latest();
-        if active.revision == 0 || !member.node.leads() {
+        if active.revision == 0 || !member.node.is_leader() {
             last = None; // Another leader may change the budgets meanwhile.
             continue;
         }
-        let is_known =
-            last.is_some_and(|(revision, at)| revision == active.revision && at.elapsed() < EVEN_IF_QUIET);
-        if is_known {
+        let is_up_to_date =
+            last.is_some_and(|(revision, at)| revision == active.revision && at.elapsed() < RESYNC_INTERVAL);
+        if is_up_to_date {
             continue;
         }
-        let told = tell(&active, &member).await;
-        last = told.then(|| (active.revision, Instant::now()));
+        let updated = update_ledger(&active, &member).await;
+        last = updated.then(|| (active.revision, Instant::now()));
     }
 }
 
-async fn tell(active: &Active, member: &Member) -> bool {
+async fn update_ledger(active: &ActiveConfig, member: &Member) -> bool {
     // A new leader may not have applied all entries of the previous leader yet.
-    if let Err(error) = member.node.forward().catch_up(TRY).await {
+    if let Err(error) = member.node.forward().catch_up(RPC_TIMEOUT).await {
         tracing::info!("cannot catch up with the cluster, will retry the budget update: {error}");
         return false;
     }
     // The configuration must be as recent as the ledger. Otherwise newer budgets would be deleted.
-    let Active { snapshot, standing, .. } = active;
-    let due = member.node.replica().look(|state| {
-        let is_newest = state.resources().revision() == standing.revision && standing.unread.is_empty();
+    let ActiveConfig { snapshot, view, .. } = active;
+    let pending = member.node.replica().with_state(|state| {
+        let is_newest = state.resources().revision() == view.revision && view.unreadable.is_empty();
         let wanted = snapshot.quota.budgets.all();
         is_newest.then(|| {
-            let mut due = commands(wanted, state.quota(), clock::stamp());
-            due.extend(reserves(wanted, state.quota()).filter(|_| state.knows_regions()));
-            due
+            let mut pending = commands(wanted, state.quota(), clock::stamp());
+            pending.extend(reserve_commands(wanted, state.quota()).filter(|_| state.supports_regions()));
+            pending
         })
     });
-    let Some(due) = due else { return false };
-    for some in due.chunks(MOST_COMMANDS) {
-        let proposal = Proposal::Quota { at: clock::stamp(), commands: some.to_vec() };
-        match member.node.forward().write(proposal, TRY).await {
-            Ok(Written { applied: Applied::Quota(outcomes), .. }) => some.iter().zip(&outcomes).for_each(log),
+    let Some(pending) = pending else { return false };
+    for chunk in pending.chunks(MAX_COMMANDS) {
+        let proposal = Proposal::Quota { at: clock::stamp(), commands: chunk.to_vec() };
+        match member.node.forward().write(proposal, RPC_TIMEOUT).await {
+            Ok(Written { applied: Applied::Quota(outcomes), .. }) => {
+                chunk.iter().zip(&outcomes).for_each(log_outcome)
+            }
             Ok(written) => {
                 tracing::error!("the cluster rejected the budget update: {:?}", written.applied);
                 return false;
@@ -103,7 +106,7 @@ async fn tell(active: &Active, member: &Member) -> bool {
     true
 }
 
-fn log((command, outcome): (&Command, &Outcome)) {
+fn log_outcome((command, outcome): (&Command, &Outcome)) {
     let name = match command {
         Command::SetBudget(budget) => &budget.name,
         Command::DeleteBudget { name } | Command::ExtendCalendar { name, .. } => name,
@@ -116,7 +119,9 @@ fn log((command, outcome): (&Command, &Outcome)) {
         | Command::Tick => return,
     };
     match outcome {
-        Outcome::Rejected(why) => tracing::error!(budget = name, "the ledger rejected the budget: {why:?}"),
+        Outcome::Rejected(reason) => {
+            tracing::error!(budget = name, "the ledger rejected the budget: {reason:?}")
+        }
         Outcome::Done | Outcome::BudgetSet { .. } | Outcome::SessionOpened { .. } | Outcome::Answers(_) => {
             tracing::info!(budget = name, "budget updated in the ledger");
         }
@@ -136,7 +141,7 @@ mod tests {
         )
     }
 
-    fn kept(text: &str) -> Vec<KeptBudget> {
+    fn kept(text: &str) -> Vec<CompiledBudget> {
         let (loaded, problems) = tollgate_crds::parse("test", text, &|_| None);
         assert!(problems.is_empty(), "{problems:?}");
         let loaded: Vec<_> = loaded.into_iter().map(Arc::new).collect();
@@ -170,7 +175,7 @@ mod tests {
         assert!(matches!(&told[..], [Command::SetBudget(budget)] if budget.limit == 2_000), "{told:?}");
 
         let told = commands(&[], &ledger, NOW);
-        assert!(matches!(&told[..], [Command::SetBudget(budget)] if budget.is_away()), "{told:?}");
+        assert!(matches!(&told[..], [Command::SetBudget(budget)] if budget.is_retired()), "{told:?}");
         apply(&mut ledger, &told);
         let told = commands(&[], &ledger, NOW);
         assert!(matches!(&told[..], [Command::DeleteBudget { .. }]), "{told:?}");

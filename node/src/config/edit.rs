@@ -6,42 +6,42 @@ use std::sync::Arc;
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
 use tollgate_crds::{Loaded, Problem, Severity};
 
-use super::entry::{Entry, Held, Holdings, MOST_ENTRY_BYTES, Source, key_of, name_of};
-use super::implied::{copies, idle, is_copy};
-use super::plan::{Change, expected, taken};
-use super::revision::{Known, rejected, revise};
+use super::defaults::{is_provider_copy, outdated_copies, unused_copies};
+use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of};
+use super::plan::{Change, name_conflict, precondition};
+use super::revision::{CompileContext, rejected, revise};
 
 /// The resources of an apply request.
-pub(crate) struct Asked {
+pub(crate) struct ApplyRequest {
     pub(crate) loaded: Vec<Loaded>,
     /// Problems found while parsing the request.
     pub(crate) problems: Vec<Problem>,
     /// Time of the request, in Unix seconds.
     pub(crate) at_s: u64,
-    pub(crate) reach: Reach,
+    pub(crate) scope: EditScope,
 }
 
 /// Which existing resources a request may modify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum EditScope {
     /// Only resources created through the admin API.
-    Own,
+    ApiOnly,
     /// Also resources that came from files (`--take-over`), for when no node has those files any more.
-    Files,
+    ApiAndFiles,
 }
 
-impl Reach {
-    fn covers(self, held: &Held) -> bool {
-        match held.entry.source {
+impl EditScope {
+    fn covers(self, stored: &StoredResource) -> bool {
+        match stored.entry.source {
             Source::Api => true,
-            Source::Files => self == Self::Files,
+            Source::Files => self == Self::ApiAndFiles,
             Source::Kubernetes(_) | Source::Environment => false,
         }
     }
 
     /// Returns the hint to append to the error for a resource that is out of scope.
-    fn hint(held: &Held) -> &'static str {
-        if held.entry.source == Source::Files {
+    fn hint(stored: &StoredResource) -> &'static str {
+        if stored.entry.source == Source::Files {
             "; if no node has the file any more, use --take-over"
         } else {
             ""
@@ -54,14 +54,14 @@ impl Reach {
 pub(crate) struct Edits {
     pub(crate) changes: Vec<Change>,
     /// The action for each resource, keyed by its name as in `Problem::resource`.
-    pub(crate) done: BTreeMap<String, Done>,
+    pub(crate) actions: BTreeMap<String, EditAction>,
     /// Fields that are recognized but have no effect.
     pub(crate) warnings: Vec<Problem>,
 }
 
 /// The effect of a request on one resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Done {
+pub(crate) enum EditAction {
     Created,
     Changed,
     Unchanged,
@@ -69,84 +69,100 @@ pub(crate) enum Done {
 }
 
 /// Computes the changes that create or update the requested resources. Fails if any resource is rejected.
-pub(crate) fn apply(holdings: &Holdings, asked: Asked, known: Known<'_>) -> Result<Edits, Vec<Problem>> {
-    let Asked { loaded, mut problems, at_s, reach } = asked;
+pub(crate) fn apply(
+    resources: &ResourceMap,
+    request: ApplyRequest,
+    context: CompileContext<'_>,
+) -> Result<Edits, Vec<Problem>> {
+    let ApplyRequest { loaded, mut problems, at_s, scope } = request;
     let mut edits = Edits::default();
-    let mut after = holdings.clone();
-    for one in &loaded {
-        let (key, name) = (key_of(one), name_of(&key_of(one)));
-        let held = holdings.get(&key);
+    let mut after = resources.clone();
+    for item in &loaded {
+        let (key, name) = (key_of(item), name_of(&key_of(item)));
+        let stored = resources.get(&key);
         let entry =
-            Entry { source: Source::Api, written_at_s: at_s, written: one.written().clone(), good: None };
-        let free = match edits.done.entry(name) {
-            btree_map::Entry::Vacant(free) => free,
+            Entry { source: Source::Api, written_at_s: at_s, written: item.source().clone(), good: None };
+        let slot = match edits.actions.entry(name) {
+            btree_map::Entry::Vacant(slot) => slot,
             btree_map::Entry::Occupied(_) => {
-                problems.push(one.problem("metadata.name", one.name.to_string(), "each resource only once"));
+                problems.push(item.problem(
+                    "metadata.name",
+                    item.name.to_string(),
+                    "each resource only once",
+                ));
                 continue;
             }
         };
-        if let Some(other) = held.filter(|held| !reach.covers(held) && !is_copy(held)) {
-            let problem = taken(one, other);
-            problems.push(Problem { expected: problem.expected.clone() + Reach::hint(other), ..problem });
-        } else if entry.encode().len() > MOST_ENTRY_BYTES {
-            problems.push(one.problem("", "", format!("at most {MOST_ENTRY_BYTES} bytes")));
-        } else if held
-            .is_some_and(|held| held.entry.written == entry.written && held.entry.source == entry.source)
-        {
-            free.insert(Done::Unchanged);
+        if let Some(other) = stored.filter(|stored| !scope.covers(stored) && !is_provider_copy(stored)) {
+            let problem = name_conflict(item, other);
+            problems.push(Problem { expected: problem.expected.clone() + EditScope::hint(other), ..problem });
+        } else if entry.encode().len() > MAX_ENTRY_BYTES {
+            problems.push(item.problem("", "", format!("at most {MAX_ENTRY_BYTES} bytes")));
+        } else if stored.is_some_and(|stored| {
+            stored.entry.written == entry.written && stored.entry.source == entry.source
+        }) {
+            slot.insert(EditAction::Unchanged);
         } else {
-            free.insert(if held.is_some() { Done::Changed } else { Done::Created });
-            let expects = expected(held);
-            after.insert(key.clone(), Arc::new(Held::read(0, entry.clone())));
+            slot.insert(if stored.is_some() { EditAction::Changed } else { EditAction::Created });
+            let expects = precondition(stored);
+            after.insert(key.clone(), Arc::new(StoredResource::parse(0, entry.clone())));
             edits.changes.push(Change { key, expects, entry: Some(entry) });
         }
     }
-    edits.follow_providers(holdings, &mut after, (known.offered, at_s));
+    edits.sync_provider_copies(resources, &mut after, (context.defaults, at_s));
     // The requested resources must be valid, and must not make other resources invalid.
-    let names: BTreeSet<&String> = edits.done.keys().collect();
-    let before = revise(holdings, known).problems;
-    let found = revise(&after, known).problems.into_iter();
-    problems.extend(found.filter(|one| names.contains(&one.resource) || !before.contains(one)));
+    let names: BTreeSet<&String> = edits.actions.keys().collect();
+    let before = revise(resources, context).problems;
+    let found = revise(&after, context).problems.into_iter();
+    problems.extend(found.filter(|item| names.contains(&item.resource) || !before.contains(item)));
     if rejected(&problems).is_empty() {
         edits.warnings = problems;
         Ok(edits)
     } else {
         problems.retain(|problem| problem.severity == Severity::Rejected);
-        Err(once_each(problems))
+        Err(deduplicate(problems))
     }
 }
 
 impl Edits {
     /// Adds copies of the environment's providers that routes now reference, and deletes unreferenced copies.
-    fn follow_providers(
+    fn sync_provider_copies(
         &mut self,
-        holdings: &Holdings,
-        after: &mut Holdings,
-        (offered, at_s): (&Holdings, u64),
+        resources: &ResourceMap,
+        after: &mut ResourceMap,
+        (defaults, at_s): (&ResourceMap, u64),
     ) {
-        for (key, held) in copies(after, offered) {
-            let there = holdings.get(&key);
-            if there.is_some_and(|there| there.entry.source != Source::Api) {
+        for (key, stored) in outdated_copies(after, defaults) {
+            let existing = resources.get(&key);
+            if existing.is_some_and(|existing| existing.entry.source != Source::Api) {
                 continue; // The node that reads the files maintains this copy.
             }
-            let entry = Entry { source: Source::Api, written_at_s: at_s, ..held.entry.clone() };
-            self.done.insert(name_of(&key), if there.is_some() { Done::Changed } else { Done::Created });
-            after.insert(key.clone(), Arc::new(Held::read(0, entry.clone())));
-            self.changes.push(Change { key, expects: expected(there), entry: Some(entry) });
+            let entry = Entry { source: Source::Api, written_at_s: at_s, ..stored.entry.clone() };
+            self.actions.insert(
+                name_of(&key),
+                if existing.is_some() { EditAction::Changed } else { EditAction::Created },
+            );
+            after.insert(key.clone(), Arc::new(StoredResource::parse(0, entry.clone())));
+            self.changes.push(Change { key, expects: precondition(existing), entry: Some(entry) });
         }
-        for key in idle(after) {
-            let Some(there) = holdings.get(&key).filter(|held| held.entry.source == Source::Api) else {
+        for key in unused_copies(after) {
+            let Some(existing) = resources.get(&key).filter(|stored| stored.entry.source == Source::Api)
+            else {
                 continue;
             };
-            self.done.insert(name_of(&key), Done::Deleted);
+            self.actions.insert(name_of(&key), EditAction::Deleted);
             after.remove(&key);
-            self.changes.push(Change { key, expects: expected(Some(there)), entry: None });
+            self.changes.push(Change { key, expects: precondition(Some(existing)), entry: None });
         }
     }
 }
 
 /// Computes the changes that delete `keys`. Resources that still reference them report a problem afterwards.
-pub(crate) fn delete(holdings: &Holdings, keys: &[ResourceKey], reach: Reach) -> Result<Edits, Vec<Problem>> {
+pub(crate) fn delete(
+    resources: &ResourceMap,
+    keys: &[ResourceKey],
+    scope: EditScope,
+) -> Result<Edits, Vec<Problem>> {
     let (mut edits, mut problems) = (Edits::default(), Vec::new());
     for key in keys {
         let problem = |expected: String| Problem {
@@ -155,18 +171,18 @@ pub(crate) fn delete(holdings: &Holdings, keys: &[ResourceKey], reach: Reach) ->
             value: String::new(),
             expected,
             severity: Severity::Rejected,
-            at: None,
+            location: None,
         };
-        match holdings.get(key) {
+        match resources.get(key) {
             None => problems.push(problem("a resource that exists".to_owned())),
-            Some(held) if !reach.covers(held) => {
-                let Entry { source, written, .. } = &held.entry;
-                let what = "a resource created through the admin API: delete this one at its source";
-                let place = format!("{source} ({}:{})", written.file, written.line);
-                problems.push(problem(format!("{what}, {place}{}", Reach::hint(held))));
+            Some(stored) if !scope.covers(stored) => {
+                let Entry { source, written, .. } = &stored.entry;
+                let message = "a resource created through the admin API: delete this one at its source";
+                let location = format!("{source} ({}:{})", written.file, written.line);
+                problems.push(problem(format!("{message}, {location}{}", EditScope::hint(stored))));
             }
-            Some(held) if edits.done.insert(name_of(key), Done::Deleted).is_none() => {
-                let expects = Expected::Revision(held.revision);
+            Some(stored) if edits.actions.insert(name_of(key), EditAction::Deleted).is_none() => {
+                let expects = Expected::Revision(stored.revision);
                 edits.changes.push(Change { key: key.clone(), expects, entry: None });
             }
             Some(_named_twice) => {}
@@ -175,24 +191,24 @@ pub(crate) fn delete(holdings: &Holdings, keys: &[ResourceKey], reach: Reach) ->
     if !problems.is_empty() {
         return Err(problems);
     }
-    let mut after = holdings.clone();
+    let mut after = resources.clone();
     after.retain(|key, _| !keys.contains(key));
-    edits.follow_providers(holdings, &mut after, (&Holdings::new(), 0));
+    edits.sync_provider_copies(resources, &mut after, (&ResourceMap::new(), 0));
     Ok(edits)
 }
 
-fn once_each(problems: Vec<Problem>) -> Vec<Problem> {
-    let mut told: Vec<Problem> = Vec::new();
+fn deduplicate(problems: Vec<Problem>) -> Vec<Problem> {
+    let mut unique: Vec<Problem> = Vec::new();
     for problem in problems {
-        if !told.contains(&problem) {
-            told.push(problem);
+        if !unique.contains(&problem) {
+            unique.push(problem);
         }
     }
-    told
+    unique
 }
 
-impl Done {
-    pub(crate) fn word(self) -> &'static str {
+impl EditAction {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Created => "created",
             Self::Changed => "changed",
@@ -206,13 +222,13 @@ impl Done {
 mod tests {
     use super::*;
 
-    fn apply(holdings: &Holdings, asked: Asked) -> Result<Edits, Vec<Problem>> {
-        super::apply(holdings, asked, Known::NOTHING)
+    fn apply(holdings: &ResourceMap, asked: ApplyRequest) -> Result<Edits, Vec<Problem>> {
+        super::apply(holdings, asked, CompileContext::EMPTY)
     }
 
-    fn asked(text: &str) -> Asked {
+    fn asked(text: &str) -> ApplyRequest {
         let (loaded, problems) = tollgate_crds::parse_as_is("api", text);
-        Asked { loaded, problems, at_s: 1, reach: Reach::Own }
+        ApplyRequest { loaded, problems, at_s: 1, scope: EditScope::ApiOnly }
     }
 
     fn secret(name: &str, key: &str) -> String {
@@ -231,10 +247,10 @@ mod tests {
         )
     }
 
-    fn put(holdings: &mut Holdings, edits: Edits) {
+    fn put(holdings: &mut ResourceMap, edits: Edits) {
         for Change { key, entry, .. } in edits.changes {
             match entry {
-                Some(entry) => _ = holdings.insert(key, Arc::new(Held::read(5, entry))),
+                Some(entry) => _ = holdings.insert(key, Arc::new(StoredResource::parse(5, entry))),
                 None => _ = holdings.remove(&key),
             }
         }
@@ -242,7 +258,7 @@ mod tests {
 
     #[test]
     fn all_is_taken_or_nothing_is() {
-        let mut holdings = Holdings::new();
+        let mut holdings = ResourceMap::new();
         let good = apply(&holdings, asked(&(secret("k", "sk-1") + &policy("k")))).unwrap();
         assert_eq!(good.changes.len(), 3);
         assert!(good.changes.iter().all(|change| change.expects == Expected::Absent));
@@ -250,8 +266,8 @@ mod tests {
         let from_files = secret("f", "sk-2");
         let loaded = tollgate_crds::parse_as_is("a.yaml", &from_files).0.remove(0);
         let entry =
-            Entry { source: Source::Files, written_at_s: 0, written: loaded.written().clone(), good: None };
-        holdings.insert(key_of(&loaded), Arc::new(Held::read(6, entry)));
+            Entry { source: Source::Files, written_at_s: 0, written: loaded.source().clone(), good: None };
+        holdings.insert(key_of(&loaded), Arc::new(StoredResource::parse(6, entry)));
 
         #[rustfmt::skip]
         let rows = [
@@ -268,8 +284,11 @@ mod tests {
         }
 
         let again = apply(&holdings, asked(&(secret("k", "sk-1") + &secret("n", "x")))).unwrap();
-        let done: Vec<_> = again.done.iter().map(|(name, done)| (name.as_str(), *done)).collect();
-        assert_eq!(done, [("Secret default/k", Done::Unchanged), ("Secret default/n", Done::Created)]);
+        let done: Vec<_> = again.actions.iter().map(|(name, done)| (name.as_str(), *done)).collect();
+        assert_eq!(
+            done,
+            [("Secret default/k", EditAction::Unchanged), ("Secret default/n", EditAction::Created)]
+        );
         assert_eq!(again.changes.len(), 1);
         let changed = apply(&holdings, asked(&secret("k", "sk-3"))).unwrap();
         assert_eq!(changed.changes[0].expects, Expected::Revision(5));
@@ -277,25 +296,25 @@ mod tests {
 
     #[test]
     fn only_what_is_ours_is_taken_away() {
-        let mut holdings = Holdings::new();
-        put(&mut holdings, apply(&Holdings::new(), asked(&secret("k", "sk-1"))).unwrap());
+        let mut holdings = ResourceMap::new();
+        put(&mut holdings, apply(&ResourceMap::new(), asked(&secret("k", "sk-1"))).unwrap());
         let key = holdings.keys().next().unwrap().clone();
         let absent = ResourceKey { name: "absent".to_owned(), ..key.clone() };
-        let deleted = delete(&holdings, &[key.clone(), key.clone()], Reach::Own).unwrap();
-        assert_eq!((deleted.changes.len(), deleted.done["Secret default/k"]), (1, Done::Deleted));
-        let problems = delete(&holdings, &[key.clone(), absent], Reach::Own).unwrap_err();
+        let deleted = delete(&holdings, &[key.clone(), key.clone()], EditScope::ApiOnly).unwrap();
+        assert_eq!((deleted.changes.len(), deleted.actions["Secret default/k"]), (1, EditAction::Deleted));
+        let problems = delete(&holdings, &[key.clone(), absent], EditScope::ApiOnly).unwrap_err();
         assert_eq!(problems[0].to_string(), "Secret default/absent: expected a resource that exists");
 
         let entry = Entry { source: Source::Files, ..holdings[&key].entry.clone() };
-        holdings.insert(key.clone(), Arc::new(Held::read(6, entry)));
-        let problems = delete(&holdings, std::slice::from_ref(&key), Reach::Own).unwrap_err();
+        holdings.insert(key.clone(), Arc::new(StoredResource::parse(6, entry)));
+        let problems = delete(&holdings, std::slice::from_ref(&key), EditScope::ApiOnly).unwrap_err();
         assert!(problems[0].to_string().contains("at its source, files (api:1)"), "{problems:?}");
 
         // Nobody has the file any more.
-        let taken = Asked { reach: Reach::Files, ..asked(&secret("k", "sk-1")) };
+        let taken = ApplyRequest { scope: EditScope::ApiAndFiles, ..asked(&secret("k", "sk-1")) };
         let taken = apply(&holdings, taken).unwrap();
-        assert_eq!(taken.done["Secret default/k"], Done::Changed);
+        assert_eq!(taken.actions["Secret default/k"], EditAction::Changed);
         assert_eq!(taken.changes[0].entry.as_ref().map(|entry| &entry.source), Some(&Source::Api));
-        assert_eq!(delete(&holdings, &[key], Reach::Files).unwrap().changes.len(), 1);
+        assert_eq!(delete(&holdings, &[key], EditScope::ApiAndFiles).unwrap().changes.len(), 1);
     }
 }

@@ -9,18 +9,18 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use tollgate_cluster::identity::ClusterId;
 use tollgate_cluster::identity::secret::{ClusterSecret, Purpose};
-use tollgate_cluster::state::resources::{MOST_MANIFEST_BYTES, Manifest, ResourceKey};
-use tollgate_cluster::state::sealed::Sealed;
-use tollgate_crds::{Loaded, Problem, Severity, Written};
+use tollgate_cluster::state::ciphertext::Ciphertext;
+use tollgate_cluster::state::resources::{MAX_MANIFEST_BYTES, Manifest, ResourceKey};
+use tollgate_crds::{Loaded, Problem, ResourceSource, Severity};
 
-use super::closed::CONSUMER;
+use super::fail_closed::CONSUMER;
 
 /// Version of the entry format. Increment it when older releases could not read new entries.
 const FORMAT: u32 = 1;
 /// Upper bound on the bytes that encryption adds.
-const SEAL_BYTES: usize = 64;
+const ENCRYPTION_OVERHEAD_BYTES: usize = 64;
 /// Max size of an encoded entry.
-pub(crate) const MOST_ENTRY_BYTES: usize = MOST_MANIFEST_BYTES - SEAL_BYTES;
+pub(crate) const MAX_ENTRY_BYTES: usize = MAX_MANIFEST_BYTES - ENCRYPTION_OVERHEAD_BYTES;
 
 /// The origin of a resource. One source cannot overwrite the resources of another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,9 +50,9 @@ pub(crate) struct Entry {
     pub(crate) source: Source,
     /// In Unix seconds.
     pub(crate) written_at_s: u64,
-    pub(crate) written: Written,
+    pub(crate) written: ResourceSource,
     /// The last valid version, which stays active while `written` is invalid.
-    pub(crate) good: Option<Written>,
+    pub(crate) good: Option<ResourceSource>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -64,7 +64,7 @@ struct Versioned<E> {
 
 /// An entry together with its parsed versions.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct StoredResource {
     /// The entry's revision in the store, or 0 if it is not stored.
     pub(crate) revision: u64,
     pub(crate) entry: Entry,
@@ -75,7 +75,7 @@ pub(crate) struct Held {
 }
 
 /// Resources by key.
-pub(crate) type Holdings = BTreeMap<ResourceKey, Arc<Held>>;
+pub(crate) type ResourceMap = BTreeMap<ResourceKey, Arc<StoredResource>>;
 
 impl Entry {
     /// Serializes the entry without encryption.
@@ -86,28 +86,28 @@ impl Entry {
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
-        struct Head {
+        struct Header {
             format: u32,
         }
         // The errors become `Problem::expected`, which is printed after the word "expected".
-        let broken = |error: serde_json::Error| format!("a stored resource that can be decoded: {error}");
-        let Head { format } = serde_json::from_slice(bytes).map_err(broken)?;
+        let malformed = |error: serde_json::Error| format!("a stored resource that can be decoded: {error}");
+        let Header { format } = serde_json::from_slice(bytes).map_err(malformed)?;
         if format > FORMAT {
             return Err(format!("format {FORMAT} or older, got format {format}: upgrade this node"));
         }
-        serde_json::from_slice(bytes).map(|Versioned { entry, .. }| entry).map_err(broken)
+        serde_json::from_slice(bytes).map(|Versioned { entry, .. }| entry).map_err(malformed)
     }
 
     fn may_be_secret(&self, key: &ResourceKey) -> bool {
         let versions = [Some(&self.written), self.good.as_ref()];
         // A Consumer may contain a plaintext key instead of its hash.
         let is_secret = key.kind == "Secret" || key.kind == CONSUMER;
-        is_secret || versions.into_iter().flatten().any(Written::has_variables)
+        is_secret || versions.into_iter().flatten().any(ResourceSource::has_variables)
     }
 }
 
-impl Held {
-    pub(crate) fn read(revision: u64, entry: Entry) -> Self {
+impl StoredResource {
+    pub(crate) fn parse(revision: u64, entry: Entry) -> Self {
         let (written, problems) = entry.written.load();
         let good = entry.good.as_ref().and_then(|good| good.load().0).map(Arc::new);
         Self { revision, written: written.map(Arc::new), good, problems, entry }
@@ -115,12 +115,12 @@ impl Held {
 
     /// Wraps a newly parsed resource that has no previous version.
     pub(crate) fn new(loaded: Loaded, problems: Vec<Problem>, (source, written_at_s): (Source, u64)) -> Self {
-        let entry = Entry { source, written_at_s, written: loaded.written().clone(), good: None };
+        let entry = Entry { source, written_at_s, written: loaded.source().clone(), good: None };
         Self { revision: 0, entry, written: Some(Arc::new(loaded)), good: None, problems }
     }
 
     /// Returns a copy with a new source and timestamp.
-    pub(crate) fn again(&self, (source, written_at_s): (Source, u64)) -> Self {
+    pub(crate) fn with_source(&self, (source, written_at_s): (Source, u64)) -> Self {
         Self {
             revision: self.revision,
             entry: Entry { source, written_at_s, ..self.entry.clone() },
@@ -131,7 +131,7 @@ impl Held {
     }
 
     /// Whether the resource passes the checks that do not involve other resources.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let rejected = self.problems.iter().any(|problem| problem.severity == Severity::Rejected);
         !rejected && self.written.as_ref().is_some_and(|written| !written.is_rejected())
     }
@@ -139,29 +139,30 @@ impl Held {
 
 /// Converts entries to and from their stored form, encrypting those that may contain secrets.
 #[derive(Clone)]
-pub(crate) struct Vault {
+pub(crate) struct EntryCodec {
     pub(crate) secret: ClusterSecret,
     pub(crate) cluster: ClusterId,
 }
 
-impl Vault {
+impl EntryCodec {
     /// Encodes an entry for the store.
-    pub(crate) fn manifest(&self, key: &ResourceKey, entry: &Entry) -> Manifest {
+    pub(crate) fn encode(&self, key: &ResourceKey, entry: &Entry) -> Manifest {
         let bytes = entry.encode();
         if !entry.may_be_secret(key) {
             return Manifest::Plain(bytes);
         }
-        let named = (&bytes[..], &*key.to_string());
-        Manifest::Sealed(Sealed(self.secret.seal_as(self.cluster, Purpose::Resources, named)))
+        let bound = (&bytes[..], &*key.to_string());
+        Manifest::Sealed(Ciphertext(self.secret.encrypt_named(self.cluster, Purpose::Resources, bound)))
     }
 
     /// Decodes a stored entry.
-    pub(crate) fn entry(&self, key: &ResourceKey, manifest: &Manifest) -> Result<Entry, String> {
+    pub(crate) fn decode(&self, key: &ResourceKey, manifest: &Manifest) -> Result<Entry, String> {
         match manifest {
             Manifest::Plain(bytes) => Entry::decode(bytes),
-            Manifest::Sealed(Sealed(bytes)) => {
-                let opened = self.secret.open_as(self.cluster, Purpose::Resources, (bytes, &key.to_string()));
-                Entry::decode(&opened.map_err(|error| error.to_string())?)
+            Manifest::Sealed(Ciphertext(bytes)) => {
+                let decrypted =
+                    self.secret.decrypt_named(self.cluster, Purpose::Resources, (bytes, &key.to_string()));
+                Entry::decode(&decrypted.map_err(|error| error.to_string())?)
             }
         }
     }
@@ -200,14 +201,14 @@ impl fmt::Display for Source {
 mod tests {
     use super::*;
 
-    fn vault() -> Vault {
-        Vault { secret: ClusterSecret::random(), cluster: ClusterId::random() }
+    fn vault() -> EntryCodec {
+        EntryCodec { secret: ClusterSecret::random(), cluster: ClusterId::random() }
     }
 
     fn entry(text: &str) -> (ResourceKey, Entry) {
         let variable = |name: &str| (name == "KEY").then(|| "sk-1".to_owned());
         let (loaded, _) = tollgate_crds::parse("a.yaml", text, &variable);
-        let written = loaded[0].written().clone();
+        let written = loaded[0].source().clone();
         (key_of(&loaded[0]), Entry { source: Source::Files, written_at_s: 7, written, good: None })
     }
 
@@ -226,18 +227,18 @@ mod tests {
         let vault = vault();
         for (text, sealed) in rows {
             let (key, entry) = entry(text);
-            let manifest = vault.manifest(&key, &entry);
+            let manifest = vault.encode(&key, &entry);
             assert_eq!(matches!(manifest, Manifest::Sealed(_)), sealed, "{text}");
-            assert_eq!(vault.entry(&key, &manifest), Ok(entry), "{text}");
-            let (Manifest::Plain(bytes) | Manifest::Sealed(Sealed(bytes))) = &manifest;
+            assert_eq!(vault.decode(&key, &manifest), Ok(entry), "{text}");
+            let (Manifest::Plain(bytes) | Manifest::Sealed(Ciphertext(bytes))) = &manifest;
             assert!(!sealed || !String::from_utf8_lossy(bytes).contains("sk-1"), "{text}");
             let other = ResourceKey { name: "b".to_owned(), ..key };
-            assert_eq!(vault.entry(&other, &manifest).is_err(), sealed, "moved to another name: {text}");
+            assert_eq!(vault.decode(&other, &manifest).is_err(), sealed, "moved to another name: {text}");
         }
         let (key, mut entry) = entry(MAP);
         entry.good = Some(self::entry(&from_variable).1.written);
         assert!(
-            matches!(vault.manifest(&key, &entry), Manifest::Sealed(_)),
+            matches!(vault.encode(&key, &entry), Manifest::Sealed(_)),
             "the version before it counts, too"
         );
     }
@@ -246,8 +247,8 @@ mod tests {
     fn what_a_newer_program_wrote_is_told() {
         let (key, entry) = entry(MAP);
         let text = String::from_utf8(entry.encode()).unwrap().replace("\"format\":1", "\"format\":2");
-        let error = vault().entry(&key, &Manifest::Plain(text.into_bytes())).unwrap_err();
+        let error = vault().decode(&key, &Manifest::Plain(text.into_bytes())).unwrap_err();
         assert!(error.contains("format 2"), "{error}");
-        assert!(vault().entry(&key, &Manifest::Plain(b"{".to_vec())).is_err());
+        assert!(vault().decode(&key, &Manifest::Plain(b"{".to_vec())).is_err());
     }
 }

@@ -11,11 +11,11 @@ use http::Uri;
 pub(crate) const DEMO_MODEL: &str = "tollgate-demo";
 
 /// Looks up an environment variable. Tests supply their own values.
-pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub(crate) type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The generated manifests, and the names of their providers for the startup log.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Made {
+pub(crate) struct GeneratedConfig {
     pub(crate) manifest: String,
     pub(crate) providers: Vec<&'static str>,
 }
@@ -25,11 +25,11 @@ struct Provider {
     schema: &'static str,
     version: Option<String>,
     key: (&'static str, &'static str, &'static str),
-    base: Base,
+    base: BaseUrl,
     headers: Vec<(&'static str, &'static str)>,
 }
 
-struct Base {
+struct BaseUrl {
     https: bool,
     host: String,
     port: u16,
@@ -37,7 +37,7 @@ struct Base {
 }
 
 /// Generates routes and backends for the providers in the environment, and for the demo model served at `demo`.
-pub(crate) fn manifests(variable: Lookup<'_>, demo: SocketAddr) -> Result<Made, String> {
+pub(crate) fn manifests(variable: EnvLookup<'_>, demo: SocketAddr) -> Result<GeneratedConfig, String> {
     let openai = openai(variable)?;
     let azure = azure(variable)?;
     let anthropic = anthropic(variable)?;
@@ -47,24 +47,25 @@ pub(crate) fn manifests(variable: Lookup<'_>, demo: SocketAddr) -> Result<Made, 
     let mut rules = rule(&exact(DEMO_MODEL), &["demo"]);
     text.push_str(&backend(
         "demo",
-        &Base { https: false, host: demo.ip().to_string(), port: demo.port(), prefix: String::new() },
+        &BaseUrl { https: false, host: demo.ip().to_string(), port: demo.port(), prefix: String::new() },
     ));
     text.push_str(&service(
         "demo",
         "OpenAI",
         None,
-        &Base { https: false, host: String::new(), port: 0, prefix: "/v1".to_owned() },
+        &BaseUrl { https: false, host: String::new(), port: 0, prefix: "/v1".to_owned() },
         &[],
     ));
 
     // Claude and Gemini models go to their vendors, if configured. Other models go to OpenAI, with failover to Azure.
     // Without those two, they go to the first configured vendor.
     let rest: Vec<&str> = [&openai, &azure].into_iter().flatten().map(|provider| provider.name).collect();
-    let makers = [(&anthropic, "claude-.*"), (&gemini, "gemini-.*")];
-    for (maker, models) in makers {
-        rules.extend(maker.iter().map(|maker| rule(&matching(models), &[maker.name])));
+    let vendors = [(&anthropic, "claude-.*"), (&gemini, "gemini-.*")];
+    for (vendor, models) in vendors {
+        rules.extend(vendor.iter().map(|vendor| rule(&matching(models), &[vendor.name])));
     }
-    let last: Vec<&str> = makers.iter().filter_map(|(maker, _)| Some(maker.as_ref()?.name)).take(1).collect();
+    let last: Vec<&str> =
+        vendors.iter().filter_map(|(vendor, _)| Some(vendor.as_ref()?.name)).take(1).collect();
     let others = if rest.is_empty() { last } else { rest };
     if !others.is_empty() {
         rules.push_str(&rule(&matching(".+"), &others));
@@ -77,17 +78,17 @@ pub(crate) fn manifests(variable: Lookup<'_>, demo: SocketAddr) -> Result<Made, 
     }
     text.push_str(ROUTE);
     text.push_str(&rules);
-    Ok(Made { manifest: text, providers })
+    Ok(GeneratedConfig { manifest: text, providers })
 }
 
 /// Generates the default resources: a Gateway, and a backend for each provider whose API key is set. A provider with
 /// missing or invalid variables is logged and skipped.
-pub(crate) fn offered(variable: Lookup<'_>) -> String {
+pub(crate) fn default_manifests(variable: EnvLookup<'_>) -> String {
     let mut text = String::from(GATEWAY);
     for provider in [openai(variable), azure(variable), anthropic(variable), gemini(variable)] {
         match provider {
             Ok(provider) => text.extend(provider.iter().map(Provider::manifests)),
-            Err(why) => tracing::warn!("cannot create a backend from environment variables: {why}"),
+            Err(reason) => tracing::warn!("cannot create a backend from environment variables: {reason}"),
         }
     }
     text
@@ -101,32 +102,34 @@ impl Provider {
     }
 }
 
-fn openai(variable: Lookup<'_>) -> Result<Option<Provider>, String> {
-    if set(variable, "OPENAI_API_KEY").is_none() {
+fn openai(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
+    if non_empty(variable, "OPENAI_API_KEY").is_none() {
         return Ok(None);
     }
     let mut headers = Vec::new();
     for (name, value) in [("OpenAI-Organization", "OPENAI_ORG_ID"), ("OpenAI-Project", "OPENAI_PROJECT_ID")] {
-        if set(variable, value).is_some() {
+        if non_empty(variable, value).is_some() {
             headers.push((name, value));
         }
     }
-    let base = base(variable, "OPENAI_BASE_URL", "https://api.openai.com/v1")?;
+    let base = base_url(variable, "OPENAI_BASE_URL", "https://api.openai.com/v1")?;
     let key = ("APIKey", "apiKey", "OPENAI_API_KEY");
     Ok(Some(Provider { name: "openai", schema: "OpenAI", version: None, key, base, headers }))
 }
 
-fn azure(variable: Lookup<'_>) -> Result<Option<Provider>, String> {
+fn azure(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
     let names = ["AZURE_OPENAI_ENDPOINT", "AZURE_OPENAI_API_KEY", "OPENAI_API_VERSION"];
-    let missing: Vec<&str> = names.into_iter().filter(|name| set(variable, name).is_none()).collect();
-    if set(variable, "AZURE_OPENAI_API_KEY").is_none() && set(variable, "AZURE_OPENAI_ENDPOINT").is_none() {
+    let missing: Vec<&str> = names.into_iter().filter(|name| non_empty(variable, name).is_none()).collect();
+    if non_empty(variable, "AZURE_OPENAI_API_KEY").is_none()
+        && non_empty(variable, "AZURE_OPENAI_ENDPOINT").is_none()
+    {
         return Ok(None);
     }
     if !missing.is_empty() {
         return Err(format!("Azure OpenAI needs {}; not set: {}", names.join(", "), missing.join(", ")));
     }
-    let base = base(variable, "AZURE_OPENAI_ENDPOINT", "")?;
-    let version = set(variable, "OPENAI_API_VERSION").map(|_| "${OPENAI_API_VERSION}".to_owned());
+    let base = base_url(variable, "AZURE_OPENAI_ENDPOINT", "")?;
+    let version = non_empty(variable, "OPENAI_API_VERSION").map(|_| "${OPENAI_API_VERSION}".to_owned());
     let key = ("AzureAPIKey", "azureAPIKey", "AZURE_OPENAI_API_KEY");
     Ok(Some(Provider {
         name: "azure-openai",
@@ -138,11 +141,11 @@ fn azure(variable: Lookup<'_>) -> Result<Option<Provider>, String> {
     }))
 }
 
-fn anthropic(variable: Lookup<'_>) -> Result<Option<Provider>, String> {
-    if set(variable, "ANTHROPIC_API_KEY").is_none() {
+fn anthropic(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
+    if non_empty(variable, "ANTHROPIC_API_KEY").is_none() {
         return Ok(None);
     }
-    let mut base = base(variable, "ANTHROPIC_BASE_URL", "https://api.anthropic.com")?;
+    let mut base = base_url(variable, "ANTHROPIC_BASE_URL", "https://api.anthropic.com")?;
     base.prefix.push_str("/v1"); // Anthropic's base URLs do not include the version.
     let key = ("AnthropicAPIKey", "anthropicAPIKey", "ANTHROPIC_API_KEY");
     Ok(Some(Provider {
@@ -156,11 +159,11 @@ fn anthropic(variable: Lookup<'_>) -> Result<Option<Provider>, String> {
 }
 
 /// The Gemini API, configured by the same variables as Google's SDKs.
-fn gemini(variable: Lookup<'_>) -> Result<Option<Provider>, String> {
-    if set(variable, "GEMINI_API_KEY").is_none() {
+fn gemini(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
+    if non_empty(variable, "GEMINI_API_KEY").is_none() {
         return Ok(None);
     }
-    let mut base = base(variable, "GOOGLE_GEMINI_BASE_URL", "https://generativelanguage.googleapis.com")?;
+    let mut base = base_url(variable, "GOOGLE_GEMINI_BASE_URL", "https://generativelanguage.googleapis.com")?;
     base.prefix.push_str("/v1beta"); // Google's base URLs do not include the version.
     let key = ("APIKey", "apiKey", "GEMINI_API_KEY");
     Ok(Some(Provider {
@@ -173,23 +176,24 @@ fn gemini(variable: Lookup<'_>) -> Result<Option<Provider>, String> {
     }))
 }
 
-fn set(variable: Lookup<'_>, name: &str) -> Option<String> {
+fn non_empty(variable: EnvLookup<'_>, name: &str) -> Option<String> {
     variable(name).filter(|value| !value.is_empty())
 }
 
-fn base(variable: Lookup<'_>, name: &str, default: &str) -> Result<Base, String> {
-    let text = set(variable, name).unwrap_or_else(|| default.to_owned());
-    let wrong = |why: &str| format!("{name}: expected an http:// or https:// URL, got `{text}` ({why})");
-    let uri: Uri = text.parse().map_err(|error| wrong(&format!("{error}")))?;
+fn base_url(variable: EnvLookup<'_>, name: &str, default: &str) -> Result<BaseUrl, String> {
+    let text = non_empty(variable, name).unwrap_or_else(|| default.to_owned());
+    let invalid =
+        |reason: &str| format!("{name}: expected an http:// or https:// URL, got `{text}` ({reason})");
+    let uri: Uri = text.parse().map_err(|error| invalid(&format!("{error}")))?;
     let https = match uri.scheme_str() {
         Some("https") => true,
         Some("http") => false,
-        Some(_) | None => return Err(wrong("missing or unsupported scheme")),
+        Some(_) | None => return Err(invalid("missing or unsupported scheme")),
     };
-    let host = uri.host().ok_or_else(|| wrong("no host"))?.trim_matches(['[', ']']).to_owned();
+    let host = uri.host().ok_or_else(|| invalid("no host"))?.trim_matches(['[', ']']).to_owned();
     let port = uri.port_u16().unwrap_or(if https { 443 } else { 80 });
     let prefix = uri.path().trim_end_matches('/').to_owned();
-    Ok(Base { https, host, port, prefix })
+    Ok(BaseUrl { https, host, port, prefix })
 }
 
 const GATEWAY: &str = "\
@@ -235,8 +239,8 @@ fn rule(header: &str, backends: &[&str]) -> String {
     text
 }
 
-fn backend(name: &str, base: &Base) -> String {
-    let Base { https, host, port, prefix: _ } = base;
+fn backend(name: &str, base: &BaseUrl) -> String {
+    let BaseUrl { https, host, port, prefix: _ } = base;
     let address = match host.parse::<std::net::IpAddr>() {
         Ok(_) => format!("ip: {{address: \"{host}\", port: {port}}}"),
         Err(_) => format!("fqdn: {{hostname: \"{host}\", port: {port}}}"),
@@ -254,7 +258,13 @@ fn backend(name: &str, base: &Base) -> String {
     text
 }
 
-fn service(name: &str, schema: &str, version: Option<&str>, base: &Base, headers: &[(&str, &str)]) -> String {
+fn service(
+    name: &str,
+    schema: &str,
+    version: Option<&str>,
+    base: &BaseUrl,
+    headers: &[(&str, &str)],
+) -> String {
     let mut text = format!(
         "---\napiVersion: aigateway.envoyproxy.io/v1beta1\nkind: AIServiceBackend\nmetadata: {{name: {name}, annotations: {{tollgate.dev/forward-proxy: environment}}}}\nspec:\n  backendRef: {{group: gateway.envoyproxy.io, kind: Backend, name: {name}}}\n  schema:\n    name: {schema}\n"
     );
@@ -287,7 +297,7 @@ mod tests {
 
     type Variables<'a> = &'a [(&'a str, &'a str)];
 
-    fn made(variables: Variables<'_>) -> Result<Made, String> {
+    fn made(variables: Variables<'_>) -> Result<GeneratedConfig, String> {
         let lookup = |name: &str| {
             variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         };
@@ -330,7 +340,7 @@ mod tests {
             let (snapshot, problems) = tollgate_crds::compile(&loaded);
             assert_eq!(problems, [], "{}", made.manifest);
             assert!(
-                snapshot.backends.iter().all(|backend| backend.egress == tollgate_crds::Egress::Surroundings)
+                snapshot.backends.iter().all(|backend| backend.egress == tollgate_crds::Egress::Environment)
             );
             let find = |model: &str| snapshot.routes.find(0, "localhost", model, &headers(model)).cloned();
             assert_eq!(find(DEMO_MODEL).unwrap().candidates[0].backend.name.name, "demo");

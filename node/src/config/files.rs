@@ -8,10 +8,10 @@ use std::{fs, io};
 use super::mcp_servers;
 
 /// A larger file is assumed to be a mistake.
-const LIMIT_BYTES: u64 = 64 * 1024 * 1024;
+const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// File timestamps are coarse. A file modified more recently than this can change again without a new timestamp.
-const FRESH: Duration = Duration::from_secs(2);
+const MIN_STABLE_AGE: Duration = Duration::from_secs(2);
 
 /// A file's contents, or the error from reading it.
 pub(crate) struct File {
@@ -22,9 +22,9 @@ pub(crate) struct File {
 /// Reads the files in `paths`. A directory expands to its `.yaml`, `.yml` and `.json` files, sorted by name. An
 /// unreadable path does not affect the others. An `mcpServers` file is converted to manifests.
 pub(crate) fn read(paths: &[PathBuf]) -> Vec<File> {
-    let stands_for = |text: String| mcp_servers::manifests(&text).unwrap_or(Ok(text));
+    let convert = |text: String| mcp_servers::manifests(&text).unwrap_or(Ok(text));
     let files = read_as_is(paths).into_iter();
-    files.map(|File { path, text }| File { path, text: text.and_then(stands_for) }).collect()
+    files.map(|File { path, text }| File { path, text: text.and_then(convert) }).collect()
 }
 
 /// Like `read`, but does not convert `mcpServers` files.
@@ -33,7 +33,7 @@ pub(crate) fn read_as_is(paths: &[PathBuf]) -> Vec<File> {
     for path in paths {
         match expand(path) {
             Ok(found) => files.extend(found.into_iter().map(|path| {
-                let text = text(&path).map_err(|error| error.to_string());
+                let text = read_text(&path).map_err(|error| error.to_string());
                 File { path, text }
             })),
             Err(error) => files.push(File { path: path.clone(), text: Err(error.to_string()) }),
@@ -50,21 +50,22 @@ pub(crate) fn written_at_s(paths: &[PathBuf]) -> Option<u64> {
 }
 
 /// A file's path, inode, size and ctime, which reveal a change without reading the file.
-pub(crate) type Stamp = (PathBuf, Option<(u64, u64, i64, i64)>);
+pub(crate) type Fingerprint = (PathBuf, Option<(u64, u64, i64, i64)>);
 
 /// Returns the files' fingerprints, or `None` if a file was modified too recently for its fingerprint to be reliable.
-pub(crate) fn stamps(paths: &[PathBuf]) -> Option<Vec<Stamp>> {
-    let stamp = |path: PathBuf| {
+pub(crate) fn fingerprints(paths: &[PathBuf]) -> Option<Vec<Fingerprint>> {
+    let fingerprint = |path: PathBuf| {
         let file = fs::metadata(&path).ok();
-        let is_old =
-            |file: &fs::Metadata| file.modified().is_ok_and(|at| at.elapsed().is_ok_and(|age| age > FRESH));
+        let is_old = |file: &fs::Metadata| {
+            file.modified().is_ok_and(|at| at.elapsed().is_ok_and(|age| age > MIN_STABLE_AGE))
+        };
         if file.as_ref().is_some_and(|file| !is_old(file)) {
             return None;
         }
         Some((path, file.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec()))))
     };
     let files = paths.iter().flat_map(|path| expand(path).unwrap_or_else(|_| vec![path.clone()]));
-    files.map(stamp).collect()
+    files.map(fingerprint).collect()
 }
 
 fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
@@ -74,8 +75,9 @@ fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(path)? {
         let path = entry?.path();
-        let manifest =
-            path.extension().is_some_and(|ending| ["yaml", "yml", "json"].iter().any(|one| ending == *one));
+        let manifest = path
+            .extension()
+            .is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|known| extension == *known));
         if manifest && path.is_file() {
             found.push(path);
         }
@@ -84,33 +86,34 @@ fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-fn text(path: &Path) -> io::Result<String> {
+fn read_text(path: &Path) -> io::Result<String> {
     let length = fs::metadata(path)?.len();
-    if length > LIMIT_BYTES {
-        let message = format!("expected at most {LIMIT_BYTES} bytes, got {length}");
+    if length > MAX_FILE_BYTES {
+        let message = format!("expected at most {MAX_FILE_BYTES} bytes, got {length}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
-    let text = decoded(fs::read(path)?).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
+    let text =
+        decode(fs::read(path)?).map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))?;
     // Old editors end lines with CR only. Convert them, or several YAML documents would be read as one.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 
 /// Decodes UTF-8, or UTF-16 as written by Windows editors and shells. Without a byte order mark, the encoding is
 /// detected from the first character, which is ASCII in any manifest.
-fn decoded(bytes: Vec<u8>) -> Result<String, String> {
-    let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+fn decode(bytes: Vec<u8>) -> Result<String, String> {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
         let text = String::from_utf16(&units).ok().filter(|_| bytes.len().is_multiple_of(2));
         text.ok_or_else(|| "expected UTF-8 text, got invalid UTF-16".to_owned())
     };
     match bytes[..] {
-        [0xFF, 0xFE, ref rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, ref rest @ ..] => wide(rest, u16::from_be_bytes),
-        [1..=0x7F, 0, ..] => wide(&bytes, u16::from_le_bytes),
-        [0, 1..=0x7F, ..] => wide(&bytes, u16::from_be_bytes),
+        [0xFF, 0xFE, ref rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, ref rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [1..=0x7F, 0, ..] => utf16(&bytes, u16::from_le_bytes),
+        [0, 1..=0x7F, ..] => utf16(&bytes, u16::from_be_bytes),
         _ => String::from_utf8(bytes).map_err(|error| {
-            let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            let line = good.split(|byte| *byte == b'\n').count();
+            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+            let line = valid.split(|byte| *byte == b'\n').count();
             format!("expected UTF-8 text, got invalid bytes on line {line}")
         }),
     }
@@ -137,7 +140,7 @@ mod tests {
             (Vec::new(),                                    Ok(""),       "nothing"),
         ];
         for (bytes, want, why) in rows {
-            match (decoded(bytes), want) {
+            match (decode(bytes), want) {
                 (Ok(text), Ok(want)) => assert_eq!(text, want, "{why}"),
                 (Err(error), Err(want)) => assert!(error.contains(want), "{why}: {error}"),
                 (got, want) => panic!("{why}: {got:?}, not {want:?}"),

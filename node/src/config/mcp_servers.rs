@@ -13,16 +13,16 @@ use serde_json::{Value, json};
 
 /// The contents of an `mcpServers` file.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Listed {
+pub(crate) struct McpServersFile {
     #[serde(alias = "servers")]
     #[serde(rename = "mcpServers")]
-    servers: BTreeMap<String, Server>,
+    servers: BTreeMap<String, ServerEntry>,
 }
 
 /// One server in the file. Unknown fields are ignored, because MCP clients add their own.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Server {
+struct ServerEntry {
     #[serde(rename = "type", alias = "transport")]
     kind: Option<String>,
     #[serde(alias = "serverUrl", alias = "httpUrl")]
@@ -55,57 +55,53 @@ impl Program {
     /// The path of the server's Unix socket. It is the same on every node, so that all nodes can share one
     /// configuration.
     pub(crate) fn socket(&self) -> PathBuf {
-        let told = digest(&SHA256, format!("{self:?}").as_bytes());
-        let mark = BASE64.encode(&told.as_ref()[..9]);
-        folder().join(format!("{}-{mark}.sock", self.name))
+        let hash = digest(&SHA256, format!("{self:?}").as_bytes());
+        let suffix = BASE64.encode(&hash.as_ref()[..9]);
+        socket_dir().join(format!("{}-{suffix}.sock", self.name))
     }
 }
 
 /// The directory of the sockets, which is private to the current user.
-pub(crate) fn folder() -> PathBuf {
-    let user = std::fs::metadata("/proc/self").map_or(0, |own| own.uid());
+pub(crate) fn socket_dir() -> PathBuf {
+    let user = std::fs::metadata("/proc/self").map_or(0, |process| process.uid());
     std::env::temp_dir().join(format!("tollgate-tools-{user}"))
 }
 
 /// Converts an `mcpServers` file to manifests. Returns `None` if `text` is not such a file.
 pub(crate) fn manifests(text: &str) -> Option<Result<String, String>> {
-    let is_it = text.trim_start().starts_with('{')
+    let looks_like_list = text.trim_start().starts_with('{')
         && (text.contains("\"mcpServers\"") || text.contains("\"servers\""));
-    let listed: Value = match is_it.then(|| serde_json::from_str(text))? {
-        Ok(listed) => listed,
+    let file: Value = match looks_like_list.then(|| serde_json::from_str(text))? {
+        Ok(file) => file,
         // A manifest in YAML's flow style.
         Err(_) if text.contains("kind:") || text.contains("\"kind\"") => return None,
         Err(error) => return Some(Err(format!("invalid JSON: {error}"))),
     };
-    if listed.get("apiVersion").is_some() || listed.get("kind").is_some() {
+    if file.get("apiVersion").is_some() || file.get("kind").is_some() {
         return None;
     }
-    let listed: Result<Listed, _> = serde_json::from_value(listed);
-    Some(
-        listed
-            .map_err(|error| format!("expected `mcpServers`: {error}"))
-            .and_then(|listed| listed.manifests()),
-    )
+    let file: Result<McpServersFile, _> = serde_json::from_value(file);
+    Some(file.map_err(|error| format!("expected `mcpServers`: {error}")).and_then(|file| file.manifests()))
 }
 
-impl Listed {
-    pub(crate) fn read(text: &str) -> Option<Self> {
+impl McpServersFile {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
 
     /// Returns the enabled stdio servers.
     pub(crate) fn programs(&self) -> Vec<Program> {
-        let on = self.servers.iter().filter(|(_, server)| !server.disabled);
-        on.filter_map(|(name, server)| server.program(&plain(name))).collect()
+        let enabled = self.servers.iter().filter(|(_, server)| !server.disabled);
+        enabled.filter_map(|(name, server)| server.program(&resource_name(name))).collect()
     }
 
     fn manifests(&self) -> Result<String, String> {
         let (mut objects, mut references) = (Vec::new(), Vec::new());
         for (name, server) in self.servers.iter().filter(|(_, server)| !server.disabled) {
-            let fault = |why: String| format!("mcpServers.{name}: {why}");
+            let with_name = |reason: String| format!("mcpServers.{name}: {reason}");
             let mut reference =
-                json!({"name": plain(name), "group": "gateway.envoyproxy.io", "kind": "Backend"});
-            server.add(&plain(name), &mut reference, &mut objects).map_err(fault)?;
+                json!({"name": resource_name(name), "group": "gateway.envoyproxy.io", "kind": "Backend"});
+            server.append_manifests(&resource_name(name), &mut reference, &mut objects).map_err(with_name)?;
             if let Some(tools) = &server.include_tools {
                 reference["toolSelector"] = json!({"include": tools});
             }
@@ -123,9 +119,9 @@ impl Listed {
     }
 }
 
-impl Server {
+impl ServerEntry {
     fn program(&self, name: &str) -> Option<Program> {
-        let text = |text: &String| filled_in(text, &|name| std::env::var(name).ok());
+        let text = |text: &String| expand_variables(text, &|name| std::env::var(name).ok());
         Some(Program {
             name: name.to_owned(),
             command: text(self.command.as_ref()?),
@@ -135,7 +131,12 @@ impl Server {
         })
     }
 
-    fn add(&self, name: &str, reference: &mut Value, objects: &mut Vec<Value>) -> Result<(), String> {
+    fn append_manifests(
+        &self,
+        name: &str,
+        reference: &mut Value,
+        objects: &mut Vec<Value>,
+    ) -> Result<(), String> {
         let backend = |endpoint: Value| {
             json!({
                 "apiVersion": "gateway.envoyproxy.io/v1alpha1",
@@ -152,7 +153,7 @@ impl Server {
         if self.kind.as_deref() == Some("sse") {
             return Err("expected Streamable HTTP: the older `sse` transport is not supported".to_owned());
         }
-        let url = filled_in(url, &|name| std::env::var(name).ok());
+        let url = expand_variables(url, &|name| std::env::var(name).ok());
         let uri: Uri = url.parse().map_err(|_| format!("expected a URL, got {url}"))?;
         let is_tls = match uri.scheme_str() {
             Some("https") => true,
@@ -199,21 +200,24 @@ impl Server {
 }
 
 /// Converts a server name to a valid resource name, which also prefixes the server's tool names.
-fn plain(name: &str) -> String {
-    let plain: String =
-        name.to_lowercase().chars().map(|one| if one.is_ascii_alphanumeric() { one } else { '-' }).collect();
+fn resource_name(name: &str) -> String {
+    let plain: String = name
+        .to_lowercase()
+        .chars()
+        .map(|character| if character.is_ascii_alphanumeric() { character } else { '-' })
+        .collect();
     plain.trim_matches('-').to_owned()
 }
 
 /// Expands `${NAME}` and `${NAME:-default}`.
-fn filled_in(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> String {
+fn expand_variables(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> String {
     let (mut out, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once("${") {
-        let Some((name, behind)) = after.split_once('}') else { break };
-        let (name, otherwise) = name.split_once(":-").unwrap_or((name, ""));
+        let Some((name, tail)) = after.split_once('}') else { break };
+        let (name, default) = name.split_once(":-").unwrap_or((name, ""));
         out.push_str(before);
-        out.push_str(&variable(name).unwrap_or_else(|| otherwise.to_owned()));
-        rest = behind;
+        out.push_str(&variable(name).unwrap_or_else(|| default.to_owned()));
+        rest = tail;
     }
     out.push_str(rest);
     out
@@ -237,7 +241,7 @@ mod tests {
         let want =
             ["Backend my-files", "Backend web", "BackendTLSPolicy web", "Secret web-key", "MCPRoute tools"];
         assert_eq!(names, want);
-        let programs = Listed::read(text).unwrap().programs();
+        let programs = McpServersFile::parse(text).unwrap().programs();
         assert_eq!(programs.len(), 1);
         assert!(manifests.contains(programs[0].socket().to_str().unwrap()));
     }
@@ -265,7 +269,7 @@ mod tests {
     fn the_environment_fills_in() {
         let variable = |name: &str| (name == "A").then(|| "1".to_owned());
         for (text, want) in [("x${A}y", "x1y"), ("${B:-2}${A}", "21"), ("${B}", ""), ("${A", "${A")] {
-            assert_eq!(filled_in(text, &variable), want, "{text}");
+            assert_eq!(expand_variables(text, &variable), want, "{text}");
         }
     }
 }

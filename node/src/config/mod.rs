@@ -11,19 +11,19 @@
 
 mod audit;
 pub(crate) mod budgets;
-mod closed;
+mod debounce;
+mod defaults;
 pub(crate) mod edit;
-pub(crate) mod endings;
 pub(crate) mod entry;
 pub(crate) mod environment;
+pub(crate) mod expiry;
+mod fail_closed;
 mod files;
-mod follow;
-mod implied;
-mod keeper;
 pub(crate) mod mcp_servers;
 pub(crate) mod plan;
+mod publisher;
+mod reload;
 pub(crate) mod revision;
-mod settling;
 pub(crate) mod store;
 mod watch;
 
@@ -37,26 +37,26 @@ use tollgate_crds::{Candidate, ResourceName, Snapshot};
 use tollgate_upstream::Upstream;
 
 pub(crate) use files::{read as read_files, read_as_is as read_files_as_is};
-pub(crate) use follow::{Follower, Given, Setup};
-pub(crate) use keeper::{leaves_routes_out, offered, with_lacking};
+pub(crate) use publisher::{add_defaults, default_resources, omits_routing};
+pub(crate) use reload::{ConfigSources, Reloader, Setup};
 pub(crate) use store::Store;
 
 /// One revision of the configuration, with the runtime state of its backends.
 #[derive(Default)]
-pub(crate) struct Active {
+pub(crate) struct ActiveConfig {
     pub(crate) snapshot: Snapshot,
     pub(crate) upstreams: HashMap<ResourceName, Arc<Upstream>>,
     /// Incremented each time this node publishes a configuration.
     pub(crate) revision: u64,
     /// The resources that it was compiled from.
-    pub(crate) standing: Arc<store::Standing>,
+    pub(crate) view: Arc<store::StoreView>,
     /// When the newest manifest was written, in Unix seconds. Without manifests, when this revision was built.
     pub(crate) written_at_s: u64,
     /// Problems in the latest resources. An invalid resource is served in its last valid version.
     pub(crate) problems: Vec<Problem>,
 }
 
-impl Active {
+impl ActiveConfig {
     /// Returns the upstream of a candidate's backend.
     pub(crate) fn upstream(&self, candidate: &Candidate) -> Option<&Upstream> {
         self.upstreams.get(&candidate.backend.name).map(Arc::as_ref)
@@ -66,16 +66,16 @@ impl Active {
 /// A shared handle to the active configuration.
 #[derive(Clone, Default)]
 pub(crate) struct Config {
-    active: Arc<ArcSwap<Active>>,
+    active: Arc<ArcSwap<ActiveConfig>>,
 }
 
 impl Config {
     /// Returns the newest revision.
-    pub(crate) fn latest(&self) -> Arc<Active> {
+    pub(crate) fn latest(&self) -> Arc<ActiveConfig> {
         self.active.load_full()
     }
 
-    fn publish(&self, active: Active) {
+    fn publish(&self, active: ActiveConfig) {
         self.active.store(Arc::new(active));
     }
 }

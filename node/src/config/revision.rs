@@ -7,27 +7,27 @@ use std::sync::Arc;
 
 use tollgate_crds::Loaded;
 use tollgate_crds::Snapshot;
-use tollgate_crds::{KeptBudget, Problem, Referred, Severity};
+use tollgate_crds::{CompiledBudget, Problem, ReferenceSet, Severity};
 
-use super::entry::{Held, Holdings, name_of};
-use super::implied;
+use super::defaults;
+use super::entry::{ResourceMap, StoredResource, name_of};
 
 /// Checks a budget against the ledger. If existing usage was counted in an incompatible way, returns the offending
 /// field and its expected value.
-pub(crate) type Counted<'a> = &'a dyn Fn(&KeptBudget) -> Option<(String, String)>;
+pub(crate) type BudgetCheck<'a> = &'a dyn Fn(&CompiledBudget) -> Option<(String, String)>;
 
 /// Node state that compilation needs in addition to the stored resources.
 #[derive(Clone, Copy)]
-pub(crate) struct Known<'a> {
-    pub(crate) counted: Counted<'a>,
+pub(crate) struct CompileContext<'a> {
+    pub(crate) check_budget: BudgetCheck<'a>,
     /// The default resources: see `defaults`.
-    pub(crate) offered: &'a Holdings,
+    pub(crate) defaults: &'a ResourceMap,
 }
 
 #[cfg(test)]
-impl Known<'static> {
+impl CompileContext<'static> {
     /// No budget conflicts and no default resources.
-    pub(crate) const NOTHING: Self = Self { counted: &|_| None, offered: &Holdings::new() };
+    pub(crate) const EMPTY: Self = Self { check_budget: &|_| None, defaults: &ResourceMap::new() };
 }
 
 /// The result of compiling the stored resources.
@@ -36,68 +36,78 @@ pub(crate) struct Revision {
     /// Problems in the latest versions, including those that fall back to their last valid version.
     pub(crate) problems: Vec<Problem>,
     /// The resources whose latest version is invalid, named as in `Problem::resource`.
-    pub(crate) bad: BTreeSet<String>,
+    pub(crate) invalid: BTreeSet<String>,
     /// Number of resources that fall back to their last valid version.
-    pub(crate) kept_back: usize,
+    pub(crate) fallbacks: usize,
     /// The Secrets, ConfigMaps and Services that the latest or the fallback versions reference.
-    pub(crate) referred: Referred,
+    pub(crate) references: ReferenceSet,
     /// A budget is omitted until the ledger has dropped a deleted budget that conflicts with it.
-    pub(crate) waits: bool,
+    pub(crate) has_deferred_budget: bool,
 }
 
 /// A resource and the version of it that is compiled.
-struct Serving<'h> {
-    held: &'h Held,
+struct SelectedVersion<'h> {
+    stored: &'h StoredResource,
     version: Arc<Loaded>,
 }
 
 /// Compiles the next revision.
-pub(crate) fn revise(holdings: &Holdings, Known { counted, offered }: Known<'_>) -> Revision {
-    let complete = implied::complete(holdings, offered);
-    let holdings = complete.as_ref().unwrap_or(holdings);
-    let (mut problems, mut bad, mut kept_back) = (Vec::new(), BTreeSet::new(), 0);
-    let mut serving = Vec::with_capacity(holdings.len());
-    for (key, held) in holdings {
-        problems.extend(held.problems.iter().cloned());
-        let last_good = held.good.as_ref().filter(|_| !held.is_sound());
-        kept_back += usize::from(last_good.is_some());
-        if !held.is_sound() {
-            bad.insert(name_of(key));
+pub(crate) fn revise(
+    resources: &ResourceMap,
+    CompileContext { check_budget, defaults }: CompileContext<'_>,
+) -> Revision {
+    let complete = defaults::with_defaults(resources, defaults);
+    let resources = complete.as_ref().unwrap_or(resources);
+    let (mut problems, mut invalid, mut fallbacks) = (Vec::new(), BTreeSet::new(), 0);
+    let mut selected = Vec::with_capacity(resources.len());
+    for (key, stored) in resources {
+        problems.extend(stored.problems.iter().cloned());
+        let last_good = stored.good.as_ref().filter(|_| !stored.is_valid());
+        fallbacks += usize::from(last_good.is_some());
+        if !stored.is_valid() {
+            invalid.insert(name_of(key));
         }
         // Rejected resources are compiled too, so that an invalid policy still protects its targets.
-        let version = last_good.or(held.written.as_ref());
-        serving.extend(version.map(|version| Serving { held, version: Arc::clone(version) }));
+        let version = last_good.or(stored.written.as_ref());
+        selected.extend(version.map(|version| SelectedVersion { stored, version: Arc::clone(version) }));
     }
     // Report problems in file and line order.
-    serving.sort_by(|a, b| place(a).cmp(&place(b)));
+    selected.sort_by(|a, b| location(a).cmp(&location(b)));
 
-    let (mut snapshot, mut found) = compile(&serving, counted);
+    let (mut snapshot, mut found) = compile(&selected, check_budget);
     problems.extend(found.iter().cloned());
-    let mut referred = snapshot.referred.clone();
+    let mut references = snapshot.references.clone();
     for layer in 0..LAYERS {
-        let of_layer = rejected(&found).into_iter().filter(|name| layer_of_named(name) == layer).collect();
-        let swapped = go_back(&mut serving, &of_layer);
-        bad.extend(of_layer);
+        let of_layer = rejected(&found).into_iter().filter(|name| layer_of_resource(name) == layer).collect();
+        let swapped = fall_back(&mut selected, &of_layer);
+        invalid.extend(of_layer);
         if swapped > 0 {
-            kept_back += swapped;
-            (snapshot, found) = compile(&serving, counted);
-            referred.extend(&snapshot.referred);
+            fallbacks += swapped;
+            (snapshot, found) = compile(&selected, check_budget);
+            references.extend(&snapshot.references);
         }
     }
 
-    let uncounted = uncounted(&snapshot, counted);
-    let waits = !uncounted.is_empty();
-    if waits {
-        serving.retain(|one| uncounted.iter().all(|(name, _)| key(&one.version) != *name));
-        (snapshot, _) = compile(&serving, counted);
+    let conflicts = budget_conflicts(&snapshot, check_budget);
+    let has_deferred_budget = !conflicts.is_empty();
+    if has_deferred_budget {
+        selected.retain(|item| conflicts.iter().all(|(name, _)| display_name(&item.version) != *name));
+        (snapshot, _) = compile(&selected, check_budget);
     }
-    Revision { snapshot, problems: once_each(problems), bad, kept_back, referred, waits }
+    Revision {
+        snapshot,
+        problems: deduplicate(problems),
+        invalid,
+        fallbacks,
+        references,
+        has_deferred_budget,
+    }
 }
 
 /// Number of dependency layers. Referenced resources fall back first, because that may make their dependents valid.
 const LAYERS: usize = 5;
 
-fn layer_of_named(resource: &str) -> usize {
+fn layer_of_resource(resource: &str) -> usize {
     layer_of(resource.split(' ').next().unwrap_or_default())
 }
 
@@ -121,11 +131,11 @@ pub(crate) fn layer_of(kind: &str) -> usize {
 }
 
 /// Switches rejected resources to their last valid version, if it differs. Returns how many were switched.
-fn go_back(serving: &mut [Serving<'_>], rejected: &BTreeSet<String>) -> usize {
+fn fall_back(selected: &mut [SelectedVersion<'_>], rejected: &BTreeSet<String>) -> usize {
     let mut swapped = 0;
-    for Serving { held, version } in serving {
-        let last_good = held.good.as_ref().filter(|_| rejected.contains(&key(version)));
-        if let Some(last_good) = last_good.filter(|one| !one.is_rejected() && one.json != version.json) {
+    for SelectedVersion { stored, version } in selected {
+        let last_good = stored.good.as_ref().filter(|_| rejected.contains(&display_name(version)));
+        if let Some(last_good) = last_good.filter(|item| !item.is_rejected() && item.json != version.json) {
             *version = Arc::clone(last_good);
             swapped += 1;
         }
@@ -133,37 +143,37 @@ fn go_back(serving: &mut [Serving<'_>], rejected: &BTreeSet<String>) -> usize {
     swapped
 }
 
-fn compile(serving: &[Serving<'_>], counted: Counted<'_>) -> (Snapshot, Vec<Problem>) {
-    let all: Vec<Arc<Loaded>> = serving.iter().map(|one| Arc::clone(&one.version)).collect();
+fn compile(selected: &[SelectedVersion<'_>], check_budget: BudgetCheck<'_>) -> (Snapshot, Vec<Problem>) {
+    let all: Vec<Arc<Loaded>> = selected.iter().map(|item| Arc::clone(&item.version)).collect();
     let (snapshot, mut problems) = tollgate_crds::compile(&all);
-    for (name, (field, expected)) in uncounted(&snapshot, counted) {
-        let written = all.iter().find(|one| key(one) == name);
-        problems.extend(written.map(|one| one.problem(&format!("spec.{field}"), "", expected)));
+    for (name, (field, expected)) in budget_conflicts(&snapshot, check_budget) {
+        let written = all.iter().find(|item| display_name(item) == name);
+        problems.extend(written.map(|item| item.problem(&format!("spec.{field}"), "", expected)));
     }
     (snapshot, problems)
 }
 
 /// Returns the budgets that conflict with the ledger, each with the offending field and its expected value.
-fn uncounted(snapshot: &Snapshot, counted: Counted<'_>) -> Vec<(String, (String, String))> {
+fn budget_conflicts(snapshot: &Snapshot, check_budget: BudgetCheck<'_>) -> Vec<(String, (String, String))> {
     let all = snapshot.quota.budgets.all().iter();
-    all.filter_map(|kept| Some((kept.resource.clone(), counted(kept)?))).collect()
+    all.filter_map(|budget| Some((budget.resource.clone(), check_budget(budget)?))).collect()
 }
 
-fn place<'h>(one: &Serving<'h>) -> (&'h str, usize) {
-    let written = &one.held.entry.written;
+fn location<'h>(item: &SelectedVersion<'h>) -> (&'h str, usize) {
+    let written = &item.stored.entry.written;
     (&written.file, written.line)
 }
 
 /// Removes duplicates: each resource of a document reports the problems of the whole document.
-fn once_each(problems: Vec<Problem>) -> Vec<Problem> {
-    let mut told: Vec<Problem> = Vec::with_capacity(problems.len());
+fn deduplicate(problems: Vec<Problem>) -> Vec<Problem> {
+    let mut unique: Vec<Problem> = Vec::with_capacity(problems.len());
     let mut seen = BTreeSet::new();
     for problem in problems {
         if seen.insert(problem.to_string()) {
-            told.push(problem);
+            unique.push(problem);
         }
     }
-    told
+    unique
 }
 
 pub(super) fn rejected(problems: &[Problem]) -> BTreeSet<String> {
@@ -172,8 +182,8 @@ pub(super) fn rejected(problems: &[Problem]) -> BTreeSet<String> {
 }
 
 /// Formats a resource's name as in `Problem::resource`.
-fn key(one: &Loaded) -> String {
-    format!("{} {}", one.kind, one.name)
+fn display_name(item: &Loaded) -> String {
+    format!("{} {}", item.kind, item.name)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use tollgate_cluster::state::resources::Expected;
 
 use super::*;
 use crate::config::entry::{Entry, Source};
-use crate::config::plan::{Change, Files, Plan, Text, plan};
+use crate::config::plan::{Change, FileText, Plan, PlanInput, plan};
 
 const GATEWAY: &str = "
 apiVersion: gateway.networking.k8s.io/v1
@@ -55,25 +55,26 @@ fn served(snapshot: &Snapshot) -> String {
     models.iter().map(|model| model.id.as_str()).collect::<Vec<_>>().join(" ")
 }
 
-fn revise(holdings: &Holdings) -> Revision {
-    super::revise(holdings, Known::NOTHING)
+fn revise(holdings: &ResourceMap) -> Revision {
+    super::revise(holdings, CompileContext::EMPTY)
 }
 
 /// A file's name, and its text or why it can't be read.
 type File = (&'static str, Result<String, String>);
 
 /// Puts what the files say where the store would have it. Said again, it asks for nothing.
-fn take(holdings: &mut Holdings, files: &[File]) -> Plan {
-    let texts: Vec<Text> =
-        files.iter().map(|(name, text)| Text { name: (*name).to_owned(), text: text.clone() }).collect();
-    let files = Files { texts: &texts, variable: &|_| None, written_at_s: 0, known: Known::NOTHING };
+fn take(holdings: &mut ResourceMap, files: &[File]) -> Plan {
+    let texts: Vec<FileText> =
+        files.iter().map(|(name, text)| FileText { name: (*name).to_owned(), text: text.clone() }).collect();
+    let files =
+        PlanInput { texts: &texts, variable: &|_| None, written_at_s: 0, context: CompileContext::EMPTY };
     let planned = plan(holdings, &files);
     for Change { key, expects, entry } in planned.changes.clone() {
         let there = holdings.get(&key).map(|held| held.revision);
         assert_eq!(expects, there.map_or(Expected::Absent, Expected::Revision), "{key}");
         match entry {
             Some(entry) => {
-                let held = Held::read(there.unwrap_or(1) + 1, entry);
+                let held = StoredResource::parse(there.unwrap_or(1) + 1, entry);
                 holdings.insert(key, Arc::new(held));
             }
             None => _ = holdings.remove(&key),
@@ -85,7 +86,7 @@ fn take(holdings: &mut Holdings, files: &[File]) -> Plan {
 
 /// Plays `steps` (files, models served after them, problems, resources kept back, why) in order.
 fn check(steps: &[(Vec<File>, &str, usize, usize, &str)]) {
-    let mut holdings = Holdings::new();
+    let mut holdings = ResourceMap::new();
     for (files, models, problems, kept_back, why) in steps {
         let planned = take(&mut holdings, files);
         let revision = revise(&holdings);
@@ -93,7 +94,7 @@ fn check(steps: &[(Vec<File>, &str, usize, usize, &str)]) {
             planned.problems.iter().chain(&revision.problems).map(ToString::to_string).collect();
         assert_eq!(served(&revision.snapshot), *models, "{why}: {told:#?}");
         assert_eq!(told.len(), *problems, "{why}: {told:#?}");
-        assert_eq!(planned.kept + revision.kept_back, *kept_back, "{why}");
+        assert_eq!(planned.retained + revision.fallbacks, *kept_back, "{why}");
     }
 }
 
@@ -238,14 +239,14 @@ spec:
 #[test]
 fn what_somebody_else_put_there_stays() {
     let a = |model: &str| ("a.yaml", Ok(route("a", model, "b", "")));
-    let mut holdings = Holdings::new();
+    let mut holdings = ResourceMap::new();
     take(&mut holdings, &[base(), a("one")]);
     let (key, held) = holdings.iter().find(|(key, _)| key.kind == "AIGatewayRoute").unwrap();
     let (key, entry) = (key.clone(), Entry { source: Source::Api, ..held.entry.clone() });
-    holdings.insert(key.clone(), Arc::new(Held::read(9, entry)));
+    holdings.insert(key.clone(), Arc::new(StoredResource::parse(9, entry)));
 
     let planned = take(&mut holdings, &[base(), a("two")]);
-    assert_eq!((planned.taken, planned.problems.len()), (1, 1));
+    assert_eq!((planned.conflicts, planned.problems.len()), (1, 1));
     let told = planned.problems[0].to_string();
     assert!(told.contains("AIGatewayRoute default/a") && told.contains("one from api (a.yaml:2)"), "{told}");
     assert_eq!(served(&revise(&holdings).snapshot), "one");
@@ -270,7 +271,7 @@ fn a_duplicate_route_name_never_sends_its_models_to_a_broader_rule() {
              spec: {{parentRefs: [{{name: g}}], rules: [{{models: ['{models}'], backendRefs: [{{name: b}}]}}]}}\n"
         )
     };
-    let mut holdings = Holdings::new();
+    let mut holdings = ResourceMap::new();
     for (second_name, expected, why) in [
         ("public", None, "it was never valid"),
         ("private", Some("private"), "fixed"),
@@ -287,9 +288,9 @@ fn a_duplicate_route_name_never_sends_its_models_to_a_broader_rule() {
 
 #[test]
 fn a_version_to_go_back_to_is_kept_only_while_it_is_needed() {
-    let mut holdings = Holdings::new();
+    let mut holdings = ResourceMap::new();
     let a = |text: String| ("a.yaml", Ok(text));
-    let goods = |holdings: &Holdings| holdings.values().filter(|held| held.entry.good.is_some()).count();
+    let goods = |holdings: &ResourceMap| holdings.values().filter(|held| held.entry.good.is_some()).count();
     take(&mut holdings, &[base(), a(route("a", "one", "b", ""))]);
     take(&mut holdings, &[base(), a(route("a", "two", "later", ""))]);
     assert_eq!(goods(&holdings), 1);
@@ -303,14 +304,14 @@ fn a_budget_that_was_counted_otherwise_stays_what_it_was() {
     let budget = |unit: &str| {
         let spec = format!("{{unit: {unit}, limit: 10, window: {{lifetime: true}}}}");
         let head = "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: acme}\nspec: ";
-        vec![Text { name: "a.yaml".to_owned(), text: Ok(format!("{head}{spec}\n")) }]
+        vec![FileText { name: "a.yaml".to_owned(), text: Ok(format!("{head}{spec}\n")) }]
     };
     // The ledger knows it as one of requests.
-    let known = |kept: &KeptBudget| {
+    let known = |kept: &CompiledBudget| {
         let is_known = kept.budget.unit == tollgate_ratelimit::unit::Unit::Requests;
         (!is_known).then(|| ("unit".to_owned(), "as it was".to_owned()))
     };
-    let mut holdings = Holdings::new();
+    let mut holdings = ResourceMap::new();
     let units = |revision: &Revision| -> Vec<String> {
         let all = revision.snapshot.quota.budgets.all().iter();
         all.map(|kept| format!("{:?}", kept.budget.unit)).collect()
@@ -323,18 +324,21 @@ fn a_budget_that_was_counted_otherwise_stays_what_it_was() {
     ];
     for (unit, in_force, kept_back, waits, why) in steps {
         let texts = budget(unit);
-        let files = Files {
+        let files = PlanInput {
             texts: &texts,
             variable: &|_| None,
             written_at_s: 0,
-            known: Known { counted: &known, offered: Known::NOTHING.offered },
+            context: CompileContext { check_budget: &known, defaults: CompileContext::EMPTY.defaults },
         };
         for Change { key, entry, .. } in plan(&holdings, &files).changes {
-            holdings.insert(key, Arc::new(Held::read(1, entry.unwrap())));
+            holdings.insert(key, Arc::new(StoredResource::parse(1, entry.unwrap())));
         }
-        let revision = super::revise(&holdings, Known { counted: &known, offered: Known::NOTHING.offered });
+        let revision = super::revise(
+            &holdings,
+            CompileContext { check_budget: &known, defaults: CompileContext::EMPTY.defaults },
+        );
         assert_eq!(
-            (units(&revision), revision.kept_back, revision.waits),
+            (units(&revision), revision.fallbacks, revision.has_deferred_budget),
             (in_force.iter().map(ToString::to_string).collect(), kept_back, waits),
             "{why}"
         );
@@ -347,10 +351,13 @@ fn a_budget_that_was_counted_otherwise_stays_what_it_was() {
     }
     // Made anew under the same name, it has no version to go back to.
     for held in holdings.values_mut() {
-        *held = Arc::new(Held::read(2, Entry { good: None, ..held.entry.clone() }));
+        *held = Arc::new(StoredResource::parse(2, Entry { good: None, ..held.entry.clone() }));
     }
-    let revision = super::revise(&holdings, Known { counted: &known, offered: Known::NOTHING.offered });
-    assert_eq!((units(&revision), revision.waits, revision.problems.len()), (vec![], true, 1));
+    let revision = super::revise(
+        &holdings,
+        CompileContext { check_budget: &known, defaults: CompileContext::EMPTY.defaults },
+    );
+    assert_eq!((units(&revision), revision.has_deferred_budget, revision.problems.len()), (vec![], true, 1));
 }
 
 #[test]
@@ -364,7 +371,7 @@ fn a_budget_outlives_a_typo_in_its_kind_or_syntax() {
         good.replace("}}", "}"),
     ];
     for typo in typos {
-        let mut holdings = Holdings::new();
+        let mut holdings = ResourceMap::new();
         // The limits in force, and how many Budgets are stored. One that is stored without a limit refuses requests.
         for (text, limits) in [(&*typo, vec![]), (good, vec![7]), (&*typo, vec![7])] {
             take(&mut holdings, &[base(), ("budget.yaml", Ok(text.to_owned()))]);

@@ -11,37 +11,37 @@ use tollgate_cluster::run::Changes;
 use tollgate_cluster::state::resources::{Edit, ResourceKey};
 use tollgate_cluster::state::{Applied, Proposal, Refused, State};
 use tollgate_cluster::transport::CallError;
-use tollgate_crds::{KeptBudget, Problem, Severity};
+use tollgate_crds::{CompiledBudget, Problem, Severity};
 use tollgate_ratelimit::ledger::outcome::Rejected;
 
-use super::closed::stays_closed;
-use super::entry::{Held, Holdings, Vault, name_of};
+use super::entry::{EntryCodec, ResourceMap, StoredResource, name_of};
+use super::fail_closed::placeholder_change;
 use super::plan::Change;
 use crate::member::Member;
 
 /// A node's handle to the resource store.
 pub(crate) struct Store {
     member: Arc<Member>,
-    vault: Vault,
+    codec: EntryCodec,
     /// The default resources: see `defaults`.
-    pub(crate) offered: Holdings,
-    read: Mutex<Arc<Standing>>,
+    pub(crate) defaults: ResourceMap,
+    cache: Mutex<Arc<StoreView>>,
     caught_up: AtomicBool,
 }
 
 /// The resources at one revision of the store.
 #[derive(Default)]
-pub(crate) struct Standing {
+pub(crate) struct StoreView {
     pub(crate) revision: u64,
-    pub(crate) holdings: Holdings,
+    pub(crate) resources: ResourceMap,
     /// One problem for each entry that this node cannot decode.
-    pub(crate) unread: Vec<Problem>,
+    pub(crate) unreadable: Vec<Problem>,
 }
 
 /// Why a write failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) enum Unwritten {
+pub(crate) enum StoreWriteError {
     /// Another writer changed a resource first. Recompute the changes and retry.
     Conflict(String),
     /// The cluster rejected the write.
@@ -51,13 +51,13 @@ pub(crate) enum Unwritten {
 }
 
 impl Store {
-    pub(crate) fn new(member: Arc<Member>, offered: Holdings) -> Self {
-        let vault = {
-            let home = member.node.home();
-            Vault { secret: home.secret().clone(), cluster: home.name().cluster }
+    pub(crate) fn new(member: Arc<Member>, defaults: ResourceMap) -> Self {
+        let codec = {
+            let identity = member.node.identity();
+            EntryCodec { secret: identity.secret().clone(), cluster: identity.name().cluster }
         };
-        let read = Mutex::default();
-        Self { member, vault, offered, read, caught_up: AtomicBool::new(false) }
+        let cache = Mutex::default();
+        Self { member, codec, defaults, cache, caught_up: AtomicBool::new(false) }
     }
 
     /// Subscribes to changes of the replicated state.
@@ -66,7 +66,7 @@ impl Store {
     }
 
     /// The audit log's author name for changes from this node's files.
-    pub(crate) fn by_files(&self) -> String {
+    pub(crate) fn files_author(&self) -> String {
         format!("files of node {}", self.member.node.member().name)
     }
 
@@ -76,37 +76,43 @@ impl Store {
     }
 
     /// Returns the resources in this node's replica. Only entries that changed since the last call are decoded.
-    pub(crate) fn standing(&self) -> Arc<Standing> {
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        let stored = self.member.node.replica().look(|state| {
+    pub(crate) fn view(&self) -> Arc<StoreView> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let stored = self.member.node.replica().with_state(|state| {
             let resources = state.resources();
-            let all = || resources.all().map(|(key, one)| (key.clone(), Arc::clone(one))).collect::<Vec<_>>();
-            (resources.revision() != read.revision).then(|| (resources.revision(), all()))
+            let all = || {
+                resources.all().map(|(key, resource)| (key.clone(), Arc::clone(resource))).collect::<Vec<_>>()
+            };
+            (resources.revision() != cache.revision).then(|| (resources.revision(), all()))
         });
-        let Some((revision, all)) = stored else { return Arc::clone(&read) };
-        let mut standing = Standing { revision, ..Standing::default() };
+        let Some((revision, all)) = stored else { return Arc::clone(&cache) };
+        let mut view = StoreView { revision, ..StoreView::default() };
         for (key, resource) in all {
-            let known = read.holdings.get(&key).filter(|held| held.revision == resource.revision);
-            let held = known.cloned().map_or_else(
+            let cached = cache.resources.get(&key).filter(|parsed| parsed.revision == resource.revision);
+            let parsed = cached.cloned().map_or_else(
                 || {
-                    let entry = self.vault.entry(&key, &resource.manifest);
-                    entry.map(|entry| Arc::new(Held::read(resource.revision, entry)))
+                    let entry = self.codec.decode(&key, &resource.manifest);
+                    entry.map(|entry| Arc::new(StoredResource::parse(resource.revision, entry)))
                 },
                 Ok,
             );
-            match held {
-                Ok(held) => _ = standing.holdings.insert(key, held),
-                Err(why) => standing.unread.push(unread(&key, why)),
+            match parsed {
+                Ok(parsed) => _ = view.resources.insert(key, parsed),
+                Err(reason) => view.unreadable.push(unreadable_problem(&key, reason)),
             }
         }
-        *read = Arc::new(standing);
-        Arc::clone(&read)
+        *cache = Arc::new(view);
+        Arc::clone(&cache)
     }
 
     /// Checks a budget against the ledger: see `BudgetCheck`.
-    pub(crate) fn counted(&self, kept: &KeptBudget) -> Option<(String, String)> {
-        let refused =
-            self.member.node.replica().look(|state| state.quota().can_become(&kept.budget)).err()?;
+    pub(crate) fn check_budget(&self, compiled: &CompiledBudget) -> Option<(String, String)> {
+        let refused = self
+            .member
+            .node
+            .replica()
+            .with_state(|state| state.quota().check_update(&compiled.budget))
+            .err()?;
         if let Rejected::Invalid { field, expected } = refused {
             return Some((field, expected));
         }
@@ -119,8 +125,8 @@ impl Store {
     }
 
     /// Waits until this node's replica has applied all earlier writes.
-    pub(crate) async fn catch_up(&self, within: Duration) -> Result<(), CallError> {
-        self.member.node.forward().catch_up(within).await?;
+    pub(crate) async fn catch_up(&self, timeout: Duration) -> Result<(), CallError> {
+        self.member.node.forward().catch_up(timeout).await?;
         self.caught_up.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -129,16 +135,16 @@ impl Store {
     pub(crate) async fn write(
         &self,
         changes: &[Change],
-        by: &str,
-        within: Duration,
-    ) -> Result<u64, Unwritten> {
+        author: &str,
+        timeout: Duration,
+    ) -> Result<u64, StoreWriteError> {
         if planted(Planted::AcknowledgedEarly) {
-            let (forward, proposal) = (self.member.node.forward().clone(), self.proposal(changes, by));
-            self.member.runtime().spawn(async move { forward.write(proposal, within).await });
-            return Ok(self.standing().revision);
+            let (forward, proposal) = (self.member.node.forward().clone(), self.proposal(changes, author));
+            self.member.runtime().spawn(async move { forward.write(proposal, timeout).await });
+            return Ok(self.view().revision);
         }
-        let written = self.member.node.forward().write(self.proposal(changes, by), within).await;
-        self.edited(written, within).await
+        let written = self.member.node.forward().write(self.proposal(changes, author), timeout).await;
+        self.finish_write(written, timeout).await
     }
 
     /// Like `write`, but fails unless this node is the leader of `term`.
@@ -146,71 +152,78 @@ impl Store {
         &self,
         changes: &[Change],
         term: u64,
-        within: Duration,
-    ) -> Result<u64, Unwritten> {
+        timeout: Duration,
+    ) -> Result<u64, StoreWriteError> {
         let forward = self.member.node.forward();
-        let written = forward.write_as_leader(self.proposal(changes, "Kubernetes"), term, within).await;
-        self.edited(written, within).await
+        let written = forward.write_as_leader(self.proposal(changes, "Kubernetes"), term, timeout).await;
+        self.finish_write(written, timeout).await
     }
 
-    fn proposal(&self, changes: &[Change], by: &str) -> Proposal {
-        let along = stays_closed(&self.standing().holdings, changes);
-        if let Some(Change { key, .. }) = &along {
+    fn proposal(&self, changes: &[Change], author: &str) -> Proposal {
+        let placeholder = placeholder_change(&self.view().resources, changes);
+        if let Some(Change { key, .. }) = &placeholder {
             let consumer = &key.name;
             tracing::warn!(%consumer, "the last Consumer was deleted, but clients still need an API key: delete this placeholder to disable authentication");
         }
-        let edits = changes.iter().chain(&along).map(|Change { key, expects, entry }| Edit {
+        let edits = changes.iter().chain(&placeholder).map(|Change { key, expects, entry }| Edit {
             key: key.clone(),
             expects: *expects,
-            manifest: entry.as_ref().map(|entry| self.vault.manifest(key, entry)),
+            manifest: entry.as_ref().map(|entry| self.codec.encode(key, entry)),
         });
-        if self.member.node.replica().look(State::keeps_history) {
-            Proposal::AuditedEdit(edits.collect(), super::audit::of(&self.standing().holdings, changes, by))
+        if self.member.node.replica().with_state(State::keeps_history) {
+            Proposal::AuditedEdit(
+                edits.collect(),
+                super::audit::entries(&self.view().resources, changes, author),
+            )
         } else {
             Proposal::Edit(edits.collect())
         }
     }
 
-    async fn edited(&self, written: Result<Written, CallError>, within: Duration) -> Result<u64, Unwritten> {
-        match written.map_err(|error| unreachable(&error))?.applied {
+    async fn finish_write(
+        &self,
+        written: Result<Written, CallError>,
+        timeout: Duration,
+    ) -> Result<u64, StoreWriteError> {
+        match written.map_err(|error| from_call_error(&error))?.applied {
             Applied::ResourcesEdited { revision } => {
-                self.catch_up(within).await.map_err(|error| unreachable(&error))?;
+                self.catch_up(timeout).await.map_err(|error| from_call_error(&error))?;
                 Ok(revision)
             }
             Applied::Refused(conflict @ Refused::Conflict { .. }) => {
-                Err(Unwritten::Conflict(conflict.to_string()))
+                Err(StoreWriteError::Conflict(conflict.to_string()))
             }
-            Applied::Refused(refused) => Err(Unwritten::Refused(refused.to_string())),
+            Applied::Refused(refused) => Err(StoreWriteError::Refused(refused.to_string())),
             other @ (Applied::Nothing
             | Applied::Quota(_)
             | Applied::Founded
             | Applied::ClusterChanged { .. }
             | Applied::Registered { .. }
             | Applied::Arrived
-            | Applied::Forgotten) => {
-                Err(Unwritten::Refused(format!("expected the result of a resource edit, got {other:?}")))
-            }
+            | Applied::Forgotten) => Err(StoreWriteError::Refused(format!(
+                "expected the result of a resource edit, got {other:?}"
+            ))),
         }
     }
 }
 
-fn unreachable(error: &CallError) -> Unwritten {
+fn from_call_error(error: &CallError) -> StoreWriteError {
     match error {
-        CallError::TooLarge { .. } => Unwritten::Refused(error.to_string()),
+        CallError::TooLarge { .. } => StoreWriteError::Refused(error.to_string()),
         CallError::Refused(_)
         | CallError::Unreachable { .. }
         | CallError::TimedOut { .. }
-        | CallError::Broken { .. } => Unwritten::Unreachable(error.to_string()),
+        | CallError::Broken { .. } => StoreWriteError::Unreachable(error.to_string()),
     }
 }
 
-fn unread(key: &ResourceKey, expected: String) -> Problem {
+fn unreadable_problem(key: &ResourceKey, expected: String) -> Problem {
     Problem {
         resource: name_of(key),
         field: String::new(),
         value: String::new(),
         expected,
         severity: Severity::Rejected,
-        at: None,
+        location: None,
     }
 }

@@ -11,60 +11,62 @@ use std::time::Duration;
 
 use notify::{RecursiveMode, Watcher as _};
 
-use super::follow::FileSource;
-use super::settling::{Look, Settling};
+use super::debounce::{Debouncer, PollResult};
+use super::reload::FileSource;
 
 /// Delay between debounce polls, longer than a writer's pauses between chunks. `MAX_POLLS` bounds the total wait.
-pub(super) const SETTLE: Duration = Duration::from_millis(100);
+pub(super) const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
 /// Poll this often even without events, which get lost on network file systems and in full queues.
-const EVEN_IF_QUIET: Duration = Duration::from_secs(30);
+const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval between attempts to store resources that could not be stored.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The file watcher; stops when dropped.
 pub(super) struct Watcher {
-    _tell: Arc<SyncSender<()>>,
+    _sender: Arc<SyncSender<()>>,
 }
 
 impl Watcher {
     /// Starts the watcher on its own thread, because reading files blocks.
     pub(super) fn start(source: FileSource) -> Self {
-        let (tell, changes) = mpsc::sync_channel::<()>(1);
-        let tell = Arc::new(tell);
-        let folders = Folders::new(Arc::downgrade(&tell));
+        let (sender, changes) = mpsc::sync_channel::<()>(1);
+        let sender = Arc::new(sender);
+        let directories = DirectoryWatcher::new(Arc::downgrade(&sender));
         std::thread::Builder::new()
             .name("config-watch".to_owned())
-            .spawn(move || follow(source, folders, &changes))
+            .spawn(move || run(source, directories, &changes))
             .map_err(|error| tracing::error!(%error, "cannot start the file watcher"))
             .ok();
-        Self { _tell: tell }
+        Self { _sender: sender }
     }
 }
 
 /// Runs until the `Watcher` is dropped.
-fn follow(mut source: FileSource, mut folders: Folders, changes: &Receiver<()>) {
-    let mut settling = Settling::default();
-    let (mut seen, mut is_told) = (None, false);
+fn run(mut source: FileSource, mut directories: DirectoryWatcher, changes: &Receiver<()>) {
+    let mut debouncer = Debouncer::default();
+    let (mut seen, mut got_event) = (None, false);
     loop {
         // Watch before reading, so that a change after the read produces an event.
-        folders.watch(source.paths());
+        directories.watch(source.paths());
         while changes.try_recv().is_ok() {}
-        let stamps = source.stamps();
+        let fingerprints = source.fingerprints();
         // Skip the read if the event was for an unrelated file. Logs may change constantly, and manifests may be large.
-        let is_others = is_told && !source.is_unfinished() && stamps.is_some() && stamps == seen;
-        let look = if is_others { Look::Unchanged } else { settling.look(source.loaded(), source.read()) };
-        match look {
-            Look::Again => {
-                std::thread::sleep(SETTLE);
+        let is_unrelated =
+            got_event && !source.needs_retry() && fingerprints.is_some() && fingerprints == seen;
+        let result =
+            if is_unrelated { PollResult::Unchanged } else { debouncer.poll(source.loaded(), source.read()) };
+        match result {
+            PollResult::Pending => {
+                std::thread::sleep(DEBOUNCE_INTERVAL);
                 continue;
             }
-            Look::Settled(texts) => source.take(texts),
-            Look::Unchanged if source.is_unfinished() => source.take_again(),
-            Look::Unchanged => std::thread::sleep(SETTLE),
+            PollResult::Stable(texts) => source.apply(texts),
+            PollResult::Unchanged if source.needs_retry() => source.retry(),
+            PollResult::Unchanged => std::thread::sleep(DEBOUNCE_INTERVAL),
         }
-        seen = stamps;
-        let quiet = if source.is_unfinished() { AGAIN } else { EVEN_IF_QUIET };
-        is_told = match changes.recv_timeout(quiet) {
+        seen = fingerprints;
+        let timeout = if source.needs_retry() { RETRY_INTERVAL } else { FALLBACK_POLL_INTERVAL };
+        got_event = match changes.recv_timeout(timeout) {
             Ok(()) => true,
             Err(RecvTimeoutError::Timeout) => false,
             Err(RecvTimeoutError::Disconnected) => return,
@@ -73,22 +75,22 @@ fn follow(mut source: FileSource, mut folders: Folders, changes: &Receiver<()>) 
 }
 
 /// Watches the files' directories. A watch on the file itself would be lost when an editor replaces it by a rename.
-struct Folders {
+struct DirectoryWatcher {
     notify: Option<notify::RecommendedWatcher>,
     /// Directories that could not be watched, so that each failure is logged once.
     failed: BTreeSet<PathBuf>,
 }
 
-impl Folders {
-    fn new(tell: Weak<SyncSender<()>>) -> Self {
+impl DirectoryWatcher {
+    fn new(sender: Weak<SyncSender<()>>) -> Self {
         let created = notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
             if event.is_ok_and(|event| !event.kind.is_access())
-                && let Some(tell) = tell.upgrade()
+                && let Some(sender) = sender.upgrade()
             {
-                let _full_means_already_told = tell.try_send(());
+                let _full_means_already_notified = sender.try_send(());
             }
         });
-        let every_s = EVEN_IF_QUIET.as_secs();
+        let every_s = FALLBACK_POLL_INTERVAL.as_secs();
         let notify = created
             .map_err(|error| tracing::error!(%error, every_s, "cannot watch files, polling instead"))
             .ok();
@@ -98,7 +100,7 @@ impl Folders {
     /// Watches the directories that are currently at these paths. Repeated calls are harmless.
     fn watch(&mut self, paths: &[PathBuf]) {
         let Some(notify) = &mut self.notify else { return };
-        let folders: BTreeSet<&Path> = paths.iter().map(|path| folder(path)).collect();
+        let folders: BTreeSet<&Path> = paths.iter().map(|path| directory_of(path)).collect();
         for folder in folders {
             match notify.watch(folder, RecursiveMode::NonRecursive) {
                 Ok(()) => _ = self.failed.remove(folder),
@@ -112,7 +114,7 @@ impl Folders {
     }
 }
 
-fn folder(path: &Path) -> &Path {
+fn directory_of(path: &Path) -> &Path {
     if path.is_dir() {
         return path;
     }

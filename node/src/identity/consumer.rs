@@ -11,7 +11,7 @@ pub(crate) enum Consumer {
     /// Authentication was not required, because no consumer is configured.
     Anonymous,
     /// Authenticated by an API key or a token.
-    Known(Arc<tollgate_crds::Consumer>),
+    Authenticated(Arc<tollgate_crds::Consumer>),
 }
 
 impl Consumer {
@@ -19,15 +19,15 @@ impl Consumer {
     pub(crate) fn name(&self) -> &str {
         match self {
             Self::Anonymous => ANONYMOUS,
-            Self::Known(consumer) => &consumer.full_name,
+            Self::Authenticated(consumer) => &consumer.full_name,
         }
     }
 
     /// The consumer's configuration, which budgets match against. `None` if the client is anonymous.
-    pub(crate) fn known(&self) -> Option<&Arc<tollgate_crds::Consumer>> {
+    pub(crate) fn authenticated(&self) -> Option<&Arc<tollgate_crds::Consumer>> {
         match self {
             Self::Anonymous => None,
-            Self::Known(consumer) => Some(consumer),
+            Self::Authenticated(consumer) => Some(consumer),
         }
     }
 }

@@ -10,7 +10,7 @@ use ring::signature::{self, RsaParameters, UnparsedPublicKey, VerificationAlgori
 use serde::Deserialize;
 
 /// Keys beyond this limit are ignored.
-const MOST_KEYS: usize = 100;
+const MAX_KEYS: usize = 100;
 
 /// A parsed JWKS.
 #[derive(Debug, Default)]
@@ -23,11 +23,11 @@ struct Key {
     id: Option<String>,
     /// `None` allows any algorithm that the key type supports.
     algorithm: Option<String>,
-    public: Public,
+    public: PublicKey,
 }
 
 #[derive(Debug)]
-enum Public {
+enum PublicKey {
     Rsa { n: Vec<u8>, e: Vec<u8> },
     P256(Vec<u8>),
     P384(Vec<u8>),
@@ -36,7 +36,7 @@ enum Public {
 
 /// A JSON Web Key (RFC 7517, section 4, and RFC 7518, section 6).
 #[derive(Deserialize)]
-struct Written {
+struct Jwk {
     kty: String,
     kid: Option<String>,
     alg: Option<String>,
@@ -50,12 +50,12 @@ struct Written {
 
 /// The result of verifying a signature against a key set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    Signed,
+pub(crate) enum SignatureCheck {
+    Valid,
     /// At least one key matches the key ID and algorithm, but none verifies the signature.
-    Forged,
+    Invalid,
     /// No key matches the key ID and algorithm.
-    NoKey,
+    UnknownKey,
 }
 
 impl KeySet {
@@ -66,8 +66,8 @@ impl KeySet {
             keys: Vec<serde_json::Value>,
         }
         let set: Set = serde_json::from_slice(json).map_err(|error| format!("invalid JWKS: {error}"))?;
-        let written = set.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok());
-        Ok(Self { keys: written.filter_map(Key::read).take(MOST_KEYS).collect() })
+        let jwk = set.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok());
+        Ok(Self { keys: jwk.filter_map(Key::from_jwk).take(MAX_KEYS).collect() })
     }
 
     /// Verifies a signature with each key that matches the algorithm and key ID.
@@ -76,33 +76,33 @@ impl KeySet {
         (algorithm, id): (&str, Option<&str>),
         text: &[u8],
         signature: &[u8],
-    ) -> Verdict {
-        let named = |key: &&Key| id.is_none() || key.id.is_none() || key.id.as_deref() == id;
-        let mut verdict = Verdict::NoKey;
-        for key in self.keys.iter().filter(named) {
+    ) -> SignatureCheck {
+        let matches_id = |key: &&Key| id.is_none() || key.id.is_none() || key.id.as_deref() == id;
+        let mut result = SignatureCheck::UnknownKey;
+        for key in self.keys.iter().filter(matches_id) {
             match key.verify(algorithm, text, signature) {
-                Some(true) => return Verdict::Signed,
-                Some(false) => verdict = Verdict::Forged,
+                Some(true) => return SignatureCheck::Valid,
+                Some(false) => result = SignatureCheck::Invalid,
                 None => {}
             }
         }
-        verdict
+        result
     }
 }
 
 impl Key {
-    fn read(written: Written) -> Option<Self> {
-        let Written { kty, kid, alg, r#use, crv, n, e, x, y } = written;
+    fn from_jwk(jwk: Jwk) -> Option<Self> {
+        let Jwk { kty, kid, alg, r#use, crv, n, e, x, y } = jwk;
         if r#use.is_some_and(|purpose| purpose != "sig") {
             return None;
         }
         let bytes = |text: Option<String>| BASE64.decode(text?).ok();
         let point = |x, y| Some([vec![4], bytes(x)?, bytes(y)?].concat());
         let public = match (kty.as_str(), crv.as_deref()) {
-            ("RSA", _) => Public::Rsa { n: bytes(n)?, e: bytes(e)? },
-            ("EC", Some("P-256")) => Public::P256(point(x, y)?),
-            ("EC", Some("P-384")) => Public::P384(point(x, y)?),
-            ("OKP", Some("Ed25519")) => Public::Ed25519(bytes(x)?),
+            ("RSA", _) => PublicKey::Rsa { n: bytes(n)?, e: bytes(e)? },
+            ("EC", Some("P-256")) => PublicKey::P256(point(x, y)?),
+            ("EC", Some("P-384")) => PublicKey::P384(point(x, y)?),
+            ("OKP", Some("Ed25519")) => PublicKey::Ed25519(bytes(x)?),
             _ => return None,
         };
         Some(Self { id: kid, algorithm: alg, public })
@@ -113,23 +113,23 @@ impl Key {
         if self.algorithm.as_deref().is_some_and(|own| own != algorithm) {
             return None;
         }
-        let one = |kind: &'static dyn VerificationAlgorithm, key: &[u8]| {
+        let verify_with = |kind: &'static dyn VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(kind, key).verify(text, signature).is_ok()
         };
         match (&self.public, algorithm) {
-            (Public::P256(key), "ES256") => Some(one(&signature::ECDSA_P256_SHA256_FIXED, key)),
-            (Public::P384(key), "ES384") => Some(one(&signature::ECDSA_P384_SHA384_FIXED, key)),
-            (Public::Ed25519(key), "EdDSA" | "Ed25519") => Some(one(&signature::ED25519, key)),
-            (Public::Rsa { n, e }, _) => {
-                let kind = rsa(algorithm)?;
+            (PublicKey::P256(key), "ES256") => Some(verify_with(&signature::ECDSA_P256_SHA256_FIXED, key)),
+            (PublicKey::P384(key), "ES384") => Some(verify_with(&signature::ECDSA_P384_SHA384_FIXED, key)),
+            (PublicKey::Ed25519(key), "EdDSA" | "Ed25519") => Some(verify_with(&signature::ED25519, key)),
+            (PublicKey::Rsa { n, e }, _) => {
+                let kind = rsa_parameters(algorithm)?;
                 Some(PublicKeyComponents { n, e }.verify(kind, text, signature).is_ok())
             }
-            (Public::P256(_) | Public::P384(_) | Public::Ed25519(_), _) => None,
+            (PublicKey::P256(_) | PublicKey::P384(_) | PublicKey::Ed25519(_), _) => None,
         }
     }
 }
 
-fn rsa(algorithm: &str) -> Option<&'static RsaParameters> {
+fn rsa_parameters(algorithm: &str) -> Option<&'static RsaParameters> {
     Some(match algorithm {
         "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
         "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,

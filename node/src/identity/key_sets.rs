@@ -12,22 +12,22 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use tollgate_crds::{Egress, Jwks};
-use tollgate_upstream::connect::{Connector, Reach};
+use tollgate_upstream::connect::{Connector, TransportConfig};
 
 use super::key_set::KeySet;
 
 /// How long a fetched set stays fresh. Matches Envoy Gateway's default.
-const FRESH: Duration = Duration::from_mins(5);
+const CACHE_TTL: Duration = Duration::from_mins(5);
 /// The minimum time between two fetches of the same set.
-const PAUSE: Duration = Duration::from_secs(10);
+const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(5);
-const LONGEST_SET: usize = 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 /// When the cache reaches this size, it is cleared.
-const MOST_SETS: usize = 1_000;
+const MAX_SETS: usize = 1_000;
 
 /// Key sets, indexed by their inline text or URLs.
 #[derive(Default)]
-pub(crate) struct KeySets {
+pub(crate) struct KeySetCache {
     sets: Mutex<HashMap<String, Arc<Slot>>>,
 }
 
@@ -44,22 +44,22 @@ struct State {
     set: Option<Arc<KeySet>>,
     /// The issuer's discovery document, if the set was found through discovery.
     metadata: Option<Bytes>,
-    fetched: Option<Instant>,
-    tried: Option<Instant>,
+    fetched_at: Option<Instant>,
+    attempted_at: Option<Instant>,
 }
 
 /// Whether the caller accepts the cached set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum Freshness {
     /// Use the cached set, and refresh it in the background if it is stale.
-    Any,
+    Cached,
     /// Fetch the set again, because the cached one lacks a key.
-    Newer,
+    Refetch,
 }
 
-impl KeySets {
+impl KeySetCache {
     /// Returns an issuer's key set.
-    pub(crate) async fn of(&self, jwks: &Jwks, wanted: Wanted) -> Result<Arc<KeySet>, String> {
+    pub(crate) async fn get(&self, jwks: &Jwks, freshness: Freshness) -> Result<Arc<KeySet>, String> {
         let slot = self.slot(jwks);
         if let Jwks::Local(text) = jwks {
             let mut state = slot.state();
@@ -67,7 +67,7 @@ impl KeySets {
                 state.set = Some(Arc::new(KeySet::parse(text.as_bytes())?));
             }
         } else {
-            slot.refresh(jwks, wanted).await;
+            slot.refresh(jwks, freshness).await;
         }
         let set = slot.state().set.clone();
         set.ok_or_else(|| "cannot fetch the issuer's JWKS".to_owned())
@@ -76,7 +76,7 @@ impl KeySets {
     /// Returns the issuer's discovery document as JSON.
     pub(crate) async fn metadata(&self, jwks: &Jwks) -> Option<Bytes> {
         let slot = self.slot(jwks);
-        slot.refresh(jwks, Wanted::Any).await;
+        slot.refresh(jwks, Freshness::Cached).await;
         slot.state().metadata.clone()
     }
 
@@ -89,7 +89,7 @@ impl KeySets {
         if let Some(slot) = sets.get(&name) {
             return Arc::clone(slot);
         }
-        if sets.len() >= MOST_SETS {
+        if sets.len() >= MAX_SETS {
             sets.clear();
         }
         Arc::clone(sets.entry(name).or_default())
@@ -102,30 +102,30 @@ impl Slot {
     }
 
     /// Fetches the set if a fetch is due. On failure, the old set is kept.
-    async fn refresh(self: &Arc<Self>, jwks: &Jwks, wanted: Wanted) {
-        let has_old = {
+    async fn refresh(self: &Arc<Self>, jwks: &Jwks, freshness: Freshness) {
+        let serve_stale = {
             let mut state = self.state();
-            if !state.is_due(wanted) {
+            if !state.is_due(freshness) {
                 return;
             }
-            let has_old = state.set.is_some() && wanted == Wanted::Any;
-            if has_old {
-                state.tried = Some(Instant::now());
+            let serve_stale = state.set.is_some() && freshness == Freshness::Cached;
+            if serve_stale {
+                state.attempted_at = Some(Instant::now());
             }
-            has_old
+            serve_stale
         };
-        if has_old {
+        if serve_stale {
             let (slot, jwks) = (Arc::clone(self), jwks.clone());
             tokio::spawn(async move { slot.fetch(&jwks).await });
             return;
         }
-        let _one_at_a_time = self.fetching.lock().await;
+        let _fetch_guard = self.fetching.lock().await;
         {
             let mut state = self.state();
-            if !state.is_due(wanted) {
+            if !state.is_due(freshness) {
                 return; // Another task fetched it while this one waited.
             }
-            state.tried = Some(Instant::now());
+            state.attempted_at = Some(Instant::now());
         }
         self.fetch(jwks).await;
     }
@@ -135,7 +135,7 @@ impl Slot {
         match fetched.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs()))) {
             Ok((set, metadata)) => {
                 let mut state = self.state();
-                (state.set, state.fetched) = (Some(Arc::new(set)), Some(Instant::now()));
+                (state.set, state.fetched_at) = (Some(Arc::new(set)), Some(Instant::now()));
                 state.metadata = metadata;
             }
             Err(error) => tracing::warn!(%error, "cannot fetch the JWKS of a token issuer"),
@@ -144,10 +144,10 @@ impl Slot {
 }
 
 impl State {
-    fn is_due(&self, wanted: Wanted) -> bool {
+    fn is_due(&self, freshness: Freshness) -> bool {
         let within = |moment: Option<Instant>, span: Duration| moment.is_some_and(|at| at.elapsed() < span);
-        let is_good = within(self.fetched, FRESH) && wanted == Wanted::Any;
-        !is_good && !within(self.tried, PAUSE)
+        let is_fresh = within(self.fetched_at, CACHE_TTL) && freshness == Freshness::Cached;
+        !is_fresh && !within(self.attempted_at, MIN_FETCH_INTERVAL)
     }
 }
 
@@ -166,25 +166,25 @@ async fn fetch_set(jwks: &Jwks) -> Result<(KeySet, Option<Bytes>), String> {
 }
 
 /// Returns the first discovery document that has a `jwks_uri`, and that URI.
-async fn discover(places: &[String]) -> Result<(Bytes, String), String> {
-    let mut faults = Vec::new();
-    for place in places {
-        let found = fetch(place).await.and_then(|text| {
+async fn discover(urls: &[String]) -> Result<(Bytes, String), String> {
+    let mut errors = Vec::new();
+    for url in urls {
+        let found = fetch(url).await.and_then(|text| {
             let metadata: Value = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
             let uri = metadata["jwks_uri"].as_str().ok_or("the discovery document has no jwks_uri")?;
             Ok((text, uri.to_owned()))
         });
         match found {
             Ok(found) => return Ok(found),
-            Err(fault) => faults.push(format!("{place}: {fault}")),
+            Err(error) => errors.push(format!("{url}: {error}")),
         }
     }
-    Err(faults.join("; "))
+    Err(errors.join("; "))
 }
 
 async fn fetch(uri: &str) -> Result<Bytes, String> {
     let uri: Uri = uri.parse().map_err(|error| format!("invalid URL: {error}"))?;
-    let connector = Connector::new(&Reach::other(&uri, Egress::Surroundings))?;
+    let connector = Connector::new(&TransportConfig::for_uri(&uri, Egress::Environment))?;
     // No connection pooling: fetches are minutes apart and may run on different workers.
     let client: Client<_, Empty<Bytes>> =
         Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
@@ -194,7 +194,7 @@ async fn fetch(uri: &str) -> Result<Bytes, String> {
     if !response.status().is_success() {
         return Err(format!("unexpected status {}", response.status()));
     }
-    let body = Limited::new(response.into_body(), LONGEST_SET).collect().await;
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
     let body = body.map_err(|error| format!("cannot read the response body: {error}"))?;
     Ok(body.to_bytes())
 }

@@ -2,7 +2,7 @@
 //! alone.
 
 pub(crate) mod consumer;
+pub(crate) mod extract;
 mod key_set;
 pub(crate) mod key_sets;
-pub(crate) mod presented;
 pub(crate) mod token;

@@ -6,21 +6,21 @@ use serde::Deserialize;
 use serde_json::Value;
 use tollgate_crds::Issuer;
 
-use super::key_set::{KeySet, Verdict};
+use super::key_set::{KeySet, SignatureCheck};
 
 /// Allowed clock skew between the issuer and this node.
 const LEEWAY_S: u64 = 60;
 /// Longer tokens are rejected. Most servers refuse headers of this size.
-const LONGEST: usize = 16 * 1024;
+const MAX_TOKEN_BYTES: usize = 16 * 1024;
 /// Bounded because the ledger stores subjects.
-const LONGEST_SUBJECT: usize = 256;
+const MAX_SUBJECT_BYTES: usize = 256;
 
 /// A parsed JWT. Do not trust its contents until [`Token::verify`] succeeds.
 #[derive(Debug)]
 pub(crate) struct Token<'a> {
     header: Header,
     /// The signed part: `header.payload`.
-    text: &'a str,
+    signed_part: &'a str,
     signature: Vec<u8>,
     claims: Value,
 }
@@ -34,55 +34,55 @@ struct Header {
 
 /// The reason a token is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unfit {
+pub(crate) enum TokenError {
     /// The token is not a well-formed JWT.
     Malformed,
     /// The token has a `crit` header. No extensions are supported.
-    Critical,
-    Forged,
+    CriticalHeader,
+    InvalidSignature,
     /// The issuer's key set has no matching key. The cached set may be out of date.
-    NoKey,
-    Issuer,
-    Audience,
+    UnknownKey,
+    WrongIssuer,
+    WrongAudience,
     Expired,
     /// The `nbf` claim is in the future.
-    TooEarly,
+    NotYetValid,
     /// The `sub` claim is missing, empty or too long.
-    NoSubject,
+    InvalidSubject,
 }
 
-impl Unfit {
+impl TokenError {
     /// The message for the client.
     pub(crate) const fn reason(self) -> &'static str {
         match self {
             Self::Malformed => "expected a signed JSON Web Token",
-            Self::Critical => "critical headers (`crit`) are not supported",
-            Self::Forged => "the signature is invalid",
-            Self::NoKey => "the signing key is not in the issuer's JWKS",
-            Self::Issuer => "the issuer (`iss`) does not match",
-            Self::Audience => "the audience (`aud`) does not match",
+            Self::CriticalHeader => "critical headers (`crit`) are not supported",
+            Self::InvalidSignature => "the signature is invalid",
+            Self::UnknownKey => "the signing key is not in the issuer's JWKS",
+            Self::WrongIssuer => "the issuer (`iss`) does not match",
+            Self::WrongAudience => "the audience (`aud`) does not match",
             Self::Expired => "the token has expired",
-            Self::TooEarly => "the token is not valid yet (`nbf`)",
-            Self::NoSubject => "the subject (`sub`) is missing or too long",
+            Self::NotYetValid => "the token is not valid yet (`nbf`)",
+            Self::InvalidSubject => "the subject (`sub`) is missing or too long",
         }
     }
 }
 
 impl<'a> Token<'a> {
     /// Parses a token without verifying it.
-    pub(crate) fn parse(token: &'a str) -> Result<Self, Unfit> {
-        if token.len() > LONGEST {
-            return Err(Unfit::Malformed);
+    pub(crate) fn parse(token: &'a str) -> Result<Self, TokenError> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(TokenError::Malformed);
         }
-        let (text, signature) = token.rsplit_once('.').ok_or(Unfit::Malformed)?;
-        let (header, claims) = text.split_once('.').ok_or(Unfit::Malformed)?;
-        let bytes = |part: &str| BASE64.decode(part).map_err(|_| Unfit::Malformed);
-        let header: Header = serde_json::from_slice(&bytes(header)?).map_err(|_| Unfit::Malformed)?;
-        let claims: Value = serde_json::from_slice(&bytes(claims)?).map_err(|_| Unfit::Malformed)?;
+        let (signed_part, signature) = token.rsplit_once('.').ok_or(TokenError::Malformed)?;
+        let (header, claims) = signed_part.split_once('.').ok_or(TokenError::Malformed)?;
+        let bytes = |part: &str| BASE64.decode(part).map_err(|_| TokenError::Malformed);
+        let header: Header = serde_json::from_slice(&bytes(header)?).map_err(|_| TokenError::Malformed)?;
+        let claims: Value = serde_json::from_slice(&bytes(claims)?).map_err(|_| TokenError::Malformed)?;
         if header.crit.is_some() {
-            return Err(Unfit::Critical);
+            return Err(TokenError::CriticalHeader);
         }
-        Ok(Self { header, text, signature: bytes(signature)?, claims })
+        Ok(Self { header, signed_part, signature: bytes(signature)?, claims })
     }
 
     /// The `iss` claim, or an empty string.
@@ -91,9 +91,13 @@ impl<'a> Token<'a> {
     }
 
     /// The `sub` claim.
-    pub(crate) fn subject(&self) -> Result<&str, Unfit> {
+    pub(crate) fn subject(&self) -> Result<&str, TokenError> {
         let subject = self.claims["sub"].as_str().unwrap_or_default();
-        if (1..=LONGEST_SUBJECT).contains(&subject.len()) { Ok(subject) } else { Err(Unfit::NoSubject) }
+        if (1..=MAX_SUBJECT_BYTES).contains(&subject.len()) {
+            Ok(subject)
+        } else {
+            Err(TokenError::InvalidSubject)
+        }
     }
 
     /// Returns all claims.
@@ -113,40 +117,41 @@ impl<'a> Token<'a> {
     }
 
     /// Verifies the signature, issuer, audience and validity period.
-    pub(crate) fn verify(&self, issuer: &Issuer, keys: &KeySet, now_s: u64) -> Result<(), Unfit> {
+    pub(crate) fn verify(&self, issuer: &Issuer, keys: &KeySet, now_s: u64) -> Result<(), TokenError> {
         let Header { alg, kid, crit: _ } = &self.header;
-        match keys.verify((alg, kid.as_deref()), self.text.as_bytes(), &self.signature) {
-            Verdict::Signed => {}
-            Verdict::Forged => return Err(Unfit::Forged),
-            Verdict::NoKey => return Err(Unfit::NoKey),
+        match keys.verify((alg, kid.as_deref()), self.signed_part.as_bytes(), &self.signature) {
+            SignatureCheck::Valid => {}
+            SignatureCheck::Invalid => return Err(TokenError::InvalidSignature),
+            SignatureCheck::UnknownKey => return Err(TokenError::UnknownKey),
         }
         if issuer.issuer.as_ref().is_some_and(|expected| expected != self.issuer()) {
-            return Err(Unfit::Issuer);
+            return Err(TokenError::WrongIssuer);
         }
-        let is_for = |audience: &Value| {
-            audience.as_str().is_some_and(|one| issuer.audiences.iter().any(|our| our == one))
+        let is_allowed = |audience: &Value| {
+            audience.as_str().is_some_and(|value| issuer.audiences.iter().any(|allowed| allowed == value))
         };
         let audience = &self.claims["aud"];
-        let for_us = is_for(audience) || audience.as_array().is_some_and(|all| all.iter().any(is_for));
-        if !issuer.audiences.is_empty() && !for_us {
-            return Err(Unfit::Audience);
+        let audience_matches =
+            is_allowed(audience) || audience.as_array().is_some_and(|all| all.iter().any(is_allowed));
+        if !issuer.audiences.is_empty() && !audience_matches {
+            return Err(TokenError::WrongAudience);
         }
-        self.in_time(now_s)
+        self.check_validity_period(now_s)
     }
 
-    fn in_time(&self, now_s: u64) -> Result<(), Unfit> {
+    fn check_validity_period(&self, now_s: u64) -> Result<(), TokenError> {
         // Times are seconds and may have a fraction (RFC 7519, section 2). A non-numeric value is malformed.
-        let moment = |name: &str| {
+        let time_claim = |name: &str| {
             let value = &self.claims[name];
-            if value.is_null() { Ok(None) } else { value.as_f64().map(Some).ok_or(Unfit::Malformed) }
+            if value.is_null() { Ok(None) } else { value.as_f64().map(Some).ok_or(TokenError::Malformed) }
         };
         #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 are far below 2^52")]
-        let at = |seconds: u64| seconds as f64;
-        if moment("exp")?.is_some_and(|end| end <= at(now_s.saturating_sub(LEEWAY_S))) {
-            return Err(Unfit::Expired);
+        let to_f64 = |seconds: u64| seconds as f64;
+        if time_claim("exp")?.is_some_and(|expires| expires <= to_f64(now_s.saturating_sub(LEEWAY_S))) {
+            return Err(TokenError::Expired);
         }
-        if moment("nbf")?.is_some_and(|begin| begin > at(now_s.saturating_add(LEEWAY_S))) {
-            return Err(Unfit::TooEarly);
+        if time_claim("nbf")?.is_some_and(|not_before| not_before > to_f64(now_s.saturating_add(LEEWAY_S))) {
+            return Err(TokenError::NotYetValid);
         }
         Ok(())
     }

@@ -83,27 +83,27 @@ fn a_token_is_the_issuers_for_us_and_of_this_time() {
         (signer.sign(&ed, &whole),                                          Ok(()),               "whole"),
         (signer.sign(&ec, &whole),                                          Ok(()),               "by the other key"),
         (signer.sign(&json!({"alg": "EdDSA"}), &whole),                     Ok(()),               "by whichever key fits"),
-        (other.sign(&ed, &whole),                                           Err(Unfit::Forged),   "by another's key"),
-        (signer.sign(&json!({"alg": "EdDSA", "kid": "ec"}), &whole),        Err(Unfit::NoKey),    "the key is not for this algorithm"),
-        (signer.sign(&json!({"alg": "HS256", "kid": "shared"}), &whole),    Err(Unfit::NoKey),    "a shared secret is no key"),
-        (signer.sign(&json!({"alg": "none"}), &whole),                      Err(Unfit::NoKey),    "unsigned"),
-        (signer.sign(&json!({"alg": "EdDSA", "kid": "new"}), &whole),       Err(Unfit::NoKey),    "a key that is not there yet"),
-        (signer.sign(&json!({"alg": "EdDSA", "crit": ["b64"]}), &whole),    Err(Unfit::Critical), "not to be understood"),
-        (signer.sign(&ed, &with("iss", json!("https://eve"))),              Err(Unfit::Issuer),   "of another issuer"),
+        (other.sign(&ed, &whole),                                           Err(TokenError::InvalidSignature),   "by another's key"),
+        (signer.sign(&json!({"alg": "EdDSA", "kid": "ec"}), &whole),        Err(TokenError::UnknownKey),    "the key is not for this algorithm"),
+        (signer.sign(&json!({"alg": "HS256", "kid": "shared"}), &whole),    Err(TokenError::UnknownKey),    "a shared secret is no key"),
+        (signer.sign(&json!({"alg": "none"}), &whole),                      Err(TokenError::UnknownKey),    "unsigned"),
+        (signer.sign(&json!({"alg": "EdDSA", "kid": "new"}), &whole),       Err(TokenError::UnknownKey),    "a key that is not there yet"),
+        (signer.sign(&json!({"alg": "EdDSA", "crit": ["b64"]}), &whole),    Err(TokenError::CriticalHeader), "not to be understood"),
+        (signer.sign(&ed, &with("iss", json!("https://eve"))),              Err(TokenError::WrongIssuer),   "of another issuer"),
         (signer.sign(&ed, &with("aud", json!("us"))),                       Ok(()),               "one audience"),
-        (signer.sign(&ed, &with("aud", json!("them"))),                     Err(Unfit::Audience), "for others"),
-        (signer.sign(&ed, &with("aud", Value::Null)),                       Err(Unfit::Audience), "for nobody"),
+        (signer.sign(&ed, &with("aud", json!("them"))),                     Err(TokenError::WrongAudience), "for others"),
+        (signer.sign(&ed, &with("aud", Value::Null)),                       Err(TokenError::WrongAudience), "for nobody"),
         (signer.sign(&ed, &with("exp", json!(NOW_S - 59))),                 Ok(()),               "clocks differ"),
-        (signer.sign(&ed, &with("exp", json!(NOW_S - 60))),                 Err(Unfit::Expired),  "but not by more"),
-        (signer.sign(&ed, &with("exp", json!("soon"))),                     Err(Unfit::Malformed), "no time"),
+        (signer.sign(&ed, &with("exp", json!(NOW_S - 60))),                 Err(TokenError::Expired),  "but not by more"),
+        (signer.sign(&ed, &with("exp", json!("soon"))),                     Err(TokenError::Malformed), "no time"),
         (signer.sign(&ed, &with("exp", Value::Null)),                       Ok(()),               "for ever"),
         (signer.sign(&ed, &with("nbf", json!(NOW_S + 60))),                 Ok(()),               "clocks differ"),
-        (signer.sign(&ed, &with("nbf", json!(1_000_060.5))),        Err(Unfit::TooEarly), "but not by more"),
-        ("a.b".to_owned(),                                                  Err(Unfit::Malformed), "two parts"),
-        ("a.b.c".to_owned(),                                                Err(Unfit::Malformed), "no JSON"),
-        (format!("{}.{}.", part(&ed), part(&whole)),                        Err(Unfit::Forged),   "no signature"),
-        (format!("{}.{}.!", part(&ed), part(&whole)),                       Err(Unfit::Malformed), "no base64"),
-        ("x".repeat(LONGEST + 1),                                           Err(Unfit::Malformed), "too long"),
+        (signer.sign(&ed, &with("nbf", json!(1_000_060.5))),        Err(TokenError::NotYetValid), "but not by more"),
+        ("a.b".to_owned(),                                                  Err(TokenError::Malformed), "two parts"),
+        ("a.b.c".to_owned(),                                                Err(TokenError::Malformed), "no JSON"),
+        (format!("{}.{}.", part(&ed), part(&whole)),                        Err(TokenError::InvalidSignature),   "no signature"),
+        (format!("{}.{}.!", part(&ed), part(&whole)),                       Err(TokenError::Malformed), "no base64"),
+        ("x".repeat(MAX_TOKEN_BYTES + 1),                                           Err(TokenError::Malformed), "too long"),
     ];
     for (text, want, why) in rows {
         let ours = issuer(Some("https://id"), &["us"]);
@@ -128,8 +128,8 @@ fn rsa_is_that_of_the_standard() {
     let keys = KeySet::parse(set.to_string().as_bytes()).unwrap();
     let token = Token::parse(text).unwrap();
     assert_eq!(token.verify(&issuer(Some("joe"), &[]), &keys, 1_300_819_380), Ok(()));
-    assert_eq!(token.verify(&issuer(Some("joe"), &[]), &keys, 1_300_819_440), Err(Unfit::Expired));
+    assert_eq!(token.verify(&issuer(Some("joe"), &[]), &keys, 1_300_819_440), Err(TokenError::Expired));
     let forged = text.replace(".cC4h", ".cC4i");
     let token = Token::parse(&forged).unwrap();
-    assert_eq!(token.verify(&issuer(None, &[]), &keys, 0), Err(Unfit::Forged));
+    assert_eq!(token.verify(&issuer(None, &[]), &keys, 0), Err(TokenError::InvalidSignature));
 }

@@ -9,42 +9,42 @@ use kube::{Client, Error};
 use tollgate_crds::Kind;
 
 /// The plural name of each kind in one API group version. `None` if the request failed.
-pub(super) type Said = Option<BTreeMap<String, String>>;
+pub(super) type PluralNames = Option<BTreeMap<String, String>>;
 
 /// The discovery result for one kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum Discovery {
     Installed(ApiResource),
     Missing,
     /// Discovery failed, so the kind may or may not be installed.
-    Unanswered,
+    Unknown,
 }
 
 /// Runs discovery for all `kinds`.
-pub(super) async fn discover(client: &Client, kinds: &[Kind]) -> Vec<(Kind, Found)> {
-    let mut said: BTreeMap<String, Said> = BTreeMap::new();
+pub(super) async fn discover(client: &Client, kinds: &[Kind]) -> Vec<(Kind, Discovery)> {
+    let mut by_version: BTreeMap<String, PluralNames> = BTreeMap::new();
     for kind in kinds {
         for version in kind.versions {
             let api_version = api_version(kind, version);
-            if let Entry::Vacant(unasked) = said.entry(api_version) {
-                let answer = ask(client, unasked.key()).await;
-                unasked.insert(answer);
+            if let Entry::Vacant(entry) = by_version.entry(api_version) {
+                let response = list_kinds(client, entry.key()).await;
+                entry.insert(response);
             }
         }
     }
-    kinds.iter().map(|kind| (*kind, find(kind, &said))).collect()
+    kinds.iter().map(|kind| (*kind, find(kind, &by_version))).collect()
 }
 
-async fn ask(client: &Client, api_version: &str) -> Said {
-    let answer = if api_version.contains('/') {
+async fn list_kinds(client: &Client, api_version: &str) -> PluralNames {
+    let response = if api_version.contains('/') {
         client.list_api_group_resources(api_version).await
     } else {
         client.list_core_api_resources(api_version).await
     };
-    match answer {
+    match response {
         Ok(list) => {
-            let whole = list.resources.into_iter().filter(|one| !one.name.contains('/'));
-            Some(whole.map(|one| (one.kind, one.name)).collect())
+            let top_level = list.resources.into_iter().filter(|resource| !resource.name.contains('/'));
+            Some(top_level.map(|resource| (resource.kind, resource.name)).collect())
         }
         Err(Error::Api(status)) if status.code == 404 => Some(BTreeMap::new()),
         Err(error) => {
@@ -55,12 +55,12 @@ async fn ask(client: &Client, api_version: &str) -> Said {
 }
 
 /// Finds the most preferred installed version. The result is unknown if discovery failed for a more preferred one.
-fn find(kind: &Kind, said: &BTreeMap<String, Said>) -> Found {
+fn find(kind: &Kind, by_version: &BTreeMap<String, PluralNames>) -> Discovery {
     for version in kind.versions {
         let api_version = api_version(kind, version);
-        let Some(Some(names)) = said.get(&api_version) else { return Found::Unanswered };
+        let Some(Some(names)) = by_version.get(&api_version) else { return Discovery::Unknown };
         if let Some(plural) = names.get(kind.kind) {
-            return Found::Installed(ApiResource {
+            return Discovery::Installed(ApiResource {
                 group: kind.group.to_owned(),
                 version: (*version).to_owned(),
                 api_version,
@@ -69,7 +69,7 @@ fn find(kind: &Kind, said: &BTreeMap<String, Said>) -> Found {
             });
         }
     }
-    Found::Missing
+    Discovery::Missing
 }
 
 fn api_version(kind: &Kind, version: &str) -> String {
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn the_best_version_that_is_there_is_taken() {
-        let has = |names: &[&str]| -> Said {
+        let has = |names: &[&str]| -> PluralNames {
             Some(names.iter().map(|kind| ((*kind).to_owned(), "ks".to_owned())).collect())
         };
         #[rustfmt::skip]
@@ -97,15 +97,15 @@ mod tests {
         for (second, first, want) in rows {
             let said = BTreeMap::from([("g/v2".to_owned(), second), ("g/v1".to_owned(), first)]);
             match find(&KIND, &said) {
-                Found::Installed(resource) => assert_eq!(Some(resource.api_version.as_str()), want),
-                other @ (Found::Missing | Found::Unanswered) => {
-                    assert_eq!((other, want), (Found::Missing, None));
+                Discovery::Installed(resource) => assert_eq!(Some(resource.api_version.as_str()), want),
+                other @ (Discovery::Missing | Discovery::Unknown) => {
+                    assert_eq!((other, want), (Discovery::Missing, None));
                 }
             }
         }
         for (second, first) in [(None, has(&["K"])), (has(&[]), None)] {
             let said = BTreeMap::from([("g/v2".to_owned(), second), ("g/v1".to_owned(), first)]);
-            assert_eq!(find(&KIND, &said), Found::Unanswered, "it may be there");
+            assert_eq!(find(&KIND, &said), Discovery::Unknown, "it may be there");
         }
     }
 }

@@ -13,16 +13,16 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 use tollgate_cluster::identity::token::JoinToken;
 
-use super::client::{self, Pulses};
+use super::client::{self, Activity};
 use crate::settings::Run;
 
 /// The key of the token in the Secret's data.
 const KEY: &str = "token";
 /// Long enough for nodes that start together. After a timeout, the node exits and is restarted.
-const WAIT: Duration = Duration::from_mins(2);
-const LOOK: Duration = Duration::from_millis(500);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for checking whether another node is listening.
-const REACH: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The Secret that holds the join token.
 #[derive(Clone)]
@@ -32,42 +32,42 @@ pub(crate) struct JoinSecret {
 }
 
 /// What a node with an empty data directory should do.
-pub(crate) enum Entry {
-    Found,
+pub(crate) enum StartAction {
+    Bootstrap,
     Join(JoinToken),
 }
 
 impl JoinSecret {
     /// Refers to the named Secret in the default namespace of the pod or of KUBECONFIG.
-    pub(crate) async fn of(name: &str) -> Result<Self, String> {
-        let client = client::connect(&Pulses::default()).await?;
+    pub(crate) async fn connect(name: &str) -> Result<Self, String> {
+        let client = client::connect(&Activity::default()).await?;
         Ok(Self { api: Api::default_namespaced(client), name: name.to_owned() })
     }
 
     /// Waits until the Secret has a token or this node may bootstrap the cluster. It may bootstrap if it is the
     /// designated node, there is no token, and no other node is listening at the join addresses.
-    pub(crate) async fn entry(&self, run: &Run) -> Result<Entry, String> {
-        let deadline = Instant::now() + WAIT;
-        let founds = run.founder.as_ref().is_some_and(|founder| *founder == run.node());
-        let mut last = String::new();
+    pub(crate) async fn start_action(&self, run: &Run) -> Result<StartAction, String> {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let is_bootstrap_node = run.founder.as_ref().is_some_and(|founder| *founder == run.node());
+        let mut last_reason = String::new();
         loop {
-            let why = match self.token().await {
-                Ok(Some(token)) => return Ok(Entry::Join(token)),
-                Ok(None) if founds => match answering(run).await {
-                    None => return Ok(Entry::Found),
+            let reason = match self.token().await {
+                Ok(Some(token)) => return Ok(StartAction::Join(token)),
+                Ok(None) if is_bootstrap_node => match reachable_peer(run).await {
+                    None => return Ok(StartAction::Bootstrap),
                     Some(address) => format!("no token, but {address} is up and may be in a cluster"),
                 },
                 Ok(None) => "no token yet; the bootstrap node (--founder) writes it".to_owned(),
-                Err(why) => why,
+                Err(reason) => reason,
             };
             if Instant::now() > deadline {
-                return Err(self.said(&why));
+                return Err(self.with_context(&reason));
             }
-            if why != last {
-                tracing::info!("waiting: {}", self.said(&why));
-                last = why;
+            if reason != last_reason {
+                tracing::info!("waiting: {}", self.with_context(&reason));
+                last_reason = reason;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -75,49 +75,49 @@ impl JoinSecret {
     pub(crate) async fn publish(self, token: JoinToken) {
         loop {
             let failed = match self.token().await {
-                Ok(Some(there)) if there.cluster == token.cluster => return,
+                Ok(Some(existing)) if existing.cluster == token.cluster => return,
                 Ok(Some(_)) => {
                     return tracing::error!(
                         "{}",
-                        self.said("the token belongs to another cluster, so two clusters exist")
+                        self.with_context("the token belongs to another cluster, so two clusters exist")
                     );
                 }
-                Ok(None) => self.write(&token).await.err(),
-                Err(why) => Some(why),
+                Ok(None) => self.write_if_absent(&token).await.err(),
+                Err(reason) => Some(reason),
             };
-            if let Some(why) = failed {
-                tracing::info!("cannot write the join token, retrying: {}", self.said(&why));
+            if let Some(reason) = failed {
+                tracing::info!("cannot write the join token, retrying: {}", self.with_context(&reason));
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Replaces this cluster's previous token. Retries until the API server is reachable.
     pub(crate) async fn replace(self, token: JoinToken) {
         loop {
-            let why = match self.token().await {
-                Ok(Some(there)) if there.cluster != token.cluster => {
-                    return tracing::error!("{}", self.said("not replacing another cluster's token"));
+            let reason = match self.token().await {
+                Ok(Some(existing)) if existing.cluster != token.cluster => {
+                    return tracing::error!("{}", self.with_context("not replacing another cluster's token"));
                 }
                 Ok(_) => match self.put(&token, None).await {
                     Ok(()) => return,
-                    Err(why) => why,
+                    Err(reason) => reason,
                 },
-                Err(why) => why,
+                Err(reason) => reason,
             };
-            tracing::info!("cannot write the new join token, retrying: {}", self.said(&why));
-            sleep(LOOK).await;
+            tracing::info!("cannot write the new join token, retrying: {}", self.with_context(&reason));
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn token(&self) -> Result<Option<JoinToken>, String> {
         let secret = self.api.get(&self.name).await.map_err(|error| error.to_string())?;
-        read(secret.data.as_ref())
+        parse_token(secret.data.as_ref())
     }
 
-    async fn write(&self, token: &JoinToken) -> Result<(), String> {
+    async fn write_if_absent(&self, token: &JoinToken) -> Result<(), String> {
         let secret = self.api.get(&self.name).await.map_err(|error| error.to_string())?;
-        if read(secret.data.as_ref())?.is_some() {
+        if parse_token(secret.data.as_ref())?.is_some() {
             return Ok(());
         }
         // Conditional on the resource version, so that a concurrent write is not overwritten.
@@ -130,27 +130,27 @@ impl JoinSecret {
         written.map(|_| ()).map_err(|error| error.to_string())
     }
 
-    fn said(&self, why: &str) -> String {
-        format!("--join-secret {}: {why}", self.name)
+    fn with_context(&self, reason: &str) -> String {
+        format!("--join-secret {}: {reason}", self.name)
     }
 }
 
-fn read(data: Option<&BTreeMap<String, ByteString>>) -> Result<Option<JoinToken>, String> {
+fn parse_token(data: Option<&BTreeMap<String, ByteString>>) -> Result<Option<JoinToken>, String> {
     let Some(ByteString(bytes)) = data.and_then(|data| data.get(KEY)) else { return Ok(None) };
     let text = std::str::from_utf8(bytes).map_err(|_| format!("{KEY}: expected one line of ASCII"))?;
     if text.trim().is_empty() {
         return Ok(None);
     }
-    text.parse().map(Some).map_err(|why: String| format!("{KEY}: {why}"))
+    text.parse().map(Some).map_err(|reason: String| format!("{KEY}: {reason}"))
 }
 
 /// Returns the address of another node that accepts connections at a `--join` name.
-async fn answering(run: &Run) -> Option<String> {
+async fn reachable_peer(run: &Run) -> Option<String> {
     for name in &run.join {
         // The name does not resolve until a pod has an address.
         let Ok(addresses) = lookup_host(name).await else { continue };
         for address in addresses.filter(|address| Some(*address) != run.cluster) {
-            if let Ok(Ok(_stream)) = timeout(REACH, TcpStream::connect(address)).await {
+            if let Ok(Ok(_stream)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
                 return Some(address.to_string());
             }
         }
@@ -173,11 +173,11 @@ mod tests {
         for (entry, why) in rows {
             let data = entry
                 .map(|(key, text)| BTreeMap::from([(key.to_owned(), ByteString(text.as_bytes().to_vec()))]));
-            assert_eq!(read(data.as_ref()), Ok(None), "{why}");
+            assert_eq!(parse_token(data.as_ref()), Ok(None), "{why}");
         }
         let broken = BTreeMap::from([(KEY.to_owned(), ByteString(b"tollgate-join-v1.x".to_vec()))]);
         assert!(
-            read(Some(&broken)).unwrap_err().starts_with("token: expected a join token"),
+            parse_token(Some(&broken)).unwrap_err().starts_with("token: expected a join token"),
             "never taken for none"
         );
     }

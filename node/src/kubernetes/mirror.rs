@@ -18,20 +18,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_crds::{Problem, Referred};
+use tollgate_crds::{Problem, ReferenceSet};
 
 use super::object::Object;
-use super::ours::Ours;
-use crate::config::entry::{Entry, Held, Holdings, MOST_ENTRY_BYTES, Source, name_of};
-use crate::config::plan::{Change, changes, expected, last_good, taken};
-use crate::config::revision::{Known, layer_of, revise};
+use super::ownership::Ownership;
+use crate::config::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, name_of};
+use crate::config::plan::{Change, changes, last_good, name_conflict, precondition};
+use crate::config::revision::{CompileContext, layer_of, revise};
 
 /// Consecutive discovery misses before a kind counts as absent. A starting API server does not serve all kinds yet.
-const LOOKS_UNTIL_MISSING: u32 = 2;
+const MISSES_UNTIL_ABSENT: u32 = 2;
 /// Max changes in one proposal.
-const MOST_CHANGES: usize = 256;
+const MAX_BATCH_CHANGES: usize = 256;
 /// Max size of a proposal. A single larger change is proposed alone.
-const MOST_BATCH_BYTES: usize = 4 << 20;
+const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// A watch or discovery event for one kind.
 #[derive(Debug)]
@@ -56,19 +56,19 @@ pub(crate) enum Event {
 
 /// The sync state of one kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Phase {
+enum SyncState {
     #[default]
     Unknown,
     Stalled,
     Forbidden,
     /// Discovery missed the kind this many times in a row.
     Missing(u32),
-    Known,
+    Synced,
 }
 
 #[derive(Debug, Default)]
-struct Watched {
-    phase: Phase,
+struct WatchedKind {
+    state: SyncState,
     objects: BTreeMap<ResourceKey, Arc<Object>>,
     /// The objects of the list in progress.
     staged: BTreeMap<ResourceKey, Arc<Object>>,
@@ -78,9 +78,9 @@ struct Watched {
 #[derive(Debug)]
 pub(crate) struct Mirror {
     controller: String,
-    kinds: BTreeMap<&'static str, Watched>,
+    kinds: BTreeMap<&'static str, WatchedKind>,
     /// The objects under rule 4 that the last plan referred to, whether or not they existed.
-    referred: Option<Referred>,
+    referred: Option<ReferenceSet>,
 }
 
 /// The changes that bring the store in line with the API server.
@@ -91,20 +91,20 @@ pub(crate) struct Plan {
     /// Problems of objects that cannot be stored.
     pub(crate) problems: Vec<Problem>,
     /// Objects whose resource version decreased, which means that the API server was restored from a backup.
-    pub(crate) set_back: Vec<ResourceKey>,
+    pub(crate) rolled_back: Vec<ResourceKey>,
 }
 
 impl Mirror {
     /// Creates an empty mirror of `kinds`. It owns the GatewayClasses that name `controller`.
     pub(crate) fn new(controller: &str, kinds: impl Iterator<Item = &'static str>) -> Self {
-        let kinds = kinds.map(|kind| (kind, Watched::default())).collect();
+        let kinds = kinds.map(|kind| (kind, WatchedKind::default())).collect();
         Self { controller: controller.to_owned(), kinds, referred: None }
     }
 
     /// Applies an event. Returns false if the event cannot affect the store, such as a status update.
-    pub(crate) fn take(&mut self, kind: &str, event: Event) -> bool {
-        let is_news = match &event {
-            Event::Applied(object) | Event::Deleted(object) => self.is_taken(object),
+    pub(crate) fn handle_event(&mut self, kind: &str, event: Event) -> bool {
+        let affects_store = match &event {
+            Event::Applied(object) | Event::Deleted(object) => self.is_relevant(object),
             Event::Init
             | Event::Listed(_)
             | Event::InitDone
@@ -118,34 +118,34 @@ impl Mirror {
             Event::Listed(object) => _ = watched.staged.insert(object.key.clone(), Arc::from(object)),
             Event::InitDone => {
                 watched.objects = std::mem::take(&mut watched.staged);
-                watched.phase = Phase::Known;
+                watched.state = SyncState::Synced;
             }
-            Event::Applied(object) => return watched.apply(*object) && is_news,
+            Event::Applied(object) => return watched.apply(*object) && affects_store,
             Event::Deleted(object) => {
                 // The name may already belong to a newer object.
-                let known = watched.objects.get(&object.key);
-                if known.is_some_and(|known| known.origin.uid == object.origin.uid) {
+                let existing = watched.objects.get(&object.key);
+                if existing.is_some_and(|existing| existing.origin.uid == object.origin.uid) {
                     watched.objects.remove(&object.key);
                 }
             }
-            Event::Missing => watched.miss(),
-            Event::Forbidden if watched.phase != Phase::Known => watched.phase = Phase::Forbidden,
-            Event::Stalled if watched.phase == Phase::Unknown => watched.phase = Phase::Stalled,
+            Event::Missing => watched.record_miss(),
+            Event::Forbidden if watched.state != SyncState::Synced => watched.state = SyncState::Forbidden,
+            Event::Stalled if watched.state == SyncState::Unknown => watched.state = SyncState::Stalled,
             // Keep the last known objects.
             Event::Forbidden | Event::Stalled => {}
         }
-        is_news
+        affects_store
     }
 
     /// Whether the object may affect the store. Most Secrets and ConfigMaps belong to other applications.
-    fn is_taken(&self, object: &Object) -> bool {
-        let takes = |all: &Referred| object.held.as_ref().is_none_or(|held| is_referred(all, held));
-        !is_content(&object.key.kind) || self.referred.as_ref().is_none_or(takes)
+    fn is_relevant(&self, object: &Object) -> bool {
+        let refers_to = |all: &ReferenceSet| object.held.as_ref().is_none_or(|held| is_referred(all, held));
+        !is_dependency_kind(&object.key.kind) || self.referred.as_ref().is_none_or(refers_to)
     }
 
     /// The kinds that are neither listed nor known to be unavailable.
-    pub(crate) fn unknown(&self) -> Vec<&'static str> {
-        let unknown = self.kinds.iter().filter(|(_, watched)| watched.phase == Phase::Unknown);
+    pub(crate) fn unknown_kinds(&self) -> Vec<&'static str> {
+        let unknown = self.kinds.iter().filter(|(_, watched)| watched.state == SyncState::Unknown);
         unknown.map(|(kind, _)| *kind).collect()
     }
 
@@ -155,14 +155,15 @@ impl Mirror {
     }
 
     /// Whether the mirror is authoritative for a kind, so that an object absent from it does not exist.
-    pub(super) fn is_certain(&self, kind: &str, holdings: &Holdings) -> bool {
-        match self.kinds.get(kind).map(|watched| watched.phase) {
-            Some(Phase::Known) => true,
-            Some(Phase::Missing(looks)) => {
-                let is_held = |(key, held): (&ResourceKey, &Arc<Held>)| key.kind == kind && is_mirrored(held);
-                looks >= LOOKS_UNTIL_MISSING || !holdings.iter().any(is_held)
+    pub(super) fn is_authoritative(&self, kind: &str, holdings: &ResourceMap) -> bool {
+        match self.kinds.get(kind).map(|watched| watched.state) {
+            Some(SyncState::Synced) => true,
+            Some(SyncState::Missing(misses)) => {
+                let is_stored =
+                    |(key, held): (&ResourceKey, &Arc<StoredResource>)| key.kind == kind && is_mirrored(held);
+                misses >= MISSES_UNTIL_ABSENT || !holdings.iter().any(is_stored)
             }
-            Some(Phase::Unknown | Phase::Stalled | Phase::Forbidden) | None => false,
+            Some(SyncState::Unknown | SyncState::Stalled | SyncState::Forbidden) | None => false,
         }
     }
 
@@ -172,16 +173,16 @@ impl Mirror {
     }
 
     /// Plans the changes to the store. Returns `None` while the state of any kind is unknown.
-    pub(crate) fn plan(&mut self, holdings: &Holdings, known: Known<'_>) -> Option<Plan> {
-        if self.kinds.values().any(|watched| watched.phase == Phase::Unknown) {
+    pub(crate) fn plan(&mut self, holdings: &ResourceMap, known: CompileContext<'_>) -> Option<Plan> {
+        if self.kinds.values().any(|watched| watched.state == SyncState::Unknown) {
             return None;
         }
         // References rarely change, so first plan with only the objects referred to last time. If those are not enough,
         // plan with all.
-        let taken = self.referred.take();
-        let narrow = taken.map(|taken| (self.plan_with(holdings, known, Some(&taken)), taken));
+        let previous = self.referred.take();
+        let narrow = previous.map(|previous| (self.plan_with(holdings, known, Some(&previous)), previous));
         let (plan, referred) = match narrow {
-            Some(((plan, referred), taken)) if taken.covers(&referred) => (plan, referred),
+            Some(((plan, referred), previous)) if previous.covers(&referred) => (plan, referred),
             Some(_) | None => self.plan_with(holdings, known, None),
         };
         self.referred = Some(referred);
@@ -189,82 +190,93 @@ impl Mirror {
     }
 
     /// Plans with the objects under rule 4 that `filter` includes, or with all of them if it is `None`.
-    fn plan_with(&self, holdings: &Holdings, known: Known<'_>, taken: Option<&Referred>) -> (Plan, Referred) {
-        let wanted = self.wanted(holdings, taken);
+    fn plan_with(
+        &self,
+        holdings: &ResourceMap,
+        known: CompileContext<'_>,
+        filter: Option<&ReferenceSet>,
+    ) -> (Plan, ReferenceSet) {
+        let desired = self.desired_objects(holdings, filter);
         // Lazy, because it is needed only if a stored object has changed.
-        let bad = LazyCell::new(|| revise(holdings, known).bad);
+        let bad = LazyCell::new(|| revise(holdings, known).invalid);
         let mut plan = Plan::default();
         let mut after = holdings.clone();
-        let is_settled = self.may_delete(holdings);
-        if is_settled {
+        let is_synced = self.may_delete(holdings);
+        if is_synced {
             after.retain(|key, held| {
-                !is_mirrored(held) || wanted.contains_key(key) || !self.is_certain(&key.kind, holdings)
+                !is_mirrored(held) || desired.contains_key(key) || !self.is_authoritative(&key.kind, holdings)
             });
         }
-        for (key, object) in &wanted {
+        for (key, object) in &desired {
             let is_bad = || bad.contains(&name_of(key));
-            if let Some(next) = plan.next(object, (holdings.get(key), is_bad)) {
+            if let Some(next) = plan.next_entry(object, (holdings.get(key), is_bad)) {
                 after.insert(key.clone(), next);
             }
         }
-        let then = revise(&after, known);
+        let compiled = revise(&after, known);
         after.retain(|key, held| {
-            let stays = !is_content(&key.kind) || is_referred(&then.referred, held);
-            stays || !is_mirrored(held) || (!is_settled && holdings.contains_key(key))
+            let stays = !is_dependency_kind(&key.kind) || is_referred(&compiled.references, held);
+            stays || !is_mirrored(held) || (!is_synced && holdings.contains_key(key))
         });
-        plan.problems.retain(|problem| !then.problems.contains(problem));
-        let gone = holdings.iter().filter(|(key, _)| !after.contains_key(key));
-        plan.changes.extend(changes(holdings, &after, (&then.bad, of_kubernetes)));
+        plan.problems.retain(|problem| !compiled.problems.contains(problem));
+        let removed = holdings.iter().filter(|(key, _)| !after.contains_key(key));
+        plan.changes.extend(changes(holdings, &after, (&compiled.invalid, is_from_kubernetes)));
         plan.changes.sort_by_key(|change| layer_of(&change.key.kind));
-        let mut deleted: Vec<Change> = gone
-            .map(|(key, held)| Change { key: key.clone(), expects: expected(Some(held)), entry: None })
+        let mut deleted: Vec<Change> = removed
+            .map(|(key, held)| Change { key: key.clone(), expects: precondition(Some(held)), entry: None })
             .collect();
         deleted.sort_by_key(|change| std::cmp::Reverse(layer_of(&change.key.kind)));
         plan.changes.extend(deleted);
-        (plan, then.referred)
+        (plan, compiled.references)
     }
 
     /// Whether every kind is synced or forbidden, so that deleting is safe (rule 1).
-    fn may_delete(&self, holdings: &Holdings) -> bool {
-        let is_settled = |(kind, watched): (&&'static str, &Watched)| {
-            watched.phase == Phase::Forbidden || self.is_certain(kind, holdings)
+    fn may_delete(&self, holdings: &ResourceMap) -> bool {
+        let is_synced = |(kind, watched): (&&'static str, &WatchedKind)| {
+            watched.state == SyncState::Forbidden || self.is_authoritative(kind, holdings)
         };
-        self.kinds.iter().all(is_settled)
+        self.kinds.iter().all(is_synced)
     }
 
     /// The objects that this controller owns. Objects under rule 4 are restricted to `filter`, if given.
-    fn wanted(&self, holdings: &Holdings, taken: Option<&Referred>) -> BTreeMap<ResourceKey, Arc<Object>> {
-        let ours = Ours::find(self, holdings);
-        let is_taken = |object: &Object| {
+    fn desired_objects(
+        &self,
+        holdings: &ResourceMap,
+        filter: Option<&ReferenceSet>,
+    ) -> BTreeMap<ResourceKey, Arc<Object>> {
+        let ours = Ownership::compute(self, holdings);
+        let is_included = |object: &Object| {
             let refers = |all| object.held.as_ref().is_some_and(|held| is_referred(all, held));
-            !is_content(&object.key.kind) || taken.is_none_or(refers)
+            !is_dependency_kind(&object.key.kind) || filter.is_none_or(refers)
         };
         let all = self.kinds.values().flat_map(|watched| watched.objects.values());
-        let ours = all.filter(|object| is_taken(object) && ours.contains(object));
+        let ours = all.filter(|object| is_included(object) && ours.contains(object));
         ours.map(|object| (object.key.clone(), Arc::clone(object))).collect()
     }
 }
 
-impl Watched {
+impl WatchedKind {
     /// Stores the object. Returns whether its content changed in a way that affects the store.
     fn apply(&mut self, object: Object) -> bool {
-        let known = self.objects.get(&object.key).filter(|known| known.origin.uid == object.origin.uid);
-        let versions = known.map(|known| (known.origin.resource_version, object.origin.resource_version));
+        let existing =
+            self.objects.get(&object.key).filter(|existing| existing.origin.uid == object.origin.uid);
+        let versions =
+            existing.map(|existing| (existing.origin.resource_version, object.origin.resource_version));
         // Ignore duplicate and out-of-date events.
-        if versions.is_some_and(|(known, new)| new != 0 && new <= known) {
+        if versions.is_some_and(|(existing, new)| new != 0 && new <= existing) {
             return false;
         }
         let written = |object: &Object| object.held.as_ref().map(|held| held.entry.written.clone());
-        let is_same =
-            known.is_some_and(|known| written(known).is_some() && written(known) == written(&object));
+        let is_same = existing
+            .is_some_and(|existing| written(existing).is_some() && written(existing) == written(&object));
         self.objects.insert(object.key.clone(), Arc::new(object));
         !is_same
     }
 
-    fn miss(&mut self) {
-        let looks = if let Phase::Missing(looks) = self.phase { looks } else { 0 };
-        self.phase = Phase::Missing(looks.saturating_add(1));
-        if looks + 1 >= LOOKS_UNTIL_MISSING {
+    fn record_miss(&mut self) {
+        let misses = if let SyncState::Missing(misses) = self.state { misses } else { 0 };
+        self.state = SyncState::Missing(misses.saturating_add(1));
+        if misses + 1 >= MISSES_UNTIL_ABSENT {
             self.objects.clear();
         }
     }
@@ -272,37 +284,37 @@ impl Watched {
 
 impl Plan {
     /// Returns the new store entry for an object, or `None` to leave the store unchanged.
-    fn next(
+    fn next_entry(
         &mut self,
         object: &Object,
-        (there, is_bad): (Option<&Arc<Held>>, impl FnOnce() -> bool),
-    ) -> Option<Arc<Held>> {
-        let Some(read) = &object.held else {
+        (stored, is_bad): (Option<&Arc<StoredResource>>, impl FnOnce() -> bool),
+    ) -> Option<Arc<StoredResource>> {
+        let Some(incoming) = &object.held else {
             self.problems.extend(object.problems.iter().cloned());
             return None;
         };
-        let Some(there) = there else { return self.fits(read) };
-        let Source::Kubernetes(origin) = &there.entry.source else {
-            self.problems.extend(read.written.as_ref().map(|written| taken(written, there)));
+        let Some(stored) = stored else { return self.check_size(incoming) };
+        let Source::Kubernetes(origin) = &stored.entry.source else {
+            self.problems.extend(incoming.written.as_ref().map(|written| name_conflict(written, stored)));
             return None;
         };
-        let is_same_one = origin.uid == object.origin.uid;
-        if is_same_one && there.entry.written == read.entry.written {
+        let is_same_uid = origin.uid == object.origin.uid;
+        if is_same_uid && stored.entry.written == incoming.entry.written {
             return None;
         }
-        if is_same_one && object.origin.resource_version < origin.resource_version {
-            self.set_back.push(object.key.clone());
+        if is_same_uid && object.origin.resource_version < origin.resource_version {
+            self.rolled_back.push(object.key.clone());
         }
-        let good = last_good(there, is_bad());
-        self.fits(&Arc::new(Held::read(0, Entry { good, ..read.entry.clone() })))
+        let good = last_good(stored, is_bad());
+        self.check_size(&Arc::new(StoredResource::parse(0, Entry { good, ..incoming.entry.clone() })))
     }
 
-    fn fits(&mut self, next: &Arc<Held>) -> Option<Arc<Held>> {
-        if next.entry.encode().len() <= MOST_ENTRY_BYTES {
+    fn check_size(&mut self, next: &Arc<StoredResource>) -> Option<Arc<StoredResource>> {
+        if next.entry.encode().len() <= MAX_ENTRY_BYTES {
             return Some(Arc::clone(next));
         }
-        let what = format!("at most {MOST_ENTRY_BYTES} bytes including the previous version");
-        self.problems.extend(next.written.as_ref().map(|written| written.problem("", "", what)));
+        let limit = format!("at most {MAX_ENTRY_BYTES} bytes including the previous version");
+        self.problems.extend(next.written.as_ref().map(|written| written.problem("", "", limit)));
         None
     }
 }
@@ -310,37 +322,37 @@ impl Plan {
 /// Splits changes into batches that each fit in one proposal.
 pub(crate) fn batches(changes: &[Change]) -> Vec<&[Change]> {
     let mut batches = Vec::new();
-    let (mut begin, mut bytes) = (0, 0);
-    for (at, change) in changes.iter().enumerate() {
-        let more = change.entry.as_ref().map_or(0, |entry| entry.encode().len());
-        if at > begin && (at - begin == MOST_CHANGES || bytes + more > MOST_BATCH_BYTES) {
-            batches.push(&changes[begin..at]);
-            (begin, bytes) = (at, 0);
+    let (mut start, mut bytes) = (0, 0);
+    for (index, change) in changes.iter().enumerate() {
+        let change_bytes = change.entry.as_ref().map_or(0, |entry| entry.encode().len());
+        if index > start && (index - start == MAX_BATCH_CHANGES || bytes + change_bytes > MAX_BATCH_BYTES) {
+            batches.push(&changes[start..index]);
+            (start, bytes) = (index, 0);
         }
-        bytes += more;
+        bytes += change_bytes;
     }
-    if begin < changes.len() {
-        batches.push(&changes[begin..]);
+    if start < changes.len() {
+        batches.push(&changes[start..]);
     }
     batches
 }
 
 /// Whether a stored resource came from Kubernetes.
-pub(super) fn is_mirrored(held: &Held) -> bool {
-    of_kubernetes(&held.entry.source)
+pub(super) fn is_mirrored(held: &StoredResource) -> bool {
+    is_from_kubernetes(&held.entry.source)
 }
 
-fn of_kubernetes(source: &Source) -> bool {
+fn is_from_kubernetes(source: &Source) -> bool {
     matches!(source, Source::Kubernetes(_))
 }
 
 /// Whether objects of this kind matter only when another resource refers to them (rule 4).
-pub(super) fn is_content(kind: &str) -> bool {
+pub(super) fn is_dependency_kind(kind: &str) -> bool {
     matches!(kind, "Secret" | "ConfigMap" | "Service" | "EndpointSlice" | "Pod" | "Namespace")
 }
 
-fn is_referred(referred: &Referred, held: &Held) -> bool {
-    held.written.as_ref().is_some_and(|written| referred.takes(written))
+fn is_referred(referred: &ReferenceSet, held: &StoredResource) -> bool {
+    held.written.as_ref().is_some_and(|written| referred.contains(written))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::kubernetes::object::Read;
+use crate::kubernetes::object::ObjectParser;
 
 const CONTROLLER: &str = "tollgate.dev/gateway-controller";
 const AI: &str = "aigateway.envoyproxy.io/v1beta1";
@@ -29,7 +29,7 @@ use Step::{Begin, Gone, Is, List, Put, Stored, Term};
 
 struct World {
     mirror: Mirror,
-    holdings: Holdings,
+    holdings: ResourceMap,
     revision: u64,
 }
 
@@ -39,8 +39,8 @@ fn mirror() -> Mirror {
 
 fn read(value: &Value) -> Box<Object> {
     let text = |field: &str| value[field].as_str().unwrap();
-    let read = Read { api_version: text("apiVersion"), kind: text("kind"), at_s: 7 };
-    Box::new(read.object(value.clone(), |_| None).unwrap())
+    let read = ObjectParser { api_version: text("apiVersion"), kind: text("kind"), at_s: 7 };
+    Box::new(read.parse(value.clone(), |_| None).unwrap())
 }
 
 impl World {
@@ -50,27 +50,27 @@ impl World {
             Term => self.mirror = mirror(),
             List(kind, objects) => {
                 self.step(Begin(kind, objects));
-                return self.mirror.take(kind, Event::InitDone);
+                return self.mirror.handle_event(kind, Event::InitDone);
             }
             Begin(kind, objects) => {
-                self.mirror.take(kind, Event::Init);
+                self.mirror.handle_event(kind, Event::Init);
                 for object in &objects {
-                    self.mirror.take(kind, Event::Listed(read(object)));
+                    self.mirror.handle_event(kind, Event::Listed(read(object)));
                 }
             }
             Put(object) => {
                 let kind = object["kind"].as_str().unwrap();
-                return self.mirror.take(kind, Event::Applied(read(&object)));
+                return self.mirror.handle_event(kind, Event::Applied(read(&object)));
             }
             Gone(object) => {
                 let kind = object["kind"].as_str().unwrap();
-                return self.mirror.take(kind, Event::Deleted(read(&object)));
+                return self.mirror.handle_event(kind, Event::Deleted(read(&object)));
             }
-            Is(kind, event) => return self.mirror.take(kind, event()),
+            Is(kind, event) => return self.mirror.handle_event(kind, event()),
             Stored(object, source) => {
                 let object = read(&object);
                 let entry = Entry { source, ..object.held.as_ref().unwrap().entry.clone() };
-                self.holdings.insert(object.key, Arc::new(Held::read(1, entry)));
+                self.holdings.insert(object.key, Arc::new(StoredResource::parse(1, entry)));
             }
         }
         true
@@ -78,11 +78,13 @@ impl World {
 
     /// Does what is proposed, and tells it.
     fn settle(&mut self) -> String {
-        let Some(plan) = self.mirror.plan(&self.holdings, Known::NOTHING) else { return "…".to_owned() };
-        let mut told: Vec<String> = plan.set_back.iter().map(|key| format!("^{}", key.name)).collect();
+        let Some(plan) = self.mirror.plan(&self.holdings, CompileContext::EMPTY) else {
+            return "…".to_owned();
+        };
+        let mut told: Vec<String> = plan.rolled_back.iter().map(|key| format!("^{}", key.name)).collect();
         for Change { key, expects, entry } in plan.changes {
             let there = self.holdings.get(&key);
-            assert_eq!(expects, expected(there), "{key}");
+            assert_eq!(expects, precondition(there), "{key}");
             self.revision += 1;
             let sign = match (&entry, there) {
                 (None, _) => "-",
@@ -92,7 +94,9 @@ impl World {
             };
             told.push(format!("{sign}{}", key.name));
             match entry {
-                Some(entry) => _ = self.holdings.insert(key, Arc::new(Held::read(self.revision, entry))),
+                Some(entry) => {
+                    _ = self.holdings.insert(key, Arc::new(StoredResource::parse(self.revision, entry)))
+                }
                 None => _ = self.holdings.remove(&key),
             }
         }
@@ -102,7 +106,7 @@ impl World {
 }
 
 fn check(rows: Vec<(Vec<Step>, &str, &str)>) {
-    let mut world = World { mirror: mirror(), holdings: Holdings::new(), revision: 1 };
+    let mut world = World { mirror: mirror(), holdings: ResourceMap::new(), revision: 1 };
     for (steps, want, why) in rows {
         let is_news = steps.into_iter().fold(false, |is_news, step| world.step(step) | is_news);
         assert!(is_news || !want.contains(['+', '-', '~', '!']), "nobody would look: {why}");
@@ -279,7 +283,7 @@ fn an_api_server_that_was_set_back_is_followed() {
 
 #[test]
 fn what_is_of_no_concern_to_the_store_is_known() {
-    let mut world = World { mirror: mirror(), holdings: Holdings::new(), revision: 1 };
+    let mut world = World { mirror: mirror(), holdings: ResourceMap::new(), revision: 1 };
     for step in first(6) {
         world.step(step);
     }
@@ -308,11 +312,11 @@ fn what_is_of_no_concern_to_the_store_is_known() {
 
 #[test]
 fn what_does_not_fit_is_told() {
-    let mut world = World { mirror: mirror(), holdings: Holdings::new(), revision: 1 };
+    let mut world = World { mirror: mirror(), holdings: ResourceMap::new(), revision: 1 };
     for step in first(6) {
         world.step(step);
     }
-    world.step(Put(secret("s", "6.9", &"x".repeat(MOST_ENTRY_BYTES))));
+    world.step(Put(secret("s", "6.9", &"x".repeat(MAX_ENTRY_BYTES))));
     assert!(world.settle().contains("?Secret d/s"));
 }
 
@@ -321,7 +325,7 @@ fn proposals_are_bounded() {
     let change = |bytes: usize| {
         let object = read(&secret("s", "1.1", &"x".repeat(bytes)));
         let entry = object.held.unwrap().entry.clone();
-        Change { key: object.key, expects: expected(None), entry: Some(entry) }
+        Change { key: object.key, expects: precondition(None), entry: Some(entry) }
     };
     let (small, large) = (change(1), change(1_000_000));
     let many: Vec<Change> = (0..600).map(|_| small.clone()).collect();

@@ -15,7 +15,7 @@ mod gateway;
 mod join_secret;
 mod mirror;
 mod object;
-mod ours;
+mod ownership;
 mod parents;
 mod report;
 mod session;
@@ -34,17 +34,17 @@ use tollgate_crds::Kind;
 use crate::config::{Config, Store};
 use crate::member::Member;
 use crate::settings::{Run, Switch};
-use crate::telemetry::kubernetes::OfKubernetes;
+use crate::telemetry::kubernetes::KubernetesMetrics;
 use crate::telemetry::metrics::Metrics;
 
-use client::Pulses;
+use client::Activity;
 
-pub(crate) use join_secret::{Entry, JoinSecret};
+pub(crate) use join_secret::{JoinSecret, StartAction};
 
 /// How often to check whether this node is the leader.
-const LOOK: Duration = Duration::from_millis(100);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Kubernetes sets it in every pod.
-const IN_A_POD: &str = "KUBERNETES_SERVICE_HOST";
+const SERVICE_HOST_VAR: &str = "KUBERNETES_SERVICE_HOST";
 
 /// The node components that the controller needs.
 pub(crate) struct Setup {
@@ -61,76 +61,77 @@ struct Shared {
     controller: String,
     kinds: Arc<[Kind]>,
     client: Client,
-    pulses: Pulses,
-    metrics: Arc<OfKubernetes>,
+    activity: Activity,
+    metrics: Arc<KubernetesMetrics>,
     /// The discovered API resource of each kind.
     resources: Arc<Mutex<BTreeMap<&'static str, ApiResource>>>,
 }
 
 /// Whether to watch Kubernetes: as `--kubernetes` specifies, and by default only inside a pod.
-fn is_wanted(settings: &Run) -> bool {
-    let is_pod = || std::env::var_os(IN_A_POD).is_some_and(|host| !host.is_empty());
+fn is_enabled(settings: &Run) -> bool {
+    let is_pod = || std::env::var_os(SERVICE_HOST_VAR).is_some_and(|host| !host.is_empty());
     settings.kubernetes().map_or_else(is_pod, |switch| switch == Switch::On)
 }
 
 /// Starts the controller thread, which watches Kubernetes whenever this node is the leader. Returns false if the
 /// controller is disabled. Fails if it was explicitly enabled and no API client can be created.
 pub(crate) fn start(settings: &Run, setup: Setup, metrics: &Metrics) -> Result<bool, String> {
-    if !is_wanted(settings) {
+    if !is_enabled(settings) {
         return Ok(false);
     }
     let kinds: Arc<[Kind]> = tollgate_crds::kinds().into();
     let metrics = metrics.kubernetes(kinds.iter().map(|kind| kind.kind));
-    let asked = Asked { setup, controller: settings.controller_name.clone(), kinds, metrics };
-    let (tell, told) = mpsc::sync_channel(1);
+    let thread = ControllerThread { setup, controller: settings.controller_name.clone(), kinds, metrics };
+    let (started_tx, started_rx) = mpsc::sync_channel(1);
     std::thread::Builder::new()
         .name("kubernetes".to_owned())
-        .spawn(move || asked.run(&tell))
+        .spawn(move || thread.run(&started_tx))
         .map_err(|error| format!("cannot start the Kubernetes thread: {error}"))?;
-    match told.recv().map_err(|_| "the Kubernetes thread exited".to_owned())? {
+    match started_rx.recv().map_err(|_| "the Kubernetes thread exited".to_owned())? {
         // A pod may intentionally have no API access.
-        Err(why) if settings.kubernetes().is_none() => {
-            tracing::warn!("not watching Kubernetes: {why}");
+        Err(error) if settings.kubernetes().is_none() => {
+            tracing::warn!("not watching Kubernetes: {error}");
             Ok(false)
         }
-        connected => connected.map(|()| true).map_err(|why| format!("--kubernetes: {why}")),
+        connected => connected.map(|()| true).map_err(|error| format!("--kubernetes: {error}")),
     }
 }
 
 /// The inputs of the controller thread.
-struct Asked {
+struct ControllerThread {
     setup: Setup,
     controller: String,
     kinds: Arc<[Kind]>,
-    metrics: OfKubernetes,
+    metrics: KubernetesMetrics,
 }
 
-impl Asked {
+impl ControllerThread {
     /// Reports whether an API client could be created, then runs the controller. The API server need not be reachable.
-    fn run(self, tell: &SyncSender<Result<(), String>>) {
+    fn run(self, started_tx: &SyncSender<Result<(), String>>) {
         let Self { setup: Setup { store, config, member }, controller, kinds, metrics } = self;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let pulses = Pulses::default();
+        let activity = Activity::default();
         let connected =
             runtime.map_err(|error| format!("cannot start a runtime: {error}")).and_then(|runtime| {
-                let client = runtime.block_on(client::connect(&pulses))?;
+                let client = runtime.block_on(client::connect(&activity))?;
                 Ok((runtime, client))
             });
-        let (said, connected) = match connected {
+        let (outcome, connected) = match connected {
             Ok(connected) => (Ok(()), Some(connected)),
-            Err(why) => (Err(why), None),
+            Err(error) => (Err(error), None),
         };
-        let _nobody_waits_any_more = tell.send(said);
+        let _receiver_gone = started_tx.send(outcome);
         let Some((runtime, client)) = connected else { return };
         let (metrics, resources) = (Arc::new(metrics), Arc::default());
-        let shared = Shared { store, config, member, controller, kinds, client, pulses, metrics, resources };
-        runtime.block_on(follow(&Arc::new(shared)));
+        let shared =
+            Shared { store, config, member, controller, kinds, client, activity, metrics, resources };
+        runtime.block_on(run_while_leader(&Arc::new(shared)));
     }
 }
 
-async fn follow(shared: &Arc<Shared>) {
+async fn run_while_leader(shared: &Arc<Shared>) {
     loop {
-        if let Some(term) = shared.member.node.leads_in() {
+        if let Some(term) = shared.member.node.leader_term() {
             shared.metrics.watching.set(1.0);
             let session = Arc::clone(shared);
             // A separate task, so that a panic caused by one object does not stop the controller.
@@ -141,13 +142,13 @@ async fn follow(shared: &Arc<Shared>) {
             shared.metrics.watching.set(0.0);
             shared.metrics.kinds.values().for_each(|of_kind| of_kind.event_age_s.set(0.0));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(LEADER_POLL_INTERVAL).await;
     }
 }
 
 impl Shared {
     /// Runs `task` on the runtime that owns the cluster connections. Returns `None` if the node is shutting down.
-    async fn on_member<T: Send + 'static>(
+    async fn on_cluster_runtime<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {

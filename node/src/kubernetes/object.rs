@@ -7,10 +7,10 @@ use serde_json::{Map, Value, json};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::Problem;
 
-use crate::config::entry::{Held, Origin, Source};
+use crate::config::entry::{Origin, Source, StoredResource};
 
 /// The metadata fields that are kept, besides annotations.
-const KEPT: [&str; 5] = ["name", "namespace", "labels", "creationTimestamp", "generation"];
+const KEPT_METADATA: [&str; 5] = ["name", "namespace", "labels", "creationTimestamp", "generation"];
 /// Prefixes of the annotations that are kept. Others change for unrelated reasons or contain the whole manifest.
 const KEPT_ANNOTATIONS: [&str; 3] =
     ["aigateway.envoyproxy.io/", "gateway.networking.k8s.io/", "tollgate.dev/"];
@@ -21,7 +21,7 @@ pub(crate) struct Object {
     pub(crate) key: ResourceKey,
     pub(crate) origin: Origin,
     /// The object as the store would hold it. `None` if it cannot be parsed.
-    pub(crate) held: Option<Arc<Held>>,
+    pub(crate) held: Option<Arc<StoredResource>>,
     /// The problems found while parsing.
     pub(crate) problems: Vec<Problem>,
     /// `metadata.generation`, which counts changes to the spec.
@@ -33,19 +33,19 @@ pub(crate) struct Object {
 }
 
 /// Parses objects of one kind. It supplies `apiVersion` and `kind`, which list items omit.
-pub(crate) struct Read<'a> {
+pub(crate) struct ObjectParser<'a> {
     pub(crate) api_version: &'a str,
     pub(crate) kind: &'a str,
     /// The time of receipt, in Unix seconds.
     pub(crate) at_s: u64,
 }
 
-impl Read<'_> {
+impl ObjectParser<'_> {
     /// Parses an object. Returns `None` if it has no name. `cached` looks up the previous result for a key.
-    pub(crate) fn object(
+    pub(crate) fn parse(
         &self,
         mut value: Value,
-        known: impl FnOnce(&ResourceKey) -> Option<Arc<Held>>,
+        cached: impl FnOnce(&ResourceKey) -> Option<Arc<StoredResource>>,
     ) -> Option<Object> {
         let fields = value.as_object_mut()?;
         let status = fields.remove("status").unwrap_or_default();
@@ -60,16 +60,16 @@ impl Read<'_> {
         };
         let origin =
             Origin { uid: text("uid"), resource_version: text("resourceVersion").parse().unwrap_or(0) };
-        reduce(self.kind, fields);
+        drop_unused_fields(self.kind, fields);
         if self.kind == "Pod" {
-            *fields = Map::from_iter([("status".to_owned(), of_pod(&metadata, &status))]);
+            *fields = Map::from_iter([("status".to_owned(), pod_status(&metadata, &status))]);
         }
         let generation = metadata.get("generation").and_then(Value::as_i64).unwrap_or(0);
         fields.insert("apiVersion".to_owned(), self.api_version.into());
         fields.insert("kind".to_owned(), self.kind.into());
-        fields.insert("metadata".to_owned(), Value::Object(kept(metadata)));
+        fields.insert("metadata".to_owned(), Value::Object(reduce_metadata(metadata)));
         let written = (Source::Kubernetes(origin.clone()), self.at_s);
-        let (held, problems) = read(&value.to_string(), known(&key), written);
+        let (held, problems) = parse_manifest(&value.to_string(), cached(&key), written);
         let api_version = self.api_version.to_owned();
         Some(Object { key, origin, held, problems, generation, api_version, status })
     }
@@ -77,18 +77,22 @@ impl Read<'_> {
 
 /// Parses a manifest. Reuses `cached` if the text is unchanged, which is common because most updates only change the
 /// status.
-fn read(text: &str, known: Option<Arc<Held>>, written: (Source, u64)) -> (Option<Arc<Held>>, Vec<Problem>) {
-    if let Some(known) = known.filter(|known| known.entry.written.is_text(text)) {
-        return (Some(Arc::new(known.again(written))), known.problems.clone());
+fn parse_manifest(
+    text: &str,
+    cached: Option<Arc<StoredResource>>,
+    written: (Source, u64),
+) -> (Option<Arc<StoredResource>>, Vec<Problem>) {
+    if let Some(cached) = cached.filter(|cached| cached.entry.written.has_text(text)) {
+        return (Some(Arc::new(cached.with_source(written))), cached.problems.clone());
     }
     let (mut loaded, problems) = tollgate_crds::parse_as_is(tollgate_crds::API_SERVER, text);
-    let held = loaded.pop().map(|loaded| Arc::new(Held::new(loaded, problems.clone(), written)));
+    let held = loaded.pop().map(|loaded| Arc::new(StoredResource::new(loaded, problems.clone(), written)));
     (held, problems)
 }
 
 impl Object {
     /// Returns a string field of the spec.
-    pub(crate) fn spec_text(&self, field: &str) -> Option<&str> {
+    pub(crate) fn spec_str(&self, field: &str) -> Option<&str> {
         self.spec()?.get(field)?.as_str()
     }
 
@@ -99,7 +103,7 @@ impl Object {
 }
 
 /// Drops the unused fields of Services, Namespaces and EndpointSlices, which are large and change often.
-fn reduce(kind: &str, fields: &mut Map<String, Value>) {
+fn drop_unused_fields(kind: &str, fields: &mut Map<String, Value>) {
     let keep = |value: Option<&mut Value>, names: &[&str]| {
         if let Some(Value::Object(fields)) = value {
             fields.retain(|name, _| names.contains(&name.as_str()));
@@ -124,22 +128,23 @@ fn reduce(kind: &str, fields: &mut Map<String, Value>) {
 }
 
 /// Reduces a pod's status to its IP address and readiness. A terminating pod is never ready.
-fn of_pod(metadata: &Map<String, Value>, status: &Value) -> Value {
-    let says = |one: &&Value| one["type"] == "Ready" && one["status"] == "True";
+fn pod_status(metadata: &Map<String, Value>, status: &Value) -> Value {
+    let is_ready_condition =
+        |condition: &&Value| condition["type"] == "Ready" && condition["status"] == "True";
     let conditions = status["conditions"].as_array().into_iter().flatten();
-    let is_ready =
-        !metadata.contains_key("deletionTimestamp") && conditions.into_iter().any(|one| says(&one));
-    let said = if is_ready { "True" } else { "False" };
-    let mut pod = json!({"conditions": [{"type": "Ready", "status": said}]});
+    let is_ready = !metadata.contains_key("deletionTimestamp")
+        && conditions.into_iter().any(|condition| is_ready_condition(&condition));
+    let ready_status = if is_ready { "True" } else { "False" };
+    let mut pod = json!({"conditions": [{"type": "Ready", "status": ready_status}]});
     if let Some(address) = status["podIP"].as_str() {
         pod["podIP"] = address.into();
     }
     pod
 }
 
-fn kept(mut metadata: Map<String, Value>) -> Map<String, Value> {
+fn reduce_metadata(mut metadata: Map<String, Value>) -> Map<String, Value> {
     let annotations = metadata.remove("annotations");
-    metadata.retain(|field, _| KEPT.contains(&field.as_str()));
+    metadata.retain(|field, _| KEPT_METADATA.contains(&field.as_str()));
     if let Some(Value::Object(mut annotations)) = annotations {
         annotations.retain(|name, _| KEPT_ANNOTATIONS.iter().any(|prefix| name.starts_with(prefix)));
         if !annotations.is_empty() {
@@ -154,7 +159,7 @@ mod tests {
     use super::*;
     use crate::config::entry::key_of;
 
-    const KIND: Read<'static> = Read { api_version: "v1", kind: "ConfigMap", at_s: 7 };
+    const KIND: ObjectParser<'static> = ObjectParser { api_version: "v1", kind: "ConfigMap", at_s: 7 };
 
     fn object(metadata: &Value) -> Value {
         json!({"metadata": metadata, "data": {"a": "$HOME"}, "status": {"x": 1}})
@@ -169,7 +174,8 @@ mod tests {
         second["resourceVersion"] = json!("8");
         second["managedFields"] = json!([{"manager": "x"}]);
         second["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] = json!("{\"a\":1}");
-        let read = |metadata, known: Option<Arc<Held>>| KIND.object(object(metadata), |_| known).unwrap();
+        let read =
+            |metadata, known: Option<Arc<StoredResource>>| KIND.parse(object(metadata), |_| known).unwrap();
         let (first, anew) = (read(&first, None), read(&second, None));
         let second = read(&second, first.held.clone());
         let (one, other) = (first.held.unwrap(), second.held.unwrap());
@@ -192,7 +198,8 @@ mod tests {
             let mut value = json!({"metadata": {"name": "x", "namespace": "n"}});
             value["metadata"].as_object_mut().unwrap().extend(metadata.as_object().unwrap().clone());
             value.as_object_mut().unwrap().extend(content.as_object().unwrap().clone());
-            let held = Read { api_version, kind, at_s: 7 }.object(value, |_| None).unwrap().held.unwrap();
+            let held =
+                ObjectParser { api_version, kind, at_s: 7 }.parse(value, |_| None).unwrap().held.unwrap();
             assert!(held.problems.is_empty(), "{:?}", held.problems);
             let mut json = held.written.as_ref().unwrap().json.clone();
             let fields = json.as_object_mut().unwrap();
@@ -226,7 +233,7 @@ mod tests {
 
     #[test]
     fn what_has_no_name_is_none() {
-        assert!(KIND.object(json!({"metadata": {}}), |_| None).is_none());
-        assert!(KIND.object(json!("x"), |_| None).is_none());
+        assert!(KIND.parse(json!({"metadata": {}}), |_| None).is_none());
+        assert!(KIND.parse(json!("x"), |_| None).is_none());
     }
 }

@@ -7,46 +7,52 @@ use serde_json::{Value, json};
 use tollgate_crds::Problem;
 
 use super::object::Object;
-use super::ours::Ours;
-use super::status::{Condition, Verdict, View, cut, told};
+use super::ownership::Ownership;
+use super::status::{Condition, StatusInputs, Validation, problem_message, truncate_message};
 
 /// Gateway API's limit for `status.parents`.
-const MOST: usize = 32;
+const MAX_PARENTS: usize = 32;
 const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 
 /// Returns the status of an HTTPRoute, preserving the entries of other controllers.
-pub(super) fn of_route(view: &View<'_>, (ours, route): (&Ours, &Object), verdict: &Verdict<'_>) -> Value {
-    let there = known(route);
+pub(super) fn route_status(
+    view: &StatusInputs<'_>,
+    (ownership, route): (&Ownership, &Object),
+    validation: &Validation<'_>,
+) -> Value {
+    let current = current_parents(route);
     let controller = view.mirror.controller();
-    let others = there.iter().filter(|one| one["controllerName"] != controller);
-    let mut all: Vec<Value> = others.cloned().collect();
+    let others = current.iter().filter(|entry| entry["controllerName"] != controller);
+    let mut entries: Vec<Value> = others.cloned().collect();
     let is_reference = |problem: &&&Problem| problem.field.contains("backendRefs");
-    let (references, rest): (Vec<&Problem>, Vec<&Problem>) = verdict.rejected.iter().partition(is_reference);
-    for (at, parent) in ours.parents(route) {
-        let field = format!("spec.parentRefs[{at}]");
-        let here = |problem: &&&Problem| problem.field == field;
-        let is_elsewhere =
+    let (references, rest): (Vec<&Problem>, Vec<&Problem>) =
+        validation.rejected.iter().partition(is_reference);
+    for (index, parent) in ownership.parents(route) {
+        let field = format!("spec.parentRefs[{index}]");
+        let is_this_parent = |problem: &&&Problem| problem.field == field;
+        let is_other_parent =
             |problem: &&Problem| problem.field.starts_with("spec.parentRefs[") && problem.field != field;
-        let refused = rest.iter().find(here).copied();
-        let invalid = rest.iter().find(|problem| !is_elsewhere(problem)).copied();
-        let (why, reason) = match (refused, invalid) {
-            (Some(why), _) => (Some(why), refusal(why)),
-            (None, Some(why)) => (Some(why), "UnsupportedValue"),
+        let rejected = rest.iter().find(is_this_parent).copied();
+        let invalid = rest.iter().find(|problem| !is_other_parent(problem)).copied();
+        let (cause, reason) = match (rejected, invalid) {
+            (Some(cause), _) => (Some(cause), rejection_reason(cause)),
+            (None, Some(cause)) => (Some(cause), "UnsupportedValue"),
             (None, None) => (None, "Accepted"),
         };
-        let conditions = [condition("Accepted", why, reason), resolved(&references)];
-        let same =
-            there.iter().find(|one| one["controllerName"] == controller && one["parentRef"] == *parent);
-        let since = same.map_or(&Value::Null, |one| &one["conditions"]);
-        let conditions = view.written(&conditions, (route.generation, since));
-        all.push(json!({"parentRef": parent, "controllerName": controller, "conditions": conditions}));
+        let conditions = [condition("Accepted", cause, reason), resolved_refs(&references)];
+        let existing = current
+            .iter()
+            .find(|entry| entry["controllerName"] == controller && entry["parentRef"] == *parent);
+        let previous = existing.map_or(&Value::Null, |entry| &entry["conditions"]);
+        let conditions = view.serialize_conditions(&conditions, (route.generation, previous));
+        entries.push(json!({"parentRef": parent, "controllerName": controller, "conditions": conditions}));
     }
-    all.truncate(MOST);
-    json!({"parents": all})
+    entries.truncate(MAX_PARENTS);
+    json!({"parents": entries})
 }
 
 /// The Gateway API reason for which a parent rejects a route.
-fn refusal(problem: &Problem) -> &'static str {
+fn rejection_reason(problem: &Problem) -> &'static str {
     if problem.expected.contains("allowedRoutes") {
         "NotAllowedByListeners"
     } else if problem.expected.contains("hostname") {
@@ -56,37 +62,41 @@ fn refusal(problem: &Problem) -> &'static str {
     }
 }
 
-fn resolved(references: &[&Problem]) -> Condition {
-    let why = references.first().copied();
-    let reason = match why {
+fn resolved_refs(references: &[&Problem]) -> Condition {
+    let cause = references.first().copied();
+    let reason = match cause {
         None => "ResolvedRefs",
         Some(problem) if problem.expected.contains("ReferenceGrant") => "RefNotPermitted",
         Some(problem) if problem.expected.contains("of the core group") => "InvalidKind",
         Some(_) => "BackendNotFound",
     };
-    condition("ResolvedRefs", why, reason)
+    condition("ResolvedRefs", cause, reason)
 }
 
-fn condition(says: &'static str, why: Option<&Problem>, reason: &'static str) -> Condition {
-    let message = why.map_or_else(|| "no problems found".to_owned(), |problem| cut(&told(problem)));
-    Condition { says, holds: why.is_none(), reason, message }
+fn condition(condition_type: &'static str, cause: Option<&Problem>, reason: &'static str) -> Condition {
+    let message = cause.map_or_else(
+        || "no problems found".to_owned(),
+        |problem| truncate_message(&problem_message(problem)),
+    );
+    Condition { condition_type, is_true: cause.is_none(), reason, message }
 }
 
 /// Returns the status of an InferencePool, or `None` if it has no entries and needs none.
-pub(super) fn of_pool(
-    view: &View<'_>,
-    (ours, pool): (&Ours, &Object),
-    verdict: &Verdict<'_>,
+pub(super) fn pool_status(
+    view: &StatusInputs<'_>,
+    (ownership, pool): (&Ownership, &Object),
+    validation: &Validation<'_>,
 ) -> Option<Value> {
-    let there = known(pool);
+    let current = current_parents(pool);
     let reference = |(namespace, name): &(String, String)| json!({"group": GATEWAY_GROUP, "kind": "Gateway", "namespace": namespace, "name": name});
-    let is_ours = |one: &Value| {
-        let text = |field: &str| one["parentRef"][field].as_str();
-        ours.has_gateway(text("namespace").unwrap_or(&pool.key.namespace), text("name").unwrap_or_default())
+    let is_owned = |entry: &Value| {
+        let text = |field: &str| entry["parentRef"][field].as_str();
+        ownership
+            .has_gateway(text("namespace").unwrap_or(&pool.key.namespace), text("name").unwrap_or_default())
     };
-    let mut all: Vec<Value> = there.iter().filter(|one| !is_ours(one)).cloned().collect();
-    let unresolved = verdict.rejected.iter().find(|problem| problem.field.contains("Ref")).copied();
-    let invalid = verdict.rejected.iter().find(|problem| !problem.field.contains("Ref")).copied();
+    let mut entries: Vec<Value> = current.iter().filter(|entry| !is_owned(entry)).cloned().collect();
+    let unresolved = validation.rejected.iter().find(|problem| problem.field.contains("Ref")).copied();
+    let invalid = validation.rejected.iter().find(|problem| !problem.field.contains("Ref")).copied();
     let conditions = [
         condition("Accepted", invalid, if invalid.is_none() { "Accepted" } else { "NotSupportedByParent" }),
         condition(
@@ -95,33 +105,37 @@ pub(super) fn of_pool(
             if unresolved.is_none() { "ResolvedRefs" } else { "InvalidExtensionRef" },
         ),
     ];
-    for gateway in leading_to(view, ours, pool) {
+    for gateway in gateways_using_pool(view, ownership, pool) {
         let parent = reference(&gateway);
-        let same = there.iter().find(|one| one["parentRef"] == parent);
-        let since = same.map_or(&Value::Null, |one| &one["conditions"]);
-        let conditions = view.written(&conditions, (pool.generation, since));
-        all.push(json!({"parentRef": parent, "controllerName": view.mirror.controller(), "conditions": conditions}));
+        let existing = current.iter().find(|entry| entry["parentRef"] == parent);
+        let previous = existing.map_or(&Value::Null, |entry| &entry["conditions"]);
+        let conditions = view.serialize_conditions(&conditions, (pool.generation, previous));
+        entries.push(json!({"parentRef": parent, "controllerName": view.mirror.controller(), "conditions": conditions}));
     }
-    all.truncate(MOST);
-    (!all.is_empty() || !there.is_empty()).then(|| json!({"parents": all}))
+    entries.truncate(MAX_PARENTS);
+    (!entries.is_empty() || !current.is_empty()).then(|| json!({"parents": entries}))
 }
 
 /// The namespace and name of each owned Gateway whose routes refer to the pool.
-fn leading_to(view: &View<'_>, ours: &Ours, pool: &Object) -> BTreeSet<(String, String)> {
+fn gateways_using_pool(
+    view: &StatusInputs<'_>,
+    ownership: &Ownership,
+    pool: &Object,
+) -> BTreeSet<(String, String)> {
     let mut gateways = BTreeSet::new();
     for route in ["AIGatewayRoute", "HTTPRoute"].iter().flat_map(|kind| view.mirror.objects(kind)) {
         let namespace = route.key.namespace.as_str();
-        let is_it = |reference: &Value| {
+        let is_this_pool = |reference: &Value| {
             reference["kind"] == "InferencePool"
                 && reference["name"] == pool.key.name.as_str()
                 && reference["namespace"].as_str().unwrap_or(namespace) == pool.key.namespace
         };
         let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
         let rules = route.spec().map(|spec| list(&spec["rules"])).unwrap_or_default();
-        if !rules.iter().any(|rule| list(&rule["backendRefs"]).iter().any(is_it)) {
+        if !rules.iter().any(|rule| list(&rule["backendRefs"]).iter().any(is_this_pool)) {
             continue;
         }
-        gateways.extend(ours.parents(route).map(|(_, parent)| {
+        gateways.extend(ownership.parents(route).map(|(_, parent)| {
             let text = |field: &str| parent[field].as_str();
             (text("namespace").unwrap_or(namespace).to_owned(), text("name").unwrap_or_default().to_owned())
         }));
@@ -129,6 +143,6 @@ fn leading_to(view: &View<'_>, ours: &Ours, pool: &Object) -> BTreeSet<(String, 
     gateways
 }
 
-fn known(object: &Object) -> &[Value] {
+fn current_parents(object: &Object) -> &[Value] {
     object.status["parents"].as_array().map_or(&[], Vec::as_slice)
 }

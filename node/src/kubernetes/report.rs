@@ -13,107 +13,113 @@ use tokio::sync::watch;
 use tollgate_cluster::state::resources::ResourceKey;
 
 use super::Shared;
-use super::client::said;
-use super::status::Report;
+use super::client::format_status;
+use super::status::StatusUpdate;
 
 /// The field manager name for status writes.
-const MANAGER: &str = "tollgate";
-const AT_ONCE: usize = 8;
+const FIELD_MANAGER: &str = "tollgate";
+const MAX_CONCURRENT_WRITES: usize = 8;
 /// Minimum time before the same status is written again, in case another controller keeps overwriting it.
-const TOLD_AGAIN: Duration = Duration::from_secs(30);
+const REWRITE_DELAY: Duration = Duration::from_secs(30);
 /// Minimum time before a failed write is retried.
-const TRIED_AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The pending status updates. Each new list replaces the previous one.
-pub(super) type Due = Arc<Vec<Report>>;
+pub(super) type PendingUpdates = Arc<Vec<StatusUpdate>>;
 
 /// Writes status updates during one leader term.
-pub(super) struct Reporter {
+pub(super) struct StatusWriter {
     shared: Arc<Shared>,
     term: u64,
-    told: BTreeMap<(ResourceKey, String), (Value, Instant)>,
-    tried: BTreeMap<ResourceKey, Instant>,
+    recent_writes: BTreeMap<(ResourceKey, String), (Value, Instant)>,
+    recent_failures: BTreeMap<ResourceKey, Instant>,
 }
 
-impl Reporter {
+impl StatusWriter {
     pub(super) fn new(shared: Arc<Shared>, term: u64) -> Self {
-        Self { shared, term, told: BTreeMap::new(), tried: BTreeMap::new() }
+        Self { shared, term, recent_writes: BTreeMap::new(), recent_failures: BTreeMap::new() }
     }
 
     /// Runs until the sender is dropped.
-    pub(super) async fn run(mut self, mut due: watch::Receiver<Due>) {
-        let mut more = true;
-        while more {
-            let reports = Arc::clone(&due.borrow_and_update());
-            let left = self.tell(&reports, &due).await;
-            let news = due.changed();
-            more = if left {
+    pub(super) async fn run(mut self, mut pending: watch::Receiver<PendingUpdates>) {
+        let mut keep_running = true;
+        while keep_running {
+            let updates = Arc::clone(&pending.borrow_and_update());
+            let incomplete = self.write_all(&updates, &pending).await;
+            let changed = pending.changed();
+            keep_running = if incomplete {
                 // Retry after a delay, unless newer updates arrive first.
-                tokio::time::timeout(TRIED_AGAIN, news).await.is_ok_and(|news| news.is_ok()) || is_open(&due)
+                tokio::time::timeout(RETRY_DELAY, changed).await.is_ok_and(|changed| changed.is_ok())
+                    || is_open(&pending)
             } else {
-                news.await.is_ok()
+                changed.await.is_ok()
             };
         }
     }
 
     /// Writes the updates. Returns true if some were skipped or failed.
-    async fn tell(&mut self, reports: &[Report], due: &watch::Receiver<Due>) -> bool {
-        self.told.retain(|_, (_, at)| at.elapsed() < TOLD_AGAIN);
-        self.tried.retain(|_, at| at.elapsed() < TRIED_AGAIN);
-        let fresh: Vec<Report> = reports.iter().filter(|report| self.is_fresh(report)).cloned().collect();
-        let mut left = fresh.len() < reports.len();
+    async fn write_all(
+        &mut self,
+        updates: &[StatusUpdate],
+        pending: &watch::Receiver<PendingUpdates>,
+    ) -> bool {
+        self.recent_writes.retain(|_, (_, at)| at.elapsed() < REWRITE_DELAY);
+        self.recent_failures.retain(|_, at| at.elapsed() < RETRY_DELAY);
+        let to_write: Vec<StatusUpdate> =
+            updates.iter().filter(|update| self.should_write(update)).cloned().collect();
+        let mut incomplete = to_write.len() < updates.len();
         let (shared, term) = (&self.shared, self.term);
-        let mut writes = stream::iter(fresh)
-            .map(|report| {
+        let mut writes = stream::iter(to_write)
+            .map(|update| {
                 let shared = Arc::clone(shared);
                 async move {
-                    let outcome = write(&shared, term, &report).await;
-                    (report, outcome)
+                    let outcome = write(&shared, term, &update).await;
+                    (update, outcome)
                 }
             })
-            .buffer_unordered(AT_ONCE);
+            .buffer_unordered(MAX_CONCURRENT_WRITES);
         let mut outcomes = Vec::new();
         while let Some(outcome) = writes.next().await {
             outcomes.push(outcome);
-            if due.has_changed().unwrap_or(true) {
+            if pending.has_changed().unwrap_or(true) {
                 break; // The newer list includes the remaining updates.
             }
         }
         drop(writes);
-        for (report, outcome) in outcomes {
+        for (update, outcome) in outcomes {
             match outcome {
                 Ok(()) => {
                     self.shared.metrics.status_written.increment(1);
-                    let told = (without_times(&report.status), Instant::now());
-                    self.told.insert((report.key, report.uid), told);
+                    let last_write = (without_timestamps(&update.status), Instant::now());
+                    self.recent_writes.insert((update.key, update.uid), last_write);
                 }
-                Err(why) => {
-                    left = true;
-                    self.shared.metrics.status_not_written.increment(1);
-                    tracing::info!(key = %report.key, "cannot write the resource's status: {why}");
-                    self.tried.insert(report.key, Instant::now());
+                Err(error) => {
+                    incomplete = true;
+                    self.shared.metrics.status_failed.increment(1);
+                    tracing::info!(key = %update.key, "cannot write the resource's status: {error}");
+                    self.recent_failures.insert(update.key, Instant::now());
                 }
             }
         }
-        left
+        incomplete
     }
 
-    fn is_fresh(&self, report: &Report) -> bool {
-        let told = self.told.get(&(report.key.clone(), report.uid.clone()));
-        let is_told = told.is_some_and(|(status, _)| *status == without_times(&report.status));
-        !is_told && !self.tried.contains_key(&report.key)
+    fn should_write(&self, update: &StatusUpdate) -> bool {
+        let last_write = self.recent_writes.get(&(update.key.clone(), update.uid.clone()));
+        let is_written = last_write.is_some_and(|(status, _)| *status == without_timestamps(&update.status));
+        !is_written && !self.recent_failures.contains_key(&update.key)
     }
 }
 
-fn is_open(due: &watch::Receiver<Due>) -> bool {
-    due.has_changed().is_ok()
+fn is_open(pending: &watch::Receiver<PendingUpdates>) -> bool {
+    pending.has_changed().is_ok()
 }
 
-async fn write(shared: &Shared, term: u64, report: &Report) -> Result<(), String> {
-    if shared.member.node.leads_in() != Some(term) {
+async fn write(shared: &Shared, term: u64, update: &StatusUpdate) -> Result<(), String> {
+    if shared.member.node.leader_term() != Some(term) {
         return Err("this node is no longer the leader".to_owned());
     }
-    let Report { key, api_version, uid, status, read_at } = report;
+    let StatusUpdate { key, api_version, uid, status, resource_version } = update;
     let Some(resource) = shared.resource(&key.kind) else {
         return Err("its kind is not installed".to_owned());
     };
@@ -126,11 +132,15 @@ async fn write(shared: &Shared, term: u64, report: &Report) -> Result<(), String
     let mut body = json!({
         "apiVersion": api_version, "kind": key.kind, "metadata": {"name": key.name, "uid": uid}, "status": status,
     });
-    let written = match read_at {
-        None => api.patch_status(&key.name, &PatchParams::apply(MANAGER).force(), &Patch::Apply(&body)).await,
+    let written = match resource_version {
+        None => {
+            api.patch_status(&key.name, &PatchParams::apply(FIELD_MANAGER).force(), &Patch::Apply(&body))
+                .await
+        }
         Some(version) => {
             body["metadata"]["resourceVersion"] = version.to_string().into();
-            let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+            let params =
+                PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
             api.patch_status(&key.name, &params, &Patch::Merge(&body)).await
         }
     };
@@ -138,24 +148,24 @@ async fn write(shared: &Shared, term: u64, report: &Report) -> Result<(), String
         Ok(_) => Ok(()),
         // The object was deleted or replaced. The watcher will report that.
         Err(Error::Api(status)) if status.code == 404 => Ok(()),
-        Err(Error::Api(status)) => Err(said(&status)),
+        Err(Error::Api(status)) => Err(format_status(&status)),
         Err(error) => Err(error.to_string()),
     }
 }
 
-fn without_times(status: &Value) -> Value {
+fn without_timestamps(status: &Value) -> Value {
     let mut status = status.clone();
-    strip(&mut status);
+    strip_timestamps(&mut status);
     status
 }
 
-fn strip(value: &mut Value) {
+fn strip_timestamps(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.remove("lastTransitionTime");
-            fields.values_mut().for_each(strip);
+            fields.values_mut().for_each(strip_timestamps);
         }
-        Value::Array(items) => items.iter_mut().for_each(strip),
+        Value::Array(items) => items.iter_mut().for_each(strip_timestamps),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }

@@ -16,28 +16,28 @@ use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::{Problem, Severity};
 
 use super::gateway;
-use super::mirror::{Mirror, is_content, is_mirrored};
+use super::mirror::{Mirror, is_dependency_kind, is_mirrored};
 use super::object::Object;
-use super::ours::Ours;
+use super::ownership::Ownership;
 use super::parents;
-use crate::config::entry::{Holdings, name_of};
+use crate::config::entry::{ResourceMap, name_of};
 
 /// Longer messages are truncated for readability. The API server's limit is 32 KiB.
-const MOST_MESSAGE_CHARS: usize = 2_000;
+const MAX_MESSAGE_CHARS: usize = 2_000;
 /// Gateway API's limit for `status.ancestors`.
-const MOST_ANCESTORS: usize = 16;
+const MAX_ANCESTORS: usize = 16;
 /// The condition message of an object without problems.
-const SERVED: &str = "no problems found";
+const NO_PROBLEMS: &str = "no problems found";
 
 /// The inputs from which statuses are built.
-pub(crate) struct View<'a> {
+pub(crate) struct StatusInputs<'a> {
     pub(crate) mirror: &'a Mirror,
     /// The stored resources that were compiled.
-    pub(crate) holdings: &'a Holdings,
+    pub(crate) holdings: &'a ResourceMap,
     /// The problems found by compiling them.
-    pub(crate) found: &'a [Problem],
+    pub(crate) compile_problems: &'a [Problem],
     /// Problems of objects that could not be stored.
-    pub(crate) refused: &'a [Problem],
+    pub(crate) store_problems: &'a [Problem],
     /// The current time in RFC 3339 format.
     pub(crate) now: &'a str,
     /// The IP addresses of the nodes.
@@ -46,14 +46,14 @@ pub(crate) struct View<'a> {
 
 /// A status to write, because it differs from the one on the API server.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Report {
+pub(crate) struct StatusUpdate {
     pub(crate) key: ResourceKey,
     pub(crate) api_version: String,
     pub(crate) uid: String,
     pub(crate) status: Value,
     /// Set if the status is a list shared with other controllers, to make the write conditional. `None` uses
     /// server-side apply.
-    pub(crate) read_at: Option<u64>,
+    pub(crate) resource_version: Option<u64>,
 }
 
 /// The `supportedFeatures` of a GatewayClass, sorted by name as Gateway API requires.
@@ -80,53 +80,53 @@ const FEATURES: [&str; 17] = [
 /// A Kubernetes status condition.
 #[derive(Clone, Debug)]
 pub(super) struct Condition {
-    pub(super) says: &'static str,
-    pub(super) holds: bool,
+    pub(super) condition_type: &'static str,
+    pub(super) is_true: bool,
     pub(super) reason: &'static str,
     pub(super) message: String,
 }
 
 /// The problems of one object.
-pub(super) struct Verdict<'a> {
+pub(super) struct Validation<'a> {
     pub(super) rejected: Vec<&'a Problem>,
-    not_honoured: Vec<&'a Problem>,
+    ignored: Vec<&'a Problem>,
     /// The object was rejected, and an older version of it is still serving.
-    is_kept_back: bool,
+    serves_older_version: bool,
 }
 
 /// Returns the status updates for all owned objects.
-pub(crate) fn reports(view: &View<'_>) -> Vec<Report> {
-    let ours = Ours::find(view.mirror, view.holdings);
-    let mut reports = Vec::new();
+pub(crate) fn status_updates(view: &StatusInputs<'_>) -> Vec<StatusUpdate> {
+    let ownership = Ownership::compute(view.mirror, view.holdings);
+    let mut updates = Vec::new();
     for kind in tollgate_crds::kinds() {
-        let objects = view.mirror.objects(kind.kind).filter(|object| ours.contains(object));
-        reports.extend(objects.filter_map(|object| report(view, &ours, object)));
+        let objects = view.mirror.objects(kind.kind).filter(|object| ownership.contains(object));
+        updates.extend(objects.filter_map(|object| status_update(view, &ownership, object)));
     }
-    reports
+    updates
 }
 
-fn report(view: &View<'_>, ours: &Ours, object: &Object) -> Option<Report> {
-    let verdict = view.verdict(object)?;
-    let (status, read_at) = match object.key.kind.as_str() {
+fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object) -> Option<StatusUpdate> {
+    let validation = view.validation(object)?;
+    let (status, resource_version) = match object.key.kind.as_str() {
         "ReferenceGrant" | "EnvoyProxy" => return None,
-        kind if is_content(kind) => return None,
+        kind if is_dependency_kind(kind) => return None,
         // Leave these to the Envoy controllers. Otherwise both sides would keep overwriting each other.
-        _ if ours.is_shared && is_theirs(object) => return None,
+        _ if ownership.has_envoy_gateway && is_written_by_envoy(object) => return None,
         "GatewayClass" | "Backend" => {
-            let accepted = verdict.condition("Accepted", ("Accepted", "Invalid"));
-            let mut status = view.conditions(object, &[accepted]);
+            let accepted = validation.condition("Accepted", ("Accepted", "Invalid"));
+            let mut status = view.conditions_status(object, &[accepted]);
             if object.key.kind == "GatewayClass" {
                 status["supportedFeatures"] = FEATURES.iter().map(|name| json!({"name": name})).collect();
             }
             (status, None)
         }
-        "Gateway" => (gateway::status(view, (ours, object), &verdict), None),
+        "Gateway" => (gateway::status(view, (ownership, object), &validation), None),
         "HTTPRoute" => {
-            let status = parents::of_route(view, (ours, object), &verdict);
+            let status = parents::route_status(view, (ownership, object), &validation);
             (status, Some(object.origin.resource_version))
         }
         "InferencePool" => {
-            let status = parents::of_pool(view, (ours, object), &verdict)?;
+            let status = parents::pool_status(view, (ownership, object), &validation)?;
             (status, Some(object.origin.resource_version))
         }
         "BackendTLSPolicy"
@@ -134,32 +134,32 @@ fn report(view: &View<'_>, ours: &Ours, object: &Object) -> Option<Report> {
         | "ClientTrafficPolicy"
         | "EnvoyExtensionPolicy"
         | "SecurityPolicy" => {
-            let status = ancestors(view, (ours, object), &verdict);
+            let status = policy_status(view, (ownership, object), &validation);
             (status, Some(object.origin.resource_version))
         }
-        _ => (view.conditions(object, &[verdict.accepted_or_not()]), None),
+        _ => (view.conditions_status(object, &[validation.accepted_or_not()]), None),
     };
     let is_exact =
         !matches!(object.key.kind.as_str(), "GatewayClass" | "Backend" | "Gateway" | "GatewayConfig");
-    if is_said(&of_old_kinds(&status, object), &object.status, is_exact) {
+    if contains_status(&without_pruned_fields(&status, object), &object.status, is_exact) {
         return None;
     }
     let Object { key, origin, api_version, .. } = object;
-    Some(Report {
+    Some(StatusUpdate {
         key: key.clone(),
         api_version: api_version.clone(),
         uid: origin.uid.clone(),
         status,
-        read_at,
+        resource_version,
     })
 }
 
 /// Removes the fields that older CRDs prune, so that the status compares equal after a write: `controllerName` of
 /// InferencePools and `supportedFeatures` of GatewayClasses.
-fn of_old_kinds(status: &Value, object: &Object) -> Value {
+fn without_pruned_fields(status: &Value, object: &Object) -> Value {
     let mut status = status.clone();
-    let was_told = || object.status["conditions"].as_array().is_some_and(|all| !all.is_empty());
-    if object.key.kind == "GatewayClass" && object.status["supportedFeatures"].is_null() && was_told() {
+    let has_conditions = || object.status["conditions"].as_array().is_some_and(|entries| !entries.is_empty());
+    if object.key.kind == "GatewayClass" && object.status["supportedFeatures"].is_null() && has_conditions() {
         status.as_object_mut().map(|status| status.remove("supportedFeatures"));
     }
     if object.key.kind == "InferencePool" {
@@ -171,161 +171,183 @@ fn of_old_kinds(status: &Value, object: &Object) -> Value {
 }
 
 /// Whether Envoy Gateway or Envoy AI Gateway writes the same status fields of this object.
-fn is_theirs(object: &Object) -> bool {
+fn is_written_by_envoy(object: &Object) -> bool {
     let ResourceKey { group, kind, .. } = &object.key;
     kind == "Backend"
         || (group == "aigateway.envoyproxy.io" && !matches!(kind.as_str(), "AIGatewayRoute" | "MCPRoute"))
 }
 
-impl<'a> View<'a> {
+impl<'a> StatusInputs<'a> {
     /// Collects an object's problems. Returns `None` if its current version has not been compiled yet.
-    fn verdict(&self, object: &Object) -> Option<Verdict<'a>> {
+    fn validation(&self, object: &Object) -> Option<Validation<'a>> {
         let name = name_of(&object.key);
         let held = self.holdings.get(&object.key);
-        let of_it =
-            |problems: &'a [Problem]| problems.iter().filter(|one| one.resource == name).collect::<Vec<_>>();
-        let refused = of_it(self.refused);
-        let is_refused = !refused.is_empty();
-        let problems = if is_refused { refused } else { of_it(self.found) };
+        let for_object = |problems: &'a [Problem]| {
+            problems.iter().filter(|item| item.resource == name).collect::<Vec<_>>()
+        };
+        let store_problems = for_object(self.store_problems);
+        let has_store_problems = !store_problems.is_empty();
+        let problems = if has_store_problems { store_problems } else { for_object(self.compile_problems) };
         let is_stored = || {
-            let same = |read: &std::sync::Arc<crate::config::entry::Held>| {
+            let same = |read: &std::sync::Arc<crate::config::entry::StoredResource>| {
                 held.is_some_and(|held| is_mirrored(held) && held.entry.written == read.entry.written)
             };
             object.held.as_ref().is_some_and(same)
         };
-        if !is_refused && !is_stored() {
+        if !has_store_problems && !is_stored() {
             return None;
         }
-        let (rejected, not_honoured): (Vec<_>, Vec<_>) =
+        let (rejected, ignored): (Vec<_>, Vec<_>) =
             problems.into_iter().partition(|problem| problem.severity == Severity::Rejected);
-        let older = held.is_some_and(|held| is_mirrored(held) && (is_refused || held.entry.good.is_some()));
-        Some(Verdict { is_kept_back: older && !rejected.is_empty(), rejected, not_honoured })
+        let older =
+            held.is_some_and(|held| is_mirrored(held) && (has_store_problems || held.entry.good.is_some()));
+        Some(Validation { serves_older_version: older && !rejected.is_empty(), rejected, ignored })
     }
 
     /// Builds a status that has only `conditions`.
-    fn conditions(&self, object: &Object, conditions: &[Condition]) -> Value {
-        json!({"conditions": self.written(conditions, (object.generation, &object.status["conditions"]))})
+    fn conditions_status(&self, object: &Object, conditions: &[Condition]) -> Value {
+        json!({"conditions": self.serialize_conditions(conditions, (object.generation, &object.status["conditions"]))})
     }
 
     /// Serializes conditions. A condition whose status is unchanged keeps its `lastTransitionTime`.
-    pub(super) fn written(&self, conditions: &[Condition], (generation, there): (i64, &Value)) -> Vec<Value> {
-        let written = |Condition { says, holds, reason, message }: &Condition| {
-            let status = if *holds { "True" } else { "False" };
-            let known = there.as_array().into_iter().flatten();
-            let mut same = known.filter(|one| one["type"] == *says && one["status"] == status);
-            let since = same.next().and_then(|one| one["lastTransitionTime"].as_str()).unwrap_or(self.now);
+    pub(super) fn serialize_conditions(
+        &self,
+        conditions: &[Condition],
+        (generation, current): (i64, &Value),
+    ) -> Vec<Value> {
+        let written = |Condition { condition_type, is_true, reason, message }: &Condition| {
+            let status = if *is_true { "True" } else { "False" };
+            let existing = current.as_array().into_iter().flatten();
+            let mut same =
+                existing.filter(|item| item["type"] == *condition_type && item["status"] == status);
+            let transition_time =
+                same.next().and_then(|item| item["lastTransitionTime"].as_str()).unwrap_or(self.now);
             json!({
-                "type": says, "status": status, "reason": reason, "message": message,
-                "observedGeneration": generation, "lastTransitionTime": since,
+                "type": condition_type, "status": status, "reason": reason, "message": message,
+                "observedGeneration": generation, "lastTransitionTime": transition_time,
             })
         };
         conditions.iter().map(written).collect()
     }
 }
 
-impl Verdict<'_> {
+impl Validation<'_> {
     /// A condition that is true unless the object was rejected.
     pub(super) fn condition(
         &self,
-        says: &'static str,
-        (good, bad): (&'static str, &'static str),
+        condition_type: &'static str,
+        (true_reason, false_reason): (&'static str, &'static str),
     ) -> Condition {
-        let holds = self.rejected.is_empty();
-        Condition { says, holds, reason: if holds { good } else { bad }, message: self.message() }
+        let is_true = self.rejected.is_empty();
+        Condition {
+            condition_type,
+            is_true,
+            reason: if is_true { true_reason } else { false_reason },
+            message: self.message(),
+        }
     }
 
     /// The single condition that Envoy AI Gateway uses.
     fn accepted_or_not(&self) -> Condition {
-        let says = if self.rejected.is_empty() { "Accepted" } else { "NotAccepted" };
-        self.condition(says, ("ReconciliationSucceeded", "ReconciliationFailed"))
+        let condition_type = if self.rejected.is_empty() { "Accepted" } else { "NotAccepted" };
+        self.condition(condition_type, ("ReconciliationSucceeded", "ReconciliationFailed"))
     }
 
     /// Joins the problems into a condition message.
     pub(super) fn message(&self) -> String {
-        let mut words: Vec<String> = self.rejected.iter().map(|problem| told(problem)).collect();
-        if self.is_kept_back {
-            words.push("the last good version keeps serving".to_owned());
+        let mut messages: Vec<String> =
+            self.rejected.iter().map(|problem| problem_message(problem)).collect();
+        if self.serves_older_version {
+            messages.push("the last good version keeps serving".to_owned());
         }
-        words.extend(self.not_honoured.iter().map(|problem| told(problem)));
-        if words.is_empty() {
-            words.push(SERVED.to_owned());
+        messages.extend(self.ignored.iter().map(|problem| problem_message(problem)));
+        if messages.is_empty() {
+            messages.push(NO_PROBLEMS.to_owned());
         }
-        cut(&words.join("; "))
+        truncate_message(&messages.join("; "))
     }
 }
 
 /// Formats a problem without its location and resource name, which are redundant in the object's own status.
-pub(super) fn told(problem: &Problem) -> String {
-    let own = Problem { at: None, ..problem.clone() }.to_string();
-    own.strip_prefix(&format!("{}: ", problem.resource)).map_or(own.clone(), str::to_owned)
+pub(super) fn problem_message(problem: &Problem) -> String {
+    let text = Problem { location: None, ..problem.clone() }.to_string();
+    text.strip_prefix(&format!("{}: ", problem.resource)).map_or(text.clone(), str::to_owned)
 }
 
-pub(super) fn cut(message: &str) -> String {
-    let mut cut: String = message.chars().take(MOST_MESSAGE_CHARS).collect();
-    if cut.len() < message.len() {
-        cut.push('…');
+pub(super) fn truncate_message(message: &str) -> String {
+    let mut truncated: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
+    if truncated.len() < message.len() {
+        truncated.push('…');
     }
-    cut
+    truncated
 }
 
 /// Builds a policy's status: one entry per affected Gateway, preserving the entries of other controllers.
-fn ancestors(view: &View<'_>, (ours, object): (&Ours, &Object), verdict: &Verdict<'_>) -> Value {
-    let there = object.status["ancestors"].as_array().map_or(&[][..], Vec::as_slice);
+fn policy_status(
+    view: &StatusInputs<'_>,
+    (ownership, object): (&Ownership, &Object),
+    validation: &Validation<'_>,
+) -> Value {
+    let current = object.status["ancestors"].as_array().map_or(&[][..], Vec::as_slice);
     let controller = view.mirror.controller();
-    let mut all: Vec<Value> =
-        there.iter().filter(|one| one["controllerName"] != controller).cloned().collect();
-    let accepted = verdict.condition("Accepted", ("Accepted", "Invalid"));
+    let mut entries: Vec<Value> =
+        current.iter().filter(|item| item["controllerName"] != controller).cloned().collect();
+    let accepted = validation.condition("Accepted", ("Accepted", "Invalid"));
     let is_reference = |problem: &&&Problem| problem.field.contains("Ref");
-    let unresolved = verdict.rejected.iter().find(is_reference).map(|problem| told(problem));
+    let unresolved = validation.rejected.iter().find(is_reference).map(|problem| problem_message(problem));
     let resolved = Condition {
-        says: "ResolvedRefs",
-        holds: unresolved.is_none(),
+        condition_type: "ResolvedRefs",
+        is_true: unresolved.is_none(),
         reason: if unresolved.is_none() { "ResolvedRefs" } else { "RefNotFound" },
-        message: cut(unresolved.as_deref().unwrap_or("all references are resolved")),
+        message: truncate_message(unresolved.as_deref().unwrap_or("all references are resolved")),
     };
-    for (namespace, name) in concerned(ours, object) {
+    for (namespace, name) in affected_gateways(ownership, object) {
         let reference = json!({
             "group": "gateway.networking.k8s.io", "kind": "Gateway", "namespace": namespace, "name": name,
         });
-        let known =
-            there.iter().find(|one| one["controllerName"] == controller && one["ancestorRef"] == reference);
-        let known = known.map_or(&Value::Null, |one| &one["conditions"]);
-        let conditions = view.written(&[accepted.clone(), resolved.clone()], (object.generation, known));
-        all.push(json!({"ancestorRef": reference, "controllerName": controller, "conditions": conditions}));
+        let existing = current
+            .iter()
+            .find(|item| item["controllerName"] == controller && item["ancestorRef"] == reference);
+        let existing = existing.map_or(&Value::Null, |item| &item["conditions"]);
+        let conditions =
+            view.serialize_conditions(&[accepted.clone(), resolved.clone()], (object.generation, existing));
+        entries
+            .push(json!({"ancestorRef": reference, "controllerName": controller, "conditions": conditions}));
     }
-    all.truncate(MOST_ANCESTORS);
-    json!({"ancestors": all})
+    entries.truncate(MAX_ANCESTORS);
+    json!({"ancestors": entries})
 }
 
 /// The Gateways that a policy targets. A policy with any other kind of target affects all owned Gateways.
-fn concerned<'a>(ours: &'a Ours, object: &'a Object) -> Vec<(&'a str, &'a str)> {
+fn affected_gateways<'a>(ownership: &'a Ownership, object: &'a Object) -> Vec<(&'a str, &'a str)> {
     let spec = object.spec();
     let several = spec.and_then(|spec| spec["targetRefs"].as_array()).into_iter().flatten();
     let targets: Vec<&Value> =
-        several.chain(spec.map(|spec| &spec["targetRef"]).filter(|one| one.is_object())).collect();
+        several.chain(spec.map(|spec| &spec["targetRef"]).filter(|item| item.is_object())).collect();
     let namespace = object.key.namespace.as_str();
     if !targets.is_empty() && targets.iter().all(|target| target["kind"] == "Gateway") {
         let named = targets.iter().filter_map(|target| target["name"].as_str());
         return named
-            .filter(|name| ours.has_gateway(namespace, name))
+            .filter(|name| ownership.has_gateway(namespace, name))
             .map(|name| (namespace, name))
             .collect();
     }
-    ours.gateways().map(|(namespace, name)| (namespace.as_str(), name.as_str())).collect()
+    ownership.gateways().map(|(namespace, name)| (namespace.as_str(), name.as_str())).collect()
 }
 
 /// Whether `current` already contains `desired`. Extra conditions are allowed unless `is_exact` is set.
-fn is_said(wanted: &Value, there: &Value, is_exact: bool) -> bool {
-    match (wanted, there) {
-        (Value::Object(wanted), Value::Object(there)) => wanted.iter().all(|(name, wanted)| {
+fn contains_status(desired: &Value, current: &Value, is_exact: bool) -> bool {
+    match (desired, current) {
+        (Value::Object(desired), Value::Object(current)) => desired.iter().all(|(name, desired)| {
             let is_exact = is_exact || name != "conditions";
-            there.get(name).is_some_and(|there| is_said(wanted, there, is_exact))
+            current.get(name).is_some_and(|current| contains_status(desired, current, is_exact))
         }),
-        (Value::Array(wanted), Value::Array(there)) => {
-            let said = |one: &Value| there.iter().any(|there| is_said(one, there, false));
-            (!is_exact || wanted.len() == there.len()) && wanted.iter().all(said)
+        (Value::Array(desired), Value::Array(current)) => {
+            let is_present =
+                |item: &Value| current.iter().any(|current| contains_status(item, current, false));
+            (!is_exact || desired.len() == current.len()) && desired.iter().all(is_present)
         }
-        (wanted, there) => wanted == there,
+        (desired, current) => desired == current,
     }
 }
 

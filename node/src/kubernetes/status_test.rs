@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::config::entry::Held;
-use crate::config::revision::{Known, revise};
+use crate::config::entry::StoredResource;
+use crate::config::revision::{CompileContext, revise};
 use crate::kubernetes::mirror::{Event, Plan};
-use crate::kubernetes::object::Read;
+use crate::kubernetes::object::ObjectParser;
 
 const NOW: &str = "2026-11-23T05:00:00Z";
 const GATEWAY: &str = "gateway.networking.k8s.io/v1";
@@ -15,7 +15,7 @@ const AI: &str = "aigateway.envoyproxy.io/v1beta1";
 /// An API server, and a store that has what it said.
 struct World {
     mirror: Mirror,
-    holdings: Holdings,
+    holdings: ResourceMap,
     found: Vec<Problem>,
     refused: Vec<Problem>,
 }
@@ -71,14 +71,21 @@ fn world(objects: &[Value]) -> World {
     let kinds = tollgate_crds::kinds();
     let mut mirror = Mirror::new("tollgate.dev/gateway", kinds.iter().map(|kind| kind.kind));
     for kind in kinds {
-        mirror.take(kind.kind, Event::Init);
+        mirror.handle_event(kind.kind, Event::Init);
         for object in objects.iter().filter(|object| object["kind"] == kind.kind) {
-            let read = Read { api_version: object["apiVersion"].as_str().unwrap(), kind: kind.kind, at_s: 7 };
-            mirror.take(kind.kind, Event::Listed(Box::new(read.object(object.clone(), |_| None).unwrap())));
+            let read = ObjectParser {
+                api_version: object["apiVersion"].as_str().unwrap(),
+                kind: kind.kind,
+                at_s: 7,
+            };
+            mirror.handle_event(
+                kind.kind,
+                Event::Listed(Box::new(read.parse(object.clone(), |_| None).unwrap())),
+            );
         }
-        mirror.take(kind.kind, Event::InitDone);
+        mirror.handle_event(kind.kind, Event::InitDone);
     }
-    let mut world = World { mirror, holdings: Holdings::new(), found: Vec::new(), refused: Vec::new() };
+    let mut world = World { mirror, holdings: ResourceMap::new(), found: Vec::new(), refused: Vec::new() };
     world.store();
     world
 }
@@ -86,31 +93,33 @@ fn world(objects: &[Value]) -> World {
 impl World {
     /// Brings into the store what is there.
     fn store(&mut self) {
-        let Plan { changes, problems, .. } = self.mirror.plan(&self.holdings, Known::NOTHING).unwrap();
+        let Plan { changes, problems, .. } = self.mirror.plan(&self.holdings, CompileContext::EMPTY).unwrap();
         for change in changes {
             match change.entry {
-                Some(entry) => _ = self.holdings.insert(change.key, Arc::new(Held::read(9, entry))),
+                Some(entry) => {
+                    _ = self.holdings.insert(change.key, Arc::new(StoredResource::parse(9, entry)))
+                }
                 None => _ = self.holdings.remove(&change.key),
             }
         }
         self.refused = problems;
-        self.found = revise(&self.holdings, Known::NOTHING).problems;
+        self.found = revise(&self.holdings, CompileContext::EMPTY).problems;
     }
 
     fn put(&mut self, object: &Value) {
         let kind = object["kind"].as_str().unwrap().to_owned();
-        let read = Read { api_version: object["apiVersion"].as_str().unwrap(), kind: &kind, at_s: 7 };
-        let object = Box::new(read.object(object.clone(), |_| None).unwrap());
-        self.mirror.take(&kind, Event::Applied(object));
+        let read = ObjectParser { api_version: object["apiVersion"].as_str().unwrap(), kind: &kind, at_s: 7 };
+        let object = Box::new(read.parse(object.clone(), |_| None).unwrap());
+        self.mirror.handle_event(&kind, Event::Applied(object));
     }
 
-    fn reports(&self) -> Vec<Report> {
+    fn reports(&self) -> Vec<StatusUpdate> {
         let Self { mirror, holdings, found, refused } = self;
-        reports(&View {
+        status_updates(&StatusInputs {
             mirror,
             holdings,
-            found,
-            refused,
+            compile_problems: found,
+            store_problems: refused,
             now: NOW,
             addresses: &["10.0.0.1".parse().unwrap()],
         })
@@ -254,7 +263,11 @@ fn policies_are_told_for_each_gateway_beside_what_others_say() {
     let told = world.told("BackendTLSPolicy", "t");
     assert_eq!(told, ["g: Accepted=False Invalid", "g: ResolvedRefs=False RefNotFound"]);
     let report = world.reports().into_iter().find(|one| one.key.kind == "BackendTLSPolicy").unwrap();
-    assert_eq!((&report.status["ancestors"][0], report.read_at), (&other, Some(5)), "what others said stays");
+    assert_eq!(
+        (&report.status["ancestors"][0], report.resource_version),
+        (&other, Some(5)),
+        "what others said stays"
+    );
 }
 
 #[test]

@@ -19,109 +19,109 @@ use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::Kind;
 use tollgate_runtime::clock;
 
-use super::client::{Pulses, said};
-use super::discover::{Found, discover};
+use super::client::{Activity, format_status};
+use super::discover::{Discovery, discover};
 use super::mirror::Event;
-use super::object::Read;
-use crate::config::entry::Held;
-use crate::telemetry::kubernetes::{OfKind, OfKubernetes};
+use super::object::ObjectParser;
+use crate::config::entry::StoredResource;
+use crate::telemetry::kubernetes::{KindMetrics, KubernetesMetrics};
 
 const BAD_REQUEST: u16 = 400;
 const FORBIDDEN: u16 = 403;
 /// The resource version from which a watch started has expired.
 const GONE: u16 = 410;
 
-const LOOK: Duration = Duration::from_secs(30);
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
 /// Used instead of `DISCOVERY_INTERVAL` after discovery fails.
-const AGAIN: Duration = Duration::from_secs(2);
+const DISCOVERY_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Each watch request is renewed after this many seconds.
-const WATCH_S: u32 = 60;
+const WATCH_TIMEOUT_S: u32 = 60;
 /// Field selector that excludes unrelated Secrets that can be large or numerous, such as Helm releases and tokens.
-const NOT_THESE_SECRETS: &str = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token,type!=kubernetes.io/dockerconfigjson,type!=bootstrap.kubernetes.io/token";
+const SECRET_SELECTOR: &str = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token,type!=kubernetes.io/dockerconfigjson,type!=bootstrap.kubernetes.io/token";
 
 /// The only kind that selects pods.
-const POOL: &str = "InferencePool";
+const POOL_KIND: &str = "InferencePool";
 
 /// An event and the kind that it concerns.
-pub(super) type Told = (&'static str, Event);
+pub(super) type KindEvent = (&'static str, Event);
 
 /// Watches all kinds and sends their events to the session.
 #[derive(Clone)]
-pub(super) struct Following {
+pub(super) struct Watchers {
     pub(super) client: Client,
     pub(super) kinds: Arc<[Kind]>,
-    pub(super) pulses: Pulses,
-    pub(super) metrics: Arc<OfKubernetes>,
+    pub(super) activity: Activity,
+    pub(super) metrics: Arc<KubernetesMetrics>,
     /// The discovered API resource of each kind.
     pub(super) resources: Arc<Mutex<BTreeMap<&'static str, ApiResource>>>,
-    pub(super) tell: mpsc::Sender<Told>,
+    pub(super) events: mpsc::Sender<KindEvent>,
 }
 
-struct Running {
+struct RunningWatcher {
     resource: ApiResource,
     task: AbortHandle,
 }
 
-impl Following {
+impl Watchers {
     /// Watches every kind until the future is dropped.
     pub(super) async fn run(self) {
         let mut tasks = JoinSet::new();
-        let mut running: BTreeMap<&'static str, Running> = BTreeMap::new();
-        let mut look = interval(LOOK);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut running: BTreeMap<&'static str, RunningWatcher> = BTreeMap::new();
+        let mut discovery_timer = interval(DISCOVERY_INTERVAL);
+        discovery_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // A separate task, so that the metric is still updated while the API server hangs.
-        tasks.spawn(self.clone().show_ages());
+        tasks.spawn(self.clone().record_event_ages());
         loop {
             tokio::select! {
-                _ = look.tick() => {
-                    for (kind, found) in only_needed(discover(&self.client, &self.kinds).await) {
-                        if found == Found::Unanswered {
-                            look.reset_after(AGAIN);
+                _ = discovery_timer.tick() => {
+                    for (kind, found) in skip_unneeded_pods(discover(&self.client, &self.kinds).await) {
+                        if found == Discovery::Unknown {
+                            discovery_timer.reset_after(DISCOVERY_RETRY_DELAY);
                         }
-                        self.follow(kind.kind, found, (&mut tasks, &mut running)).await;
+                        self.update_watcher(kind.kind, found, (&mut tasks, &mut running)).await;
                     }
                 }
                 // A watcher ended and logged the reason. The next discovery restarts it.
-                Some(_) = tasks.join_next() => running.retain(|_, one| !one.task.is_finished()),
+                Some(_) = tasks.join_next() => running.retain(|_, entry| !entry.task.is_finished()),
             }
         }
     }
 
-    async fn follow(
+    async fn update_watcher(
         &self,
         kind: &'static str,
-        found: Found,
-        (tasks, running): (&mut JoinSet<()>, &mut BTreeMap<&'static str, Running>),
+        found: Discovery,
+        (tasks, running): (&mut JoinSet<()>, &mut BTreeMap<&'static str, RunningWatcher>),
     ) {
         match found {
-            Found::Unanswered => {}
-            Found::Missing => {
+            Discovery::Unknown => {}
+            Discovery::Missing => {
                 if let Some(old) = running.remove(kind) {
                     old.task.abort();
                 }
-                let _the_session_is_over = self.tell.send((kind, Event::Missing)).await;
+                let _session_ended = self.events.send((kind, Event::Missing)).await;
             }
-            Found::Installed(resource) => {
+            Discovery::Installed(resource) => {
                 if running.get(kind).is_some_and(|old| old.resource == resource) {
                     return;
                 }
                 if let Some(old) = running.remove(kind) {
                     old.task.abort();
                 }
-                let (following, of_kind) = (self.clone(), resource.clone());
-                let task = tasks.spawn(async move { following.watch(kind, &of_kind).await });
+                let (watchers, of_kind) = (self.clone(), resource.clone());
+                let task = tasks.spawn(async move { watchers.watch(kind, &of_kind).await });
                 let mut resources = self.resources.lock().unwrap_or_else(PoisonError::into_inner);
                 resources.insert(kind, resource.clone());
-                running.insert(kind, Running { resource, task });
+                running.insert(kind, RunningWatcher { resource, task });
             }
         }
     }
 
     /// Watches one kind until the session ends.
     async fn watch(&self, kind: &'static str, resource: &ApiResource) {
-        let all = watcher::Config::default().timeout(WATCH_S);
+        let all = watcher::Config::default().timeout(WATCH_TIMEOUT_S);
         if kind == "Secret" {
-            self.watch_with(kind, resource, all.clone().fields(NOT_THESE_SECRETS)).await;
+            self.watch_with(kind, resource, all.clone().fields(SECRET_SELECTOR)).await;
             tracing::info!(kind, "the API server cannot filter by type; watching all Secrets");
         }
         self.watch_with(kind, resource, all).await;
@@ -130,22 +130,22 @@ impl Following {
     /// Runs until the session ends or the API server rejects the field selector.
     async fn watch_with(&self, kind: &'static str, resource: &ApiResource, config: watcher::Config) {
         let api = Api::<DynamicObject>::all_with(self.client.clone(), resource);
-        let selects = config.field_selector.is_some();
+        let has_selector = config.field_selector.is_some();
         let mut events = pin!(watcher(api, config).default_backoff());
-        let (mut is_failing, mut known) = (false, Known::default());
+        let (mut is_failing, mut cache) = (false, ParseCache::default());
         while let Some(event) = events.next().await {
             let event = match event {
                 Ok(event) => {
                     is_failing = false;
-                    read(resource, event, &mut known)
+                    convert_event(resource, event, &mut cache)
                 }
                 Err(error) => {
-                    let failure = Failure::of(&error);
-                    if selects && failure.code == BAD_REQUEST {
+                    let failure = WatchFailure::from_error(&error);
+                    if has_selector && failure.code == BAD_REQUEST {
                         return;
                     }
                     if !is_failing {
-                        tracing::warn!(kind, "Kubernetes watch failed: {}", failure.why);
+                        tracing::warn!(kind, "Kubernetes watch failed: {}", failure.message);
                     }
                     is_failing = true;
                     self.count(kind, |of_kind| failure.counter(of_kind));
@@ -156,27 +156,27 @@ impl Following {
                 self.count(kind, |of_kind| &of_kind.lists);
             }
             if let Some(event) = event
-                && self.tell.send((kind, event)).await.is_err()
+                && self.events.send((kind, event)).await.is_err()
             {
                 return;
             }
         }
     }
 
-    fn count(&self, kind: &str, counter: impl Fn(&OfKind) -> &Counter) {
+    fn count(&self, kind: &str, counter: impl Fn(&KindMetrics) -> &Counter) {
         if let Some(of_kind) = self.metrics.kinds.get(kind) {
             counter(of_kind).increment(1);
         }
     }
 
-    async fn show_ages(self) {
-        let mut second = interval(Duration::from_secs(1));
+    async fn record_event_ages(self) {
+        let mut ticker = interval(Duration::from_secs(1));
         loop {
-            second.tick().await;
+            ticker.tick().await;
             let resources = self.resources.lock().unwrap_or_else(PoisonError::into_inner).clone();
             for (kind, resource) in &resources {
                 let api = Api::<DynamicObject>::all_with(self.client.clone(), resource);
-                let age = self.pulses.age(api.resource_url());
+                let age = self.activity.age(api.resource_url());
                 if let (Some(age), Some(of_kind)) = (age, self.metrics.kinds.get(kind)) {
                     of_kind.event_age_s.set(age.as_secs_f64());
                 }
@@ -186,83 +186,92 @@ impl Following {
 }
 
 /// Skips Pods unless the InferencePool CRD is installed, because pods are numerous and change often.
-fn only_needed(mut found: Vec<(Kind, Found)>) -> Vec<(Kind, Found)> {
-    let has_no_pools = found.iter().any(|(kind, found)| kind.kind == POOL && *found == Found::Missing);
+fn skip_unneeded_pods(mut found: Vec<(Kind, Discovery)>) -> Vec<(Kind, Discovery)> {
+    let has_no_pools =
+        found.iter().any(|(kind, found)| kind.kind == POOL_KIND && *found == Discovery::Missing);
     for (_, found) in found.iter_mut().filter(|(kind, _)| has_no_pools && kind.kind == "Pod") {
-        *found = Found::Missing;
+        *found = Discovery::Missing;
     }
     found
 }
 
 /// The parsed objects of one kind, cached to avoid parsing unchanged manifests again.
 #[derive(Default)]
-struct Known {
-    now: BTreeMap<ResourceKey, Arc<Held>>,
+struct ParseCache {
+    current: BTreeMap<ResourceKey, Arc<StoredResource>>,
     /// The objects from before the list in progress.
-    before: BTreeMap<ResourceKey, Arc<Held>>,
+    previous: BTreeMap<ResourceKey, Arc<StoredResource>>,
 }
 
-fn read(resource: &ApiResource, event: watcher::Event<DynamicObject>, known: &mut Known) -> Option<Event> {
-    let read =
-        Read { api_version: &resource.api_version, kind: &resource.kind, at_s: clock::unix_ms() / 1_000 };
-    let Known { now, before } = known;
+fn convert_event(
+    resource: &ApiResource,
+    event: watcher::Event<DynamicObject>,
+    cache: &mut ParseCache,
+) -> Option<Event> {
+    let parser = ObjectParser {
+        api_version: &resource.api_version,
+        kind: &resource.kind,
+        at_s: clock::unix_ms() / 1_000,
+    };
+    let ParseCache { current, previous } = cache;
     let mut object = |object: DynamicObject| {
         let value = serde_json::to_value(object).ok()?;
-        let object = read.object(value, |key| now.remove(key).or_else(|| before.remove(key)))?;
-        now.extend(object.held.as_ref().map(|held| (object.key.clone(), Arc::clone(held))));
+        let object = parser.parse(value, |key| current.remove(key).or_else(|| previous.remove(key)))?;
+        current.extend(object.held.as_ref().map(|held| (object.key.clone(), Arc::clone(held))));
         Some(Box::new(object))
     };
     // An object that waits for a finalizer counts as deleted. Terminating pods are marked as not ready instead.
-    let ends = |one: &DynamicObject| one.metadata.deletion_timestamp.is_some() && resource.kind != "Pod";
+    let is_terminating =
+        |item: &DynamicObject| item.metadata.deletion_timestamp.is_some() && resource.kind != "Pod";
     match event {
-        watcher::Event::InitApply(one) if ends(&one) => None,
-        watcher::Event::Apply(one) if ends(&one) => {
-            let object = object(one)?;
-            now.remove(&object.key);
+        watcher::Event::InitApply(item) if is_terminating(&item) => None,
+        watcher::Event::Apply(item) if is_terminating(&item) => {
+            let object = object(item)?;
+            current.remove(&object.key);
             Some(Event::Deleted(object))
         }
         watcher::Event::Init => {
-            *before = std::mem::take(now);
+            *previous = std::mem::take(current);
             Some(Event::Init)
         }
-        watcher::Event::InitApply(one) => object(one).map(Event::Listed),
+        watcher::Event::InitApply(item) => object(item).map(Event::Listed),
         watcher::Event::InitDone => {
-            before.clear();
+            previous.clear();
             Some(Event::InitDone)
         }
-        watcher::Event::Apply(one) => object(one).map(Event::Applied),
-        watcher::Event::Delete(one) => {
-            let object = object(one)?;
-            now.remove(&object.key);
+        watcher::Event::Apply(item) => object(item).map(Event::Applied),
+        watcher::Event::Delete(item) => {
+            let object = object(item)?;
+            current.remove(&object.key);
             Some(Event::Deleted(object))
         }
     }
 }
 
 /// The reason a list or watch request failed.
-struct Failure {
+struct WatchFailure {
     /// The HTTP status, or 0 if there was no response.
     code: u16,
-    why: String,
+    message: String,
 }
 
-impl Failure {
-    fn of(error: &watcher::Error) -> Self {
+impl WatchFailure {
+    fn from_error(error: &watcher::Error) -> Self {
         match error {
-            watcher::Error::WatchError(status) => Self { code: status.code, why: said(status) },
+            watcher::Error::WatchError(status) => Self { code: status.code, message: format_status(status) },
             watcher::Error::InitialListFailed(Error::Api(status))
             | watcher::Error::WatchStartFailed(Error::Api(status))
             | watcher::Error::WatchFailed(Error::Api(status)) => {
-                Self { code: status.code, why: said(status) }
+                Self { code: status.code, message: format_status(status) }
             }
             watcher::Error::InitialListFailed(_)
             | watcher::Error::WatchStartFailed(_)
             | watcher::Error::WatchFailed(_)
-            | watcher::Error::NoResourceVersion => Self { code: 0, why: error.to_string() },
+            | watcher::Error::NoResourceVersion => Self { code: 0, message: error.to_string() },
         }
     }
 
-    fn counter<'a>(&self, of_kind: &'a OfKind) -> &'a Counter {
+    fn counter<'a>(&self, of_kind: &'a KindMetrics) -> &'a Counter {
         if self.code == GONE { &of_kind.expired } else { &of_kind.errors }
     }
 }

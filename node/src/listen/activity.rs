@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 /// Shared by all tasks of one connection. They run on one thread, so relaxed ordering is sufficient.
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
-    asked: AtomicBool,
-    running: AtomicUsize,
+    has_requests: AtomicBool,
+    in_flight: AtomicUsize,
     /// A write is waiting for the client to read.
     blocked: AtomicBool,
     written: AtomicBool,
@@ -15,23 +15,23 @@ pub(crate) struct Activity {
 
 /// Counts a request as in flight until it is dropped together with the response body.
 #[derive(Debug)]
-pub(crate) struct Running(Arc<Activity>);
+pub(crate) struct RequestGuard(Arc<Activity>);
 
 impl Activity {
     /// Records the start of a request.
-    pub(crate) fn begin(self: &Arc<Self>) -> Running {
-        self.asked.store(true, Ordering::Relaxed);
-        self.running.fetch_add(1, Ordering::Relaxed);
-        Running(Arc::clone(self))
+    pub(crate) fn begin(self: &Arc<Self>) -> RequestGuard {
+        self.has_requests.store(true, Ordering::Relaxed);
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        RequestGuard(Arc::clone(self))
     }
 
     /// Whether the connection has received any request.
-    pub(crate) fn was_asked(&self) -> bool {
-        self.asked.load(Ordering::Relaxed)
+    pub(crate) fn has_requests(&self) -> bool {
+        self.has_requests.load(Ordering::Relaxed)
     }
 
     /// Records that bytes were written.
-    pub(crate) fn wrote(&self) {
+    pub(crate) fn record_write(&self) {
         self.written.store(true, Ordering::Relaxed);
     }
 
@@ -47,15 +47,15 @@ impl Activity {
 
     /// Whether no request is in flight, no write is blocked and nothing was written since the previous call. Recent
     /// writes are the only sign that HTTP/2 still buffers data for a slow client.
-    pub(crate) fn rests(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         let written = self.written.swap(false, Ordering::Relaxed);
-        self.running.load(Ordering::Relaxed) == 0 && !self.blocked.load(Ordering::Relaxed) && !written
+        self.in_flight.load(Ordering::Relaxed) == 0 && !self.blocked.load(Ordering::Relaxed) && !written
     }
 }
 
-impl Drop for Running {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
-        self.0.running.fetch_sub(1, Ordering::Relaxed);
+        self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -66,16 +66,16 @@ mod tests {
     #[test]
     fn what_keeps_a_connection() {
         let activity = Arc::new(Activity::default());
-        assert!(activity.rests() && !activity.was_asked(), "nothing yet");
+        assert!(activity.is_idle() && !activity.has_requests(), "nothing yet");
         let (one, two) = (activity.begin(), activity.begin());
         drop(one);
-        assert!(!activity.rests(), "the second runs");
-        activity.wrote();
+        assert!(!activity.is_idle(), "the second runs");
+        activity.record_write();
         activity.block();
         drop(two);
-        assert!(!activity.rests(), "bytes went out, and more wait");
-        assert!(!activity.rests(), "more wait");
+        assert!(!activity.is_idle(), "bytes went out, and more wait");
+        assert!(!activity.is_idle(), "more wait");
         activity.unblock();
-        assert!(activity.rests() && activity.was_asked(), "all is over");
+        assert!(activity.is_idle() && activity.has_requests(), "all is over");
     }
 }

@@ -19,119 +19,124 @@ use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
-use tollgate_crds::{Entrance, Protocol};
+use tollgate_crds::{InboundPort, Protocol};
 
 use super::activity::Activity;
 use super::linger::Lingering;
-use super::patient::Patient;
-use super::{Address, Lobby};
+use super::write_timeout::WriteTimeout;
+use super::{Address, ListenerContext};
 use crate::request::{self, accept::Incoming};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection: a handshake record (RFC 8446, section 5.1).
 const TLS_HANDSHAKE: u8 = 22;
 /// Max concurrent requests on one HTTP/2 connection.
-const MOST_H2_STREAMS: u32 = 1_024;
+const MAX_H2_STREAMS: u32 = 1_024;
 /// Max total size of one request's headers.
-const MOST_HEADER_BYTES: u32 = 64 * 1024;
+const MAX_HEADER_BYTES: u32 = 64 * 1024;
 /// Time that an idle connection gets to complete a graceful shutdown.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Serves a connection until it closes.
-pub(crate) async fn serve(stream: std::net::TcpStream, peer: SocketAddr, at: Address, lobby: Lobby) {
+pub(crate) async fn serve(
+    stream: std::net::TcpStream,
+    peer: SocketAddr,
+    address: Address,
+    context: ListenerContext,
+) {
     // This registers the socket with the current worker's runtime.
     let Ok(stream) = TcpStream::from_std(stream) else {
         return;
     };
-    let caller = Caller { peer, at, lobby, activity: Arc::default() };
-    if let Err(error) = caller.welcome(stream).await {
+    let client = ClientConnection { peer, address, context, activity: Arc::default() };
+    if let Err(error) = client.run(stream).await {
         tracing::debug!(%peer, error, "connection ended");
     }
 }
 
-type Ended = Result<(), Box<dyn Error + Send + Sync>>;
+type ConnectionResult = Result<(), Box<dyn Error + Send + Sync>>;
 
-struct Caller {
+struct ClientConnection {
     peer: SocketAddr,
-    at: Address,
-    lobby: Lobby,
+    address: Address,
+    context: ListenerContext,
     activity: Arc<Activity>,
 }
 
-impl Caller {
-    async fn welcome(self, stream: TcpStream) -> Ended {
-        let tls = match self.lobby.certificates.server_config(self.at) {
-            Some(config) => self.unless_draining(begins_tls(&stream)).await?.then_some(config),
+impl ClientConnection {
+    async fn run(self, stream: TcpStream) -> ConnectionResult {
+        let tls = match self.context.certificates.server_config(self.address) {
+            Some(config) => self.unless_draining(starts_with_tls(&stream)).await?.then_some(config),
             None => None,
         };
-        let stream = Patient::new(stream, self.patience(), Arc::clone(&self.activity));
+        let stream = WriteTimeout::new(stream, self.client_timeout(), Arc::clone(&self.activity));
         let Some(config) = tls else {
-            return self.converse(stream, (Protocol::Http, None)).await;
+            return self.serve_http(stream, (Protocol::Http, None)).await;
         };
         let accepted = TlsAcceptor::from(config).accept(stream);
         let handshake = async { tokio::time::timeout(HANDSHAKE_TIMEOUT, accepted).await? };
         let stream = self.unless_draining(handshake).await?;
-        let named = stream.get_ref().1.server_name().map(|name| name.to_ascii_lowercase().into());
-        self.converse(stream, (Protocol::Https, named)).await
+        let server_name = stream.get_ref().1.server_name().map(|name| name.to_ascii_lowercase().into());
+        self.serve_http(stream, (Protocol::Https, server_name)).await
     }
 
     /// `server_name` is the TLS server name (SNI) that the client sent.
-    async fn converse(
+    async fn serve_http(
         self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-        (protocol, named): (Protocol, Option<Arc<str>>),
-    ) -> Ended {
-        let gateway = Arc::clone(&self.lobby.gateway);
-        let Address { port, is_own } = self.at;
-        let entrance = Entrance { port, protocol, is_own };
+        (protocol, server_name): (Protocol, Option<Arc<str>>),
+    ) -> ConnectionResult {
+        let gateway = Arc::clone(&self.context.gateway);
+        let Address { port, is_node_address } = self.address;
+        let entrance = InboundPort { port, protocol, is_node_address };
         let (peer, activity) = (self.peer, Arc::clone(&self.activity));
         let service = service_fn(move |request: Request<IncomingBody>| {
             let gateway = Arc::clone(&gateway);
-            let (running, named) = (activity.begin(), named.clone());
+            let (guard, server_name) = (activity.begin(), server_name.clone());
             async move {
-                let incoming = Incoming { request, peer, entrance, named };
-                let response = request::answer(&gateway, incoming).await;
+                let incoming = Incoming { request, peer, inbound_port: entrance, sni: server_name };
+                let response = request::handle(&gateway, incoming).await;
                 Ok::<_, Infallible>(response.map(|body| {
                     body.map_err(move |error| {
-                        let _as_long_as_the_body = &running;
+                        let _dropped_with_the_body = &guard;
                         error
                     })
                 }))
             }
         });
-        let builder = builder(self.patience());
+        let builder = builder(self.client_timeout());
         let mut connection =
             pin!(builder.serve_connection_with_upgrades(TokioIo::new(Lingering::new(stream)), service));
         tokio::select! {
-            ended = connection.as_mut() => return ended,
+            result = connection.as_mut() => return result,
             () = self.draining() => {}
-            () = self.nothing_asked() => {}
+            () = self.first_request_timeout() => {}
         }
         connection.as_mut().graceful_shutdown(); // In-flight requests finish; new ones are refused.
         loop {
-            match tokio::time::timeout(FAREWELL, connection.as_mut()).await {
-                Ok(ended) => return ended,
-                Err(_) if self.activity.rests() => return Ok(()),
+            match tokio::time::timeout(CLOSE_GRACE_PERIOD, connection.as_mut()).await {
+                Ok(result) => return result,
+                Err(_) if self.activity.is_idle() => return Ok(()),
                 Err(_) => {}
             }
         }
     }
 
-    fn patience(&self) -> Duration {
-        self.lobby.gateway.limits.client_timeout
+    fn client_timeout(&self) -> Duration {
+        self.context.gateway.limits.client_timeout
     }
 
     /// Completes if the first request does not arrive in time. The HTTP timeouts cover later requests.
-    async fn nothing_asked(&self) {
-        tokio::time::sleep(self.patience()).await;
-        if self.activity.was_asked() {
+    async fn first_request_timeout(&self) {
+        tokio::time::sleep(self.client_timeout()).await;
+        if self.activity.has_requests() {
             std::future::pending::<()>().await;
         }
     }
 
     async fn draining(&self) {
-        let mut draining = self.lobby.draining.clone();
-        let _nobody_left_is_draining_too = draining.wait_for(|draining| *draining).await;
+        let mut draining = self.context.draining.clone();
+        let _closed_channel_also_means_draining = draining.wait_for(|draining| *draining).await;
     }
 
     async fn unless_draining<T>(&self, future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
@@ -142,28 +147,28 @@ impl Caller {
     }
 }
 
-async fn begins_tls(stream: &TcpStream) -> io::Result<bool> {
+async fn starts_with_tls(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     let peeked = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await;
     Ok(matches!(peeked, Ok(Ok(1))) && first[0] == TLS_HANDSHAKE)
 }
 
-fn builder(patience: Duration) -> Builder<TokioExecutor> {
+fn builder(timeout: Duration) -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     // Bound the read buffer and the time for headers: until they are complete, the client is unauthenticated.
     builder
         .http1()
         .timer(TokioTimer::new())
-        .header_read_timeout(patience)
-        .max_buf_size(MOST_HEADER_BYTES as usize);
+        .header_read_timeout(timeout)
+        .max_buf_size(MAX_HEADER_BYTES as usize);
     builder
         .http2()
         .timer(TokioTimer::new())
         // Pings detect a client that disappeared, even while its response is silent. A client that pauses reading does
         // not acknowledge pings, so it gets the full timeout, as with HTTP/1.1.
-        .keep_alive_interval(patience / 2)
-        .keep_alive_timeout(patience)
-        .max_concurrent_streams(MOST_H2_STREAMS)
-        .max_header_list_size(MOST_HEADER_BYTES);
+        .keep_alive_interval(timeout / 2)
+        .keep_alive_timeout(timeout)
+        .max_concurrent_streams(MAX_H2_STREAMS)
+        .max_header_list_size(MAX_HEADER_BYTES);
     builder
 }

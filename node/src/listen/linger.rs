@@ -15,18 +15,18 @@ use tokio::time::Sleep;
 
 /// Long enough to discard tens of megabytes. Also the max delay caused by a client that never closes its side.
 const LINGER: Duration = Duration::from_secs(1);
-const PIECE_BYTES: usize = 16 * 1024;
+const CHUNK_BYTES: usize = 16 * 1024;
 
 /// A client stream that lingers on shutdown.
 pub(super) struct Lingering<S> {
     stream: S,
     /// Started when the write side is shut down.
-    alarm: Option<Pin<Box<Sleep>>>,
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> Lingering<S> {
     pub(super) fn new(stream: S) -> Self {
-        Self { stream, alarm: None }
+        Self { stream, deadline: None }
     }
 }
 
@@ -54,18 +54,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Lingering<S> {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Self { stream, alarm } = self.get_mut();
-        let alarm = if let Some(alarm) = alarm {
-            alarm
+        let Self { stream, deadline } = self.get_mut();
+        let deadline = if let Some(deadline) = deadline {
+            deadline
         } else {
             ready!(Pin::new(&mut *stream).poll_shutdown(context))?;
-            alarm.insert(Box::pin(tokio::time::sleep(LINGER)))
+            deadline.insert(Box::pin(tokio::time::sleep(LINGER)))
         };
-        let mut thrown_away = [0; PIECE_BYTES];
-        while alarm.as_mut().poll(context).is_pending() {
-            let mut piece = ReadBuf::new(&mut thrown_away);
-            let read = ready!(Pin::new(&mut *stream).poll_read(context, &mut piece));
-            if read.is_err() || piece.filled().is_empty() {
+        let mut discarded = [0; CHUNK_BYTES];
+        while deadline.as_mut().poll(context).is_pending() {
+            let mut chunk = ReadBuf::new(&mut discarded);
+            let read = ready!(Pin::new(&mut *stream).poll_read(context, &mut chunk));
+            if read.is_err() || chunk.filled().is_empty() {
                 break; // The client has closed its side too.
             }
         }

@@ -7,8 +7,8 @@
 mod activity;
 mod connection;
 mod linger;
-mod patient;
 mod tls;
+mod write_timeout;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
-use crate::config::Active;
+use crate::config::ActiveConfig;
 use crate::request::gateway::Gateway;
 
 use tls::Certificates;
@@ -27,40 +27,40 @@ use tollgate_runtime::tasks::Spawner;
 use tollgate_runtime::workers::Workers;
 
 /// Max open client connections. Further connections wait in the accept queue.
-const MOST_CONNECTIONS: usize = 16_384;
+const MAX_CONNECTIONS: usize = 16_384;
 /// File descriptors reserved for the log, the journal, peer connections and the admin API.
-const OWN_FILES: u64 = 256;
+const RESERVED_FILES: u64 = 256;
 /// Length of the kernel's accept queue.
 const BACKLOG: u32 = 4_096;
 /// Max unsent response bytes in the kernel (`TCP_NOTSENT_LOWAT`). Large enough to keep a fast client busy.
 #[cfg(target_os = "linux")]
-const UNSENT_BYTES: u32 = 128 * 1024;
+const MAX_UNSENT_BYTES: u32 = 128 * 1024;
 /// Delay after a failed `accept`, for example when file descriptors run out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// How often the open ports are reconciled with the configuration.
-const RECONCILE_EVERY: Duration = Duration::from_millis(200);
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The local address that a client connected to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) port: u16,
     /// True for the `--listen` address, false for a port opened for a Gateway.
-    pub(crate) is_own: bool,
+    pub(crate) is_node_address: bool,
 }
 
 /// State shared by all listening sockets and their connections.
 #[derive(Clone)]
-pub(crate) struct Lobby {
+pub(crate) struct ListenerContext {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) certificates: Certificates,
     pub(crate) workers: Workers,
     pub(crate) spawner: Spawner,
     /// Becomes true on SIGTERM.
     pub(crate) draining: watch::Receiver<bool>,
-    seats: Arc<Semaphore>,
+    connection_permits: Arc<Semaphore>,
 }
 
-impl Lobby {
+impl ListenerContext {
     pub(crate) fn new(
         gateway: Arc<Gateway>,
         workers: Workers,
@@ -76,16 +76,16 @@ impl Lobby {
             workers,
             spawner,
             draining,
-            seats: Arc::new(Semaphore::new(seats(open_files))),
+            connection_permits: Arc::new(Semaphore::new(max_connections(open_files))),
         }
     }
 }
 
 /// Returns the connection limit for a file descriptor limit. Each connection may need a second descriptor for its
 /// upstream.
-fn seats(open_files: u64) -> usize {
-    let room = open_files.saturating_sub(OWN_FILES) / 2;
-    usize::try_from(room).unwrap_or(usize::MAX).clamp(1, MOST_CONNECTIONS)
+fn max_connections(open_files: u64) -> usize {
+    let capacity = open_files.saturating_sub(RESERVED_FILES) / 2;
+    usize::try_from(capacity).unwrap_or(usize::MAX).clamp(1, MAX_CONNECTIONS)
 }
 
 /// Binds with `SO_REUSEADDR`, so that a restart does not wait for old connections in `TIME_WAIT`.
@@ -100,79 +100,79 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 /// Accepts connections until the node drains or `closed` becomes true.
 pub(crate) async fn serve(
     listener: TcpListener,
-    at: Address,
-    lobby: Lobby,
+    address: Address,
+    context: ListenerContext,
     mut closed: watch::Receiver<bool>,
 ) {
-    let mut draining = lobby.draining.clone();
+    let mut draining = context.draining.clone();
     loop {
         let accepted = tokio::select! {
-            accepted = accept(&listener, &lobby.seats) => accepted,
+            accepted = accept(&listener, &context.connection_permits) => accepted,
             Ok(_) = draining.wait_for(|draining| *draining) => return,
             Ok(_) = closed.wait_for(|closed| *closed) => return,
         };
-        let Ok((stream, peer, seat)) = accepted else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
+        let Ok((stream, peer, permit)) = accepted else {
+            tokio::time::sleep(ACCEPT_BACKOFF).await;
             continue;
         };
         let Ok(stream) = stream.into_std() else { continue };
-        let lobby_of_connection = lobby.clone();
+        let connection_context = context.clone();
         let task = async move {
-            connection::serve(stream, peer, at, lobby_of_connection).await;
-            drop(seat);
+            connection::serve(stream, peer, address, connection_context).await;
+            drop(permit);
         };
-        lobby.spawner.spawn_on(lobby.workers.next(), "connection", task);
+        context.spawner.spawn_on(context.workers.next(), "connection", task);
     }
 }
 
 async fn accept(
     listener: &TcpListener,
-    seats: &Arc<Semaphore>,
+    permits: &Arc<Semaphore>,
 ) -> io::Result<(TcpStream, SocketAddr, tokio::sync::OwnedSemaphorePermit)> {
-    let seat = Arc::clone(seats).acquire_owned().await.map_err(io::Error::other)?;
+    let permit = Arc::clone(permits).acquire_owned().await.map_err(io::Error::other)?;
     let (stream, peer) = listener.accept().await?;
     // Without this, the last chunk of a stream waits 40 ms for the client's delayed ACK.
     stream.set_nodelay(true)?;
-    hold_little_back(&stream)?;
-    Ok((stream, peer, seat))
+    limit_unsent_bytes(&stream)?;
+    Ok((stream, peer, permit))
 }
 
 /// By default the kernel buffers megabytes and accepts no more until a third of them are sent. A slow client would then
 /// look stalled, although it is still reading.
 #[cfg(target_os = "linux")]
-fn hold_little_back(stream: &TcpStream) -> io::Result<()> {
-    socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES)
+fn limit_unsent_bytes(stream: &TcpStream) -> io::Result<()> {
+    socket2::SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES)
 }
 
 #[cfg(not(target_os = "linux"))]
-fn hold_little_back(_stream: &TcpStream) -> io::Result<()> {
+fn limit_unsent_bytes(_stream: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
 /// When Gateway ports are opened in addition to the node's own address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ports {
+pub(crate) enum PortPolicy {
     All,
     /// Only if some listener is not reachable through the node's own address. Then all ports are opened.
     AsNeeded,
 }
 
 /// Updates the certificates and the open Gateway ports when the configuration changes. `own` is the `--listen` address.
-pub(crate) async fn follow_gateways(own: SocketAddr, ports: Ports, lobby: Lobby) {
+pub(crate) async fn reconcile_gateways(own: SocketAddr, ports: PortPolicy, context: ListenerContext) {
     let address = own.ip();
     let mut open: BTreeMap<u16, watch::Sender<bool>> = BTreeMap::new();
-    let mut draining = lobby.draining.clone();
+    let mut draining = context.draining.clone();
     let mut seen_revision = 0;
     loop {
-        let config = lobby.gateway.config.latest();
+        let config = context.gateway.config.latest();
         if config.revision != seen_revision {
             seen_revision = config.revision;
-            lobby.certificates.load(&config.snapshot);
+            context.certificates.load(&config.snapshot);
             let wanted = wanted_ports(&config, own.port(), ports);
             open.retain(|port, close| {
                 let keep = wanted.contains(port);
                 if !keep {
-                    let _its_door_may_be_gone = close.send(true);
+                    let _listener_may_be_gone = close.send(true);
                 }
                 keep
             });
@@ -185,9 +185,14 @@ pub(crate) async fn follow_gateways(own: SocketAddr, ports: Ports, lobby: Lobby)
                         let (close, closed) = watch::channel(false);
                         open.insert(port, close);
                         tracing::info!(%address, port, "listening on a Gateway port");
-                        lobby.spawner.spawn(
+                        context.spawner.spawn(
                             "gateway port",
-                            serve(listener, Address { port, is_own: false }, lobby.clone(), closed),
+                            serve(
+                                listener,
+                                Address { port, is_node_address: false },
+                                context.clone(),
+                                closed,
+                            ),
                         );
                     }
                     Err(error) => {
@@ -198,14 +203,14 @@ pub(crate) async fn follow_gateways(own: SocketAddr, ports: Ports, lobby: Lobby)
         }
         drop(config);
         tokio::select! {
-            () = tokio::time::sleep(RECONCILE_EVERY) => {}
+            () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
             Ok(_) = draining.wait_for(|draining| *draining) => return,
         }
     }
 }
 
-fn wanted_ports(config: &Active, own: u16, ports: Ports) -> Vec<u16> {
-    if ports == Ports::AsNeeded && config.snapshot.is_whole_at(own) {
+fn wanted_ports(config: &ActiveConfig, own: u16, ports: PortPolicy) -> Vec<u16> {
+    if ports == PortPolicy::AsNeeded && config.snapshot.serves_all_listeners_at(own) {
         return Vec::new();
     }
     let ports = config.snapshot.listeners.iter().map(|listener| listener.port);
@@ -221,8 +226,8 @@ mod tests {
 
     #[test]
     fn clients_leave_files_for_the_node() {
-        for (open_files, connections) in [(1_024, 384), (100, 1), (1 << 20, MOST_CONNECTIONS)] {
-            assert_eq!(seats(open_files), connections, "{open_files}");
+        for (open_files, connections) in [(1_024, 384), (100, 1), (1 << 20, MAX_CONNECTIONS)] {
+            assert_eq!(max_connections(open_files), connections, "{open_files}");
         }
     }
 }

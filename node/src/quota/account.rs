@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
-use tollgate_crds::{Price, PriceTable, RequestFacts};
+use tollgate_crds::{BudgetRequest, Price, PriceTable};
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::ledger::rows::Column;
-use tollgate_ratelimit::price::Most;
+use tollgate_ratelimit::price::UsageBounds;
 use tollgate_ratelimit::searches::Searches;
 
 use super::shares::Shares;
 use crate::identity::consumer::{ANONYMOUS, key_name};
-use crate::usage_stats::{AllHabits, Habits};
+use crate::usage_stats::{UsageStats, UsageStatsRegistry};
 
 /// A token and search count that is large enough to have a non-zero cost at any non-zero price.
-const MANY: u64 = 1 << 40;
+const LARGE_COUNT: u64 = 1 << 40;
 
 /// The hour and region under which a request is recorded in the ledger.
 #[derive(Clone, Copy)]
-pub(crate) struct Booking<'a> {
+pub(crate) struct RowContext<'a> {
     pub(crate) hour: u32,
     /// This node's region. `None` while the cluster's data format lacks the detailed ledger columns.
     pub(crate) region: Option<&'a str>,
@@ -31,52 +31,57 @@ pub(crate) struct Account {
     pub(crate) price: Option<Arc<Price>>,
     /// Shared by the account's requests, so that the row is found without comparing strings.
     pub(crate) key: Arc<RowKey>,
-    pub(crate) habits: Habits,
+    pub(crate) usage_stats: UsageStats,
 }
 
 impl Account {
     pub(super) fn new(
         shares: Arc<Shares>,
-        (prices, habits): (&PriceTable, &AllHabits),
-        facts: &RequestFacts<'_>,
-        booking: Booking<'_>,
+        (prices, usage_stats): (&PriceTable, &UsageStatsRegistry),
+        request: &BudgetRequest<'_>,
+        row: RowContext<'_>,
     ) -> Self {
-        let backend = &facts.candidate.backend;
-        let price = prices.find(backend, &facts.upstream_model(), booking.hour / 24).cloned();
+        let backend = &request.candidate.backend;
+        let price = prices.find(backend, &request.upstream_model(), row.hour / 24).cloned();
         let shares = if price.as_deref().is_some_and(is_free) { shares.without_cost() } else { shares };
-        let consumer = facts.consumer.map_or(ANONYMOUS, |consumer| &consumer.full_name);
-        let key = row_key(consumer, facts, booking);
-        let habits = habits.of(consumer, &facts.upstream_model());
-        Self { shares, price, key: Arc::new(key), habits }
+        let consumer = request.consumer.map_or(ANONYMOUS, |consumer| &consumer.full_name);
+        let key = row_key(consumer, request, row);
+        let usage_stats = usage_stats.get(consumer, &request.upstream_model());
+        Self { shares, price, key: Arc::new(key), usage_stats }
     }
 
     /// Returns a copy without the budget at `index`.
-    pub(crate) fn without(&self, part: usize) -> Self {
-        Self { shares: Arc::new(self.shares.without(part)), ..self.clone() }
+    pub(crate) fn without(&self, index: usize) -> Self {
+        Self { shares: Arc::new(self.shares.without(index)), ..self.clone() }
     }
 }
 
 /// Whether all usage is free at this price. Cost budgets do not apply to free models.
 pub(crate) fn is_free(price: &Price) -> bool {
-    let searches = Searches { web: MANY, files: MANY };
-    price.prices.bound(&Most { input: MANY, output: MANY, searches, has_media: true }) == 0
+    let searches = Searches { web: LARGE_COUNT, files: LARGE_COUNT };
+    price.prices.max_cost(&UsageBounds { input: LARGE_COUNT, output: LARGE_COUNT, searches, has_media: true })
+        == 0
 }
 
-fn row_key(consumer: &str, facts: &RequestFacts<'_>, Booking { hour, region }: Booking<'_>) -> RowKey {
-    let (key, backend) = (key_name(consumer, facts.api_key), String::from(&facts.candidate.backend.name));
+fn row_key(
+    consumer: &str,
+    request: &BudgetRequest<'_>,
+    RowContext { hour, region }: RowContext<'_>,
+) -> RowKey {
+    let (key, backend) = (key_name(consumer, request.api_key), String::from(&request.candidate.backend.name));
     if region.is_none() {
-        return RowKey { consumer: consumer.to_owned(), model: facts.model.to_owned(), backend, hour };
+        return RowKey { consumer: consumer.to_owned(), model: request.model.to_owned(), backend, hour };
     }
-    let (route, tags) = (String::from(&facts.rule.route), facts.rule.tags.of(facts.headers));
-    let served_model = facts.upstream_model();
+    let (route, tags) = (String::from(&request.rule.route), request.rule.tags.to_json(request.headers));
+    let served_model = request.upstream_model();
     let value = |column| match column {
         Column::Consumer => Some(consumer),
         Column::Key => key,
-        Column::User => facts.consumer?.user.as_deref(),
-        Column::EndUser => facts.consumer?.end_user.as_deref(),
-        Column::Organization => facts.consumer?.organization.as_deref(),
-        Column::Team => facts.consumer?.team.as_deref(),
-        Column::Model => Some(facts.model),
+        Column::User => request.consumer?.user.as_deref(),
+        Column::EndUser => request.consumer?.end_user.as_deref(),
+        Column::Organization => request.consumer?.organization.as_deref(),
+        Column::Team => request.consumer?.team.as_deref(),
+        Column::Model => Some(request.model),
         Column::Backend => Some(&*backend),
         Column::ServedModel => Some(&*served_model),
         Column::Route => Some(&*route),

@@ -7,93 +7,93 @@ use std::sync::{Arc, PoisonError};
 use hashbrown::HashMap;
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_cluster::wallet::clock::stamp;
-use tollgate_crds::{BudgetTable, KeptBudget, RequestFacts};
+use tollgate_crds::{BudgetRequest, BudgetTable, CompiledBudget};
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{Full, Terms};
+use tollgate_ratelimit::wallet::{Terms, WalletFull};
 use tollgate_ratelimit::window::Window;
 
-use super::account::{Account, Booking};
-use super::calls::Calls;
-use super::shares::{Looked, Share, Shares};
-use crate::config::Active;
+use super::account::{Account, RowContext};
+use super::account_cache::AccountCache;
+use super::shares::{CachedBalance, Share, Shares};
+use crate::config::ActiveConfig;
 use crate::member::Member;
 
 /// How long a bucket's balance is cached. The value is advisory: limits are not enforced with it. The longer TTLs apply
 /// when more than half, or more than seven eighths, of the limit remains.
-const LOOKED_MS: u64 = 100;
-const LOOKED_PLENTY_MS: u64 = 2_000;
-const LOOKED_NEARLY_ALL_MS: u64 = 30_000;
+const BALANCE_TTL_MS: u64 = 100;
+const HIGH_BALANCE_TTL_MS: u64 = 2_000;
+const NEARLY_FULL_BALANCE_TTL_MS: u64 = 30_000;
 /// Max buckets that one worker caches. The cache is cleared when it is full.
-const MOST_REMEMBERED: usize = 100_000;
+const MAX_CACHED_BUCKETS: usize = 100_000;
 
 /// The remaining balance of a bucket, as known to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Left {
+pub(crate) struct Remaining {
     pub(crate) amount: Amount,
     /// Milliseconds until the bucket is fully replenished, or `None` if it never is.
     pub(crate) until_ms: Option<u64>,
 }
 
-impl Left {
+impl Remaining {
     /// The balance in thousandths of `limit`.
     pub(crate) fn thousandths_of(self, limit: Amount) -> u128 {
         u128::from(self.amount.min(limit)) * 1_000 / u128::from(limit.max(1))
     }
 
     /// Returns the same balance as seen `ms` later.
-    fn later(self, ms: u64) -> Self {
+    fn after(self, ms: u64) -> Self {
         Self { until_ms: self.until_ms.map(|until_ms| until_ms.saturating_sub(ms)), ..self }
     }
 
     /// How long this balance may be cached. Never beyond the end of the window.
-    pub(super) fn holds_for_ms(self, budget: &Budget) -> u64 {
+    pub(super) fn ttl_ms(self, budget: &Budget) -> u64 {
         let spent = budget.limit.saturating_sub(self.amount);
-        let usual = if spent < budget.limit / 8 {
-            LOOKED_NEARLY_ALL_MS
+        let ttl_ms = if spent < budget.limit / 8 {
+            NEARLY_FULL_BALANCE_TTL_MS
         } else if spent < budget.limit / 2 {
-            LOOKED_PLENTY_MS
+            HIGH_BALANCE_TTL_MS
         } else {
-            LOOKED_MS
+            BALANCE_TTL_MS
         };
-        self.until_ms.map_or(usual, |until_ms| usual.min(until_ms))
+        self.until_ms.map_or(ttl_ms, |until_ms| ttl_ms.min(until_ms))
     }
 }
 
 /// Why no allotment is available for a budget that covers a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum NoAllotment {
+pub(crate) enum AllotmentError {
     /// The request's `per` values are too long for a bucket key.
     KeyTooLong { budget: String },
     /// The ledger does not have the budget, or not yet.
-    NotKept { budget: String },
+    NotInLedger { budget: String },
     /// The Budget is invalid, so its limit is unknown.
-    Unread { budget: String },
+    InvalidBudget { budget: String },
     /// This node has reached its limit of buckets.
-    Full { most: usize },
+    TooManyBuckets { max: usize },
 }
 
 thread_local! {
-    static KNOWN: RefCell<Known> = RefCell::default();
+    static CACHE: RefCell<WorkerCache> = RefCell::default();
 }
 
 #[derive(Default)]
-struct Known {
+struct WorkerCache {
     revision: u64,
     /// The wallet that owns the cached allotments. `changes` counts how often the node has switched wallets.
     wallet: Option<NodeWallet>,
     changes: u64,
-    budgets: HashMap<String, OfBudget>,
+    budgets: HashMap<String, CachedBudget>,
     allotments: usize,
-    calls: Calls,
+    accounts: AccountCache,
     /// Whether the cached accounts use all ledger columns.
     is_detailed: bool,
     buffer: String,
 }
 
-struct OfBudget {
-    kept: Arc<KeptBudget>,
+struct CachedBudget {
+    compiled: Arc<CompiledBudget>,
     id: BudgetId,
     allotments: HashMap<Key, Share>,
 }
@@ -101,52 +101,52 @@ struct OfBudget {
 /// Returns the account for a request in the given hour, with its shares in all budgets that cover the request.
 pub(crate) fn account(
     member: &Member,
-    config: &Active,
-    facts: &RequestFacts<'_>,
-    booking: Booking<'_>,
-) -> Result<Arc<Account>, NoAllotment> {
-    KNOWN.with_borrow_mut(|known| known.account(member, config, facts, booking))
+    config: &ActiveConfig,
+    request: &BudgetRequest<'_>,
+    row: RowContext<'_>,
+) -> Result<Arc<Account>, AllotmentError> {
+    CACHE.with_borrow_mut(|cache| cache.account(member, config, request, row))
 }
 
 /// Returns a bucket's balance: this node's available lease plus the unleased amount, which may be cached.
-pub(super) fn left(member: &Member, share: &Share, now: NodeTime) -> Left {
-    let mut looked = share.looked.lock().unwrap_or_else(PoisonError::into_inner);
+pub(super) fn remaining(member: &Member, share: &Share, now: NodeTime) -> Remaining {
+    let mut cached = share.cached_balance.lock().unwrap_or_else(PoisonError::into_inner);
     let leased = share.allotment.leased();
-    let holds = |known: &&Looked| {
-        known.leased == leased && now.since(known.at) < known.free.holds_for_ms(&share.budget.budget)
+    let is_fresh = |entry: &&CachedBalance| {
+        entry.leased == leased && now.since(entry.at) < entry.unleased.ttl_ms(&share.budget.budget)
     };
-    let free = if let Some(known) = looked.as_ref().filter(holds) {
-        known.free.later(now.since(known.at))
+    let free = if let Some(entry) = cached.as_ref().filter(is_fresh) {
+        entry.unleased.after(now.since(entry.at))
     } else {
-        let free = free(member, share);
-        *looked = Some(Looked { at: now, leased, free });
+        let free = unleased(member, share);
+        *cached = Some(CachedBalance { at: now, leased, unleased: free });
         free
     };
-    Left { amount: free.amount.saturating_add(share.allotment.avail(now)), ..free }
+    Remaining { amount: free.amount.saturating_add(share.allotment.avail(now)), ..free }
 }
 
 /// Returns the amount that a new request can expect: the balance minus what other requests are waiting for, divided by
 /// the number of nodes.
-pub(crate) fn spare(member: &Member, share: &Share) -> Amount {
-    spare_beside(member, share, 0)
+pub(crate) fn available(member: &Member, share: &Share) -> Amount {
+    available_excluding(member, share, 0)
 }
 
 /// Like `available`, for a request that is already waiting for `requested`.
-pub(crate) fn spare_beside(member: &Member, share: &Share, asked: Amount) -> Amount {
-    let wanted = share.allotment.wanted().saturating_sub(asked);
-    let left = left(member, share, member.wallet.now()).amount.saturating_sub(wanted);
-    left / member.nodes()
+pub(crate) fn available_excluding(member: &Member, share: &Share, requested: Amount) -> Amount {
+    let wanted = share.allotment.wanted().saturating_sub(requested);
+    let balance = remaining(member, share, member.wallet.now()).amount.saturating_sub(wanted);
+    balance / member.node_count()
 }
 
 /// Like `remaining`, but bypasses the cache. Use it for final decisions.
-pub(crate) fn left_now(member: &Member, share: &Share) -> Left {
-    let left = free(member, share);
-    Left { amount: left.amount.saturating_add(share.allotment.avail(member.wallet.now())), ..left }
+pub(crate) fn remaining_uncached(member: &Member, share: &Share) -> Remaining {
+    let balance = unleased(member, share);
+    Remaining { amount: balance.amount.saturating_add(share.allotment.avail(member.wallet.now())), ..balance }
 }
 
 /// Returns the part of a bucket that no node has leased and that this node may lease.
-fn free(member: &Member, share: &Share) -> Left {
-    member.node.replica().look(|state| {
+fn unleased(member: &Member, share: &Share) -> Remaining {
+    member.node.replica().with_state(|state| {
         let (ledger, name) = (state.quota(), share.allotment.name());
         let now = stamp().max(ledger.now());
         let budget = ledger.budget(&share.budget.budget.name).map(|(_, budget)| budget);
@@ -154,58 +154,61 @@ fn free(member: &Member, share: &Share) -> Left {
         let bucket = span.and_then(|span| ledger.bucket_at(name, span.start, now));
         // A regional group reports its leases to the leader after granting them, so this node's lease may be missing.
         let allowed = bucket.as_ref().map(|bucket| Amount::try_from(bucket.allowed).unwrap_or(0));
-        let (amount, whole) = match (bucket, budget) {
-            (Some(bucket), _) => (Amount::try_from(bucket.free).unwrap_or(0), Some(bucket.whole)),
+        let (amount, full_at) = match (bucket, budget) {
+            (Some(bucket), _) => (Amount::try_from(bucket.free).unwrap_or(0), Some(bucket.full_at)),
             (None, Some(Budget { window: Window::Rolling(rolling), .. })) => (rolling.burst, Some(now)),
             (None, _) => (budget.map_or(0, |budget| budget.limit), span.map(|span| span.end)),
         };
-        let untold = allowed.unwrap_or(amount).saturating_sub(share.allotment.leased_at(member.wallet.now()));
+        let unreported =
+            allowed.unwrap_or(amount).saturating_sub(share.allotment.leased_at(member.wallet.now()));
         let reserved =
             span.map_or(0, |span| ledger.reserved_elsewhere(name, span.start, &member.node.member().region));
-        let amount = amount.min(untold).saturating_sub(reserved);
-        let whole = whole.filter(|whole| *whole != Timestamp::NEVER);
-        Left { amount, until_ms: whole.map(|whole| whole.since(now)) }
+        let amount = amount.min(unreported).saturating_sub(reserved);
+        let full_at = full_at.filter(|full_at| *full_at != Timestamp::NEVER);
+        Remaining { amount, until_ms: full_at.map(|full_at| full_at.since(now)) }
     })
 }
 
 /// Drops a budget from this worker's cache, after the ledger reported that the cached one is outdated.
-pub(crate) fn forget(budget: &KeptBudget) {
-    KNOWN.with_borrow_mut(|known| {
-        known.calls.clear();
-        if let Some(gone) = known.budgets.remove(&budget.budget.name) {
-            known.allotments -= gone.allotments.len();
+pub(crate) fn invalidate(budget: &CompiledBudget) {
+    CACHE.with_borrow_mut(|cache| {
+        cache.accounts.clear();
+        if let Some(removed) = cache.budgets.remove(&budget.budget.name) {
+            cache.allotments -= removed.allotments.len();
         }
     });
 }
 
-impl Known {
+impl WorkerCache {
     fn account(
         &mut self,
         member: &Member,
-        config: &Active,
-        facts: &RequestFacts<'_>,
-        booking: Booking<'_>,
-    ) -> Result<Arc<Account>, NoAllotment> {
+        config: &ActiveConfig,
+        request: &BudgetRequest<'_>,
+        row: RowContext<'_>,
+    ) -> Result<Arc<Account>, AllotmentError> {
         let (revision, quota) = (config.revision, &config.snapshot.quota);
         let changes = member.wallet.changes();
-        if revision > self.revision || changes != self.changes || self.allotments >= MOST_REMEMBERED {
+        if revision > self.revision || changes != self.changes || self.allotments >= MAX_CACHED_BUCKETS {
             *self = Self { revision, changes, ..Self::default() };
         }
-        if self.is_detailed != booking.region.is_some() {
-            self.is_detailed = booking.region.is_some();
-            self.calls.clear();
+        if self.is_detailed != row.region.is_some() {
+            self.is_detailed = row.region.is_some();
+            self.accounts.clear();
         }
         // The cache is valid only for the newest revision. Other budgets may cover a request of an older one.
-        let is_known = !quota.budgets.looks_at_requests()
-            && !facts.rule.tags.look_at_headers()
+        let is_cacheable = !quota.budgets.uses_request_attributes()
+            && !request.rule.tags.uses_headers()
             && revision == self.revision;
-        if is_known && let Some(account) = self.calls.find((&quota.prices, &member.habits), facts, booking) {
+        if is_cacheable
+            && let Some(account) = self.accounts.find((&quota.prices, &member.usage_stats), request, row)
+        {
             return Ok(account);
         }
-        let shares = Arc::new(self.shares(member, &quota.budgets, facts)?);
-        let account = Arc::new(Account::new(shares, (&quota.prices, &member.habits), facts, booking));
-        if is_known {
-            self.calls.remember(facts, &account);
+        let shares = Arc::new(self.shares(member, &quota.budgets, request)?);
+        let account = Arc::new(Account::new(shares, (&quota.prices, &member.usage_stats), request, row));
+        if is_cacheable {
+            self.accounts.insert(request, &account);
         }
         Ok(account)
     }
@@ -214,26 +217,26 @@ impl Known {
         &mut self,
         member: &Member,
         table: &BudgetTable,
-        facts: &RequestFacts<'_>,
-    ) -> Result<Shares, NoAllotment> {
-        if let Some(budget) = table.unread(facts) {
-            return Err(NoAllotment::Unread { budget: budget.to_owned() });
+        request: &BudgetRequest<'_>,
+    ) -> Result<Shares, AllotmentError> {
+        if let Some(budget) = table.find_invalid(request) {
+            return Err(AllotmentError::InvalidBudget { budget: budget.to_owned() });
         }
         let Self { budgets, allotments, buffer, wallet, .. } = self;
         let wallet = &*wallet.get_or_insert_with(|| member.wallet.current());
         let mut shares = Vec::new();
         let mut failed = None;
-        table.for_request(facts, buffer, |kept, key| {
+        table.for_request(request, buffer, |compiled, key| {
             if failed.is_some() {
                 return;
             }
             let share = match key {
-                Ok(key) => share((member, wallet), (budgets, allotments), kept, key),
-                Err(_too_long) => Err(NoAllotment::KeyTooLong { budget: kept.resource.clone() }),
+                Ok(key) => share((member, wallet), (budgets, allotments), compiled, key),
+                Err(_too_long) => Err(AllotmentError::KeyTooLong { budget: compiled.resource.clone() }),
             };
             match share {
                 Ok(share) => shares.push(share),
-                Err(why) => failed = Some(why),
+                Err(error) => failed = Some(error),
             }
         });
         failed.map_or_else(|| Ok(Shares::new(shares, Some(wallet.clone()))), Err)
@@ -242,31 +245,35 @@ impl Known {
 
 fn share(
     (member, wallet): (&Member, &NodeWallet),
-    (budgets, count): (&mut HashMap<String, OfBudget>, &mut usize),
-    kept: &KeptBudget,
+    (budgets, count): (&mut HashMap<String, CachedBudget>, &mut usize),
+    compiled: &CompiledBudget,
     key: &str,
-) -> Result<Share, NoAllotment> {
-    let name = kept.budget.name.as_str();
+) -> Result<Share, AllotmentError> {
+    let name = compiled.budget.name.as_str();
     if !budgets.contains_key(name) {
-        let id = member.node.replica().look(|state| state.quota().budget(name).map(|(id, _)| id));
-        let id = id.ok_or_else(|| NoAllotment::NotKept { budget: kept.resource.clone() })?;
-        let of_budget = OfBudget { kept: Arc::new(kept.clone()), id, allotments: HashMap::new() };
-        budgets.insert(name.to_owned(), of_budget);
+        let id = member.node.replica().with_state(|state| state.quota().budget(name).map(|(id, _)| id));
+        let id = id.ok_or_else(|| AllotmentError::NotInLedger { budget: compiled.resource.clone() })?;
+        let cached_budget =
+            CachedBudget { compiled: Arc::new(compiled.clone()), id, allotments: HashMap::new() };
+        budgets.insert(name.to_owned(), cached_budget);
     }
-    let of_budget = budgets.get_mut(name).expect("the budget was inserted above if missing");
-    if let Some(known) = of_budget.allotments.get(key) {
-        return Ok(known.clone());
+    let cached_budget = budgets.get_mut(name).expect("the budget was inserted above if missing");
+    if let Some(existing) = cached_budget.allotments.get(key) {
+        return Ok(existing.clone());
     }
     let key = Key(key.into());
     let terms = Terms {
-        unit: kept.budget.unit.clone(),
-        enforcement: kept.budget.enforcement,
-        limit: kept.budget.limit,
+        unit: compiled.budget.unit.clone(),
+        enforcement: compiled.budget.enforcement,
+        limit: compiled.budget.limit,
     };
-    let bucket = BucketName { budget: of_budget.id, key: key.clone() };
-    let allotment = wallet.allotment(&bucket, &terms).map_err(|Full { most }| NoAllotment::Full { most })?;
-    let share = Share { budget: Arc::clone(&of_budget.kept), allotment, looked: Arc::default() };
-    of_budget.allotments.insert(key, share.clone());
+    let bucket = BucketName { budget: cached_budget.id, key: key.clone() };
+    let allotment = wallet
+        .allotment(&bucket, &terms)
+        .map_err(|WalletFull { max }| AllotmentError::TooManyBuckets { max })?;
+    let share =
+        Share { budget: Arc::clone(&cached_budget.compiled), allotment, cached_balance: Arc::default() };
+    cached_budget.allotments.insert(key, share.clone());
     *count += 1;
     Ok(share)
 }

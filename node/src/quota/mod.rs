@@ -1,12 +1,14 @@
 //! Connects requests to the quota core: finds the budgets, allotments and price that apply to each request.
 
 mod account;
+mod account_cache;
 mod allotments;
-mod calls;
+mod reporting;
 mod shares;
-mod told;
 
-pub(crate) use account::{Account, Booking, is_free};
-pub(crate) use allotments::{Left, NoAllotment, account, forget, left_now, spare, spare_beside};
+pub(crate) use account::{Account, RowContext, is_free};
+pub(crate) use allotments::{
+    AllotmentError, Remaining, account, available, available_excluding, invalidate, remaining_uncached,
+};
+pub(crate) use reporting::reported_budgets;
 pub(crate) use shares::Share;
-pub(crate) use told::told;

@@ -4,27 +4,27 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 
 use tollgate_cluster::wallet::NodeWallet;
-use tollgate_crds::KeptBudget;
+use tollgate_crds::CompiledBudget;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::Allotment;
 
-use super::allotments::Left;
-use super::told::Scarcest;
+use super::allotments::Remaining;
+use super::reporting::Scarcest;
 
 /// A budget that covers a request, and the allotment of the request's bucket.
 #[derive(Clone)]
 pub(crate) struct Share {
-    pub(crate) budget: Arc<KeptBudget>,
+    pub(crate) budget: Arc<CompiledBudget>,
     pub(crate) allotment: Arc<Allotment>,
-    pub(super) looked: Arc<Mutex<Option<Looked>>>,
+    pub(super) cached_balance: Arc<Mutex<Option<CachedBalance>>>,
 }
 
 /// A cached read of a bucket's unleased amount. It is stale once this node's lease differs from `leased`.
-pub(super) struct Looked {
+pub(super) struct CachedBalance {
     pub(super) at: NodeTime,
     pub(super) leased: Amount,
-    pub(super) free: Left,
+    pub(super) unleased: Remaining,
 }
 
 /// The shares of all budgets that cover a request. Requests with the same account share one instance.
@@ -57,8 +57,8 @@ impl Shares {
     }
 
     /// Returns the shares without the one at `index`.
-    pub(crate) fn without(&self, part: usize) -> Self {
-        let others = self.all.iter().enumerate().filter(|(at, _)| *at != part);
+    pub(crate) fn without(&self, index: usize) -> Self {
+        let others = self.all.iter().enumerate().filter(|(position, _)| *position != index);
         Self::new(others.map(|(_, share)| share.clone()), self.wallet.clone())
     }
 

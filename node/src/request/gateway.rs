@@ -11,7 +11,7 @@ use super::accept::body_memory::BodyMemory;
 use super::mcp::McpState;
 use crate::config::Config;
 use crate::history::History;
-use crate::identity::key_sets::KeySets;
+use crate::identity::key_sets::KeySetCache;
 use crate::member::Member;
 use crate::telemetry::Telemetry;
 
@@ -27,15 +27,15 @@ pub(crate) struct Limits {
     /// How long a request may wait for the cluster to grant a lease. None derives it from the round-trip time.
     pub(crate) admission_wait: Option<Duration>,
     /// How long a request may wait for quota that other requests have reserved.
-    pub(crate) held_wait: Duration,
+    pub(crate) contention_wait: Duration,
     /// Limits how many requests wait longer than `admission_wait`, so that slots remain for other requests.
-    pub(crate) patient: Semaphore,
+    pub(crate) long_waiters: Semaphore,
 }
 
 impl Limits {
     /// The max body size on a listener with the given limit. It never exceeds the total body memory.
-    pub(crate) fn body_bytes(&self, of_listener: Option<u64>) -> usize {
-        let wanted = of_listener.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    pub(crate) fn body_bytes(&self, listener_limit: Option<u64>) -> usize {
+        let wanted = listener_limit.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
         wanted.unwrap_or(self.body_bytes).min(self.body_memory.limit())
     }
 }
@@ -49,7 +49,7 @@ pub(crate) struct Gateway {
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) retries: RetryBudget,
     pub(crate) limits: Limits,
-    pub(crate) key_sets: KeySets,
+    pub(crate) key_sets: KeySetCache,
     pub(crate) mcp: McpState,
     pub(crate) started: Instant,
 }

@@ -26,76 +26,76 @@ use std::sync::Arc;
 
 use http::Response;
 
-use crate::telemetry::context::Trail;
-use accept::classify::{self, Asked, Called, Classified};
-use accept::{Incoming, Reading};
+use crate::telemetry::context::RequestContext;
+use accept::classify::{self, Classified, Target, UpstreamTarget};
+use accept::{Incoming, Ingress};
 use forward::Failover;
 use gateway::Gateway;
 use refusal::Refusal;
 use route::{Destination, Routed};
-use stream::ReplyBody;
+use stream::ResponseBody;
 use stream::waiting::Admitted;
 
 /// Handles one request. It never fails: a refusal becomes an error response in the client's protocol.
-pub(crate) async fn answer(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Response<ReplyBody> {
-    accept::path::make_plain(incoming.request.uri_mut());
+pub(crate) async fn handle(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Response<ResponseBody> {
+    accept::path::normalize(incoming.request.uri_mut());
     let config = gateway.config.latest(); // One snapshot for the whole request.
-    let Classified { door, asked, dialect, cors, mcp_errors } = classify::classify(&config, &incoming);
-    let mut trail = Trail::begin(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
-    trail.span = gateway.telemetry.begin_span(incoming.request.headers_mut());
+    let Classified { listener, target, dialect, cors, mcp_errors } = classify::classify(&config, &incoming);
+    let mut context = RequestContext::new(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
+    context.span = gateway.telemetry.begin_span(incoming.request.headers_mut());
 
-    let reading = Reading { gateway, config: &config, door };
-    let result = match asked {
-        Ok(Asked::Upstream(called)) => serve(reading, incoming, called, &mut trail).await,
-        Ok(Asked::Models { one, .. }) => {
-            route::models::list(reading, incoming, dialect, one.as_deref()).await
+    let ingress = Ingress { gateway, config: &config, listener };
+    let result = match target {
+        Ok(Target::Upstream(upstream)) => serve(ingress, incoming, upstream, &mut context).await,
+        Ok(Target::Models { model_id, .. }) => {
+            route::models::list(ingress, incoming, dialect, model_id.as_deref()).await
         }
-        Ok(Asked::McpMetadata(document)) => Ok(document.serve(gateway, incoming.request.method()).await),
-        Ok(Asked::Preflight(response)) => Ok(response.map(|()| ReplyBody::pieces(Vec::new()))),
+        Ok(Target::McpMetadata(document)) => Ok(document.serve(gateway, incoming.request.method()).await),
+        Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
         Err(refusal) => Err(refusal),
     };
     let mut response = result.unwrap_or_else(|refusal| match mcp_errors {
-        Some(format) => format.render(refusal, &mut trail).map(ReplyBody::whole),
-        None => refusal.into_response(dialect, &mut trail),
+        Some(format) => format.render(refusal, &mut context).map(ResponseBody::from_bytes),
+        None => refusal.into_response(dialect, &mut context),
     });
     if let Some(cors) = cors {
-        cors.write(response.headers_mut());
+        cors.write_headers(response.headers_mut());
     }
-    trail.label(response)
+    context.finish(response)
 }
 
 /// Runs a request through the pipeline, from the socket to the ledger. Start reading here.
 async fn serve(
-    reading: Reading<'_>,
+    ingress: Ingress<'_>,
     incoming: Incoming,
-    target: Called,
-    trail: &mut Trail,
-) -> Result<Response<ReplyBody>, Refusal> {
-    let Reading { gateway, config, .. } = reading;
-    let mut accepted = accept::read(incoming, target, reading, trail).await?;
-    let caller = identify::caller(&gateway.key_sets, config, &mut accepted, trail).await?;
-    let (plan, destination) = route::plan(reading, caller, &mut accepted, trail).await?;
+    target: UpstreamTarget,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let Ingress { gateway, config, .. } = ingress;
+    let mut accepted = accept::read(incoming, target, ingress, context).await?;
+    let caller = identify::caller(&gateway.key_sets, config, &mut accepted, context).await?;
+    let (plan, destination) = route::plan(ingress, caller, &mut accepted, context).await?;
     let unread_body = accepted.unread_body.take();
     let routed = Routed { gateway, plan: &plan, accepted: &accepted };
-    let mut admission = admit::reserve(routed, trail).await?;
+    let mut admission = admit::reserve(routed, context).await?;
 
     let unmetered = match destination {
         Destination::Model(endpoint) if accepted.peek.stream && endpoint.has_output() => {
             // The same steps as below, with keep-alives until the first output.
             let admitted = Admitted { plan, accepted, endpoint, admission };
-            return stream::waiting::forward(Arc::clone(gateway), admitted, trail).await;
+            return stream::waiting::forward(Arc::clone(gateway), admitted, context).await;
         }
         Destination::Model(endpoint) => {
             let failover = Failover::new(routed, endpoint, &admission);
-            let reply = forward::first_output(failover, &mut admission, trail).await?;
-            return Ok(settle::when_done(gateway, meter::observe(reply, plan), admission, trail));
+            let response = forward::first_output(failover, &mut admission, context).await?;
+            return Ok(settle::when_done(gateway, meter::observe(response, plan), admission, context));
         }
         // Boxed, so that model calls do not pay for the size of these futures.
         Destination::Http(route) => {
             let proxy = forward::proxy::Proxy { routed, route: &route };
-            Box::pin(proxy.forward(unread_body, &mut admission, trail)).await
+            Box::pin(proxy.forward(unread_body, &mut admission, context)).await
         }
-        Destination::Mcp(request) => Box::pin(request.forward(routed, &mut admission, trail)).await,
+        Destination::Mcp(request) => Box::pin(request.forward(routed, &mut admission, context)).await,
     };
-    settle::unmetered(unmetered, admission, trail)
+    settle::unmetered(unmetered, admission, context)
 }

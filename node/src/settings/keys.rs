@@ -4,36 +4,36 @@ use clap::{Args, Subcommand};
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, Zoned};
 
-use super::{Ask, Look};
+use super::{AdminArgs, QueryArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyCommand {
     /// List all API keys with their consumer, expiry and last use.
-    List(Look),
+    List(QueryArgs),
     /// Create an API key, and its consumer if needed. The key is printed only once: the cluster stores only its hash.
-    Create(NewKey),
+    Create(CreateKeyArgs),
     /// Replace an API key with a new one. The old key stays valid for a grace period.
     Replace {
         /// The key to replace, as CONSUMER/KEY (see `key list`).
         key: String,
         /// When the old key expires: a duration from now (90m, 24h, 7d), a UTC date or an RFC 3339 timestamp.
-        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = moment)]
+        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_expiry)]
         until: Timestamp,
         #[command(flatten)]
-        ask: Ask,
+        ask: AdminArgs,
     },
     /// Revoke an API key immediately on all nodes.
     Delete {
         /// The key to revoke, as CONSUMER/KEY (see `key list`).
         key: String,
         #[command(flatten)]
-        ask: Ask,
+        ask: AdminArgs,
     },
 }
 
 /// Arguments of `tollgate key create`.
 #[derive(Debug, Args)]
-pub(crate) struct NewKey {
+pub(crate) struct CreateKeyArgs {
     /// The consumer that owns the key, as NAME or NAMESPACE/NAME.
     pub(crate) consumer: String,
     /// Name of the key in budgets, the ledger and the access log [default: key-1, or the next free number].
@@ -41,7 +41,7 @@ pub(crate) struct NewKey {
     pub(crate) name: Option<String>,
     /// When the key expires: a duration from now (12h, 90d), a UTC date (2027-01-31) or an RFC 3339 timestamp [default:
     /// never].
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = parse_expiry)]
     pub(crate) until: Option<Timestamp>,
     /// Restrict the key to this model. `*` is a wildcard. Can be repeated.
     #[arg(long = "model", value_name = "MODEL")]
@@ -50,15 +50,15 @@ pub(crate) struct NewKey {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) at_once: Option<u32>,
     #[command(flatten)]
-    pub(crate) ask: Ask,
+    pub(crate) ask: AdminArgs,
 }
 
 /// Parses a future time: a duration from now, a date (midnight UTC) or a timestamp.
-fn moment(text: &str) -> Result<Timestamp, String> {
-    moment_at(text, &Timestamp::now().to_zoned(TimeZone::UTC))
+fn parse_expiry(text: &str) -> Result<Timestamp, String> {
+    parse_expiry_at(text, &Timestamp::now().to_zoned(TimeZone::UTC))
 }
 
-fn moment_at(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+fn parse_expiry_at(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     let expected = "expected a duration (12h, 90d), date (2027-01-31) or timestamp (2027-01-31T12:00:00Z)";
     let day = || text.parse::<jiff::civil::Date>().ok()?.to_zoned(TimeZone::UTC).ok();
     let exact = || text.parse::<Timestamp>().ok();
@@ -88,7 +88,7 @@ mod tests {
             ("soon",                 Err("expected a duration")),
         ];
         for (text, want) in rows {
-            match (moment_at(text, &now), want) {
+            match (parse_expiry_at(text, &now), want) {
                 (Ok(at), Ok(want)) => assert_eq!(at.to_string(), want, "{text}"),
                 (Err(why), Err(want)) => assert!(why.contains(want), "{text}: {why}"),
                 (got, want) => panic!("{text}: {got:?}, not {want:?}"),

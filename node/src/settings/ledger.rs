@@ -2,11 +2,11 @@
 
 use clap::{Args, Subcommand};
 
-use super::Look;
+use super::QueryArgs;
 
 /// Arguments of `tollgate run` for the ledger, budget alerts and the data format.
 #[derive(Debug, Args)]
-pub(crate) struct Keeping {
+pub(crate) struct HistoryArgs {
     /// Export each ledger volume to this directory or to s3://BUCKET/PREFIX. S3 is configured by the AWS_* variables.
     #[arg(long, value_name = "DESTINATION", env = "TOLLGATE_LEDGER_EXPORT")]
     pub(crate) ledger_export: Option<String>,
@@ -20,7 +20,7 @@ pub(crate) struct Keeping {
 
 /// The time range of a query.
 #[derive(Debug, Args)]
-pub(crate) struct Times {
+pub(crate) struct TimeRange {
     /// Start of the time range: 2026-11, 2026-11-23, 2026-11-23T14:00, today, yesterday, or an age such as 7d.
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
@@ -34,11 +34,11 @@ pub(crate) struct Times {
 
 /// Arguments of `tollgate ledger`.
 #[derive(Debug, Args)]
-pub(crate) struct LedgerLook {
+pub(crate) struct LedgerArgs {
     #[command(flatten)]
-    pub(crate) look: Look,
+    pub(crate) look: QueryArgs,
     #[command(flatten)]
-    pub(crate) times: Times,
+    pub(crate) times: TimeRange,
     /// Filter by consumer. In all filters, `*` is a wildcard and the namespace is optional.
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,
@@ -73,7 +73,7 @@ pub(crate) struct LedgerLook {
     #[arg(long, value_name = "NAME")]
     pub(crate) region: Option<String>,
     /// Filter by tag. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
     pub(crate) tag: Vec<(String, String)>,
     /// Comma-separated columns to group by: the name of any filter, tag:NAME, hour, day or month.
     #[arg(long, value_name = "COLUMNS", default_value = "consumer,model,backend,day")]
@@ -95,18 +95,18 @@ pub(crate) struct LedgerLook {
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
     /// List all volumes and whether the node has a copy.
-    List(Look),
+    List(QueryArgs),
     /// Write all rows recorded so far to a new volume.
-    Close(Look),
+    Close(QueryArgs),
 }
 
 /// Arguments of `tollgate explain`.
 #[derive(Debug, Args)]
 pub(crate) struct Explain {
     #[command(flatten)]
-    pub(crate) look: Look,
+    pub(crate) look: QueryArgs,
     #[command(flatten)]
-    pub(crate) times: Times,
+    pub(crate) times: TimeRange,
     /// Filter by consumer. With --model, the consumer of the dry run.
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,
@@ -132,19 +132,19 @@ pub(crate) struct Explain {
     #[arg(long, value_name = "HOST", requires = "model")]
     pub(crate) host: Option<String>,
     /// Request header for the dry run. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair, requires = "model")]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair, requires = "model")]
     pub(crate) header: Vec<(String, String)>,
 }
 
 /// Arguments of `tollgate audit`.
 #[derive(Debug, Args)]
-pub(crate) struct AuditLook {
+pub(crate) struct AuditArgs {
     /// Filter by words in the resource's kind and name, such as `budget monthly`.
     pub(crate) resource: Vec<String>,
     #[command(flatten)]
-    pub(crate) look: Look,
+    pub(crate) look: QueryArgs,
     #[command(flatten)]
-    pub(crate) times: Times,
+    pub(crate) times: TimeRange,
     /// Filter by operator.
     #[arg(long, value_name = "NAME")]
     pub(crate) by: Option<String>,
@@ -153,7 +153,7 @@ pub(crate) struct AuditLook {
     pub(crate) limit: Option<String>,
 }
 
-fn pair(text: &str) -> Result<(String, String), &'static str> {
+fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once(['=', ':']).ok_or("expected NAME=VALUE")?;
     Ok((name.trim().to_owned(), value.trim().to_owned()))
 }

@@ -25,9 +25,10 @@ impl Run {
     /// The data directory.
     pub(crate) fn data(&self) -> Result<PathBuf, String> {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let shared = || variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
-        let folder = self.data.clone().or_else(|| Some(shared()?.join("tollgate")));
-        folder.ok_or_else(|| "cannot choose a data directory because HOME is not set: pass --data".to_owned())
+        let data_home = || variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
+        let directory = self.data.clone().or_else(|| Some(data_home()?.join("tollgate")));
+        directory
+            .ok_or_else(|| "cannot choose a data directory because HOME is not set: pass --data".to_owned())
     }
 
     /// The value of `--kubernetes`. `None` means on in a pod and off elsewhere.
@@ -42,8 +43,8 @@ impl Run {
 
     /// The node's name.
     pub(crate) fn node(&self) -> String {
-        let machine = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
-        let named = self.node.clone().or_else(machine).map(|name| name.trim().to_owned());
+        let hostname = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
+        let named = self.node.clone().or_else(hostname).map(|name| name.trim().to_owned());
         named.filter(|name| !name.is_empty()).unwrap_or_else(|| "node".to_owned())
     }
 
@@ -51,7 +52,7 @@ impl Run {
         self.admission_wait
     }
 
-    pub(crate) fn held_wait(&self) -> Duration {
+    pub(crate) fn reserved_budget_wait(&self) -> Duration {
         self.admission_wait.unwrap_or(Duration::from_secs(5))
     }
 }

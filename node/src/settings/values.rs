@@ -11,7 +11,7 @@ pub(super) fn secret(text: &str) -> Result<String, std::convert::Infallible> {
 }
 
 /// Parses a non-zero duration. A bare number is in seconds.
-pub(super) fn some_seconds(text: &str) -> Result<Duration, &'static str> {
+pub(super) fn nonzero_seconds(text: &str) -> Result<Duration, &'static str> {
     clock::seconds(text)
         .and_then(|time| if time.is_zero() { Err("expected a duration above 0") } else { Ok(time) })
 }

@@ -13,15 +13,15 @@ use std::time::Duration;
 use metrics::Counter;
 use tollgate_runtime::workers;
 
-use super::context::Trail;
-use super::line;
+use super::context::RequestContext;
+use super::log_line;
 
 const SHARDS: usize = 8;
-const FLUSH_EVERY: Duration = Duration::from_millis(50);
+const FLUSH_INTERVAL: Duration = Duration::from_millis(50);
 /// The max wait for the final flush at shutdown, in case the log's reader is stuck.
-const LAST_FLUSH: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The max buffered bytes per shard, about 8,000 lines.
-const SHARD_LIMIT: usize = 4 * 1024 * 1024;
+const MAX_SHARD_BYTES: usize = 4 * 1024 * 1024;
 
 /// The destination of the access log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,10 +33,10 @@ pub(crate) enum Sink {
 
 /// A handle to the access log.
 pub(crate) struct AccessLog {
-    running: Option<Running>,
+    writer: Option<Writer>,
 }
 
-struct Running {
+struct Writer {
     shared: Arc<Shared>,
     /// Requests a flush. The writer confirms it on the enclosed channel.
     flush: SyncSender<SyncSender<()>>,
@@ -47,7 +47,7 @@ struct Shared {
     dropped: Counter,
 }
 
-enum Out {
+enum Output {
     Stdout,
     File(File),
 }
@@ -56,64 +56,64 @@ impl AccessLog {
     /// Opens the sink and starts the writer thread, which exits when the log is dropped.
     pub(crate) fn open(sink: &Sink, dropped: Counter) -> io::Result<Self> {
         let mut out = match sink {
-            Sink::Off => return Ok(Self { running: None }),
-            Sink::Stdout => Out::Stdout,
-            Sink::File(path) => Out::File(append_to(path)?),
+            Sink::Off => return Ok(Self { writer: None }),
+            Sink::Stdout => Output::Stdout,
+            Sink::File(path) => Output::File(open_for_append(path)?),
         };
         let shared = Arc::new(Shared { shards: Default::default(), dropped });
-        let (flush, asked) = mpsc::sync_channel::<SyncSender<()>>(1);
+        let (flush, flush_requests) = mpsc::sync_channel::<SyncSender<()>>(1);
         let lines = Arc::clone(&shared);
         std::thread::Builder::new().name("access-log".to_owned()).spawn(move || {
             loop {
-                let request = asked.recv_timeout(FLUSH_EVERY);
+                let request = flush_requests.recv_timeout(FLUSH_INTERVAL);
                 lines.write_out(&mut out);
                 match request {
-                    Ok(written) => {
-                        let _caller_may_have_timed_out = written.try_send(());
+                    Ok(done) => {
+                        let _caller_may_have_timed_out = done.try_send(());
                     }
                     Err(RecvTimeoutError::Timeout) => {}
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
             }
         })?;
-        Ok(Self { running: Some(Running { shared, flush }) })
+        Ok(Self { writer: Some(Writer { shared, flush }) })
     }
 
     /// Writes out the buffered lines, and waits up to `FLUSH_TIMEOUT` for that to finish.
     pub(crate) fn flush(&self) {
-        let Some(Running { flush, .. }) = &self.running else { return };
-        let (written, is_written) = mpsc::sync_channel(1);
-        let asked = flush.try_send(written).is_ok();
-        if !asked || is_written.recv_timeout(LAST_FLUSH).is_err() {
+        let Some(Writer { flush, .. }) = &self.writer else { return };
+        let (done_tx, done_rx) = mpsc::sync_channel(1);
+        let is_requested = flush.try_send(done_tx).is_ok();
+        if !is_requested || done_rx.recv_timeout(FLUSH_TIMEOUT).is_err() {
             tracing::warn!("cannot flush the access log; its last lines are lost");
         }
     }
 
     /// Buffers the log line for a finished request.
-    pub(crate) fn record(&self, trail: &Trail) {
-        let Some(Running { shared, .. }) = &self.running else { return };
-        let mine = &shared.shards[workers::index() % SHARDS];
-        let mut buffer = mine.lock().unwrap_or_else(PoisonError::into_inner);
-        let added = append(&mut buffer, SHARD_LIMIT, |buffer| line::write(buffer, trail));
-        if added.is_err() {
+    pub(crate) fn record(&self, context: &RequestContext) {
+        let Some(Writer { shared, .. }) = &self.writer else { return };
+        let shard = &shared.shards[workers::index() % SHARDS];
+        let mut buffer = shard.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = append(&mut buffer, MAX_SHARD_BYTES, |buffer| log_line::write(buffer, context));
+        if result.is_err() {
             shared.dropped.increment(1);
         }
     }
 }
 
 impl Shared {
-    fn write_out(&self, out: &mut Out) {
+    fn write_out(&self, out: &mut Output) {
         for shard in &self.shards {
-            let full = std::mem::take(&mut *shard.lock().unwrap_or_else(PoisonError::into_inner));
-            if full.is_empty() {
+            let lines = std::mem::take(&mut *shard.lock().unwrap_or_else(PoisonError::into_inner));
+            if lines.is_empty() {
                 continue;
             }
-            let written = match out {
-                Out::Stdout => io::stdout().write_all(&full).and_then(|()| io::stdout().flush()),
-                Out::File(file) => file.write_all(&full),
+            let result = match out {
+                Output::Stdout => io::stdout().write_all(&lines).and_then(|()| io::stdout().flush()),
+                Output::File(file) => file.write_all(&lines),
             };
-            if written.is_err() {
-                self.dropped.increment(memchr::memchr_iter(b'\n', &full).count() as u64);
+            if result.is_err() {
+                self.dropped.increment(memchr::memchr_iter(b'\n', &lines).count() as u64);
             }
         }
     }
@@ -121,20 +121,20 @@ impl Shared {
 
 /// The line does not fit in the buffer.
 #[derive(Debug, PartialEq, Eq)]
-struct Full;
+struct BufferFull;
 
 /// Appends a complete line, or nothing if the buffer would exceed `limit`.
-fn append(buffer: &mut Vec<u8>, limit: usize, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), Full> {
+fn append(buffer: &mut Vec<u8>, limit: usize, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), BufferFull> {
     let before = buffer.len();
     write(buffer);
     if buffer.len() <= limit {
         return Ok(());
     }
     buffer.truncate(before);
-    Err(Full)
+    Err(BufferFull)
 }
 
-fn append_to(path: &Path) -> io::Result<File> {
+fn open_for_append(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).open(path)
 }
 
@@ -149,9 +149,9 @@ mod tests {
         let steps = [
             // line            outcome     why
             (&b"12345\n"[..],  Ok(()),     "there is room"),
-            (b"123456789\n",   Err(Full),  "it alone would pass the limit"),
+            (b"123456789\n",   Err(BufferFull),  "it alone would pass the limit"),
             (b"678\n",         Ok(()),     "a shorter one fits to the byte"),
-            (b"\n",            Err(Full),  "full"),
+            (b"\n",            Err(BufferFull),  "full"),
         ];
         for (line, outcome, why) in steps {
             assert_eq!(append(&mut buffer, 10, |buffer| buffer.extend(line)), outcome, "{why}");

@@ -14,48 +14,48 @@ use tollgate_api::endpoint::Dialect;
 use tollgate_crds::{Backend, Rule};
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::{Certainty, Usage};
-use tollgate_runtime::clock::in_words;
+use tollgate_runtime::clock::format_duration;
 
-use super::pace::Pace;
-use super::tools::Said;
+use super::mcp::McpMessageInfo;
+use super::timing::OutputTiming;
 use super::{SpanIds, Telemetry};
 use crate::identity::consumer::Consumer;
 
 /// Set on every response, in all dialects.
-const OUR_REQUEST_ID: HeaderName = HeaderName::from_static("x-tollgate-request-id");
+const TOLLGATE_REQUEST_ID: HeaderName = HeaderName::from_static("x-tollgate-request-id");
 /// The request ID headers that the OpenAI and Anthropic SDKs read.
 const OPENAI_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const ANTHROPIC_REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum EndReason {
     /// The client disconnected before the response was complete.
     ClientGone,
     /// The complete response was sent.
-    Whole,
+    Complete,
     /// The upstream closed the stream early.
-    UpstreamCut,
+    UpstreamClosed,
     /// The upstream sent malformed data.
-    UpstreamBroken,
+    UpstreamMalformed,
     /// A timeout of the route rule expired.
     TimedOut,
     /// A budget ran out, and the client was told that the response reached its length limit.
-    Landed,
+    Truncated,
     /// The gateway or the upstream refused the request, for the given reason.
     Refused(&'static str),
 }
 
-impl End {
+impl EndReason {
     /// The value used in logs, metrics and traces.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::ClientGone => "client_gone",
-            Self::Whole => "whole",
-            Self::UpstreamCut => "upstream_cut",
-            Self::UpstreamBroken => "upstream_broken",
+            Self::Complete => "whole",
+            Self::UpstreamClosed => "upstream_cut",
+            Self::UpstreamMalformed => "upstream_broken",
             Self::TimedOut => "timed_out",
-            Self::Landed => "landed",
+            Self::Truncated => "landed",
             Self::Refused(name) => name,
         }
     }
@@ -63,15 +63,15 @@ impl End {
 
 /// The budget that could not pay for a complete response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Scarce {
+pub(crate) struct ExhaustedBudget {
     /// The budget's name. `None` if several budgets were low and none of them refused.
     pub(crate) budget: Option<String>,
     /// The time until the budget refills. `None` if it does not refill automatically.
-    pub(crate) more_in: Option<Duration>,
+    pub(crate) refills_in: Option<Duration>,
 }
 
 /// A candidate backend that failed, or that a budget could not pay for.
-pub(crate) struct Setback {
+pub(crate) struct FailedAttempt {
     pub(crate) at: Instant,
     pub(crate) candidate: usize,
     pub(crate) reason: &'static str,
@@ -80,7 +80,7 @@ pub(crate) struct Setback {
 }
 
 /// The telemetry data of one request. Each pipeline step sets the fields that it knows.
-pub(crate) struct Trail {
+pub(crate) struct RequestContext {
     telemetry: Option<Arc<Telemetry>>,
     dialect: Dialect,
     request_id: String,
@@ -98,54 +98,54 @@ pub(crate) struct Trail {
     /// Index of the candidate that was tried last.
     pub(crate) candidate: usize,
     pub(crate) attempts: u32,
-    pub(crate) setbacks: Vec<Setback>,
+    pub(crate) failed_attempts: Vec<FailedAttempt>,
     /// The span IDs, if the request is traced.
     pub(crate) span: Option<Box<SpanIds>>,
     /// How long the reservation took, if the request was admitted.
-    pub(crate) admission: Option<Duration>,
+    pub(crate) admission_duration: Option<Duration>,
     pub(crate) upstream_request_id: Option<Box<str>>,
     /// The retry count that the client's SDK reports in `x-stainless-retry-count`.
     pub(crate) client_retry: Option<Box<str>>,
     pub(crate) streamed: bool,
     pub(crate) status: StatusCode,
-    pub(crate) end: End,
+    pub(crate) end: EndReason,
     /// The message that the client received, if this node refused the request or truncated the response.
-    pub(crate) said: String,
+    pub(crate) client_message: String,
     pub(crate) request_bytes: usize,
     pub(crate) reply_bytes: u64,
     pub(crate) usage: Option<(Usage, Certainty)>,
-    pub(crate) pace: Pace,
+    pub(crate) timing: OutputTiming,
     /// The cost, if the model has a price.
     pub(crate) cost_nano_usd: Option<Amount>,
     /// The budget that refused the request or truncated its response.
     pub(crate) budget: Option<String>,
     pub(crate) costs: Vec<(String, Result<u64, String>)>,
     /// Set if the request is an MCP message.
-    pub(crate) tools: Option<Box<Said>>,
+    pub(crate) mcp: Option<Box<McpMessageInfo>>,
 }
 
-impl Trail {
+impl RequestContext {
     /// Creates the context when the request headers have arrived.
-    pub(crate) fn begin<B>(
+    pub(crate) fn new<B>(
         telemetry: &Arc<Telemetry>,
-        head: &Request<B>,
+        request: &Request<B>,
         peer: SocketAddr,
         dialect: Dialect,
     ) -> Self {
-        let mut trail = Self::blank(dialect, peer);
-        trail.telemetry = Some(Arc::clone(telemetry));
-        trail.request_id = new_request_id();
-        trail.method = head.method().clone();
-        head.uri().path().clone_into(&mut trail.path);
-        trail.client_retry = text(head.headers().get("x-stainless-retry-count"));
-        trail
+        let mut context = Self::empty(dialect, peer);
+        context.telemetry = Some(Arc::clone(telemetry));
+        context.request_id = new_request_id();
+        context.method = request.method().clone();
+        request.uri().path().clone_into(&mut context.path);
+        context.client_retry = copy_header(request.headers().get("x-stainless-retry-count"));
+        context
     }
 
     /// Moves the context out, so that the response body can own it. The placeholder that remains records nothing.
     pub(crate) fn take(&mut self) -> Self {
-        let mut left = Self::blank(self.dialect, self.peer);
-        left.request_id.clone_from(&self.request_id);
-        std::mem::replace(self, left)
+        let mut placeholder = Self::empty(self.dialect, self.peer);
+        placeholder.request_id.clone_from(&self.request_id);
+        std::mem::replace(self, placeholder)
     }
 
     /// The ID that identifies this request in logs.
@@ -164,12 +164,12 @@ impl Trail {
     }
 
     /// Records the rule that matched the request.
-    pub(crate) fn routed(&mut self, rule: &Arc<Rule>) {
+    pub(crate) fn set_rule(&mut self, rule: &Arc<Rule>) {
         self.rule = Some(Arc::clone(rule));
     }
 
     /// Records the start of an attempt at `candidate`.
-    pub(crate) fn attempt(&mut self, rule: &Rule, candidate: usize, requested: &str) {
+    pub(crate) fn begin_attempt(&mut self, rule: &Rule, candidate: usize, requested: &str) {
         self.candidate = candidate;
         self.attempts += 1;
         let model = rule.candidates[candidate].model(requested);
@@ -187,45 +187,46 @@ impl Trail {
     }
 
     /// Records that the response was truncated because a budget could not pay for more output.
-    pub(crate) fn landed(&mut self, Scarce { budget, more_in }: Scarce) {
-        self.end = End::Landed;
-        let who = budget.as_deref().unwrap_or("a budget");
-        self.said = format!("response truncated: {who} cannot pay for more output");
-        if let Some(more_in) = more_in {
-            let _infallible = write!(self.said, "; more is available in {}", in_words(more_in));
+    pub(crate) fn record_truncation(&mut self, ExhaustedBudget { budget, refills_in }: ExhaustedBudget) {
+        self.end = EndReason::Truncated;
+        let name = budget.as_deref().unwrap_or("a budget");
+        self.client_message = format!("response truncated: {name} cannot pay for more output");
+        if let Some(refills_in) = refills_in {
+            let _infallible =
+                write!(self.client_message, "; more is available in {}", format_duration(refills_in));
         }
         self.budget = budget;
     }
 
     /// Records the token usage and the output timing.
-    pub(crate) fn metered(&mut self, usage: Usage, certainty: Certainty, pace: Pace) {
+    pub(crate) fn record_usage(&mut self, usage: Usage, certainty: Certainty, timing: OutputTiming) {
         self.usage = Some((usage, certainty));
-        self.pace = pace;
+        self.timing = timing;
     }
 
     /// Records the response's status and size, and sets the request ID in Tollgate's header and in the dialect's.
-    pub(crate) fn label<B: Body>(mut self, mut response: Response<B>) -> Response<B> {
+    pub(crate) fn finish<B: Body>(mut self, mut response: Response<B>) -> Response<B> {
         self.status = response.status();
         self.reply_bytes = response.body().size_hint().exact().unwrap_or(0);
-        if self.end == End::ClientGone {
-            self.end = End::Whole; // The gateway generated this response itself.
+        if self.end == EndReason::ClientGone {
+            self.end = EndReason::Complete; // The gateway generated this response itself.
         }
         let id = HeaderValue::from_str(&self.request_id).expect("a request ID is a valid header value");
         let headers = response.headers_mut();
-        headers.insert(OUR_REQUEST_ID, id.clone());
-        let of_dialect = match self.dialect {
+        headers.insert(TOLLGATE_REQUEST_ID, id.clone());
+        let dialect_header = match self.dialect {
             Dialect::OpenAi => Some(OPENAI_REQUEST_ID),
             Dialect::Anthropic => Some(ANTHROPIC_REQUEST_ID),
             // The Gemini and Cohere SDKs read no request ID header.
             Dialect::Gemini | Dialect::Cohere => None,
         };
-        if let Some(name) = of_dialect {
+        if let Some(name) = dialect_header {
             headers.insert(name, id);
         }
         response
     }
 
-    fn blank(dialect: Dialect, peer: SocketAddr) -> Self {
+    fn empty(dialect: Dialect, peer: SocketAddr) -> Self {
         Self {
             telemetry: None,
             dialect,
@@ -243,30 +244,30 @@ impl Trail {
             rule: None,
             candidate: 0,
             attempts: 0,
-            setbacks: Vec::new(),
+            failed_attempts: Vec::new(),
             span: None,
-            admission: None,
+            admission_duration: None,
             upstream_request_id: None,
             client_retry: None,
             streamed: false,
             status: CLIENT_GONE,
-            end: End::ClientGone,
-            said: String::new(),
+            end: EndReason::ClientGone,
+            client_message: String::new(),
             request_bytes: 0,
             reply_bytes: 0,
             usage: None,
-            pace: Pace::default(),
+            timing: OutputTiming::default(),
             cost_nano_usd: None,
             budget: None,
             costs: Vec::new(),
-            tools: None,
+            mcp: None,
         }
     }
 }
 
 /// Returns the upstream's request ID from its response headers.
-pub(crate) fn upstream_id(headers: &HeaderMap) -> Option<Box<str>> {
-    text(headers.get(OPENAI_REQUEST_ID).or_else(|| headers.get(ANTHROPIC_REQUEST_ID)))
+pub(crate) fn upstream_request_id(headers: &HeaderMap) -> Option<Box<str>> {
+    copy_header(headers.get(OPENAI_REQUEST_ID).or_else(|| headers.get(ANTHROPIC_REQUEST_ID)))
 }
 
 /// The status that is logged if the client disconnects before the response. HTTP defines none, so nginx's is used.
@@ -275,7 +276,7 @@ const CLIENT_GONE: StatusCode = match StatusCode::from_u16(499) {
     Err(_) => StatusCode::BAD_REQUEST,
 };
 
-impl Drop for Trail {
+impl Drop for RequestContext {
     fn drop(&mut self) {
         if let Some(telemetry) = self.telemetry.take() {
             telemetry.record(self);
@@ -284,7 +285,7 @@ impl Drop for Trail {
 }
 
 /// Copies a header value, because a `HeaderValue` would keep its entire read buffer alive.
-fn text(value: Option<&HeaderValue>) -> Option<Box<str>> {
+fn copy_header(value: Option<&HeaderValue>) -> Option<Box<str>> {
     value?.to_str().ok().map(Box::from)
 }
 

@@ -12,17 +12,17 @@ use arc_swap::ArcSwap;
 use hashbrown::{Equivalent, HashMap, HashSet};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Label, Level, Metadata, Recorder, SharedString};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
-use tollgate_cluster::figures;
+use tollgate_cluster::cluster_metrics;
 
-use super::context::{End, Trail};
-use super::kubernetes::{OfKind, OfKubernetes};
-use super::tools;
+use super::context::{EndReason, RequestContext};
+use super::kubernetes::{KindMetrics, KubernetesMetrics};
+use super::mcp;
 
 const TOKEN_USAGE: &str = "gen_ai.client.token.usage";
 const REQUEST_DURATION: &str = "gen_ai.server.request.duration";
 const TIME_TO_FIRST_TOKEN: &str = "gen_ai.server.time_to_first_token";
 const TIME_PER_OUTPUT_TOKEN: &str = "gen_ai.server.time_per_output_token";
-const ADMISSION: &str = "tollgate.admission.duration";
+const ADMISSION_DURATION: &str = "tollgate.admission.duration";
 const REFUSALS: &str = "tollgate.refusals";
 pub(super) const UNPRICED: &str = "tollgate.requests.unpriced";
 const IN_FLIGHT: &str = "tollgate.requests.in_flight";
@@ -93,11 +93,11 @@ const CLUSTER_BUCKETS_S: [f64; 14] =
     [0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0];
 
 /// The max number of cached label sets before new models are labeled `_other`.
-const MOST_LABEL_SETS: usize = 2_000;
+const MAX_LABEL_SETS: usize = 2_000;
 /// The max number of models that get their own label without ever having succeeded.
-const MOST_FAILED: usize = 100;
+const MAX_FAILED_MODELS: usize = 100;
 /// The label value for models beyond these limits.
-const OTHER: &str = "_other";
+const OTHER_MODEL: &str = "_other";
 /// OpenTelemetry's fallback value for `error.type`.
 const OTHER_ERROR: &str = "_OTHER";
 
@@ -106,9 +106,9 @@ pub(crate) struct Metrics {
     recorder: Arc<PrometheusRecorder>,
     handle: PrometheusHandle,
     admission: Histogram,
-    known: ArcSwap<HashMap<OwnedLabels, Arc<Instruments>>>,
-    names: Mutex<Names>,
-    growing: Mutex<()>,
+    instruments: ArcSwap<HashMap<OwnedLabels, Arc<Instruments>>>,
+    model_names: Mutex<ModelNames>,
+    insert_lock: Mutex<()>,
 }
 
 /// Instruments that other modules update.
@@ -158,23 +158,23 @@ impl<Text> Labels<Text> {
 
 /// The client-supplied model names that are used as label values.
 #[derive(Default)]
-struct Names {
-    answered: HashSet<String>,
+struct ModelNames {
+    succeeded: HashSet<String>,
     /// Models that have only failed so far.
     failed: HashSet<String>,
 }
 
-impl Names {
+impl ModelNames {
     /// Whether a failed request may use this model name as a label. Remembers a new name if the limit allows it.
-    fn take(&mut self, model: &str) -> bool {
-        let is_known = self.answered.contains(model) || self.failed.contains(model);
-        is_known || self.failed.len() < MOST_FAILED && self.failed.insert(model.to_owned())
+    fn allow(&mut self, model: &str) -> bool {
+        let is_known = self.succeeded.contains(model) || self.failed.contains(model);
+        is_known || self.failed.len() < MAX_FAILED_MODELS && self.failed.insert(model.to_owned())
     }
 }
 
 impl Labels<&str> {
-    fn of_other_model(self) -> Self {
-        Self { original_model: OTHER, request_model: OTHER, response_model: OTHER, ..self }
+    fn with_other_model(self) -> Self {
+        Self { original_model: OTHER_MODEL, request_model: OTHER_MODEL, response_model: OTHER_MODEL, ..self }
     }
 }
 
@@ -194,9 +194,9 @@ impl Metrics {
     /// Registers buckets and descriptions.
     pub(crate) fn new() -> Result<Self, String> {
         let buckets: [(&str, &[f64]); 7] = [
-            (tools::DURATION, &DURATION_BUCKETS_S),
-            (tools::INITIALIZATION, &DURATION_BUCKETS_S),
-            (ADMISSION, &ADMISSION_BUCKETS_S),
+            (mcp::DURATION, &DURATION_BUCKETS_S),
+            (mcp::INITIALIZATION, &DURATION_BUCKETS_S),
+            (ADMISSION_DURATION, &ADMISSION_BUCKETS_S),
             (TOKEN_USAGE, &TOKEN_BUCKETS),
             (REQUEST_DURATION, &DURATION_BUCKETS_S),
             (TIME_TO_FIRST_TOKEN, &FIRST_TOKEN_BUCKETS_S),
@@ -207,20 +207,20 @@ impl Metrics {
             let matcher = Matcher::Full(name.to_owned());
             builder = builder.set_buckets_for_metric(matcher, values).map_err(|error| error.to_string())?;
         }
-        let of_cluster = Matcher::Suffix(".seconds".to_owned());
-        let builder = builder.set_buckets_for_metric(of_cluster, &CLUSTER_BUCKETS_S);
+        let cluster_matcher = Matcher::Suffix(".seconds".to_owned());
+        let builder = builder.set_buckets_for_metric(cluster_matcher, &CLUSTER_BUCKETS_S);
         let builder = builder.map_err(|error| error.to_string())?;
         let recorder = builder.build_recorder();
-        for (name, text) in [
+        for (name, help) in [
             (TOKEN_USAGE, "Tokens per request, by token type."),
             (REQUEST_DURATION, "Seconds from the request headers to the last response byte."),
             (TIME_TO_FIRST_TOKEN, "Seconds from the request headers to the first output."),
             (TIME_PER_OUTPUT_TOKEN, "Seconds per output token after the first."),
-            (ADMISSION, "Seconds taken to reserve a request's cost from its budgets."),
+            (ADMISSION_DURATION, "Seconds taken to reserve a request's cost from its budgets."),
         ] {
-            recorder.describe_histogram(KeyName::from_const_str(name), None, text.into());
+            recorder.describe_histogram(KeyName::from_const_str(name), None, help.into());
         }
-        let own = [
+        let descriptions = [
             (REFUSALS, "Refused requests, by reason."),
             (COST, "Cost of requests, in billionths of a US dollar."),
             (SPANS_DROPPED, "Spans dropped because the queue was full or the export failed."),
@@ -237,20 +237,20 @@ impl Metrics {
             (KUBERNETES_STATUS_WRITES, "Status updates sent to the API server, by outcome."),
             (LOG_LINES_DROPPED, "Access log lines dropped due to a full buffer or a write error."),
         ];
-        for (name, text) in own.into_iter().chain(figures::DESCRIPTIONS) {
-            let (name, text) = (KeyName::from_const_str(name), SharedString::const_str(text));
-            recorder.describe_gauge(name, None, text);
+        for (name, help) in descriptions.into_iter().chain(cluster_metrics::DESCRIPTIONS) {
+            let (name, help) = (KeyName::from_const_str(name), SharedString::const_str(help));
+            recorder.describe_gauge(name, None, help);
         }
-        tools::describe(&recorder);
+        mcp::describe(&recorder);
         let handle = recorder.handle();
-        let admission = recorder.register_histogram(&Key::from_static_name(ADMISSION), &METADATA);
+        let admission = recorder.register_histogram(&Key::from_static_name(ADMISSION_DURATION), &METADATA);
         Ok(Self {
             admission,
             recorder: Arc::new(recorder),
             handle,
-            known: ArcSwap::default(),
-            names: Mutex::default(),
-            growing: Mutex::new(()),
+            instruments: ArcSwap::default(),
+            model_names: Mutex::default(),
+            insert_lock: Mutex::new(()),
         })
     }
 
@@ -279,12 +279,12 @@ impl Metrics {
     }
 
     /// Registers the Kubernetes controller's metrics for these resource kinds.
-    pub(crate) fn kubernetes(&self, kinds: impl Iterator<Item = &'static str>) -> OfKubernetes {
+    pub(crate) fn kubernetes(&self, kinds: impl Iterator<Item = &'static str>) -> KubernetesMetrics {
         let key = |name, label, value| Key::from_parts(name, vec![Label::from_static_parts(label, value)]);
         let counter =
             |name, label, value| self.recorder.register_counter(&key(name, label, value), &METADATA);
-        let of_kind = |kind: &'static str| {
-            let one = OfKind {
+        let kind_metrics = |kind: &'static str| {
+            let instruments = KindMetrics {
                 event_age_s: self
                     .recorder
                     .register_gauge(&key(KUBERNETES_EVENT_AGE, "kind", kind), &METADATA),
@@ -292,76 +292,77 @@ impl Metrics {
                 expired: counter(KUBERNETES_EXPIRED, "kind", kind),
                 errors: counter(KUBERNETES_ERRORS, "kind", kind),
             };
-            (kind, one)
+            (kind, instruments)
         };
         let watching = Key::from_static_name(KUBERNETES_WATCHING);
-        OfKubernetes {
-            kinds: kinds.map(of_kind).collect(),
+        KubernetesMetrics {
+            kinds: kinds.map(kind_metrics).collect(),
             watching: self.recorder.register_gauge(&watching, &METADATA),
-            proposed: counter(KUBERNETES_PROPOSALS, "outcome", "written"),
-            not_proposed: counter(KUBERNETES_PROPOSALS, "outcome", "failed"),
+            proposals_written: counter(KUBERNETES_PROPOSALS, "outcome", "written"),
+            proposals_failed: counter(KUBERNETES_PROPOSALS, "outcome", "failed"),
             status_written: counter(KUBERNETES_STATUS_WRITES, "outcome", "written"),
-            status_not_written: counter(KUBERNETES_STATUS_WRITES, "outcome", "failed"),
+            status_failed: counter(KUBERNETES_STATUS_WRITES, "outcome", "failed"),
         }
     }
 
     /// Records a finished request.
-    pub(crate) fn record(&self, trail: &Trail) {
-        if let End::Refused(reason) = trail.end {
+    pub(crate) fn record(&self, context: &RequestContext) {
+        if let EndReason::Refused(reason) = context.end {
             let key = Key::from_parts(REFUSALS, vec![Label::from_static_parts("reason", reason)]);
             self.recorder.register_counter(&key, &METADATA).increment(1);
         }
-        if let Some(took) = trail.admission {
-            self.admission.record(took);
+        if let Some(duration) = context.admission_duration {
+            self.admission.record(duration);
         }
-        if let Some(said) = &trail.tools {
-            tools::record(&self.recorder, said, trail);
+        if let Some(info) = &context.mcp {
+            mcp::record(&self.recorder, info, context);
         }
         // HTTPRoute and MCP requests have no operation, so they get no GenAI metrics.
-        let is_known = trail.attempts > 0 && !trail.operation.is_empty();
-        let Some(rule) = trail.rule.as_ref().filter(|_| is_known) else {
+        let is_model_call = context.attempts > 0 && !context.operation.is_empty();
+        let Some(rule) = context.rule.as_ref().filter(|_| is_model_call) else {
             return;
         };
-        let candidate = &rule.candidates[trail.candidate];
-        let failed = trail.end != End::Whole;
-        let is_named =
-            || rule.models.contains(&trail.original_model) || self.names().take(&trail.original_model);
-        let is_other = failed && !is_named();
+        let candidate = &rule.candidates[context.candidate];
+        let failed = context.end != EndReason::Complete;
+        let has_own_label = || {
+            rule.models.contains(&context.original_model) || self.model_names().allow(&context.original_model)
+        };
+        let is_other = failed && !has_own_label();
         let labels = Labels {
-            operation: trail.operation,
+            operation: context.operation,
             provider: tollgate_api::providers::provider(candidate.backend.schema).name,
-            original_model: trail.original_model.as_str(),
-            request_model: trail.request_model(),
-            response_model: trail.response_model.as_deref().unwrap_or_default(),
+            original_model: context.original_model.as_str(),
+            request_model: context.request_model(),
+            response_model: context.response_model.as_deref().unwrap_or_default(),
             backend_namespace: candidate.backend.name.namespace.as_str(),
             backend_name: candidate.backend.name.name.as_str(),
             failed,
         };
-        let labels = if is_other { labels.of_other_model() } else { labels };
-        match self.known.load().get(&labels) {
-            Some(instruments) => instruments.record(trail),
-            None => self.grow(labels).record(trail),
+        let labels = if is_other { labels.with_other_model() } else { labels };
+        match self.instruments.load().get(&labels) {
+            Some(instruments) => instruments.record(context),
+            None => self.get_or_register(labels).record(context),
         }
     }
 
-    fn names(&self) -> MutexGuard<'_, Names> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    fn model_names(&self) -> MutexGuard<'_, ModelNames> {
+        self.model_names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn grow(&self, labels: Labels<&str>) -> Arc<Instruments> {
-        let _one_at_a_time = self.growing.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = self.known.load_full();
-        let labels = if known.len() < MOST_LABEL_SETS { labels } else { labels.of_other_model() };
-        if let Some(instruments) = known.get(&labels) {
+    fn get_or_register(&self, labels: Labels<&str>) -> Arc<Instruments> {
+        let _guard = self.insert_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.instruments.load_full();
+        let labels = if current.len() < MAX_LABEL_SETS { labels } else { labels.with_other_model() };
+        if let Some(instruments) = current.get(&labels) {
             return Arc::clone(instruments);
         }
         if !labels.failed {
-            self.names().answered.insert(labels.original_model.to_owned());
+            self.model_names().succeeded.insert(labels.original_model.to_owned());
         }
         let instruments = Arc::new(Instruments::register(&self.recorder, &labels));
-        let mut grown = HashMap::clone(&known);
-        grown.insert(labels.map(|text| (*text).to_owned()), Arc::clone(&instruments));
-        self.known.store(Arc::new(grown));
+        let mut updated = HashMap::clone(&current);
+        updated.insert(labels.map(|text| (*text).to_owned()), Arc::clone(&instruments));
+        self.instruments.store(Arc::new(updated));
         instruments
     }
 }
@@ -392,13 +393,13 @@ impl Instruments {
         if labels.failed {
             common.push(Label::from_static_parts("error.type", OTHER_ERROR));
         }
-        let plain = |name: &'static str| {
+        let histogram = |name: &'static str| {
             recorder.register_histogram(&Key::from_parts(name, common.clone()), &METADATA)
         };
         Self {
-            duration: plain(REQUEST_DURATION),
-            first_token: plain(TIME_TO_FIRST_TOKEN),
-            per_token: plain(TIME_PER_OUTPUT_TOKEN),
+            duration: histogram(REQUEST_DURATION),
+            first_token: histogram(TIME_TO_FIRST_TOKEN),
+            per_token: histogram(TIME_PER_OUTPUT_TOKEN),
             input,
             output,
             cached_input,
@@ -408,12 +409,12 @@ impl Instruments {
         }
     }
 
-    fn record(&self, trail: &Trail) {
-        self.duration.record(trail.started.elapsed());
-        let Some((usage, _)) = trail.usage else {
+    fn record(&self, context: &RequestContext) {
+        self.duration.record(context.started.elapsed());
+        let Some((usage, _)) = context.usage else {
             return;
         };
-        self.cost.increment(trail.cost_nano_usd.unwrap_or_default());
+        self.cost.increment(context.cost_nano_usd.unwrap_or_default());
         let kinds = [
             (&self.input, usage.input),
             (&self.output, usage.output),
@@ -427,11 +428,11 @@ impl Instruments {
                 histogram.record(tokens as f64);
             }
         }
-        if trail.streamed {
-            if let Some(first) = trail.pace.to_first(trail.started) {
+        if context.streamed {
+            if let Some(first) = context.timing.time_to_first(context.started) {
                 self.first_token.record(first);
             }
-            if let Some(per_token) = trail.pace.per_token(usage.output) {
+            if let Some(per_token) = context.timing.time_per_token(usage.output) {
                 self.per_token.record(per_token);
             }
         }

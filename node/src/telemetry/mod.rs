@@ -4,10 +4,10 @@ mod access_log;
 pub(crate) mod context;
 mod incidents;
 pub(crate) mod kubernetes;
-mod line;
+mod log_line;
+pub(crate) mod mcp;
 pub(crate) mod metrics;
-pub(crate) mod pace;
-pub(crate) mod tools;
+pub(crate) mod timing;
 mod traces;
 pub(crate) mod unpriced;
 
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use tollgate_ledger::incidents::Incidents;
 
-use crate::telemetry::context::Trail;
+use crate::telemetry::context::RequestContext;
 
 pub(crate) use access_log::{AccessLog, Sink};
 pub(crate) use traces::SpanIds;
@@ -26,7 +26,7 @@ pub(crate) struct Telemetry {
     metrics: metrics::Metrics,
     access_log: AccessLog,
     incidents: Arc<Incidents>,
-    traces: Option<Arc<traces::Traces>>,
+    traces: Option<Arc<traces::TraceExporter>>,
 }
 
 impl Telemetry {
@@ -36,24 +36,24 @@ impl Telemetry {
         incidents: Arc<Incidents>,
     ) -> Result<Arc<Self>, String> {
         let traces =
-            traces::Traces::start(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
+            traces::TraceExporter::start(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
         Ok(Arc::new(Self { metrics, access_log, incidents, traces }))
     }
 
     /// Starts a span if the request is traced, and propagates it in the upstream request headers.
     pub(crate) fn begin_span(&self, headers: &mut HeaderMap) -> Option<Box<SpanIds>> {
-        self.traces.as_ref()?.begin(headers).map(Box::new)
+        self.traces.as_ref()?.begin_span(headers).map(Box::new)
     }
 
     /// Records a finished request.
-    pub(crate) fn record(&self, trail: &Trail) {
-        self.metrics.record(trail);
-        self.access_log.record(trail);
-        if let Some(incident) = incidents::of(trail) {
-            self.incidents.keep(incident);
+    pub(crate) fn record(&self, context: &RequestContext) {
+        self.metrics.record(context);
+        self.access_log.record(context);
+        if let Some(incident) = incidents::from_request(context) {
+            self.incidents.record(incident);
         }
-        if let (Some(traces), Some(ids)) = (&self.traces, &trail.span) {
-            traces.record(ids, trail);
+        if let (Some(traces), Some(ids)) = (&self.traces, &context.span) {
+            traces.record(ids, context);
         }
     }
 

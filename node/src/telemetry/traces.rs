@@ -9,19 +9,19 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
-use tollgate_ledger::outbound::Receiver;
+use tollgate_ledger::outbound::JsonEndpoint;
 use tollgate_ledger::threads;
 
 use self::span::{Span, attribute};
-use super::context::Trail;
+use super::context::RequestContext;
 use super::metrics::SPANS_DROPPED;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
-const SEND_EVERY: Duration = Duration::from_millis(500);
-const MOST_WAITING: usize = 16_384;
-const BATCH: usize = 1_024;
+const EXPORT_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_QUEUED_SPANS: usize = 16_384;
+const BATCH_SIZE: usize = 1_024;
 
-type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The IDs of a request's trace, span and parent span.
 #[derive(Clone, Copy, Debug)]
@@ -31,37 +31,37 @@ pub(crate) struct SpanIds {
     parent: Option<u64>,
 }
 
-pub(super) struct Traces {
-    collector: Receiver,
+pub(super) struct TraceExporter {
+    collector: JsonEndpoint,
     resource: Vec<Value>,
     /// The fraction of traces to sample.
     ratio: f64,
     /// Whether the parent span's sampling decision overrides `ratio`.
-    follows_parent: bool,
-    waiting: Mutex<Vec<Span>>,
-    sending: Mutex<()>,
+    is_parent_based: bool,
+    queue: Mutex<Vec<Span>>,
+    export_lock: Mutex<()>,
 }
 
-impl Traces {
+impl TraceExporter {
     /// Starts the exporter, or returns `None` if no collector is configured. An unsupported setting disables tracing
     /// but does not stop the node, because platforms often set these variables for all their workloads.
-    pub(super) fn start(variable: Variables<'_>) -> Result<Option<Arc<Self>>, String> {
-        let read = Self::read(variable).inspect_err(|why| tracing::warn!("tracing is disabled: {why}"));
-        let Some(traces) = read.ok().flatten().map(Arc::new) else { return Ok(None) };
-        let own = Arc::clone(&traces);
-        threads::repeat("traces", SEND_EVERY, move || own.send())?;
+    pub(super) fn start(env: EnvLookup<'_>) -> Result<Option<Arc<Self>>, String> {
+        let result = Self::from_env(env).inspect_err(|error| tracing::warn!("tracing is disabled: {error}"));
+        let Some(traces) = result.ok().flatten().map(Arc::new) else { return Ok(None) };
+        let exporter = Arc::clone(&traces);
+        threads::spawn_periodic("traces", EXPORT_INTERVAL, move || exporter.export())?;
         Ok(Some(traces))
     }
 
-    fn read(variable: Variables<'_>) -> Result<Option<Self>, String> {
-        let is = |name, value| variable(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
+    fn from_env(env: EnvLookup<'_>) -> Result<Option<Self>, String> {
+        let is = |name, value| env(name).is_some_and(|actual| actual.eq_ignore_ascii_case(value));
         let otlp = |name| {
-            variable(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}"))
-                .or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
+            env(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}"))
+                .or_else(|| env(&format!("OTEL_EXPORTER_OTLP_{name}")))
         };
-        let base = variable("OTEL_EXPORTER_OTLP_ENDPOINT")
+        let base = env("OTEL_EXPORTER_OTLP_ENDPOINT")
             .map(|base| format!("{}/v1/traces", base.trim_end_matches('/')));
-        let url = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or(base);
+        let url = env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or(base);
         let Some(url) =
             url.filter(|_| !is("OTEL_SDK_DISABLED", "true") && !is("OTEL_TRACES_EXPORTER", "none"))
         else {
@@ -72,19 +72,17 @@ impl Traces {
                 "OTEL_EXPORTER_OTLP_PROTOCOL: expected http/json (usually on collector port 4318)".to_owned()
             );
         }
-        let headers = pairs(otlp("HEADERS"))
+        let headers = parse_pairs(otlp("HEADERS"))
             .into_iter()
             .map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
         let headers = headers
             .collect::<Option<HeaderMap>>()
             .ok_or("OTEL_EXPORTER_OTLP_HEADERS: expected name=value")?;
-        let sampler = variable("OTEL_TRACES_SAMPLER").unwrap_or_else(|| "parentbased_always_on".to_owned());
+        let sampler = env("OTEL_TRACES_SAMPLER").unwrap_or_else(|| "parentbased_always_on".to_owned());
         let ratio = match sampler.trim_start_matches("parentbased_") {
             "always_on" => Some(1.0),
             "always_off" => Some(0.0),
-            "traceidratio" => {
-                variable("OTEL_TRACES_SAMPLER_ARG").map_or(Some(1.0), |ratio| ratio.parse().ok())
-            }
+            "traceidratio" => env("OTEL_TRACES_SAMPLER_ARG").map_or(Some(1.0), |ratio| ratio.parse().ok()),
             _ => {
                 return Err(format!(
                     "OTEL_TRACES_SAMPLER: expected always_on, always_off or traceidratio, got `{sampler}`"
@@ -93,28 +91,29 @@ impl Traces {
         };
         let mut resource =
             std::collections::BTreeMap::from([("service.name".to_owned(), "tollgate".to_owned())]);
-        resource.extend(pairs(variable("OTEL_RESOURCE_ATTRIBUTES")));
-        resource.extend(variable("OTEL_SERVICE_NAME").map(|name| ("service.name".to_owned(), name)));
+        resource.extend(parse_pairs(env("OTEL_RESOURCE_ATTRIBUTES")));
+        resource.extend(env("OTEL_SERVICE_NAME").map(|name| ("service.name".to_owned(), name)));
         Ok(Some(Self {
-            collector: Receiver::new(&url, headers)
-                .map_err(|why| format!("OTEL_EXPORTER_OTLP_ENDPOINT: {why}"))?,
+            collector: JsonEndpoint::new(&url, headers)
+                .map_err(|error| format!("OTEL_EXPORTER_OTLP_ENDPOINT: {error}"))?,
             resource: resource.iter().map(|(name, value)| attribute(name, value)).collect(),
             ratio: ratio
                 .filter(|ratio| (0.0..=1.0).contains(ratio))
                 .ok_or("OTEL_TRACES_SAMPLER_ARG: expected 0 to 1")?,
-            follows_parent: sampler.starts_with("parentbased_"),
-            waiting: Mutex::default(),
-            sending: Mutex::default(),
+            is_parent_based: sampler.starts_with("parentbased_"),
+            queue: Mutex::default(),
+            export_lock: Mutex::default(),
         }))
     }
 
     /// Makes the sampling decision. If the request is sampled, sets `traceparent` for the upstream; otherwise leaves
     /// the headers unchanged.
-    pub(super) fn begin(&self, headers: &mut HeaderMap) -> Option<SpanIds> {
-        let parent = headers.get(TRACEPARENT).and_then(|value| parent(value.to_str().ok()?));
+    pub(super) fn begin_span(&self, headers: &mut HeaderMap) -> Option<SpanIds> {
+        let parent = headers.get(TRACEPARENT).and_then(|value| parse_traceparent(value.to_str().ok()?));
         let trace = parent.map_or_else(|| rand::random::<u128>().max(1), |(trace, ..)| trace);
-        let drawn = f64::from(u32::try_from(trace % u128::from(u32::MAX)).ok()?) / f64::from(u32::MAX);
-        if !parent.filter(|_| self.follows_parent).map_or(drawn < self.ratio, |(.., is_sampled)| is_sampled) {
+        let sample = f64::from(u32::try_from(trace % u128::from(u32::MAX)).ok()?) / f64::from(u32::MAX);
+        if !parent.filter(|_| self.is_parent_based).map_or(sample < self.ratio, |(.., is_sampled)| is_sampled)
+        {
             return None;
         }
         if parent.is_none() {
@@ -125,11 +124,11 @@ impl Traces {
         Some(SpanIds { trace, span, parent: parent.map(|(_, span, _)| span) })
     }
 
-    pub(super) fn record(&self, ids: &SpanIds, trail: &Trail) {
-        let span = Span::of(*ids, trail);
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        if waiting.len() < MOST_WAITING {
-            waiting.push(span);
+    pub(super) fn record(&self, ids: &SpanIds, context: &RequestContext) {
+        let span = Span::new(*ids, context);
+        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        if queue.len() < MAX_QUEUED_SPANS {
+            queue.push(span);
         } else {
             metrics::counter!(SPANS_DROPPED).increment(1);
         }
@@ -137,31 +136,31 @@ impl Traces {
 
     /// Exports the queued spans on a separate thread, because the calling thread runs an async runtime.
     pub(super) fn flush(&self) {
-        let _ignored_at_shutdown = std::thread::scope(|scope| scope.spawn(|| self.send()).join());
+        let _ignored_at_shutdown = std::thread::scope(|scope| scope.spawn(|| self.export()).join());
     }
 
-    fn send(&self) -> Result<(), String> {
-        let _one_at_a_time = self.sending.lock().unwrap_or_else(PoisonError::into_inner);
-        let all = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
-        for (number, some) in all.chunks(BATCH).enumerate() {
+    fn export(&self) -> Result<(), String> {
+        let _guard = self.export_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let spans = std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner));
+        for (index, batch) in spans.chunks(BATCH_SIZE).enumerate() {
             let mut body = json!({"resourceSpans": [{
                 "resource": {"attributes": self.resource},
                 "scopeSpans": [{"scope": {"name": "tollgate", "version": env!("CARGO_PKG_VERSION")}}],
             }]});
-            body["resourceSpans"][0]["scopeSpans"][0]["spans"] = some.iter().map(Span::encoded).collect();
-            let why = match self.collector.post(body.to_string()) {
+            body["resourceSpans"][0]["scopeSpans"][0]["spans"] = batch.iter().map(Span::to_json).collect();
+            let error = match self.collector.post(body.to_string()) {
                 Ok(status) if status.is_success() => continue,
                 Ok(status) => format!("the collector returned status {status}"),
-                Err(why) => why,
+                Err(error) => error,
             };
-            metrics::counter!(SPANS_DROPPED).increment((all.len() - number * BATCH) as u64);
-            return Err(why);
+            metrics::counter!(SPANS_DROPPED).increment((spans.len() - index * BATCH_SIZE) as u64);
+            return Err(error);
         }
         Ok(())
     }
 }
 
-fn pairs(list: Option<String>) -> Vec<(String, String)> {
+fn parse_pairs(list: Option<String>) -> Vec<(String, String)> {
     let list = list.unwrap_or_default();
     let pairs = list.split(',').filter_map(|pair| pair.split_once('='));
     pairs
@@ -172,7 +171,7 @@ fn pairs(list: Option<String>) -> Vec<(String, String)> {
 }
 
 /// Parses a W3C `traceparent` header into the trace ID, the span ID and the sampled flag.
-fn parent(header: &str) -> Option<(u128, u64, bool)> {
+fn parse_traceparent(header: &str) -> Option<(u128, u64, bool)> {
     let mut parts = header.split('-');
     let mut next = |digits| {
         let part = parts.next().filter(|part| {
@@ -205,10 +204,15 @@ mod tests {
         for (sampler, sent, want, why) in rows {
             let set =
                 [("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1"), ("OTEL_TRACES_SAMPLER", sampler)];
-            let traces =
-                Traces::read(&|name| set.iter().find(|one| one.0 == name).map(|one| one.1.to_owned()));
+            let traces = TraceExporter::from_env(&|name| {
+                set.iter().find(|one| one.0 == name).map(|one| one.1.to_owned())
+            });
             let mut headers = HeaderMap::from_iter([(TRACEPARENT, sent.parse().unwrap())]);
-            assert_eq!(traces.unwrap().unwrap().begin(&mut headers).map(|ids| ids.parent), want, "{why}");
+            assert_eq!(
+                traces.unwrap().unwrap().begin_span(&mut headers).map(|ids| ids.parent),
+                want,
+                "{why}"
+            );
             assert_eq!(headers[TRACEPARENT] == sent, want.is_none(), "{why}");
         }
     }

@@ -8,16 +8,16 @@ use tollgate_crds::ResourceName;
 use super::metrics::UNPRICED;
 
 /// The max number of models to log, because clients can send any model name.
-const MOST_TOLD: usize = 1_000;
+const MAX_LOGGED_MODELS: usize = 1_000;
 
-static TOLD: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Records a request that was settled without a price.
-pub(crate) fn booked(backend: &ResourceName, model: &str) {
+pub(crate) fn record(backend: &ResourceName, model: &str) {
     ::metrics::counter!(UNPRICED).increment(1);
-    let mut told = TOLD.lock().unwrap_or_else(PoisonError::into_inner);
-    if told.len() < MOST_TOLD && told.insert(format!("{backend} {model}")) {
-        drop(told);
+    let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
+    if logged.len() < MAX_LOGGED_MODELS && logged.insert(format!("{backend} {model}")) {
+        drop(logged);
         tracing::warn!(%backend, model, "no price is known for this model: the ledger records its tokens but no cost; add it to a PriceList");
     }
 }

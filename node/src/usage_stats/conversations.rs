@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use hashbrown::HashMap;
 
 /// Max entries per generation. When the newer generation is full, it replaces the older one.
-const MOST: usize = 50_000;
+const MAX_ENTRIES: usize = 50_000;
 
 /// Conversation length in tokens by response ID, in two generations.
 #[derive(Default)]
@@ -14,19 +14,19 @@ pub(crate) struct Conversations(Mutex<[HashMap<Box<str>, u64>; 2]>);
 
 impl Conversations {
     /// Records the length of the conversation that ends with response `id`.
-    pub(super) fn note(&self, id: &str, tokens: u64) {
-        let mut ages = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if ages[0].len() >= MOST {
-            let [newer, older] = &mut *ages;
+    pub(super) fn record(&self, id: &str, tokens: u64) {
+        let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if generations[0].len() >= MAX_ENTRIES {
+            let [newer, older] = &mut *generations;
             *older = std::mem::take(newer);
         }
-        ages[0].insert(id.into(), tokens);
+        generations[0].insert(id.into(), tokens);
     }
 
     /// Returns `None` if this node did not serve the response or has evicted it.
     pub(super) fn tokens(&self, id: &str) -> Option<u64> {
-        let ages = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        ages.iter().find_map(|answers| answers.get(id).copied())
+        let generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        generations.iter().find_map(|generation| generation.get(id).copied())
     }
 }
 
@@ -37,8 +37,8 @@ mod tests {
     #[test]
     fn the_newest_are_known() {
         let conversations = Conversations::default();
-        for number in 0..=2 * MOST as u64 {
-            conversations.note(&number.to_string(), number);
+        for number in 0..=2 * MAX_ENTRIES as u64 {
+            conversations.record(&number.to_string(), number);
         }
         assert_eq!(conversations.tokens("100000"), Some(100_000));
         assert_eq!(conversations.tokens("50000"), Some(50_000));

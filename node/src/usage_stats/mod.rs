@@ -6,79 +6,79 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use hashbrown::HashMap;
-use tollgate_ratelimit::answer::{Alike, Typical};
+use tollgate_ratelimit::response::{LengthCache, ModelProfile};
 
 use conversations::Conversations;
 
 /// Max consumer and model pairs. The statistics are cleared when this is reached.
-const MOST: usize = 10_000;
+const MAX_PAIRS: usize = 10_000;
 
 /// The statistics for one consumer and model.
 #[derive(Clone)]
-pub(crate) struct Habits {
-    own: Arc<Typical>,
+pub(crate) struct UsageStats {
+    consumer: Arc<ModelProfile>,
     /// Number of searches per response, for requests that allowed searches.
-    searches: Arc<Typical>,
+    searches: Arc<ModelProfile>,
     conversations: Arc<Conversations>,
-    alike: Arc<Alike>,
+    by_request_size: Arc<LengthCache>,
     /// Hash of the model name, which identifies the model in `by_request_size`.
-    mark: u64,
+    model_hash: u64,
     /// The model's statistics across all consumers, including its token rate and tokens per byte.
-    pub(crate) model: Arc<Typical>,
+    pub(crate) model: Arc<ModelProfile>,
 }
 
 /// Statistics keyed by consumer and model.
-type Pairs = HashMap<(String, String), Arc<Typical>>;
+type Profiles = HashMap<(String, String), Arc<ModelProfile>>;
 
 /// The statistics of all consumers and models.
 #[derive(Default)]
-pub(crate) struct AllHabits {
-    typical: Mutex<Pairs>,
-    searches: Mutex<Pairs>,
+pub(crate) struct UsageStatsRegistry {
+    lengths: Mutex<Profiles>,
+    searches: Mutex<Profiles>,
     conversations: Arc<Conversations>,
-    alike: Arc<Alike>,
+    by_request_size: Arc<LengthCache>,
 }
 
-impl AllHabits {
+impl UsageStatsRegistry {
     /// Returns the statistics for a consumer and model. The empty consumer name holds those of all consumers.
-    pub(super) fn of(&self, consumer: &str, model: &str) -> Habits {
-        let find = |pairs: &Mutex<Pairs>, consumer: &str| {
-            let mut all = pairs.lock().unwrap_or_else(PoisonError::into_inner);
-            if all.len() >= MOST {
+    pub(super) fn get(&self, consumer: &str, model: &str) -> UsageStats {
+        let find = |profiles: &Mutex<Profiles>, consumer: &str| {
+            let mut all = profiles.lock().unwrap_or_else(PoisonError::into_inner);
+            if all.len() >= MAX_PAIRS {
                 all.clear();
             }
             Arc::clone(all.entry((consumer.to_owned(), model.to_owned())).or_default())
         };
-        Habits {
-            own: find(&self.typical, consumer),
+        UsageStats {
+            consumer: find(&self.lengths, consumer),
             searches: find(&self.searches, consumer),
-            model: find(&self.typical, ""),
+            model: find(&self.lengths, ""),
             conversations: Arc::clone(&self.conversations),
-            alike: Arc::clone(&self.alike),
-            mark: BuildHasherDefault::<DefaultHasher>::default().hash_one(model),
+            by_request_size: Arc::clone(&self.by_request_size),
+            model_hash: BuildHasherDefault::<DefaultHasher>::default().hash_one(model),
         }
     }
 }
 
-impl Habits {
+impl UsageStats {
     /// Returns a quantile of the response length in tokens, such as the median for 500.
     pub(crate) fn length(&self, thousandths: u64) -> Option<u64> {
-        self.own.length(thousandths).or_else(|| self.model.length(thousandths))
+        self.consumer.length_quantile(thousandths).or_else(|| self.model.length_quantile(thousandths))
     }
 
     /// Returns the longest response to requests of a similar size, if enough were seen.
-    pub(crate) fn length_alike(&self, request_bytes: usize) -> Option<u64> {
-        self.alike.longest(self.mark, request_bytes as u64)
+    pub(crate) fn length_by_request_size(&self, request_bytes: usize) -> Option<u64> {
+        self.by_request_size.max_tokens(self.model_hash, request_bytes as u64)
     }
 
     /// Returns a quantile of the number of searches per response, for requests that allow searches.
     pub(crate) fn searches(&self, thousandths: u64) -> Option<u64> {
-        self.searches.length(thousandths)
+        self.searches.length_quantile(thousandths)
     }
 
     /// Records the number of searches of a response to a request that allowed them.
-    pub(crate) fn learn_searches(&self, searches: u64) {
-        self.searches.learn_length(searches, false);
+    pub(crate) fn record_searches(&self, searches: u64) {
+        self.searches.record_length(searches, false);
     }
 
     /// Returns the length in tokens of the conversation that ends with response `id`.
@@ -87,16 +87,20 @@ impl Habits {
     }
 
     /// Records the length of the conversation that ends with response `id`, which a later request may continue.
-    pub(crate) fn learn_conversation(&self, id: &str, tokens: u64) {
-        self.conversations.note(id, tokens);
+    pub(crate) fn record_conversation(&self, id: &str, tokens: u64) {
+        self.conversations.record(id, tokens);
     }
 
     /// Records the length of a finished response.
-    pub(crate) fn learn_length(&self, request_bytes: usize, tokens: u64, was_cut: bool) {
+    pub(crate) fn record_length(&self, request_bytes: usize, tokens: u64, was_truncated: bool) {
         // A response that reached its limit counts as complete if similar requests got exactly this length.
-        let was_cut = was_cut && self.length_alike(request_bytes) != Some(tokens);
-        self.alike.learn(self.mark, request_bytes as u64, if was_cut { 2 * tokens } else { tokens });
-        self.own.learn_length(tokens, was_cut);
-        self.model.learn_length(tokens, was_cut);
+        let was_truncated = was_truncated && self.length_by_request_size(request_bytes) != Some(tokens);
+        self.by_request_size.record(
+            self.model_hash,
+            request_bytes as u64,
+            if was_truncated { 2 * tokens } else { tokens },
+        );
+        self.consumer.record_length(tokens, was_truncated);
+        self.model.record_length(tokens, was_truncated);
     }
 }

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use tollgate_harness::Ask;
-use tollgate_harness::ask::form;
+use tollgate_harness::TestRequest;
+use tollgate_harness::request::form;
 
 /// What stands in the header that says who serves a request.
 pub(crate) const TO: &str = "x-to";
@@ -29,7 +29,7 @@ const FOLDERS: [(&str, &str, [&str; 2]); 12] = [
 ];
 
 /// What is asked, and a name for it.
-pub(crate) type Recorded = (String, Ask);
+pub(crate) type Recorded = (String, TestRequest);
 
 /// All of them, each whole and as a stream where there is one, to each backend that serves it.
 pub(crate) fn all() -> Vec<Recorded> {
@@ -42,7 +42,7 @@ pub(crate) fn all() -> Vec<Recorded> {
         }
     }
     for (name, body) in golden("embeddings") {
-        let ask = Ask::post("/v1/embeddings", body);
+        let ask = TestRequest::post("/v1/embeddings", body);
         for backend in ["openai", name.rsplit('/').next().unwrap()] {
             all.push((name.clone(), ask.clone().header(TO, backend)));
         }
@@ -65,19 +65,19 @@ fn golden(folder: &str) -> Vec<(String, String)> {
 }
 
 /// As it was recorded, and the other way round: as a stream, or whole.
-fn both_ways(path: &str, body: &str) -> [Ask; 2] {
+fn both_ways(path: &str, body: &str) -> [TestRequest; 2] {
     if path == GEMINI {
         return ["generateContent", "streamGenerateContent?alt=sse"]
-            .map(|verb| Ask::post(&format!("{path}:{verb}"), body.to_owned()));
+            .map(|verb| TestRequest::post(&format!("{path}:{verb}"), body.to_owned()));
     }
-    let recorded = Ask::post(path, body.to_owned()).header("anthropic-version", "2023-06-01");
+    let recorded = TestRequest::post(path, body.to_owned()).header("anthropic-version", "2023-06-01");
     let was_streamed = serde_json::from_str::<Value>(body).unwrap()["stream"] == true;
     [recorded.clone(), recorded.with("stream", !was_streamed)]
 }
 
 /// Endpoints without golden files: one request each, and one as a stream where there is such a thing.
 fn others() -> Vec<Recorded> {
-    let post = |path: &str, to: &str, body: Value| Ask::post(path, body.to_string()).header(TO, to);
+    let post = |path: &str, to: &str, body: Value| TestRequest::post(path, body.to_string()).header(TO, to);
     let sound: &[u8] = &[7; 4_000];
     let hear = [("model", "m"), ("language", "de")];
     let edit = [("model", "m"), ("prompt", "red"), ("n", "2")];

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::{answered, gateway, gateway_with, route, started};
 use tollgate_harness::kubernetes::Kubernetes;
 use tollgate_harness::manifest::GATEWAY;
-use tollgate_harness::{Ask, Simulator, until};
+use tollgate_harness::{Simulator, TestRequest, until};
 
 /// Writes an EndpointSlice. The API server rejects loopback addresses in one, and tests listen nowhere else.
 async fn slice(kubernetes: &Kubernetes, name: &str, (port, ready): (u16, bool)) {
@@ -38,24 +38,24 @@ async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
     // A rolling update: the new one is ready, and the old one ends while it still answers.
     slice(&kubernetes, "new", (new.port(), true)).await;
     until("requests to the new one", async || {
-        gateway.send(&Ask::chat("sim")).await.expect(200);
-        (new.asked("sim").await > 0).then_some(())
+        gateway.send(&TestRequest::chat("sim")).await.expect(200);
+        (new.request_count("sim").await > 0).then_some(())
     })
     .await;
-    let revision = async || gateway.shown("/v1/status").await["config"]["revision"].as_u64().unwrap();
+    let revision = async || gateway.admin_json("/v1/status").await["config"]["revision"].as_u64().unwrap();
     let with_both = revision().await;
     slice(&kubernetes, "old", (old.port(), false)).await;
     until("the next revision", async || {
-        gateway.send(&Ask::chat("sim")).await.expect(200);
+        gateway.send(&TestRequest::chat("sim")).await.expect(200);
         (revision().await > with_both).then_some(())
     })
     .await;
-    let before = old.asked("sim").await;
+    let before = old.request_count("sim").await;
     for _ in 0..10 {
-        gateway.send(&Ask::chat("sim")).await.expect(200);
+        gateway.send(&TestRequest::chat("sim")).await.expect(200);
     }
-    assert_eq!(old.asked("sim").await, before, "one that ends gets no new requests");
-    let known = gateway.shown("/v1/resources").await.to_string();
+    assert_eq!(old.request_count("sim").await, before, "one that ends gets no new requests");
+    let known = gateway.admin_json("/v1/resources").await.to_string();
     assert!(known.contains("models-new") && !known.contains("others"), "only what is referred to: {known}");
 
     slice(&kubernetes, "new", (new.port(), false)).await;
@@ -107,7 +107,7 @@ async fn a_pool_is_followed_pod_by_pod_and_told_so() {
     );
     assert!(told["conditions"].as_array().unwrap().iter().all(|one| one["status"] == "True"), "{told}");
     assert!(kubernetes.object("inferencepool", "unused")["status"].is_null());
-    let known = gateway.shown("/v1/resources").await.to_string();
+    let known = gateway.admin_json("/v1/resources").await.to_string();
     assert!(known.contains("vllm-0") && !known.contains("web-0"), "{known}");
 }
 

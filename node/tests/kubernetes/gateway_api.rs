@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{everything, gateway, started};
-use tollgate_harness::{Ask, Simulator, until};
+use tollgate_harness::{Simulator, TestRequest, until};
 
 fn listener(name: &str, host: &str, more: &str) -> String {
     format!("{{name: {name}, protocol: HTTP, port: 1975, hostname: {host}{more}}}")
@@ -46,8 +46,9 @@ async fn gateways_are_doors_of_their_own() {
             + &route("foreign", "blue", ("red", ""))
             + &route("stolen", "default", ("twin", ""))),
     );
-    let ask =
-        async |host: &str, model: &str| gateway.send(&Ask::chat(model).header("host", host)).await.status;
+    let ask = async |host: &str, model: &str| {
+        gateway.send(&TestRequest::chat(model).header("host", host)).await.status
+    };
     until("the route of a namespace with the label", async || {
         (ask("red.test", "ours").await == 200).then_some(())
     })

@@ -10,7 +10,7 @@ async fn any_node_says_why_and_who_also_after_a_restart() {
     company.call(1, &chat("alice", "assistant").streamed().simulate("cut@2"), 200).await;
     until("a backend that is left alone", async || {
         company.call(1, &chat("alice", "shaky"), 200).await;
-        company.node(1).shown("/v1/incidents?reason=unhealthy").await["incidents"].get(0).map(drop)
+        company.node(1).admin_json("/v1/incidents?reason=unhealthy").await["incidents"].get(0).map(drop)
     })
     .await;
     for status in [200; 10].into_iter().chain([429]) {

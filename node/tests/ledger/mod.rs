@@ -9,13 +9,13 @@ use std::sync::{Arc, Mutex};
 use serde_json::Value;
 
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::desk::Desk;
-use tollgate_harness::{Answer, Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::stub::StubServer;
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, TestResponse, until};
 
 /// Three nodes with `company.yaml`. Its Anthropic backend always fails.
 struct Company {
     cluster: Cluster,
-    _providers: (Simulator, Desk),
+    _providers: (Simulator, StubServer),
     /// The `traceparent` of each call to that backend.
     parents: Arc<Mutex<Vec<String>>>,
 }
@@ -24,7 +24,7 @@ impl Company {
     async fn start(more: &[(&str, &str)]) -> Self {
         let (simulator, parents) = (Simulator::start(&[]).await, Arc::new(Mutex::new(Vec::new())));
         let seen = Arc::clone(&parents);
-        let down = Desk::open(move |asked| {
+        let down = StubServer::start(move |asked| {
             seen.lock().unwrap().extend(asked.header("traceparent").map(str::to_owned));
             (503, "{}".to_owned())
         })
@@ -50,7 +50,7 @@ impl Company {
     }
 
     /// Asks until the answer has this status: a busy machine may leave a cluster without a leader for a moment.
-    async fn call(&self, place: usize, ask: &Ask, status: u16) -> Answer {
+    async fn call(&self, place: usize, ask: &TestRequest, status: u16) -> TestResponse {
         until("an answer", async || {
             Some(self.node(place).send(ask).await).filter(|answer| answer.status == status)
         })
@@ -58,8 +58,8 @@ impl Company {
     }
 }
 
-fn chat(who: &str, model: &str) -> Ask {
-    Ask::chat(model).with("max_tokens", 20).header("authorization", &format!("Bearer sk-{who}"))
+fn chat(who: &str, model: &str) -> TestRequest {
+    TestRequest::chat(model).with("max_tokens", 20).header("authorization", &format!("Bearer sk-{who}"))
 }
 
 /// A command's exit code, and what it printed with single spaces.
@@ -83,10 +83,10 @@ async fn eventually(node: &Gateway, command: &str, words: &str) -> (i32, String)
 }
 
 /// A server that keeps the JSON which it is sent, after it has refused so many calls.
-async fn receiver(refusals: usize) -> (Desk, impl Fn() -> Vec<Value>) {
+async fn receiver(refusals: usize) -> (StubServer, impl Fn() -> Vec<Value>) {
     let bodies = Arc::new(Mutex::new(Vec::<Value>::new()));
     let kept = Arc::clone(&bodies);
-    let desk = Desk::open(move |asked| {
+    let desk = StubServer::start(move |asked| {
         let mut kept = kept.lock().unwrap();
         kept.extend(serde_json::from_str(&asked.body).ok());
         (if kept.len() > refusals { 200 } else { 503 }, "{}".to_owned())

@@ -65,7 +65,7 @@ async fn volumes_answer_on_every_node_and_outlive_their_files() {
     assert!(fs::read(&file).unwrap() == whole, "a damaged file is fetched again");
 
     until("the export", async || {
-        let listed = company.node(other).shown("/v1/volumes").await;
+        let listed = company.node(other).admin_json("/v1/volumes").await;
         (listed["exported"] == listed["volumes"].as_array()?.len()).then_some(())
     })
     .await;

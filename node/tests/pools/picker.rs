@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::messages::{
-    BodyMutation, CommonAnswer, CommonResponse, HeaderMutation, HeaderValue, HeaderValueOption, HttpStatus,
+    BodyMutation, CommonResponse, HeaderMutation, HeaderValue, HeaderValueOption, HttpStatus,
     ImmediateResponse, Mutation, PROCESS, ProcessingRequest, ProcessingResponse, Request as Told,
     Response as Said, StreamedBody,
 };
@@ -151,8 +151,8 @@ fn answers(says: &Says, body: Bytes) -> Vec<ProcessingResponse> {
             let body_mutation = Some(BodyMutation { mutation: Some(Mutation::Streamed(streamed)) });
             let body = CommonResponse { header_mutation: None, body_mutation };
             vec![
-                said(Said::RequestHeaders(CommonAnswer { response: Some(headers) })),
-                said(Said::RequestBody(CommonAnswer { response: Some(body) })),
+                said(Said::RequestHeaders(CommonResponse { response: Some(headers) })),
+                said(Said::RequestBody(CommonResponse { response: Some(body) })),
             ]
         }
     }

@@ -36,7 +36,7 @@ pub(crate) const KINDS: [Kind; 3] = [
     Kind { name: "agents", input: Length { median: 7_000.0, sigma: 1.07 }, output: Length { median: 300.0, sigma: 0.8 } },
 ];
 /// No model reads more.
-const MOST_INPUT: f64 = 200_000.0;
+const MAX_INPUT: f64 = 200_000.0;
 /// Clients of the test bed wait for so many seconds of an answer.
 const LONGEST_ANSWER_S: u64 = 20;
 const IN_THE_TAIL: f64 = 0.02;
@@ -88,7 +88,7 @@ pub(crate) fn draw(plan: &Plan) -> Vec<Request> {
         .map(|_| Request {
             at: Duration::from_secs_f64(dice.random::<f64>() * plan.seconds),
             user: user(&mut dice, plan.users),
-            input: input.draw(&mut dice, MOST_INPUT),
+            input: input.draw(&mut dice, MAX_INPUT),
             output: output.draw(&mut dice, most_output),
             cap: CAPS[dice.random_range(0..CAPS.len())],
             is_streamed: dice.random::<f64>() < STREAMED,

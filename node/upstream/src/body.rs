@@ -14,21 +14,21 @@ use tollgate_api::edit::Segments;
 /// The body of an upstream request.
 pub enum UpstreamBody {
     /// A body that is completely in memory.
-    Known(SegmentsBody),
+    Buffered(SegmentsBody),
     /// A body that is still arriving from the client.
-    Flowing(Incoming),
+    Streaming(Incoming),
 }
 
 impl From<Segments> for UpstreamBody {
     fn from(segments: Segments) -> Self {
-        Self::Known(segments.into())
+        Self::Buffered(segments.into())
     }
 }
 
 impl UpstreamBody {
     /// Creates a buffered body that sets `was_sent` when its first chunk is sent.
-    pub fn noting(segments: Segments, was_sent: &Arc<AtomicBool>) -> Self {
-        Self::Known(SegmentsBody { was_sent: Arc::clone(was_sent), ..segments.into() })
+    pub fn with_sent_flag(segments: Segments, was_sent: &Arc<AtomicBool>) -> Self {
+        Self::Buffered(SegmentsBody { was_sent: Arc::clone(was_sent), ..segments.into() })
     }
 }
 
@@ -41,38 +41,38 @@ impl Body for UpstreamBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         match self.get_mut() {
-            Self::Known(body) => Pin::new(body).poll_frame(context).map_err(|never| match never {}),
-            Self::Flowing(body) => Pin::new(body).poll_frame(context),
+            Self::Buffered(body) => Pin::new(body).poll_frame(context).map_err(|never| match never {}),
+            Self::Streaming(body) => Pin::new(body).poll_frame(context),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Known(body) => body.is_end_stream(),
-            Self::Flowing(body) => body.is_end_stream(),
+            Self::Buffered(body) => body.is_end_stream(),
+            Self::Streaming(body) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Known(body) => body.size_hint(),
-            Self::Flowing(body) => body.size_hint(),
+            Self::Buffered(body) => body.size_hint(),
+            Self::Streaming(body) => body.size_hint(),
         }
     }
 }
 
 /// A body of known length.
 pub struct SegmentsBody {
-    left: VecDeque<Bytes>,
-    left_bytes: u64,
+    remaining: VecDeque<Bytes>,
+    remaining_bytes: u64,
     was_sent: Arc<AtomicBool>,
 }
 
 impl From<Segments> for SegmentsBody {
     fn from(segments: Segments) -> Self {
-        let left: VecDeque<Bytes> = segments.into_parts().into();
-        let left_bytes = left.iter().map(|part| part.len() as u64).sum();
-        Self { left, left_bytes, was_sent: Arc::default() }
+        let remaining: VecDeque<Bytes> = segments.into_parts().into();
+        let remaining_bytes = remaining.iter().map(|part| part.len() as u64).sum();
+        Self { remaining, remaining_bytes, was_sent: Arc::default() }
     }
 }
 
@@ -84,19 +84,19 @@ impl Body for SegmentsBody {
         mut self: Pin<&mut Self>,
         _context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let Some(part) = self.left.pop_front() else {
+        let Some(part) = self.remaining.pop_front() else {
             return Poll::Ready(None);
         };
         self.was_sent.store(true, Ordering::Relaxed);
-        self.left_bytes -= part.len() as u64;
+        self.remaining_bytes -= part.len() as u64;
         Poll::Ready(Some(Ok(Frame::data(part))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.left.is_empty()
+        self.remaining.is_empty()
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.left_bytes)
+        SizeHint::with_exact(self.remaining_bytes)
     }
 }

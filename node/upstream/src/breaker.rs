@@ -19,9 +19,9 @@ use crate::per_model::PerModel;
 
 /// Consecutive failures that open the breaker.
 const FAILURES_TO_OPEN: u32 = 5;
-const FIRST_REST_MS: u64 = 2_000;
+const INITIAL_COOLDOWN_MS: u64 = 2_000;
 /// Applies both to failures and to `Retry-After`.
-const LONGEST_REST_MS: u64 = 60_000;
+const MAX_COOLDOWN_MS: u64 = 60_000;
 /// Max time for which an unfinished probe blocks the next one.
 const PROBE_WINDOW_MS: u64 = 10_000;
 
@@ -31,11 +31,11 @@ pub enum Health {
     /// Healthy.
     Closed,
     /// Healthy on this node, but other nodes report failures.
-    Doubted,
+    Suspect,
     /// The cooldown is over and one request may probe the address. See [`Breaker::probe`].
     HalfOpen,
     /// The upstream asked for a pause (`Retry-After`).
-    Resting,
+    Paused,
     /// The address failed repeatedly and its cooldown is not over.
     Open,
 }
@@ -50,8 +50,8 @@ pub struct Breaker {
     open_until_ms: AtomicU64,
     /// A probe is in flight.
     probing: AtomicBool,
-    rest_until_ms: AtomicU64,
-    doubted_until_ms: AtomicU64,
+    paused_until_ms: AtomicU64,
+    suspect_until_ms: AtomicU64,
     /// Rate limits and overloads, which affect one model at this address.
     pub models: PerModel,
 }
@@ -62,12 +62,12 @@ impl Breaker {
         let open_until_ms = self.open_until_ms.load(Ordering::Relaxed);
         if open_until_ms > now_ms {
             Health::Open
-        } else if self.rest_until_ms.load(Ordering::Relaxed) > now_ms {
-            Health::Resting
+        } else if self.paused_until_ms.load(Ordering::Relaxed) > now_ms {
+            Health::Paused
         } else if open_until_ms > 0 {
             Health::HalfOpen
-        } else if self.doubted_until_ms.load(Ordering::Relaxed) > now_ms {
-            Health::Doubted
+        } else if self.suspect_until_ms.load(Ordering::Relaxed) > now_ms {
+            Health::Suspect
         } else {
             Health::Closed
         }
@@ -75,8 +75,8 @@ impl Breaker {
 
     /// The worse of the address's health and the model's.
     pub fn check_model(&self, model: &str, now_ms: u64) -> Health {
-        let of_model = self.models.get(model).map_or(Health::Closed, |breaker| breaker.check(now_ms));
-        self.check(now_ms).max(of_model)
+        let model_health = self.models.get(model).map_or(Health::Closed, |breaker| breaker.check(now_ms));
+        self.check(now_ms).max(model_health)
     }
 
     /// Claims the probes of the address and of the model, where their breakers have opened. Returns whether the request
@@ -87,8 +87,8 @@ impl Breaker {
     }
 
     /// The remaining time of the pause that the upstream asked for.
-    pub fn rest_ms(&self, now_ms: u64) -> u64 {
-        self.rest_until_ms.load(Ordering::Relaxed).saturating_sub(now_ms)
+    pub fn remaining_pause_ms(&self, now_ms: u64) -> u64 {
+        self.paused_until_ms.load(Ordering::Relaxed).saturating_sub(now_ms)
     }
 
     /// Claims the single probe of a half-open breaker. Returns false if no probe is due or another request has claimed
@@ -96,27 +96,27 @@ impl Breaker {
     pub fn probe(&self, now_ms: u64) -> bool {
         let due_ms = self.open_until_ms.load(Ordering::Relaxed);
         let next_ms = now_ms + PROBE_WINDOW_MS;
-        let taken = due_ms > 0
+        let claimed = due_ms > 0
             && due_ms <= now_ms
             && self
                 .open_until_ms
                 .compare_exchange(due_ms, next_ms, Ordering::AcqRel, Ordering::Relaxed)
                 .is_ok();
-        if taken {
+        if claimed {
             self.probing.store(true, Ordering::Relaxed);
         }
-        taken
+        claimed
     }
 
     /// Records a success, which closes the breaker.
-    pub fn succeeded(&self) {
+    pub fn record_success(&self) {
         // Read before writing, so that a healthy address never dirties the cache line.
-        let set = |what: &AtomicU64| what.load(Ordering::Relaxed) > 0;
+        let is_set = |value: &AtomicU64| value.load(Ordering::Relaxed) > 0;
         if self.failures.load(Ordering::Relaxed) > 0
-            || set(&self.open_until_ms)
-            || set(&self.doubted_until_ms)
+            || is_set(&self.open_until_ms)
+            || is_set(&self.suspect_until_ms)
         {
-            self.doubted_until_ms.store(0, Ordering::Relaxed);
+            self.suspect_until_ms.store(0, Ordering::Relaxed);
             self.failures.store(0, Ordering::Relaxed);
             self.trips.store(0, Ordering::Relaxed);
             self.open_until_ms.store(0, Ordering::Relaxed);
@@ -125,17 +125,17 @@ impl Breaker {
     }
 
     /// Records a connection failure, timeout or server error.
-    pub fn failed(&self, now_ms: u64) {
+    pub fn record_failure(&self, now_ms: u64) {
         let failures = self.failures.fetch_add(1, Ordering::Relaxed).saturating_add(1);
         let was_open = self.open_until_ms.load(Ordering::Relaxed) > 0;
         if was_open && !self.probing.swap(false, Ordering::Relaxed) {
             return; // Ignore requests that started before the breaker opened.
         }
-        let is_doubted = self.doubted_until_ms.load(Ordering::Relaxed) > now_ms;
-        if failures >= FAILURES_TO_OPEN || was_open || is_doubted {
+        let is_suspect = self.suspect_until_ms.load(Ordering::Relaxed) > now_ms;
+        if failures >= FAILURES_TO_OPEN || was_open || is_suspect {
             let trips = self.trips.fetch_add(1, Ordering::Relaxed).min(5);
-            let rest_ms = (FIRST_REST_MS << trips).min(LONGEST_REST_MS);
-            self.open_until_ms.store(now_ms + rest_ms, Ordering::Relaxed);
+            let cooldown_ms = (INITIAL_COOLDOWN_MS << trips).min(MAX_COOLDOWN_MS);
+            self.open_until_ms.store(now_ms + cooldown_ms, Ordering::Relaxed);
             self.failures.store(0, Ordering::Relaxed);
         }
     }
@@ -146,13 +146,13 @@ impl Breaker {
     }
 
     /// Marks the address as suspect, because other nodes report failures.
-    pub fn doubt(&self, until_ms: u64) {
-        self.doubted_until_ms.store(until_ms, Ordering::Relaxed);
+    pub fn mark_suspect(&self, until_ms: u64) {
+        self.suspect_until_ms.store(until_ms, Ordering::Relaxed);
     }
 
     /// Records a pause that the upstream asked for.
-    pub fn rest(&self, now_ms: u64, pause_ms: u64) {
-        self.rest_until_ms.fetch_max(now_ms + pause_ms.min(LONGEST_REST_MS), Ordering::Relaxed);
+    pub fn pause(&self, now_ms: u64, pause_ms: u64) {
+        self.paused_until_ms.fetch_max(now_ms + pause_ms.min(MAX_COOLDOWN_MS), Ordering::Relaxed);
     }
 }
 
@@ -188,24 +188,24 @@ mod tests {
             ( 6_007, Fail(30),    Health::Open),     // the rest is short again after a success, however many fail at once
             ( 8_006, Probe(false),Health::Open),
             ( 8_007, Succeed,     Health::Closed),   // a late answer from before closes too
-            ( 8_008, Rest(500),   Health::Resting),
+            ( 8_008, Rest(500),   Health::Paused),
             ( 8_508, Rest(0),     Health::Closed),
-            ( 8_510, Doubt(9_000), Health::Doubted),  // others say so: it may be called
+            ( 8_510, Doubt(9_000), Health::Suspect),  // others say so: it may be called
             ( 8_511, Succeed,     Health::Closed),   // and answers
-            ( 8_512, Doubt(9_000), Health::Doubted),
+            ( 8_512, Doubt(9_000), Health::Suspect),
             ( 8_513, Fail(1),     Health::Open),     // one failure confirms it
             (10_513, Probe(true), Health::Open),
             (10_514, Succeed,     Health::Closed),
-            (10_515, Doubt(11_000), Health::Doubted),
+            (10_515, Doubt(11_000), Health::Suspect),
             (11_000, Fail(4),     Health::Closed),   // a hint that is over counts no more
         ];
         let breaker = Breaker::default();
         for (row, (at_ms, what, health)) in steps.into_iter().enumerate() {
             match what {
-                Fail(times) => (0..times).for_each(|_| breaker.failed(at_ms)),
-                Succeed => breaker.succeeded(),
-                Rest(pause_ms) => breaker.rest(at_ms, pause_ms),
-                Doubt(until_ms) => breaker.doubt(until_ms),
+                Fail(times) => (0..times).for_each(|_| breaker.record_failure(at_ms)),
+                Succeed => breaker.record_success(),
+                Rest(pause_ms) => breaker.pause(at_ms, pause_ms),
+                Doubt(until_ms) => breaker.mark_suspect(until_ms),
                 Probe(got) => assert_eq!(breaker.probe(at_ms), got, "row {row}"),
             }
             assert_eq!(breaker.check(at_ms), health, "row {row}");
@@ -215,12 +215,12 @@ mod tests {
     #[test]
     fn rests_are_bounded() {
         let breaker = Breaker::default();
-        breaker.rest(0, u64::MAX / 2);
-        assert_eq!(breaker.check(LONGEST_REST_MS - 1), Health::Resting);
-        assert_eq!(breaker.check(LONGEST_REST_MS), Health::Closed, "no upstream closes itself for ever");
+        breaker.pause(0, u64::MAX / 2);
+        assert_eq!(breaker.check(MAX_COOLDOWN_MS - 1), Health::Paused);
+        assert_eq!(breaker.check(MAX_COOLDOWN_MS), Health::Closed, "no upstream closes itself for ever");
         for _ in 0..100 {
-            breaker.failed(0);
+            breaker.record_failure(0);
         }
-        assert_eq!(breaker.check(LONGEST_REST_MS), Health::HalfOpen);
+        assert_eq!(breaker.check(MAX_COOLDOWN_MS), Health::HalfOpen);
     }
 }

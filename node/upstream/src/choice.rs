@@ -13,16 +13,16 @@ pub enum Readiness {
     /// Healthy, or due for a probe.
     Ready,
     /// Healthy on this node, but other nodes report failures.
-    Doubted,
+    Suspect,
     /// The upstream asked for a pause.
-    Resting,
+    Paused,
     /// The circuit breaker is open.
-    Broken,
+    Unhealthy,
 }
 
 /// The properties of a candidate that selection uses.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing {
+pub struct CandidateState {
     /// Lower numbers are preferred.
     pub priority: u32,
     /// Within a priority, nearer candidates are preferred.
@@ -36,31 +36,40 @@ pub struct Standing {
 }
 
 /// Returns the index of the next candidate. `random` is uniform in 0..2^32.
-pub fn next(candidates: impl Iterator<Item = Standing> + Clone, draw: u32) -> Option<usize> {
-    let is = |readiness| move |one: &Standing| !one.tried && one.readiness == readiness;
-    let untouched = candidates.clone().all(|one| !one.tried);
-    let usable = |one: &Standing| !one.tried && one.readiness <= Readiness::Doubted;
-    let weighty = |one: &Standing| one.weight > 0 && usable(one);
-    let tier = candidates.clone().filter(weighty).map(|one| one.priority).min();
-    let sure = |one: &Standing| Some(one.priority) == tier && is(Readiness::Ready)(one);
-    let ready = pick(candidates.clone(), draw, sure).or_else(|| pick(candidates.clone(), draw, usable));
-    let found = ready.or_else(|| pick(candidates.clone(), draw, is(Readiness::Resting)));
-    found.or_else(|| untouched.then(|| pick(candidates, draw, is(Readiness::Broken))).flatten())
+pub fn next(candidates: impl Iterator<Item = CandidateState> + Clone, random: u32) -> Option<usize> {
+    let is =
+        |readiness| move |candidate: &CandidateState| !candidate.tried && candidate.readiness == readiness;
+    let is_first_attempt = candidates.clone().all(|candidate| !candidate.tried);
+    let usable = |candidate: &CandidateState| !candidate.tried && candidate.readiness <= Readiness::Suspect;
+    let is_selectable = |candidate: &CandidateState| candidate.weight > 0 && usable(candidate);
+    let tier = candidates.clone().filter(is_selectable).map(|candidate| candidate.priority).min();
+    let is_preferred =
+        |candidate: &CandidateState| Some(candidate.priority) == tier && is(Readiness::Ready)(candidate);
+    let ready =
+        pick(candidates.clone(), random, is_preferred).or_else(|| pick(candidates.clone(), random, usable));
+    let found = ready.or_else(|| pick(candidates.clone(), random, is(Readiness::Paused)));
+    found.or_else(|| is_first_attempt.then(|| pick(candidates, random, is(Readiness::Unhealthy))).flatten())
 }
 
 fn pick(
-    candidates: impl Iterator<Item = Standing> + Clone,
-    draw: u32,
-    eligible: impl Fn(&Standing) -> bool + Copy,
+    candidates: impl Iterator<Item = CandidateState> + Clone,
+    random: u32,
+    eligible: impl Fn(&CandidateState) -> bool + Copy,
 ) -> Option<usize> {
-    let eligible = move |one: &Standing| one.weight > 0 && eligible(one);
-    let tier = candidates.clone().filter(eligible).map(|one| (one.priority, one.distance)).min()?;
-    let in_tier = move |one: &Standing| (one.priority, one.distance) == tier && eligible(one);
-    let total: u64 = candidates.clone().filter(in_tier).map(|one| u64::from(one.weight)).sum();
-    let mut point = (u64::from(draw) * total) >> 32;
-    for (index, one) in candidates.enumerate() {
-        if in_tier(&one) {
-            match point.checked_sub(u64::from(one.weight)) {
+    let eligible = move |candidate: &CandidateState| candidate.weight > 0 && eligible(candidate);
+    let tier = candidates
+        .clone()
+        .filter(eligible)
+        .map(|candidate| (candidate.priority, candidate.distance))
+        .min()?;
+    let in_tier = move |candidate: &CandidateState| {
+        (candidate.priority, candidate.distance) == tier && eligible(candidate)
+    };
+    let total: u64 = candidates.clone().filter(in_tier).map(|candidate| u64::from(candidate.weight)).sum();
+    let mut point = (u64::from(random) * total) >> 32;
+    for (index, candidate) in candidates.enumerate() {
+        if in_tier(&candidate) {
+            match point.checked_sub(u64::from(candidate.weight)) {
                 Some(rest) => point = rest,
                 None => return Some(index),
             }
@@ -73,23 +82,23 @@ fn pick(
 mod tests {
     use super::*;
 
-    const fn standing(priority: u32, weight: u32, readiness: Readiness, tried: bool) -> Standing {
-        Standing { priority, distance: Distance::Far, weight, readiness, tried }
+    const fn standing(priority: u32, weight: u32, readiness: Readiness, tried: bool) -> CandidateState {
+        CandidateState { priority, distance: Distance::Far, weight, readiness, tried }
     }
 
     #[test]
     fn priority_first_then_weight_then_whatever_is_left() {
-        use Readiness::{Broken, Doubted, Ready, Resting};
-        const A: Standing = standing(0, 3, Ready, false);
-        const B: Standing = standing(0, 1, Ready, false);
-        const BROKEN: Standing = standing(0, 3, Broken, false);
-        const RESTING: Standing = standing(0, 3, Resting, false);
-        const TRIED: Standing = standing(0, 3, Ready, true);
-        const DOUBTED: Standing = standing(0, 3, Doubted, false);
-        const NEVER: Standing = standing(0, 0, Ready, false);
-        const LATER: Standing = standing(1, 1, Ready, false);
-        let near = |one| Standing { distance: Distance::Region, ..one };
-        let cases: [(&[Standing], u32, Option<usize>, &str); 19] = [
+        use Readiness::{Paused, Ready, Suspect, Unhealthy};
+        const A: CandidateState = standing(0, 3, Ready, false);
+        const B: CandidateState = standing(0, 1, Ready, false);
+        const BROKEN: CandidateState = standing(0, 3, Unhealthy, false);
+        const RESTING: CandidateState = standing(0, 3, Paused, false);
+        const TRIED: CandidateState = standing(0, 3, Ready, true);
+        const DOUBTED: CandidateState = standing(0, 3, Suspect, false);
+        const NEVER: CandidateState = standing(0, 0, Ready, false);
+        const LATER: CandidateState = standing(1, 1, Ready, false);
+        let near = |one| CandidateState { distance: Distance::Region, ..one };
+        let cases: [(&[CandidateState], u32, Option<usize>, &str); 19] = [
             (&[A, near(B)], 0, Some(1), "the nearest, whatever its weight"),
             (&[A, near(RESTING)], 0, Some(0), "unless it is full"),
             (&[A, near(LATER)], 0, Some(0), "or of a later priority"),

@@ -22,7 +22,7 @@ use tokio_rustls::TlsConnector;
 use tollgate_crds::{Backend, Egress, Endpoint, Roots, UpstreamTls};
 use tower_service::Service;
 
-use super::lanes::MayH2;
+use super::sharded_client::MayH2;
 use super::tls;
 use race::tcp;
 
@@ -31,7 +31,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The settings of a connection. Backends with equal settings share a connection pool.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Reach {
+pub struct TransportConfig {
     unix: Option<PathBuf>,
     egress: Egress,
     tls: Option<UpstreamTls>,
@@ -39,25 +39,25 @@ pub struct Reach {
     pub h2: bool,
 }
 
-impl Reach {
+impl TransportConfig {
     /// The settings for one endpoint of a backend.
-    pub fn of(backend: &Backend, endpoint: &Endpoint) -> Self {
+    pub fn for_endpoint(backend: &Backend, endpoint: &Endpoint) -> Self {
         let unix = match endpoint {
             Endpoint::Unix { path } => Some(PathBuf::from(path)),
             Endpoint::Host { .. } => None,
         };
-        Self { unix, ..Self::to_host(backend) }
+        Self { unix, ..Self::for_any_host(backend) }
     }
 
     /// The settings for any TCP endpoint of a backend.
-    pub fn to_host(backend: &Backend) -> Self {
+    pub fn for_any_host(backend: &Backend) -> Self {
         let (egress, tls) = (backend.egress.clone(), backend.tls.clone());
         Self { unix: None, egress, tls, h2: backend.h2 }
     }
 
     /// The settings for a direct HTTP/2-only connection.
     pub fn h2(tls: Option<UpstreamTls>) -> Self {
-        Self { unix: None, egress: Egress::Straight, tls, h2: true }
+        Self { unix: None, egress: Egress::Direct, tls, h2: true }
     }
 
     /// Whether connections use TLS.
@@ -66,7 +66,7 @@ impl Reach {
     }
 
     /// The settings for a server that is not a backend, such as a token endpoint. HTTPS uses the system's root CAs.
-    pub fn other(uri: &Uri, egress: Egress) -> Self {
+    pub fn for_uri(uri: &Uri, egress: Egress) -> Self {
         let (roots, alt_names) = (Roots::System, Vec::new());
         let tls = (uri.scheme_str() == Some("https")).then_some(UpstreamTls {
             server_name: None,
@@ -79,7 +79,7 @@ impl Reach {
     }
 }
 
-impl Reach {
+impl TransportConfig {
     /// Whether a connection may use HTTP/2.
     pub(super) fn may_h2(&self) -> MayH2 {
         let offered = self.tls.as_ref().is_some_and(|tls| tls.offers_h2);
@@ -102,24 +102,25 @@ struct Shared {
 
 impl Connector {
     /// Creates a connector. Fails if a certificate or server name is invalid.
-    pub fn new(reach: &Reach) -> Result<Self, String> {
-        let tls = match &reach.tls {
+    pub fn new(transport: &TransportConfig) -> Result<Self, String> {
+        let tls = match &transport.tls {
             None => None,
             Some(settings) => {
-                let config = tls::client_config(settings, reach.h2)?;
+                let config = tls::client_config(settings, transport.h2)?;
                 let name = settings.server_name.as_deref().map(tls::server_name).transpose()?;
                 Some((TlsConnector::from(Arc::new(config)), name))
             }
         };
-        let shared = Shared { unix: reach.unix.clone(), egress: reach.egress.clone(), tls, h2: reach.h2 };
+        let shared =
+            Shared { unix: transport.unix.clone(), egress: transport.egress.clone(), tls, h2: transport.h2 };
         Ok(Self { shared: Arc::new(shared) })
     }
 }
 
 impl Service<Uri> for Connector {
-    type Response = Link;
+    type Response = UpstreamConnection;
     type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Link>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = io::Result<UpstreamConnection>> + Send>>;
 
     fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
@@ -140,13 +141,13 @@ impl Service<Uri> for Connector {
 }
 
 impl Shared {
-    async fn open(&self, uri: &Uri) -> io::Result<Link> {
+    async fn open(&self, uri: &Uri) -> io::Result<UpstreamConnection> {
         let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
         let port = uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let stream: Box<dyn Stream> = if let Some(path) = &self.unix {
             Box::new(UnixStream::connect(path).await?)
-        } else if let Some(door) = proxy::on_the_way(&self.egress, uri)? {
-            Box::new(door.open(host, port).await?)
+        } else if let Some(connect_proxy) = proxy::select(&self.egress, uri)? {
+            Box::new(connect_proxy.open(host, port).await?)
         } else {
             Box::new(tcp((host, port)).await?)
         };
@@ -162,7 +163,7 @@ impl Shared {
                 (Box::new(stream), h2)
             }
         };
-        Ok(Link { stream: TokioIo::new(stream), h2 })
+        Ok(UpstreamConnection { stream: TokioIo::new(stream), h2 })
     }
 }
 
@@ -172,19 +173,19 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// An open connection.
-pub struct Link {
+pub struct UpstreamConnection {
     stream: TokioIo<Box<dyn Stream>>,
     h2: bool,
 }
 
-impl Connection for Link {
+impl Connection for UpstreamConnection {
     fn connected(&self) -> Connected {
         let connected = Connected::new();
         if self.h2 { connected.negotiated_h2() } else { connected }
     }
 }
 
-impl hyper::rt::Read for Link {
+impl hyper::rt::Read for UpstreamConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -194,7 +195,7 @@ impl hyper::rt::Read for Link {
     }
 }
 
-impl hyper::rt::Write for Link {
+impl hyper::rt::Write for UpstreamConnection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -6,7 +6,7 @@ use tollgate_api::endpoint::Schema;
 use tollgate_crds::{AwsKeys, Backend, CredentialKind, Sensitive};
 
 /// Headers in which clients send credentials for the gateway or a provider.
-const CREDENTIALS: [HeaderName; 6] = [
+const CREDENTIAL_HEADERS: [HeaderName; 6] = [
     header::AUTHORIZATION,
     header::PROXY_AUTHORIZATION,
     header::COOKIE,
@@ -15,7 +15,7 @@ const CREDENTIALS: [HeaderName; 6] = [
     HeaderName::from_static("x-goog-api-key"),
 ];
 /// Headers that select the account to bill. With a different key, they cause a rejection or bill the wrong account.
-const ACCOUNTS: [HeaderName; 6] = [
+const ACCOUNT_HEADERS: [HeaderName; 6] = [
     HeaderName::from_static("openai-organization"),
     HeaderName::from_static("openai-project"),
     HeaderName::from_static("anthropic-organization-id"),
@@ -30,38 +30,38 @@ const AWS_PREFIX: &str = "x-amz-";
 
 /// Whether a request header carries or selects a credential. Such headers are never forwarded unchanged.
 pub fn is_credential(name: &HeaderName) -> bool {
-    let begins = |prefix: &str| name.as_str().starts_with(prefix);
-    CREDENTIALS.contains(name) || begins(OVERRIDE_PREFIX) || begins(AWS_PREFIX)
+    let has_prefix = |prefix: &str| name.as_str().starts_with(prefix);
+    CREDENTIAL_HEADERS.contains(name) || has_prefix(OVERRIDE_PREFIX) || has_prefix(AWS_PREFIX)
 }
 
 /// Whether a request header selects an account, and so is forwarded only with the client's own key.
-pub fn is_of_an_account(name: &HeaderName) -> bool {
-    ACCOUNTS.contains(name)
+pub fn is_account_header(name: &HeaderName) -> bool {
+    ACCOUNT_HEADERS.contains(name)
 }
 
 /// Whether this header carries a client's key for `backend`. It must not reach other backends.
-pub fn overrides(backend: &Backend, name: &HeaderName) -> bool {
-    backend.credential_override.as_ref().is_some_and(|own| match backend.aws {
-        Some(_) => name.as_str().starts_with(own.header.as_str()),
-        None => own.header == *name,
+pub fn is_override_header(backend: &Backend, name: &HeaderName) -> bool {
+    backend.credential_override.as_ref().is_some_and(|policy| match backend.aws {
+        Some(_) => name.as_str().starts_with(policy.header.as_str()),
+        None => policy.header == *name,
     })
 }
 
 /// Returns the key that the client sent for `backend`, if the policy allows an override.
-pub fn own_key<'a>(backend: &Backend, client: &'a HeaderMap) -> Option<&'a str> {
-    let own = backend.credential_override.as_ref()?;
-    let sent = client.get(&own.header)?.to_str().ok()?;
+pub fn client_key<'a>(backend: &Backend, client: &'a HeaderMap) -> Option<&'a str> {
+    let policy = backend.credential_override.as_ref()?;
+    let sent = client.get(&policy.header)?.to_str().ok()?;
     // The override header may be `Authorization`.
     Some(sent.strip_prefix("Bearer ").unwrap_or(sent).trim()).filter(|key| !key.is_empty())
 }
 
 /// Returns the AWS keys that the client sent for `backend`, if the policy allows an override. An incomplete pair is an
 /// error.
-pub fn own_keys(backend: &Backend, client: &HeaderMap) -> Result<Option<AwsKeys>, NoCredential> {
-    let (Some(_), Some(own)) = (&backend.aws, &backend.credential_override) else {
+pub fn client_aws_keys(backend: &Backend, client: &HeaderMap) -> Result<Option<AwsKeys>, NoCredential> {
+    let (Some(_), Some(policy)) = (&backend.aws, &backend.credential_override) else {
         return Ok(None);
     };
-    let name = |part: &str| HeaderName::try_from(format!("{}{part}", own.header)).ok();
+    let name = |part: &str| HeaderName::try_from(format!("{}{part}", policy.header)).ok();
     let sent = |part: &str| {
         let value = client.get(name(part)?)?.to_str().ok()?.trim();
         Some(value.to_owned()).filter(|value| !value.is_empty())
@@ -72,11 +72,11 @@ pub fn own_keys(backend: &Backend, client: &HeaderMap) -> Result<Option<AwsKeys>
             let session_token = sent("session-token").map(Sensitive::new);
             return Ok(Some(AwsKeys { access_key_id, secret_access_key, session_token }));
         }
-        (None, None) if own.fall_back => return Ok(None),
+        (None, None) if policy.fall_back => return Ok(None),
         (None, _) => "access-key-id",
         (Some(_), None) => "secret-access-key",
     };
-    Err(name(missing).map_or(NoCredential::Unfit, NoCredential::NotSent))
+    Err(name(missing).map_or(NoCredential::InvalidKey, NoCredential::NotSent))
 }
 
 /// The reason no credential can be added to a request.
@@ -85,23 +85,23 @@ pub enum NoCredential {
     /// The policy requires the client's own key, and this header is missing.
     NotSent(HeaderName),
     /// The key is not a valid header value.
-    Unfit,
+    InvalidKey,
 }
 
 /// Adds the client's own key to `headers`, if it sent one and the policy allows it. Otherwise `set_key_header` adds the
 /// backend's key when the request is sent.
 pub fn inject(backend: &Backend, client: &HeaderMap, headers: &mut HeaderMap) -> Result<(), NoCredential> {
-    let Some(own) = &backend.credential_override else { return Ok(()) };
-    headers.remove(&own.header);
-    match own_key(backend, client) {
-        Some(key) => show(backend, key, headers),
-        None if own.fall_back => Ok(()),
-        None => Err(NoCredential::NotSent(own.header.clone())),
+    let Some(policy) = &backend.credential_override else { return Ok(()) };
+    headers.remove(&policy.header);
+    match client_key(backend, client) {
+        Some(key) => set_key_header(backend, key, headers),
+        None if policy.fall_back => Ok(()),
+        None => Err(NoCredential::NotSent(policy.header.clone())),
     }
 }
 
 /// Sets the header in which the backend's provider expects the key.
-pub fn show(backend: &Backend, key: &str, headers: &mut HeaderMap) -> Result<(), NoCredential> {
+pub fn set_key_header(backend: &Backend, key: &str, headers: &mut HeaderMap) -> Result<(), NoCredential> {
     // A backend without its own credential receives the client's bearer token.
     let kind = backend.credential.as_ref().map_or(CredentialKind::ApiKey, |credential| credential.kind);
     let (name, text) = match kind {
@@ -112,7 +112,7 @@ pub fn show(backend: &Backend, key: &str, headers: &mut HeaderMap) -> Result<(),
         CredentialKind::AzureApiKey => (HeaderName::from_static("api-key"), key.to_owned()),
         CredentialKind::AnthropicApiKey => (HeaderName::from_static("x-api-key"), key.to_owned()),
     };
-    let mut value = HeaderValue::try_from(text).map_err(|_| NoCredential::Unfit)?;
+    let mut value = HeaderValue::try_from(text).map_err(|_| NoCredential::InvalidKey)?;
     value.set_sensitive(true);
     headers.insert(name, value);
     Ok(())

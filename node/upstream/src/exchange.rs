@@ -15,8 +15,8 @@ use serde_json::json;
 use tollgate_crds::{Actor, Egress, TokenExchange};
 use tollgate_runtime::clock;
 
-use super::ask::{ask, form};
-use super::oidc::basic;
+use super::fetch::{fetch_text, form_request};
+use super::oidc::basic_auth;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const GRANT: &str = "urn:ietf:params:oauth:grant-type:token-exchange";
@@ -24,36 +24,39 @@ const GRANT: &str = "urn:ietf:params:oauth:grant-type:token-exchange";
 const JWT: &str = "urn:ietf:params:oauth:token-type:jwt";
 
 #[derive(Deserialize)]
-struct Granted {
+struct ExchangeResponse {
     access_token: String,
     expires_in: Option<u64>,
 }
 
 /// Exchanges the user's token. Returns the new token and how long it may be cached.
-pub async fn exchanged(exchange: &TokenExchange, token: &str) -> Result<(String, Duration), String> {
-    let TokenExchange { endpoint, client, fields, actor, keep } = exchange;
-    let actor = actor.as_ref().map(|actor| signed(actor, endpoint, clock::unix_ms() / 1_000)).transpose()?;
-    let mut asked = vec![("grant_type", GRANT), ("subject_token", token)];
-    asked.extend(fields.iter().map(|(name, value)| (*name, value.as_str())));
+pub async fn exchange_token(exchange: &TokenExchange, token: &str) -> Result<(String, Duration), String> {
+    let TokenExchange { endpoint, client, fields, actor, cache_ttl: keep } = exchange;
+    let actor =
+        actor.as_ref().map(|actor| actor_token(actor, endpoint, clock::unix_ms() / 1_000)).transpose()?;
+    let mut params = vec![("grant_type", GRANT), ("subject_token", token)];
+    params.extend(fields.iter().map(|(name, value)| (*name, value.as_str())));
     if let Some(actor) = &actor {
-        asked.extend([("actor_token", actor.as_str()), ("actor_token_type", JWT)]);
+        params.extend([("actor_token", actor.as_str()), ("actor_token_type", JWT)]);
     }
-    let mut request = form(endpoint, &asked)?;
+    let mut request = form_request(endpoint, &params)?;
     if let Some((id, secret)) = client {
-        request.headers_mut().insert(header::AUTHORIZATION, basic(id, secret)?);
+        request.headers_mut().insert(header::AUTHORIZATION, basic_auth(id, secret)?);
     }
-    let answer = ask(request, TIMEOUT, &Egress::Surroundings).await?;
-    let Granted { access_token, expires_in } = serde_json::from_str(&answer)
+    let response = fetch_text(request, TIMEOUT, &Egress::Environment).await?;
+    let ExchangeResponse { access_token, expires_in } = serde_json::from_str(&response)
         .map_err(|_| format!("{endpoint} returned a response without access_token"))?;
     let life = Duration::from_secs(expires_in.unwrap_or_default());
     Ok((access_token, keep.map_or(life, |keep| keep.min(life))))
 }
 
 /// Returns the actor token, signing one if necessary. `now_s` is in Unix seconds.
-fn signed(actor: &Actor, audience: &str, now_s: u64) -> Result<String, String> {
+fn actor_token(actor: &Actor, audience: &str, now_s: u64) -> Result<String, String> {
     let (issuer, subject, key, algorithm, life) = match actor {
         Actor::Token(token) => return Ok(token.expose().to_owned()),
-        Actor::Signed { issuer, subject, key, algorithm, life } => (issuer, subject, key, algorithm, life),
+        Actor::Signed { issuer, subject, key, algorithm, lifetime: life } => {
+            (issuer, subject, key, algorithm, life)
+        }
     };
     let header = json!({"alg": algorithm, "typ": "JWT"});
     let claims = json!({
@@ -71,11 +74,11 @@ fn signed(actor: &Actor, audience: &str, now_s: u64) -> Result<String, String> {
 
 /// Computes a JWS signature (RFC 7518, section 3).
 fn sign(algorithm: &str, key: &[u8], text: &[u8]) -> Result<Vec<u8>, String> {
-    let by_secret = |algorithm| Ok(hmac::sign(&hmac::Key::new(algorithm, key), text).as_ref().to_vec());
+    let sign_hmac = |algorithm| Ok(hmac::sign(&hmac::Key::new(algorithm, key), text).as_ref().to_vec());
     let encoding: &'static dyn RsaEncoding = match algorithm {
-        "HS256" => return by_secret(hmac::HMAC_SHA256),
-        "HS384" => return by_secret(hmac::HMAC_SHA384),
-        "HS512" => return by_secret(hmac::HMAC_SHA512),
+        "HS256" => return sign_hmac(hmac::HMAC_SHA256),
+        "HS384" => return sign_hmac(hmac::HMAC_SHA384),
+        "HS512" => return sign_hmac(hmac::HMAC_SHA512),
         "RS256" => &signature::RSA_PKCS1_SHA256,
         "RS384" => &signature::RSA_PKCS1_SHA384,
         "RS512" => &signature::RSA_PKCS1_SHA512,
@@ -90,13 +93,14 @@ fn sign(algorithm: &str, key: &[u8], text: &[u8]) -> Result<Vec<u8>, String> {
             };
             let random = SystemRandom::new();
             let pair = EcdsaKeyPair::from_pkcs8(curve, pkcs8(key)?.secret_pkcs8_der(), &random);
-            let signed = pair.map_err(|error| unusable(&error))?.sign(&random, text);
-            return signed.map(|signed| signed.as_ref().to_vec()).map_err(|error| unusable(&error));
+            let signed = pair.map_err(|error| signing_error(&error))?.sign(&random, text);
+            return signed.map(|signed| signed.as_ref().to_vec()).map_err(|error| signing_error(&error));
         }
     };
-    let pair = RsaKeyPair::from_pkcs8(pkcs8(key)?.secret_pkcs8_der()).map_err(|error| unusable(&error))?;
+    let pair =
+        RsaKeyPair::from_pkcs8(pkcs8(key)?.secret_pkcs8_der()).map_err(|error| signing_error(&error))?;
     let mut signed = vec![0; pair.public().modulus_len()];
-    pair.sign(encoding, &SystemRandom::new(), text, &mut signed).map_err(|error| unusable(&error))?;
+    pair.sign(encoding, &SystemRandom::new(), text, &mut signed).map_err(|error| signing_error(&error))?;
     Ok(signed)
 }
 
@@ -104,7 +108,7 @@ fn pkcs8(key: &[u8]) -> Result<PrivatePkcs8KeyDer<'static>, String> {
     PrivatePkcs8KeyDer::from_pem_slice(key).map_err(|_| "the private key is not PKCS #8 PEM".to_owned())
 }
 
-fn unusable(error: &impl std::fmt::Display) -> String {
+fn signing_error(error: &impl std::fmt::Display) -> String {
     format!("cannot sign with the private key: {error}")
 }
 
@@ -119,8 +123,8 @@ mod tests {
     fn made(algorithm: &str, key: &str) -> Result<String, String> {
         let (issuer, subject) = ("https://us".to_owned(), "gateway".to_owned());
         let (key, algorithm) = (Sensitive::new(key), algorithm.to_owned());
-        let actor = Actor::Signed { issuer, subject, key, algorithm, life: Duration::from_mins(10) };
-        signed(&actor, "https://sts", 1_000)
+        let actor = Actor::Signed { issuer, subject, key, algorithm, lifetime: Duration::from_mins(10) };
+        actor_token(&actor, "https://sts", 1_000)
     }
 
     #[test]

@@ -5,27 +5,27 @@
 //! snapshot.backends ── resolve ──▶ Upstream { endpoints: [ Endpoint { base, client, breaker } ] }
 //! ```
 
-pub mod answer;
-mod ask;
+mod auth;
 pub mod aws;
 pub mod body;
 pub mod breaker;
+mod capabilities;
 pub mod choice;
 pub mod connect;
 pub mod credentials;
 mod exchange;
+mod fetch;
 pub mod keys;
-mod lanes;
-mod learned;
 mod oidc;
 pub mod per_model;
 mod pool;
-mod proofs;
 mod renewal;
+pub mod response;
 pub mod retry;
+pub mod selection;
+mod sharded_client;
 mod tls;
 pub mod tokens;
-pub mod ways;
 
 use std::borrow::Cow;
 
@@ -39,29 +39,29 @@ use http::uri::{Authority, PathAndQuery, Scheme};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::runtime::Handle;
-use tollgate_api::exchange::Has;
-use tollgate_crds::{self as crds, Backend, Distance, Locality, Picking, ResourceName, Snapshot};
+use tollgate_api::exchange::ApiSupport;
+use tollgate_crds::{self as crds, Backend, Distance, LoadBalancing, Locality, ResourceName, Snapshot};
 
+use auth::{AuthCache, BackendAuth};
 use body::UpstreamBody;
 use breaker::{Breaker, Health};
+use capabilities::Capabilities;
+pub use capabilities::StreamingSupport;
 use choice::Readiness;
-use connect::{Connector, Reach};
-pub use exchange::exchanged;
-use lanes::Lanes;
-pub use lanes::Place;
-use learned::Learned;
-pub use learned::Streams;
-use pool::{Pooled, Pools};
-use proofs::{Proof, Proofs};
+use connect::{Connector, TransportConfig};
+pub use exchange::exchange_token;
+use pool::{PoolHandle, Pools};
+use sharded_client::ShardedClient;
+pub use sharded_client::StreamPermit;
 use tollgate_runtime::workers;
 
 /// How long an idle connection is kept for the next request; below what common load balancers allow (60 s).
 const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 /// Max idle connections per address. Others are closed when their response ends.
-const MOST_IDLE: usize = 1_024;
+const MAX_IDLE_PER_HOST: usize = 1_024;
 
 /// An active HTTP/2 connection is pinged after this much inactivity, and closed if the ping times out.
-const PING_AFTER: Duration = Duration::from_secs(30);
+const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long a backend is treated as chat-only. The full OpenAI API is then tried again, in case the server was
@@ -72,23 +72,23 @@ const CHAT_ONLY_MS: u64 = 10 * 60 * 1_000;
 pub type HttpClient = Client<Connector, UpstreamBody>;
 
 /// One client per worker, so that a connection stays on the thread of the requests that use it.
-type PerWorker = Arc<[Lanes]>;
+type PerWorker = Arc<[ShardedClient]>;
 
 /// The connection pools, circuit breakers and credentials of all backends on this node.
 pub struct Upstreams {
     workers: usize,
-    transports: Mutex<HashMap<Reach, PerWorker>>,
+    transports: Mutex<HashMap<TransportConfig, PerWorker>>,
     breakers: Breakers,
-    proofs: Mutex<Proofs>,
-    learned: Mutex<HashMap<ResourceName, Arc<Learned>>>,
+    auth_cache: Mutex<AuthCache>,
+    capabilities: Mutex<HashMap<ResourceName, Arc<Capabilities>>>,
     pools: Pools,
-    here: Locality,
+    locality: Locality,
     /// Runs background credential refreshes.
     runtime: Handle,
 }
 
 /// Returns the number of serving nodes.
-pub type Nodes = Arc<dyn Fn() -> u64 + Send + Sync>;
+pub type NodeCounter = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 /// Circuit breakers, keyed by backend name and address. The keys are the same on all nodes.
 pub type Breakers = Arc<Mutex<HashMap<String, Arc<Breaker>>>>;
@@ -97,14 +97,14 @@ pub type Breakers = Arc<Mutex<HashMap<String, Arc<Breaker>>>>;
 pub struct Upstream {
     endpoints: Vec<Endpoint>,
     /// Set if endpoints are selected by load or by an endpoint picker instead of round robin.
-    pool: Option<Pooled>,
-    turn: AtomicUsize,
+    pool: Option<PoolHandle>,
+    next_index: AtomicUsize,
     /// The transport for addresses that the endpoint picker returns but this node does not know.
-    elsewhere: Option<(Scheme, PerWorker)>,
+    picker_transport: Option<(Scheme, PerWorker)>,
     /// The credentials for this backend.
-    pub proof: Proof,
+    pub auth: BackendAuth,
     /// The capabilities learned from its responses.
-    pub learned: Arc<Learned>,
+    pub capabilities: Arc<Capabilities>,
     /// Until this time, the backend is assumed to support only the chat completions part of the OpenAI API.
     chat_only_until_ms: AtomicU64,
 }
@@ -122,7 +122,7 @@ pub struct Endpoint {
 
 /// A configured backend that cannot be used.
 #[derive(Debug)]
-pub struct Unusable {
+pub struct UnusableBackend {
     /// The backend's name.
     pub backend: ResourceName,
     /// The cause, for operators.
@@ -131,15 +131,15 @@ pub struct Unusable {
 
 impl Upstreams {
     /// Creates an empty set for a node at `locality`. Background tasks run on `runtime`.
-    pub fn new(workers: usize, runtime: Handle, here: Locality, nodes: Nodes) -> Self {
+    pub fn new(workers: usize, runtime: Handle, locality: Locality, node_count: NodeCounter) -> Self {
         Self {
             workers,
             transports: Mutex::default(),
             breakers: Breakers::default(),
-            proofs: Mutex::default(),
-            learned: Mutex::default(),
-            pools: Pools::new(runtime.clone(), nodes),
-            here,
+            auth_cache: Mutex::default(),
+            capabilities: Mutex::default(),
+            pools: Pools::new(runtime.clone(), node_count),
+            locality,
             runtime,
         }
     }
@@ -150,77 +150,85 @@ impl Upstreams {
     }
 
     /// Resolves every backend of a snapshot. Unused state is dropped, and requests in flight continue.
-    pub fn resolve(&self, snapshot: &Snapshot) -> (HashMap<ResourceName, Arc<Upstream>>, Vec<Unusable>) {
+    pub fn resolve(
+        &self,
+        snapshot: &Snapshot,
+    ) -> (HashMap<ResourceName, Arc<Upstream>>, Vec<UnusableBackend>) {
         let mut transports = self.transports.lock().unwrap_or_else(PoisonError::into_inner);
         let mut breakers = self.breakers.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut proofs = self.proofs.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = std::mem::take(&mut *proofs);
-        let mut learned = self.learned.lock().unwrap_or_else(PoisonError::into_inner);
-        let learned_before = std::mem::take(&mut *learned);
-        let mut kept = Kept { workers: self.workers, transports: HashMap::new(), breakers: HashMap::new() };
+        let mut auth_cache = self.auth_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous_auth = std::mem::take(&mut *auth_cache);
+        let mut capabilities = self.capabilities.lock().unwrap_or_else(PoisonError::into_inner);
+        let previous_capabilities = std::mem::take(&mut *capabilities);
+        let mut retained =
+            Retained { workers: self.workers, transports: HashMap::new(), breakers: HashMap::new() };
         let mut resolved = HashMap::new();
         let mut unusable = Vec::new();
         for backend in &snapshot.backends {
-            let upstream = resolve(backend, &transports, &breakers, &mut kept).and_then(|mut upstream| {
-                for (endpoint, locality) in upstream.endpoints.iter_mut().zip(&backend.localities) {
-                    endpoint.distance = self.here.distance(locality);
-                }
-                let proof = proofs.of(backend, &before, &self.runtime)?;
-                let addresses: Vec<String> =
-                    upstream.endpoints.iter().map(|endpoint| endpoint.authority.to_string()).collect();
-                let pool = self.pools.of(backend, &addresses)?;
-                let learned = learned_before.get(&backend.name).cloned().unwrap_or_default();
-                Ok(Upstream { pool, proof, learned, ..upstream })
-            });
+            let upstream =
+                resolve(backend, &transports, &breakers, &mut retained).and_then(|mut upstream| {
+                    for (endpoint, locality) in upstream.endpoints.iter_mut().zip(&backend.localities) {
+                        endpoint.distance = self.locality.distance(locality);
+                    }
+                    let auth = auth_cache.for_backend(backend, &previous_auth, &self.runtime)?;
+                    let addresses: Vec<String> =
+                        upstream.endpoints.iter().map(|endpoint| endpoint.authority.to_string()).collect();
+                    let pool = self.pools.for_backend(backend, &addresses)?;
+                    let capabilities = previous_capabilities.get(&backend.name).cloned().unwrap_or_default();
+                    Ok(Upstream { pool, auth, capabilities, ..upstream })
+                });
             match upstream {
                 Ok(upstream) => {
-                    learned.insert(backend.name.clone(), Arc::clone(&upstream.learned));
+                    capabilities.insert(backend.name.clone(), Arc::clone(&upstream.capabilities));
                     resolved.insert(backend.name.clone(), Arc::new(upstream));
                 }
-                Err(reason) => unusable.push(Unusable { backend: backend.name.clone(), reason }),
+                Err(reason) => unusable.push(UnusableBackend { backend: backend.name.clone(), reason }),
             }
         }
         self.pools.retain(&snapshot.backends);
-        *transports = kept.transports;
-        *breakers = kept.breakers;
+        *transports = retained.transports;
+        *breakers = retained.breakers;
         (resolved, unusable)
     }
 }
 
-struct Kept {
+struct Retained {
     workers: usize,
-    transports: HashMap<Reach, PerWorker>,
+    transports: HashMap<TransportConfig, PerWorker>,
     breakers: HashMap<String, Arc<Breaker>>,
 }
 
 fn resolve(
     backend: &Backend,
-    transports: &HashMap<Reach, PerWorker>,
+    transports: &HashMap<TransportConfig, PerWorker>,
     breakers: &HashMap<String, Arc<Breaker>>,
-    kept: &mut Kept,
+    retained: &mut Retained,
 ) -> Result<Upstream, String> {
     let mut endpoints = Vec::with_capacity(backend.endpoints.len());
     let scheme = if backend.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
-    let mut transport = |reach: Reach| {
-        let clients = match kept.transports.get(&reach).or_else(|| transports.get(&reach)) {
+    let mut transport = |config: TransportConfig| {
+        let clients = match retained.transports.get(&config).or_else(|| transports.get(&config)) {
             Some(clients) => Arc::clone(clients),
-            None => clients(&reach, kept.workers)?,
+            None => build_clients(&config, retained.workers)?,
         };
-        kept.transports.insert(reach, Arc::clone(&clients));
+        retained.transports.insert(config, Arc::clone(&clients));
         Ok::<_, String>(clients)
     };
-    let elsewhere = match &backend.picking {
-        Picking::Asked(_) => Some((scheme.clone(), transport(Reach::to_host(backend))?)),
-        Picking::InTurn | Picking::ByLoad => None,
+    let picker_transport = match &backend.load_balancing {
+        LoadBalancing::External(_) => {
+            Some((scheme.clone(), transport(TransportConfig::for_any_host(backend))?))
+        }
+        LoadBalancing::RoundRobin | LoadBalancing::ByLoad => None,
     };
     // Endpoint pickers always include the port, so the default port is omitted only for round robin.
-    let is_plain = backend.picking == Picking::InTurn && backend.tls.is_some();
+    let omits_default_port = backend.load_balancing == LoadBalancing::RoundRobin && backend.tls.is_some();
     for endpoint in &backend.endpoints {
-        let clients = transport(Reach::of(backend, endpoint))?;
+        let clients = transport(TransportConfig::for_endpoint(backend, endpoint))?;
         let name = format!("{} {}", backend.name, authority(endpoint, None)?);
-        let authority = authority(endpoint, is_plain.then_some(443))?;
-        let breaker = kept.breakers.get(&name).or_else(|| breakers.get(&name)).cloned().unwrap_or_default();
-        kept.breakers.insert(name, Arc::clone(&breaker));
+        let authority = authority(endpoint, omits_default_port.then_some(443))?;
+        let breaker =
+            retained.breakers.get(&name).or_else(|| breakers.get(&name)).cloned().unwrap_or_default();
+        retained.breakers.insert(name, Arc::clone(&breaker));
         endpoints.push(Endpoint {
             scheme: scheme.clone(),
             authority,
@@ -232,33 +240,33 @@ fn resolve(
     Ok(Upstream {
         endpoints,
         pool: None,
-        turn: AtomicUsize::new(0),
-        elsewhere,
-        proof: Proof::default(),
-        learned: Arc::default(),
+        next_index: AtomicUsize::new(0),
+        picker_transport,
+        auth: BackendAuth::default(),
+        capabilities: Arc::default(),
         chat_only_until_ms: AtomicU64::new(0),
     })
 }
 
-fn clients(reach: &Reach, count: usize) -> Result<PerWorker, String> {
-    let connector = Connector::new(reach)?;
+fn build_clients(config: &TransportConfig, count: usize) -> Result<PerWorker, String> {
+    let connector = Connector::new(config)?;
     let mut builder = Client::builder(TokioExecutor::new());
     builder.pool_timer(TokioTimer::new());
     builder.timer(TokioTimer::new());
     builder.pool_idle_timeout(IDLE_TIMEOUT);
-    builder.pool_max_idle_per_host(MOST_IDLE);
-    builder.http2_only(reach.h2);
+    builder.pool_max_idle_per_host(MAX_IDLE_PER_HOST);
+    builder.http2_only(config.h2);
     builder.http2_adaptive_window(true);
-    builder.http2_keep_alive_interval(PING_AFTER);
+    builder.http2_keep_alive_interval(PING_INTERVAL);
     builder.http2_keep_alive_timeout(PING_TIMEOUT);
     let build = || builder.build(connector.clone());
-    Ok((0..count.max(1)).map(|_| Lanes::new(reach.may_h2(), build)).collect())
+    Ok((0..count.max(1)).map(|_| ShardedClient::new(config.may_h2(), build)).collect())
 }
 
 /// The value of `Host` and `:authority`. Omits `default_port`, as other clients do.
-fn authority(endpoint: &crds::Endpoint, usual: Option<u16>) -> Result<Authority, String> {
+fn authority(endpoint: &crds::Endpoint, default_port: Option<u16>) -> Result<Authority, String> {
     let text = match endpoint {
-        crds::Endpoint::Host { host, port } if Some(*port) == usual => {
+        crds::Endpoint::Host { host, port } if Some(*port) == default_port => {
             if host.contains(':') {
                 format!("[{host}]")
             } else {
@@ -279,32 +287,33 @@ impl Upstream {
     }
 
     /// Returns the next healthy endpoint, or else a suspect one. Returns `None` if all are open or paused.
-    fn healthy(&self, model: &str, now_ms: u64) -> Option<&Endpoint> {
-        let mut doubted = None;
-        let sure = self.in_turn().find(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
+    fn healthy_endpoint(&self, model: &str, now_ms: u64) -> Option<&Endpoint> {
+        let mut suspect = None;
+        let healthy = self.round_robin().find(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
             Health::Closed => true,
             Health::HalfOpen => endpoint.breaker.probe_model(model, now_ms),
-            Health::Doubted => {
-                doubted = doubted.or(Some(*endpoint));
+            Health::Suspect => {
+                suspect = suspect.or(Some(*endpoint));
                 false
             }
-            Health::Open | Health::Resting => false,
+            Health::Open | Health::Paused => false,
         });
-        sure.or(doubted)
+        healthy.or(suspect)
     }
 
     /// Returns the endpoint at `address` if it still exists, and otherwise the next one in round-robin order.
-    pub fn one(&self, address: Option<&str>, now_ms: u64) -> Option<&Endpoint> {
-        let known = address.and_then(|address| self.endpoints.iter().find(|one| one.authority == address));
-        known.or_else(|| self.healthy("", now_ms)).or_else(|| self.any())
+    pub fn sticky_endpoint(&self, address: Option<&str>, now_ms: u64) -> Option<&Endpoint> {
+        let known =
+            address.and_then(|address| self.endpoints.iter().find(|endpoint| endpoint.authority == address));
+        known.or_else(|| self.healthy_endpoint("", now_ms)).or_else(|| self.any_endpoint())
     }
 
     /// Returns the endpoint at an address from the endpoint picker, which may know of a new pod before this node does.
-    fn at(&self, address: &str) -> Option<Cow<'_, Endpoint>> {
+    fn endpoint_at(&self, address: &str) -> Option<Cow<'_, Endpoint>> {
         if let Some(known) = self.endpoints.iter().find(|known| known.authority == address) {
             return Some(Cow::Borrowed(known));
         }
-        let (scheme, clients) = self.elsewhere.clone()?;
+        let (scheme, clients) = self.picker_transport.clone()?;
         let authority = Authority::try_from(address).ok().filter(|address| address.port().is_some())?;
         Some(Cow::Owned(Endpoint {
             scheme,
@@ -323,43 +332,45 @@ impl Upstream {
     /// The best readiness of any endpoint for `model`. Does not claim a probe. An empty `model` checks the backend
     /// itself.
     pub fn readiness(&self, model: &str, now_ms: u64) -> Readiness {
-        if self.endpoints.is_empty() && self.elsewhere.is_some() {
+        if self.endpoints.is_empty() && self.picker_transport.is_some() {
             return Readiness::Ready; // The endpoint picker decides.
         }
-        let each = self.endpoints.iter().map(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
-            Health::Closed | Health::HalfOpen => Readiness::Ready,
-            Health::Doubted => Readiness::Doubted,
-            Health::Resting => Readiness::Resting,
-            Health::Open => Readiness::Broken,
-        });
-        let best = each.min().unwrap_or(Readiness::Broken);
-        let rests = self.proof.keys.as_ref().is_some_and(|keys| keys.all_rest(model, now_ms));
-        if rests { best.max(Readiness::Resting) } else { best }
+        let per_endpoint =
+            self.endpoints.iter().map(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
+                Health::Closed | Health::HalfOpen => Readiness::Ready,
+                Health::Suspect => Readiness::Suspect,
+                Health::Paused => Readiness::Paused,
+                Health::Open => Readiness::Unhealthy,
+            });
+        let best = per_endpoint.min().unwrap_or(Readiness::Unhealthy);
+        let keys_paused = self.auth.keys.as_ref().is_some_and(|keys| keys.all_paused(model, now_ms));
+        if keys_paused { best.max(Readiness::Paused) } else { best }
     }
 
     /// Returns the next endpoint regardless of health, because trying is better than a certain refusal.
-    fn any(&self) -> Option<&Endpoint> {
-        self.in_turn().next()
+    fn any_endpoint(&self) -> Option<&Endpoint> {
+        self.round_robin().next()
     }
 
     /// How much of the OpenAI API the backend is known to support.
-    pub fn has(&self, now_ms: u64) -> Has {
+    pub fn api_support(&self, now_ms: u64) -> ApiSupport {
         let chat_only = self.chat_only_until_ms.load(Ordering::Relaxed) > now_ms;
-        if chat_only { Has::ChatOnly } else { Has::Responses }
+        if chat_only { ApiSupport::ChatOnly } else { ApiSupport::Responses }
     }
 
     /// Records that the backend rejected a request but accepted it as a chat completion.
-    pub fn has_chat_only(&self, now_ms: u64) {
+    pub fn mark_chat_only(&self, now_ms: u64) {
         self.chat_only_until_ms.store(now_ms + CHAT_ONLY_MS, Ordering::Relaxed);
     }
 
     /// Iterates over the endpoints, nearest first, and in round-robin order at equal distance.
-    fn in_turn(&self) -> impl Iterator<Item = &Endpoint> {
-        let turn = if self.endpoints.len() > 1 { self.turn.fetch_add(1, Ordering::Relaxed) } else { 0 };
+    fn round_robin(&self) -> impl Iterator<Item = &Endpoint> {
+        let position =
+            if self.endpoints.len() > 1 { self.next_index.fetch_add(1, Ordering::Relaxed) } else { 0 };
         [Distance::Zone, Distance::Region, Distance::Far].into_iter().flat_map(move |distance| {
-            let alike = self.endpoints.iter().filter(move |endpoint| endpoint.distance == distance);
-            let start = turn.checked_rem(alike.clone().count()).unwrap_or(0);
-            alike.clone().skip(start).chain(alike.take(start))
+            let same_distance = self.endpoints.iter().filter(move |endpoint| endpoint.distance == distance);
+            let start = position.checked_rem(same_distance.clone().count()).unwrap_or(0);
+            same_distance.clone().skip(start).chain(same_distance.take(start))
         })
     }
 }
@@ -371,8 +382,8 @@ impl Endpoint {
     }
 
     /// Returns this worker's HTTP client and a stream permit. Hold the permit until the response body ends.
-    pub fn client(&self) -> (&HttpClient, Place) {
-        self.clients[workers::index().min(self.clients.len() - 1)].take()
+    pub fn client(&self) -> (&HttpClient, StreamPermit) {
+        self.clients[workers::index().min(self.clients.len() - 1)].acquire()
     }
 
     /// The URI of `path` (with its query) at this endpoint.

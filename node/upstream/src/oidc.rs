@@ -14,15 +14,15 @@ use http_body_util::Full;
 use serde::Deserialize;
 use tollgate_crds::{Egress, OidcClient, Sensitive};
 
-use super::ask::{ask, form};
+use super::fetch::{fetch_text, form_request};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Path of the discovery document, relative to the issuer URL.
-const DISCOVERY: &str = ".well-known/openid-configuration";
+const DISCOVERY_PATH: &str = ".well-known/openid-configuration";
 
 /// The fields of the discovery document that are used.
 #[derive(Deserialize)]
-struct Provider {
+struct ProviderMetadata {
     issuer: String,
     token_endpoint: String,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
@@ -30,78 +30,82 @@ struct Provider {
 
 /// The token endpoint's response.
 #[derive(Deserialize)]
-struct Granted {
+struct AccessTokenResponse {
     access_token: String,
 }
 
 /// Where the client secret is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum AuthMethod {
     Header,
     Form,
 }
 
 /// Obtains a token for the client. It is used for one exchange and not cached.
-pub(super) async fn token(client: &OidcClient, way: &Egress) -> Result<String, String> {
-    let (endpoint, places) = match &client.token_endpoint {
-        Some(endpoint) => (endpoint.clone(), &BOTH[..]),
-        None => discover(&client.issuer, way).await?,
+pub(super) async fn token(client: &OidcClient, egress: &Egress) -> Result<String, String> {
+    let (endpoint, auth_methods) = match &client.token_endpoint {
+        Some(endpoint) => (endpoint.clone(), &ALL_METHODS[..]),
+        None => discover(&client.issuer, egress).await?,
     };
-    let (last, before) = places.split_last().expect("there is at least one method");
-    for place in before {
-        match ask(question(client, &endpoint, *place)?, TIMEOUT, way).await {
-            Ok(answer) => return read(&endpoint, &answer),
-            Err(unanswered) if unanswered.is_refusal => {}
-            Err(unanswered) => return Err(unanswered.into()),
+    let (last, earlier) = auth_methods.split_last().expect("there is at least one method");
+    for auth_method in earlier {
+        match fetch_text(token_request(client, &endpoint, *auth_method)?, TIMEOUT, egress).await {
+            Ok(response) => return parse_token(&endpoint, &response),
+            Err(failure) if failure.is_client_error => {}
+            Err(failure) => return Err(failure.into()),
         }
     }
-    read(&endpoint, &ask(question(client, &endpoint, *last)?, TIMEOUT, way).await?)
+    parse_token(&endpoint, &fetch_text(token_request(client, &endpoint, *last)?, TIMEOUT, egress).await?)
 }
 
-const BOTH: [Place; 2] = [Place::Header, Place::Form];
+const ALL_METHODS: [AuthMethod; 2] = [AuthMethod::Header, AuthMethod::Form];
 
-async fn discover(issuer: &str, way: &Egress) -> Result<(String, &'static [Place]), String> {
-    let url = format!("{}/{DISCOVERY}", issuer.trim_end_matches('/'));
+async fn discover(issuer: &str, egress: &Egress) -> Result<(String, &'static [AuthMethod]), String> {
+    let url = format!("{}/{DISCOVERY_PATH}", issuer.trim_end_matches('/'));
     let request = Request::get(&url).header(header::ACCEPT, "application/json").body(Full::new(Bytes::new()));
     let request = request.map_err(|error| format!("cannot build a request for {url}: {error}"))?;
-    let answer = ask(request, TIMEOUT, way).await?;
-    let provider: Provider = serde_json::from_str(&answer)
+    let response = fetch_text(request, TIMEOUT, egress).await?;
+    let provider: ProviderMetadata = serde_json::from_str(&response)
         .map_err(|_| format!("{url} returned a response without issuer and token_endpoint"))?;
     // Never send the secret to a different issuer (OpenID Connect Discovery, section 4.3).
     if provider.issuer.trim_end_matches('/') != issuer.trim_end_matches('/') {
         return Err(format!("{url} names a different issuer: {}", provider.issuer));
     }
     let methods = provider.token_endpoint_auth_methods_supported;
-    let takes = |name: &str| methods.iter().flatten().any(|method| method == name);
-    let places = match (takes("client_secret_basic"), takes("client_secret_post")) {
-        (false, true) => &BOTH[1..],
-        (true, false) => &BOTH[..1],
-        (true, true) | (false, false) => &BOTH[..],
+    let supports = |name: &str| methods.iter().flatten().any(|method| method == name);
+    let auth_methods = match (supports("client_secret_basic"), supports("client_secret_post")) {
+        (false, true) => &ALL_METHODS[1..],
+        (true, false) => &ALL_METHODS[..1],
+        (true, true) | (false, false) => &ALL_METHODS[..],
     };
-    Ok((provider.token_endpoint, places))
+    Ok((provider.token_endpoint, auth_methods))
 }
 
-fn question(client: &OidcClient, endpoint: &str, place: Place) -> Result<Request<Full<Bytes>>, String> {
+fn token_request(
+    client: &OidcClient,
+    endpoint: &str,
+    auth_method: AuthMethod,
+) -> Result<Request<Full<Bytes>>, String> {
     let OidcClient { client_id, client_secret, scopes, audience, .. } = client;
     let scope = scopes.join(" ");
     let mut fields = vec![("grant_type", "client_credentials")];
     fields.extend((!scope.is_empty()).then_some(("scope", scope.as_str())));
     fields.extend(audience.iter().map(|audience| ("audience", audience.as_str())));
-    match place {
-        Place::Form => {
+    match auth_method {
+        AuthMethod::Form => {
             fields.extend([("client_id", client_id.as_str()), ("client_secret", client_secret.expose())]);
-            form(endpoint, &fields)
+            form_request(endpoint, &fields)
         }
-        Place::Header => {
-            let mut request = form(endpoint, &fields)?;
-            request.headers_mut().insert(header::AUTHORIZATION, basic(client_id, client_secret)?);
+        AuthMethod::Header => {
+            let mut request = form_request(endpoint, &fields)?;
+            request.headers_mut().insert(header::AUTHORIZATION, basic_auth(client_id, client_secret)?);
             Ok(request)
         }
     }
 }
 
 /// Encodes a client ID and secret for HTTP Basic authentication (RFC 6749, section 2.3.1).
-pub(super) fn basic(id: &str, secret: &Sensitive) -> Result<HeaderValue, String> {
+pub(super) fn basic_auth(id: &str, secret: &Sensitive) -> Result<HeaderValue, String> {
     let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
     let pair = format!("{}:{}", encoded(id), encoded(secret.expose()));
     let value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(pair)));
@@ -110,8 +114,8 @@ pub(super) fn basic(id: &str, secret: &Sensitive) -> Result<HeaderValue, String>
     Ok(value)
 }
 
-fn read(endpoint: &str, answer: &str) -> Result<String, String> {
-    let granted: Granted = serde_json::from_str(answer)
+fn parse_token(endpoint: &str, response: &str) -> Result<String, String> {
+    let parsed: AccessTokenResponse = serde_json::from_str(response)
         .map_err(|_| format!("{endpoint} returned a response without access_token"))?;
-    Ok(granted.access_token)
+    Ok(parsed.access_token)
 }

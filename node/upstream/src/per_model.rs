@@ -32,7 +32,7 @@ impl PerModel {
     pub fn entry(&self, model: &str, now_ms: u64) -> Arc<Breaker> {
         let mut breakers = self.breakers.write().unwrap_or_else(PoisonError::into_inner);
         if breakers.len() >= MAX_MODELS && !breakers.contains_key(model) {
-            breakers.retain(|_, breaker| matches!(breaker.check(now_ms), Health::Open | Health::Resting));
+            breakers.retain(|_, breaker| matches!(breaker.check(now_ms), Health::Open | Health::Paused));
             if breakers.len() >= MAX_MODELS {
                 return Arc::default();
             }
@@ -42,10 +42,10 @@ impl PerModel {
     }
 
     /// Records a success. A `Retry-After` that another request received still applies.
-    pub fn succeeded(&self, model: &str, now_ms: u64) {
+    pub fn record_success(&self, model: &str, now_ms: u64) {
         let Some(breaker) = self.get(model) else { return };
-        breaker.succeeded();
-        if breaker.rest_ms(now_ms) == 0 {
+        breaker.record_success();
+        if breaker.remaining_pause_ms(now_ms) == 0 {
             let mut breakers = self.breakers.write().unwrap_or_else(PoisonError::into_inner);
             breakers.remove(model);
             self.has_entries.store(!breakers.is_empty(), Ordering::Relaxed);
@@ -67,13 +67,13 @@ mod tests {
     fn entries_are_bounded_and_expired_ones_make_room() {
         let models = PerModel::default();
         for number in 0..2 * MAX_MODELS {
-            models.entry(&number.to_string(), 0).rest(0, 100);
+            models.entry(&number.to_string(), 0).pause(0, 100);
         }
         assert_eq!(models.all().len(), MAX_MODELS);
-        models.entry("late", 100).rest(100, 100);
-        models.succeeded("late", 199);
+        models.entry("late", 100).pause(100, 100);
+        models.record_success("late", 199);
         assert_eq!(models.all().len(), 1, "its pause is not over");
-        models.succeeded("late", 200);
+        models.record_success("late", 200);
         assert!(models.get("late").is_none());
     }
 }

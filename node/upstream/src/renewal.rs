@@ -21,47 +21,47 @@ use tokio::time::{sleep, sleep_until, timeout};
 use tollgate_runtime::clock;
 
 /// A credential is refreshed this long before it expires, or at half its lifetime if that is later.
-const AHEAD: Duration = Duration::from_mins(5);
+const REFRESH_AHEAD: Duration = Duration::from_mins(5);
 /// A credential is not used this close to expiry, because it must still be valid when it reaches the upstream.
-const LEEWAY: Duration = Duration::from_secs(10);
+const EXPIRY_MARGIN: Duration = Duration::from_secs(10);
 /// Refresh interval for credentials that do not expire, which may still be rotated at their source.
-const ENDLESS: Duration = Duration::from_mins(15);
+const NO_EXPIRY_REFRESH_INTERVAL: Duration = Duration::from_mins(15);
 /// Timeout of one attempt to obtain a credential, including all its HTTP requests.
-const LONGEST_TRY: Duration = Duration::from_secs(30);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a request waits for a valid credential.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay after a failed attempt. It doubles after each further failure.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
-const LONGEST_PAUSE: Duration = Duration::from_secs(15);
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(15);
 /// Minimum time between refreshes that are triggered by upstreams rejecting an unexpired credential.
-const DOUBT_PAUSE: Duration = Duration::from_mins(1);
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A credential and its lifetime. `None` means that it does not expire.
-pub struct Lent<T> {
+pub struct Expiring<T> {
     pub value: T,
-    pub life: Option<Duration>,
+    pub lifetime: Option<Duration>,
 }
 
 /// A credential that is refreshed in the background. Dropping this stops the refresh task.
 pub struct Renewal<T> {
-    held: watch::Receiver<Held<T>>,
-    wanted: Arc<Notify>,
-    keeper: AbortHandle,
+    state: watch::Receiver<RenewalState<T>>,
+    refresh_now: Arc<Notify>,
+    task: AbortHandle,
 }
 
 /// The state that the refresh task publishes.
-enum Held<T> {
+enum RenewalState<T> {
     /// The first attempt has not finished.
-    Nothing,
-    Value(T, Option<Span>),
+    Pending,
+    Value(T, Option<Validity>),
     /// The last attempt failed for this reason, and there is no valid credential.
     Failure(String),
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Span {
+struct Validity {
     /// When to refresh the credential.
-    renew: Instant,
+    refresh_at: Instant,
     /// When to stop using it.
     until: Instant,
     /// The same deadline in wall-clock time, which keeps advancing while the machine is suspended.
@@ -70,7 +70,7 @@ struct Span {
 
 impl<T> Drop for Renewal<T> {
     fn drop(&mut self) {
-        self.keeper.abort();
+        self.task.abort();
     }
 }
 
@@ -78,100 +78,103 @@ impl<T: Clone + PartialEq + Send + Sync + 'static> Renewal<T> {
     /// Starts a task that refreshes the credential by calling `obtain`. `name` appears in logs.
     pub fn start<F>(name: String, runtime: &Handle, obtain: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
-        F: Future<Output = Result<Lent<T>, String>> + Send,
+        F: Future<Output = Result<Expiring<T>, String>> + Send,
     {
-        let (tell, held) = watch::channel(Held::Nothing);
-        let wanted = Arc::new(Notify::new());
-        let told = Arc::clone(&wanted);
-        let keeper = runtime.spawn(async move { keep(&name, &obtain, (&tell, &told)).await });
-        Self { held, wanted, keeper: keeper.abort_handle() }
+        let (sender, state) = watch::channel(RenewalState::Pending);
+        let refresh_now = Arc::new(Notify::new());
+        let notify = Arc::clone(&refresh_now);
+        let task = runtime.spawn(async move { refresh_loop(&name, &obtain, (&sender, &notify)).await });
+        Self { state, refresh_now, task: task.abort_handle() }
     }
 
     /// Returns a valid credential, waiting for one if necessary.
     pub async fn current(&self) -> Result<T, String> {
-        let waited = timeout(PATIENCE, self.valid()).await;
-        waited.unwrap_or_else(|_| Err(format!("no valid credential within {} s", PATIENCE.as_secs())))
+        let result = timeout(WAIT_TIMEOUT, self.wait_until_valid()).await;
+        result.unwrap_or_else(|_| Err(format!("no valid credential within {} s", WAIT_TIMEOUT.as_secs())))
     }
 
-    async fn valid(&self) -> Result<T, String> {
-        let mut held = self.held.clone();
+    async fn wait_until_valid(&self) -> Result<T, String> {
+        let mut state = self.state.clone();
         loop {
-            match &*held.borrow_and_update() {
-                Held::Value(value, span) if is_valid(*span) => return Ok(value.clone()),
-                Held::Failure(reason) => return Err(reason.clone()),
+            match &*state.borrow_and_update() {
+                RenewalState::Value(value, validity) if is_valid(*validity) => return Ok(value.clone()),
+                RenewalState::Failure(reason) => return Err(reason.clone()),
                 // A refresh is in progress, or is overdue because the machine was suspended.
-                Held::Value(..) => self.wanted.notify_one(),
-                Held::Nothing => {}
+                RenewalState::Value(..) => self.refresh_now.notify_one(),
+                RenewalState::Pending => {}
             }
-            held.changed().await.map_err(|_| "the credential refresh task has stopped".to_owned())?;
+            state.changed().await.map_err(|_| "the credential refresh task has stopped".to_owned())?;
         }
     }
 
     /// Reports that an upstream rejected `value`. It may have been revoked, so this triggers an early refresh.
-    pub fn doubt(&self, value: &T) {
-        if matches!(&*self.held.borrow(), Held::Value(held, _) if held == value) {
-            self.wanted.notify_one();
+    pub fn report_rejected(&self, value: &T) {
+        if matches!(&*self.state.borrow(), RenewalState::Value(current, _) if current == value) {
+            self.refresh_now.notify_one();
         }
     }
 }
 
-async fn keep<T, F>(
+async fn refresh_loop<T, F>(
     name: &str,
     obtain: &(impl Fn() -> F + Sync),
-    (tell, wanted): (&watch::Sender<Held<T>>, &Notify),
+    (sender, refresh_now): (&watch::Sender<RenewalState<T>>, &Notify),
 ) where
-    F: Future<Output = Result<Lent<T>, String>>,
+    F: Future<Output = Result<Expiring<T>, String>>,
 {
-    let mut pause = SHORTEST_PAUSE;
-    let mut told = String::new();
+    let mut backoff = MIN_BACKOFF;
+    let mut last_reason = String::new();
     loop {
         // Measure the lifetime from before the request, to be safe.
-        let asked = Instant::now();
-        let tried = timeout(LONGEST_TRY, obtain()).await;
-        let tried = tried.unwrap_or_else(|_| Err(format!("timed out after {} s", LONGEST_TRY.as_secs())));
-        match tried {
-            Ok(Lent { value, life }) => {
-                (pause, told) = (SHORTEST_PAUSE, String::new());
-                let span = life.map(|life| Span::new(asked, life));
-                tell.send_replace(Held::Value(value, span));
-                let renew = span.map_or(asked + ENDLESS, |span| span.renew);
-                sleep_until(renew.min(asked + DOUBT_PAUSE).into()).await;
+        let requested_at = Instant::now();
+        let result = timeout(ATTEMPT_TIMEOUT, obtain()).await;
+        let result =
+            result.unwrap_or_else(|_| Err(format!("timed out after {} s", ATTEMPT_TIMEOUT.as_secs())));
+        match result {
+            Ok(Expiring { value, lifetime }) => {
+                (backoff, last_reason) = (MIN_BACKOFF, String::new());
+                let validity = lifetime.map(|lifetime| Validity::new(requested_at, lifetime));
+                sender.send_replace(RenewalState::Value(value, validity));
+                let refresh_at = validity
+                    .map_or(requested_at + NO_EXPIRY_REFRESH_INTERVAL, |validity| validity.refresh_at);
+                sleep_until(refresh_at.min(requested_at + MIN_REFRESH_INTERVAL).into()).await;
                 tokio::select! {
-                    () = sleep_until(renew.into()) => {}
-                    () = wanted.notified() => {}
+                    () = sleep_until(refresh_at.into()) => {}
+                    () = refresh_now.notified() => {}
                 }
             }
             Err(reason) => {
-                if reason == told {
+                if reason == last_reason {
                     tracing::debug!(account = name, %reason, "credential refresh failed again");
                 } else {
                     tracing::warn!(account = name, %reason, "credential refresh failed");
-                    told.clone_from(&reason);
+                    last_reason.clone_from(&reason);
                 }
-                tell.send_modify(|held| {
-                    if !matches!(held, Held::Value(_, span) if is_valid(*span)) {
-                        *held = Held::Failure(reason);
+                sender.send_modify(|state| {
+                    if !matches!(state, RenewalState::Value(_, validity) if is_valid(*validity)) {
+                        *state = RenewalState::Failure(reason);
                     }
                 });
-                sleep(pause).await;
-                pause = (pause * 2).min(LONGEST_PAUSE);
+                sleep(backoff).await;
+                backoff = (backoff * 2).min(MAX_BACKOFF);
             }
         }
     }
 }
 
-fn is_valid(span: Option<Span>) -> bool {
-    span.is_none_or(|span| Instant::now() < span.until && clock::unix_ms() < span.until_unix_ms)
+fn is_valid(validity: Option<Validity>) -> bool {
+    validity
+        .is_none_or(|validity| Instant::now() < validity.until && clock::unix_ms() < validity.until_unix_ms)
 }
 
-impl Span {
-    fn new(asked: Instant, life: Duration) -> Self {
-        let used = life.saturating_sub(LEEWAY.min(life / 10));
-        let used_ms = u64::try_from(used.as_millis()).unwrap_or(u64::MAX);
+impl Validity {
+    fn new(requested_at: Instant, lifetime: Duration) -> Self {
+        let usable = lifetime.saturating_sub(EXPIRY_MARGIN.min(lifetime / 10));
+        let usable_ms = u64::try_from(usable.as_millis()).unwrap_or(u64::MAX);
         Self {
-            renew: asked + life.saturating_sub(AHEAD.min(life / 2)),
-            until: asked + used,
-            until_unix_ms: clock::unix_ms().saturating_add(used_ms),
+            refresh_at: requested_at + lifetime.saturating_sub(REFRESH_AHEAD.min(lifetime / 2)),
+            until: requested_at + usable,
+            until_unix_ms: clock::unix_ms().saturating_add(usable_ms),
         }
     }
 }

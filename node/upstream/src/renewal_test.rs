@@ -18,12 +18,12 @@ fn renewed_before_the_end_and_not_used_at_it() {
         (0,      0.0,           0.0),    // never used
     ];
     for (life, renew, until) in cases {
-        let span = Span::new(asked, Duration::from_secs(life));
+        let span = Validity::new(asked, Duration::from_secs(life));
         let after = |moment: Instant| (moment - asked).as_secs_f64();
-        assert!((after(span.renew) - renew).abs() < 1e-6, "{life}: {:?}", span.renew - asked);
+        assert!((after(span.refresh_at) - renew).abs() < 1e-6, "{life}: {:?}", span.refresh_at - asked);
         assert!((after(span.until) - until).abs() < 1e-6, "{life}: {:?}", span.until - asked);
     }
-    let slept = Span { until_unix_ms: clock::unix_ms(), ..Span::new(asked, Duration::from_hours(1)) };
+    let slept = Validity { until_unix_ms: clock::unix_ms(), ..Validity::new(asked, Duration::from_hours(1)) };
     assert!(!is_valid(Some(slept)), "the machine slept, and its clock with it");
     assert!(is_valid(None));
 }
@@ -43,7 +43,7 @@ fn renewal(lender: &Arc<Lender>, life: Option<Duration>) -> Renewal<u64> {
         async move {
             match refuses {
                 Some(reason) => Err(reason.to_owned()),
-                None => Ok(Lent { value: number, life }),
+                None => Ok(Expiring { value: number, lifetime: life }),
             }
         }
     })
@@ -75,7 +75,7 @@ async fn what_is_valid_serves_while_there_is_no_other_and_not_longer() {
     };
     assert_eq!(reason, "closed");
     *lender.refuses.lock().unwrap() = None;
-    let found = timeout(PATIENCE, async {
+    let found = timeout(WAIT_TIMEOUT, async {
         loop {
             if let Ok(value) = renewal.current().await {
                 return value;

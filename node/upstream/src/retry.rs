@@ -13,7 +13,7 @@ const COST_TENTHS: i64 = 10;
 /// The initial balance, in tenths.
 const START_TENTHS: i64 = 500;
 /// The max balance, in tenths: a burst of 200 retries.
-const MOST_TENTHS: i64 = 2_000;
+const MAX_TENTHS: i64 = 2_000;
 
 /// A token bucket that is refilled by requests, not by time.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ impl Default for RetryBudget {
 impl RetryBudget {
     /// Adds the credit for one request.
     pub fn earn(&self) {
-        if self.tenths.load(Ordering::Relaxed) < MOST_TENTHS {
+        if self.tenths.load(Ordering::Relaxed) < MAX_TENTHS {
             self.tenths.fetch_add(EARNED_TENTHS, Ordering::Relaxed);
         }
     }
@@ -46,7 +46,7 @@ impl RetryBudget {
 
 /// Parses `retry-after-ms` (OpenAI), or `Retry-After` in seconds (RFC 9110, 10.2.3). The date form is ignored: no
 /// provider sends it, and it would depend on the provider's clock.
-pub fn pause_asked(headers: &HeaderMap) -> Option<Duration> {
+pub fn parse_retry_after(headers: &HeaderMap) -> Option<Duration> {
     let number = |name: &str| headers.get(name)?.to_str().ok()?.trim().parse::<f64>().ok();
     let seconds = match number("retry-after-ms") {
         Some(milliseconds) => milliseconds / 1_000.0,
@@ -85,7 +85,11 @@ mod tests {
         for (name, value, expected_ms) in cases {
             let mut headers = HeaderMap::new();
             headers.insert(name, value.parse().unwrap());
-            assert_eq!(pause_asked(&headers), expected_ms.map(Duration::from_millis), "{name}: {value}");
+            assert_eq!(
+                parse_retry_after(&headers),
+                expected_ms.map(Duration::from_millis),
+                "{name}: {value}"
+            );
         }
     }
 }

@@ -9,7 +9,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, Error, RootCertStore};
 use tollgate_crds::{Roots, UpstreamTls};
-use tollgate_runtime::certificates::{Shown, TrustServer, Verifier};
+use tollgate_runtime::certificates::{PeerChain, TrustServer, Verifier};
 
 /// Parses a name for SNI and certificate verification.
 pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>, String> {
@@ -36,7 +36,7 @@ pub(crate) fn client_config(settings: &UpstreamTls, only_h2: bool) -> Result<Cli
 
 fn trust(settings: &UpstreamTls, provider: &Arc<CryptoProvider>) -> Result<Trust, String> {
     if settings.skip_verify {
-        return Ok(Trust::Anybody);
+        return Ok(Trust::SkipVerify);
     }
     let roots = match &settings.roots {
         Roots::System => system_roots(),
@@ -79,14 +79,19 @@ enum Trust {
     /// name if `names` is empty.
     Certificate { webpki: Arc<WebPkiServerVerifier>, names: Vec<ServerName<'static>> },
     /// `insecureSkipVerify: true`. Handshake signatures are still verified, but the name and chain are not.
-    Anybody,
+    SkipVerify,
 }
 
 impl TrustServer for Trust {
-    fn trust(&self, shown: Shown<'_>, sent_as_sni: &ServerName<'_>, ocsp: &[u8]) -> Result<(), Error> {
+    fn verify_server(
+        &self,
+        chain: PeerChain<'_>,
+        sent_as_sni: &ServerName<'_>,
+        ocsp: &[u8],
+    ) -> Result<(), Error> {
         let Self::Certificate { webpki, names } = self else { return Ok(()) };
         let verify = |name: &ServerName<'_>| {
-            webpki.verify_server_cert(shown.leaf, shown.intermediates, name, ocsp, shown.now).map(|_| ())
+            webpki.verify_server_cert(chain.leaf, chain.intermediates, name, ocsp, chain.now).map(|_| ())
         };
         let Some((first, others)) = names.split_first() else { return verify(sent_as_sni) };
         others.iter().fold(verify(first), |verified, name| verified.or_else(|_| verify(name)))

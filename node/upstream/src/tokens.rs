@@ -8,10 +8,10 @@
 //! Microsoft's "OAuth 2.0 client credentials flow".
 
 mod assertion;
+mod default_credentials;
 mod entra;
 mod google;
-mod granted;
-mod surroundings;
+mod token_response;
 
 use std::sync::Arc;
 
@@ -22,11 +22,11 @@ use tokio::runtime::Handle;
 use tollgate_crds::{AzureApp, Egress, GoogleAccount, GoogleFederation, ServiceAccount};
 use tollgate_runtime::clock;
 
-use super::ask::form;
-use super::renewal::{Lent, Renewal};
+use super::fetch::form_request;
+use super::renewal::{Expiring, Renewal};
 use assertion::Signer;
-use granted::Granted;
-pub use granted::Token;
+pub use token_response::Token;
+use token_response::TokenResponse;
 
 /// The OAuth scope that Vertex AI requires.
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
@@ -47,12 +47,12 @@ pub enum Account {
 enum Source {
     Key(Box<(ServiceAccount, Signer)>),
     Federated(Box<GoogleFederation>),
-    Surroundings,
+    ApplicationDefault,
     Azure(AzureApp),
 }
 
 /// Starts refreshing tokens for `account`. Token endpoints are reached through `egress`.
-pub fn keep(account: Account, way: Egress, runtime: &Handle) -> Result<Tokens, String> {
+pub fn start_renewal(account: Account, egress: Egress, runtime: &Handle) -> Result<Tokens, String> {
     let (name, source) = match account {
         Account::Google(GoogleAccount::Key(account)) => {
             let signer = Signer::new(&account)?;
@@ -62,12 +62,12 @@ pub fn keep(account: Account, way: Egress, runtime: &Handle) -> Result<Tokens, S
             let name = federation.service_account.as_ref().unwrap_or(&federation.audience).clone();
             (name, Source::Federated(federation))
         }
-        Account::Google(GoogleAccount::Surroundings) => {
-            ("Google default credentials".to_owned(), Source::Surroundings)
+        Account::Google(GoogleAccount::ApplicationDefault) => {
+            ("Google default credentials".to_owned(), Source::ApplicationDefault)
         }
         Account::Azure(app) => (app.client_id.clone(), Source::Azure(app)),
     };
-    let source = Arc::new((source, way));
+    let source = Arc::new((source, egress));
     Ok(Renewal::start(name, runtime, move || {
         let source = Arc::clone(&source);
         async move { source.0.obtain(&source.1).await }
@@ -75,19 +75,19 @@ pub fn keep(account: Account, way: Egress, runtime: &Handle) -> Result<Tokens, S
 }
 
 impl Source {
-    async fn obtain(&self, way: &Egress) -> Result<Lent<Token>, String> {
-        let granted = match self {
-            Self::Key(key) => Granted::ask(signed(&key.0, &key.1)?, way).await,
-            Self::Federated(federation) => google::federated(federation, way).await,
-            Self::Surroundings => surroundings::token(way).await,
-            Self::Azure(app) => Granted::ask(entra::question(app, way).await?, way).await,
+    async fn obtain(&self, egress: &Egress) -> Result<Expiring<Token>, String> {
+        let response = match self {
+            Self::Key(key) => TokenResponse::fetch(assertion_request(&key.0, &key.1)?, egress).await,
+            Self::Federated(federation) => google::federated_token(federation, egress).await,
+            Self::ApplicationDefault => default_credentials::token(egress).await,
+            Self::Azure(app) => TokenResponse::fetch(entra::token_request(app, egress).await?, egress).await,
         };
-        granted?.lent()
+        response?.to_expiring()
     }
 }
 
-fn signed(account: &ServiceAccount, signer: &Signer) -> Result<Request<Full<Bytes>>, String> {
+fn assertion_request(account: &ServiceAccount, signer: &Signer) -> Result<Request<Full<Bytes>>, String> {
     let assertion = signer.assertion(account, clock::unix_ms() / 1_000)?;
     let grant = "urn:ietf:params:oauth:grant-type:jwt-bearer";
-    form(&account.token_uri, &[("grant_type", grant), ("assertion", &assertion)])
+    form_request(&account.token_uri, &[("grant_type", grant), ("assertion", &assertion)])
 }

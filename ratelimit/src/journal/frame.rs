@@ -11,9 +11,9 @@
 //! An upgraded node reads its own old journals. A change to a record therefore needs a new version, and the old version
 //! must stay readable, as described in `wire`.
 
-use super::books::Books;
 use super::record::Record;
-use crate::ledger::limits::MOST_BATCH_ROWS;
+use super::state::JournalState;
+use crate::ledger::limits::MAX_BATCH_ROWS;
 use crate::wire::bytes;
 
 /// The first bytes of a journal file.
@@ -21,11 +21,11 @@ pub const MAGIC: [u8; 8] = *b"tolljrnl";
 /// The version that is written, and the only one that is read.
 pub const VERSION: u16 = 1;
 /// Max size of a record other than a batch or checkpoint. Names are bounded, and a reservation has few parts.
-pub const MOST_RECORD_BYTES: usize = 16 << 10;
+pub const MAX_RECORD_BYTES: usize = 16 << 10;
 /// Max size of a frame: a batch with the max number of rows, each at most slightly larger than the largest record.
-pub const MOST_FRAME_BYTES: usize = MOST_BATCH_ROWS * 2 * MOST_RECORD_BYTES;
+pub const MAX_FRAME_BYTES: usize = MAX_BATCH_ROWS * 2 * MAX_RECORD_BYTES;
 
-const ENTRIES_A_PIECE: usize = 256;
+const ENTRIES_PER_CHUNK: usize = 256;
 pub(super) const HEADER_BYTES: usize = 8 + 2 + 8 + 4;
 pub(super) const FRAME_HEADER_BYTES: usize = 4 + 4;
 
@@ -37,12 +37,12 @@ pub struct Writer {
 
 /// A record exceeds the size limit. Nothing was written, so the action that it describes must not happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("journal record of {bytes} bytes exceeds the limit of {most} bytes")]
+#[error("journal record of {bytes} bytes exceeds the limit of {max} bytes")]
 pub struct TooLong {
     /// The record's size.
     pub bytes: usize,
     /// The size limit.
-    pub most: usize,
+    pub max: usize,
 }
 
 impl Writer {
@@ -59,8 +59,8 @@ impl Writer {
 
     /// Appends a record.
     pub fn append(&mut self, record: &Record<'_>, out: &mut Vec<u8>) -> Result<(), TooLong> {
-        let most = match record {
-            Record::Sent { .. } | Record::Checkpoint { .. } => MOST_FRAME_BYTES,
+        let max = match record {
+            Record::Sent { .. } | Record::Checkpoint { .. } => MAX_FRAME_BYTES,
             Record::Opened(_)
             | Record::Reserved { .. }
             | Record::Extended { .. }
@@ -69,31 +69,31 @@ impl Writer {
             | Record::Leased { .. }
             | Record::Ended { .. }
             | Record::Reported { .. }
-            | Record::Clean => MOST_RECORD_BYTES,
+            | Record::Clean => MAX_RECORD_BYTES,
         };
         let start = out.len();
         out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
         bytes::append(record, out);
-        let (head, body) = out[start..].split_at_mut(FRAME_HEADER_BYTES);
+        let (header, body) = out[start..].split_at_mut(FRAME_HEADER_BYTES);
         let bytes = body.len();
-        let Some(length) = u32::try_from(bytes).ok().filter(|_| bytes <= most).map(u32::to_le_bytes) else {
+        let Some(length) = u32::try_from(bytes).ok().filter(|_| bytes <= max).map(u32::to_le_bytes) else {
             out.truncate(start);
-            return Err(TooLong { bytes, most });
+            return Err(TooLong { bytes, max });
         };
         self.chain = checksum(self.chain, &[&length, body]);
-        head[..4].copy_from_slice(&length);
-        head[4..].copy_from_slice(&self.chain.to_le_bytes());
+        header[..4].copy_from_slice(&length);
+        header[4..].copy_from_slice(&self.chain.to_le_bytes());
         Ok(())
     }
 
     /// Appends the checkpoint that starts a new file. After an error, the old file stays in use.
-    pub fn checkpoint(&mut self, books: &Books, out: &mut Vec<u8>) -> Result<(), TooLong> {
-        let entries = books.entries();
-        let pieces = entries.chunks(ENTRIES_A_PIECE);
-        let mut pieces_left = u32::try_from(pieces.len()).unwrap_or(u32::MAX);
-        for piece in pieces {
+    pub fn checkpoint(&mut self, state: &JournalState, out: &mut Vec<u8>) -> Result<(), TooLong> {
+        let entries = state.entries();
+        let chunks = entries.chunks(ENTRIES_PER_CHUNK);
+        let mut pieces_left = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
+        for chunk in chunks {
             pieces_left -= 1;
-            self.append(&Record::Checkpoint { pieces_left, entries: piece.to_vec() }, out)?;
+            self.append(&Record::Checkpoint { pieces_left, entries: chunk.to_vec() }, out)?;
         }
         Ok(())
     }

@@ -19,15 +19,17 @@
 //! 4. After a restart, flush the old file before sending the batches from `settle_previous_session`, so that a second
 //!    restart reads the same contents.
 
-pub mod books;
 pub mod frame;
 pub mod record;
 pub mod replay;
 pub mod settle;
+pub mod state;
 mod sums;
 
-pub use books::{Books, Disorder, LastBatch};
 pub use frame::{TooLong, Writer};
-pub use record::{BootId, Entry, Intent, OpenHold, Opened, Part, Place, Record, Spent};
-pub use replay::{Cut, JournalError, Replayed, replay};
-pub use settle::{Ending, WrongSession, settle_old};
+pub use record::{
+    BootId, CheckpointEntry, FundingSource, Intent, OpenReservation, Opened, Part, Record, Spent,
+};
+pub use replay::{JournalError, Replayed, Truncation, replay};
+pub use settle::{PendingClose, WrongSession, settle_previous_session};
+pub use state::{JournalState, LastBatch, RecordOrderError};

@@ -86,7 +86,7 @@ pub enum Record<'a> {
         /// The number of chunks that follow.
         pieces_left: u32,
         /// The entries of this chunk.
-        entries: Vec<Entry>,
+        entries: Vec<CheckpointEntry>,
     },
     /// The session shut down cleanly. No record follows.
     Clean,
@@ -107,7 +107,7 @@ pub struct Opened {
 
 /// The source that an amount was taken from.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Place {
+pub enum FundingSource {
     /// A lease.
     Lease(LeaseId),
     /// A bucket for which the session has no lease yet, because bounded and shadow budgets do not wait for one. Records
@@ -119,7 +119,7 @@ pub enum Place {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
     /// The source.
-    pub place: Place,
+    pub place: FundingSource,
     /// The amount.
     pub spent: Spent,
 }
@@ -148,7 +148,7 @@ pub struct Intent {
 
 /// A reservation that has been neither settled nor released.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OpenHold {
+pub struct OpenReservation {
     /// The reserved amounts, one per source.
     pub parts: Vec<Part>,
     /// The request's row key and maximum usage.
@@ -157,7 +157,7 @@ pub struct OpenHold {
 
 /// One entry of a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Entry {
+pub enum CheckpointEntry {
     /// The session that owns the journal.
     Opened(Opened),
     /// Batch sequence numbers.
@@ -174,7 +174,7 @@ pub enum Entry {
         /// The reservation ID.
         hold: u64,
         /// The reservation.
-        open: OpenHold,
+        open: OpenReservation,
     },
     /// A settled row that has not been sent.
     Row {

@@ -1,37 +1,37 @@
 //! Rebuilds the journal state from a file. Replay stops at the first damaged frame and reports where and why.
 
-use super::books::{Books, Disorder, Phase};
-use super::frame::{FRAME_HEADER_BYTES, HEADER_BYTES, MAGIC, MOST_FRAME_BYTES, VERSION, checksum};
+use super::frame::{FRAME_HEADER_BYTES, HEADER_BYTES, MAGIC, MAX_FRAME_BYTES, VERSION, checksum};
 use super::record::{BootId, Opened, Record};
+use super::state::{JournalState, Phase, RecordOrderError};
 use crate::fault;
-use crate::wire::bytes::{self, Unreadable};
+use crate::wire::bytes::{self, DecodeError};
 
 /// The result of replaying a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replayed {
     /// The accumulated state.
-    pub books: Books,
+    pub state: JournalState,
     /// The file number.
     pub file: u64,
     /// Whether no record can be missing from the end: the journal was closed cleanly, or it is undamaged and the
     /// machine has not rebooted.
     pub complete: bool,
     /// Where replay stopped, if before the end of the file.
-    pub cut: Option<Cut>,
+    pub truncation: Option<Truncation>,
 }
 
 /// The point at which a damaged journal was cut off.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct Truncation {
     /// The offset of the damaged frame.
     pub at_byte: usize,
     /// What is wrong with the frame.
-    pub why: Fault,
+    pub reason: FrameError,
 }
 
 /// A defect in a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum FrameError {
     /// The frame is incomplete.
     Torn {
         /// The expected size in bytes.
@@ -49,9 +49,9 @@ pub enum Fault {
     /// The space after the last frame is not zero-filled.
     NotEmpty,
     /// The frame is intact but does not decode as a record.
-    Unreadable(Unreadable),
+    Unreadable(DecodeError),
     /// The record is inconsistent with earlier records.
-    Disorder(Disorder),
+    OutOfOrder(RecordOrderError),
 }
 
 /// A journal file that is entirely unusable.
@@ -82,9 +82,9 @@ pub enum JournalError {
     Header,
     /// The file has neither an `Opened` record nor a complete checkpoint, so the previous file is still valid.
     #[error("expected an opening record or a checkpoint, got {}", describe_end(.cut.as_ref()))]
-    NotBegun {
+    NotStarted {
         /// The damaged frame found instead, if any.
-        cut: Option<Cut>,
+        cut: Option<Truncation>,
     },
 }
 
@@ -92,41 +92,41 @@ pub enum JournalError {
 /// boot, unflushed records may be missing without any sign of damage.
 pub fn replay(input: &[u8], boot: BootId) -> Result<Replayed, JournalError> {
     let (file, mut chain) = header(input)?;
-    let mut books = Books::default();
+    let mut state = JournalState::default();
     let mut at_byte = HEADER_BYTES;
-    let cut = loop {
+    let truncation = loop {
         match frame(&input[at_byte..], chain) {
             Ok(None) => break None,
             Ok(Some(frame)) => {
-                if let Err(why) = books.apply(frame.record) {
-                    break Some(Cut { at_byte, why: Fault::Disorder(why) });
+                if let Err(error) = state.apply(frame.record) {
+                    break Some(Truncation { at_byte, reason: FrameError::OutOfOrder(error) });
                 }
                 chain = frame.chain;
                 at_byte += frame.bytes;
             }
-            Err(why) => break Some(Cut { at_byte, why }),
+            Err(error) => break Some(Truncation { at_byte, reason: error }),
         }
     };
-    if fault::planted(fault::Fault::JournalForgotten) {
-        books.open.clear();
+    if fault::planted(fault::PlantedFault::JournalForgotten) {
+        state.open.clear();
     }
-    let complete = match books.phase {
-        Phase::Empty | Phase::Restoring(_) => return Err(JournalError::NotBegun { cut }),
+    let complete = match state.phase {
+        Phase::Empty | Phase::Restoring(_) => return Err(JournalError::NotStarted { cut: truncation }),
         Phase::Clean => true,
-        Phase::Open => cut.is_none() && books.opened.boot == boot,
+        Phase::Open => truncation.is_none() && state.opened.boot == boot,
     };
-    Ok(Replayed { books, file, complete, cut })
+    Ok(Replayed { state, file, complete, truncation })
 }
 
 impl Replayed {
     /// The session that owns the journal.
     pub const fn opened(&self) -> Opened {
-        self.books.opened
+        self.state.opened
     }
 
     /// The number of open reservations. They count as fully spent.
-    pub fn open_holds(&self) -> usize {
-        self.books.open.len()
+    pub fn open_reservations(&self) -> usize {
+        self.state.open.len()
     }
 }
 
@@ -157,30 +157,30 @@ struct Frame {
 }
 
 /// Decodes the frame at the start of `input`. `None` at the end of the journal.
-fn frame(input: &[u8], chain: u32) -> Result<Option<Frame>, Fault> {
+fn frame(input: &[u8], chain: u32) -> Result<Option<Frame>, FrameError> {
     if input.iter().take(FRAME_HEADER_BYTES).all(|byte| *byte == 0) {
-        return if input.iter().all(|byte| *byte == 0) { Ok(None) } else { Err(Fault::NotEmpty) };
+        return if input.iter().all(|byte| *byte == 0) { Ok(None) } else { Err(FrameError::NotEmpty) };
     }
-    let torn = |expected| Fault::Torn { expected, got: input.len() };
-    let Some((head, rest)) = input.split_first_chunk::<FRAME_HEADER_BYTES>() else {
+    let torn = |expected| FrameError::Torn { expected, got: input.len() };
+    let Some((prefix, rest)) = input.split_first_chunk::<FRAME_HEADER_BYTES>() else {
         return Err(torn(FRAME_HEADER_BYTES));
     };
-    let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
-    if length > MOST_FRAME_BYTES {
-        return Err(Fault::TooLong { bytes: length });
+    let length = u32::from_le_bytes([prefix[0], prefix[1], prefix[2], prefix[3]]) as usize;
+    if length > MAX_FRAME_BYTES {
+        return Err(FrameError::TooLong { bytes: length });
     }
     let bytes = FRAME_HEADER_BYTES + length;
     let body = rest.get(..length).ok_or_else(|| torn(bytes))?;
-    let chain = checksum(chain, &[&head[..4], body]);
-    if chain.to_le_bytes() != head[4..] {
-        return Err(Fault::Checksum);
+    let chain = checksum(chain, &[&prefix[..4], body]);
+    if chain.to_le_bytes() != prefix[4..] {
+        return Err(FrameError::Checksum);
     }
-    let record = bytes::read(body).map_err(Fault::Unreadable)?;
+    let record = bytes::read(body).map_err(FrameError::Unreadable)?;
     Ok(Some(Frame { record, chain, bytes }))
 }
 
-fn describe_end(cut: Option<&Cut>) -> String {
-    cut.map_or_else(|| "end of file".to_owned(), |cut| format!("{:?} at byte {}", cut.why, cut.at_byte))
+fn describe_end(cut: Option<&Truncation>) -> String {
+    cut.map_or_else(|| "end of file".to_owned(), |cut| format!("{:?} at byte {}", cut.reason, cut.at_byte))
 }
 
 #[cfg(test)]

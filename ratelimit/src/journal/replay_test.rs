@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use super::*;
 use crate::budget::{BucketName, BudgetId, Key};
 use crate::journal::frame::Writer;
-use crate::journal::record::{Intent, Part, Place, Spent};
-use crate::journal::sums::{RowsByKey, in_order};
+use crate::journal::record::{FundingSource, Intent, Part, Spent};
+use crate::journal::sums::{RowsByKey, sorted};
 use crate::ledger::command::{LeaseId, NodeId, SessionId};
-use crate::ledger::limits::MOST_BATCH_ROWS;
+use crate::ledger::limits::MAX_BATCH_ROWS;
 use crate::ledger::rows::{Row, RowKey};
 use crate::usage::Usage;
 
@@ -19,8 +19,8 @@ fn opened() -> Record<'static> {
     Record::Opened(Opened { session: SessionId(3), incarnation: 9, node: NodeId(2), boot: BOOT })
 }
 
-fn lease(slot: u32) -> Place {
-    Place::Lease(LeaseId { slot, generation: 1 })
+fn lease(slot: u32) -> FundingSource {
+    FundingSource::Lease(LeaseId { slot, generation: 1 })
 }
 
 fn bucket() -> BucketName {
@@ -32,7 +32,7 @@ fn key(model: &str) -> RowKey {
     RowKey { consumer: name("alice"), model: name(model), backend: name("default/openai"), hour: 20_000 }
 }
 
-fn part(place: Place, leased: u64, overrun: u64) -> Part {
+fn part(place: FundingSource, leased: u64, overrun: u64) -> Part {
     Part { place, spent: Spent { leased, overrun } }
 }
 
@@ -60,7 +60,7 @@ fn sent(sequence: u64, rows: &[(&str, u64, u64)]) -> Record<'static> {
 
 /// As given to `sent`.
 fn said(rows: &RowsByKey) -> Vec<(&str, u64, u64)> {
-    let rows = in_order(rows).into_iter();
+    let rows = sorted(rows).into_iter();
     rows.map(|(key, row)| (key.model.as_str(), row.requests, row.usage.output)).collect()
 }
 
@@ -69,11 +69,11 @@ fn life() -> Vec<Record<'static>> {
     vec![
         opened(),
         reserved(1, &[part(lease(1), 100, 0), part(lease(2), 3, 0)], "a"),
-        reserved(2, &[part(Place::Bucket(bucket()), 0, 40)], "b"),
+        reserved(2, &[part(FundingSource::Bucket(bucket()), 0, 40)], "b"),
         settled(1, &[part(lease(1), 60, 0), part(lease(2), 3, 0)], 6),
         sent(1, &[("a", 1, 6)]),
         reserved(3, &[part(lease(1), 30, 0)], "a"),
-        settled(2, &[part(Place::Bucket(bucket()), 0, 35)], 7),
+        settled(2, &[part(FundingSource::Bucket(bucket()), 0, 35)], 7),
         Record::Reported { sequence: 1 },
         Record::Leased { bucket: Cow::Owned(bucket()), lease: LeaseId { slot: 5, generation: 2 } },
         Record::Extended {
@@ -102,8 +102,8 @@ fn written(records: &[Record<'_>]) -> Vec<u8> {
     out
 }
 
-fn books(records: &[Record<'_>]) -> Books {
-    let mut books = Books::default();
+fn books(records: &[Record<'_>]) -> JournalState {
+    let mut books = JournalState::default();
     for record in records {
         books.apply(record.clone()).expect("in order");
     }
@@ -114,14 +114,14 @@ fn books(records: &[Record<'_>]) -> Books {
 fn what_was_written_is_what_is_read() {
     let life = life();
     let replayed = replay(&written(&life), BOOT).expect("whole");
-    assert_eq!(replayed, Replayed { books: books(&life), file: 1, complete: true, cut: None });
+    assert_eq!(replayed, Replayed { state: books(&life), file: 1, complete: true, truncation: None });
 
-    let books = replayed.books;
-    let spent: Vec<_> = in_order(&books.spent)
+    let books = replayed.state;
+    let spent: Vec<_> = sorted(&books.spent)
         .into_iter()
         .map(|(place, one)| (place.clone(), one.leased, one.overrun))
         .collect();
-    let later = Place::Lease(LeaseId { slot: 5, generation: 2 });
+    let later = FundingSource::Lease(LeaseId { slot: 5, generation: 2 });
     assert_eq!(
         spent,
         [(lease(1), 60, 0), (lease(2), 4, 0), (later, 0, 35)],
@@ -150,13 +150,13 @@ fn a_cut_anywhere_leaves_the_whole_records_before_it() {
         }
         let whole = ends.iter().rposition(|end| *end <= length).expect("the header is whole");
         if whole == 0 {
-            assert!(matches!(got, Err(JournalError::NotBegun { .. })), "cut at {length}: {got:?}");
+            assert!(matches!(got, Err(JournalError::NotStarted { .. })), "cut at {length}: {got:?}");
             continue;
         }
         let got = got.expect("begun");
-        assert_eq!(got.books, books(&life[..whole]), "cut at {length}");
+        assert_eq!(got.state, books(&life[..whole]), "cut at {length}");
         // A few zeros of a length can't be told from room that was made ahead.
-        if let Some(cut) = &got.cut {
+        if let Some(cut) = &got.truncation {
             assert_eq!((cut.at_byte, got.complete), (ends[whole], false), "cut at {length}: {cut:?}");
         } else {
             assert_eq!(length, ends[whole], "a cut within a frame is seen");
@@ -181,8 +181,8 @@ fn a_flipped_bit_anywhere_cuts_at_its_frame() {
             continue;
         };
         let got = got.expect("begun");
-        assert_eq!(got.books, books(&life[..whole]), "bit {bit}");
-        assert_eq!(got.cut.map(|cut| cut.at_byte), Some(ends[whole]), "bit {bit}");
+        assert_eq!(got.state, books(&life[..whole]), "bit {bit}");
+        assert_eq!(got.truncation.map(|cut| cut.at_byte), Some(ends[whole]), "bit {bit}");
         assert!(!got.complete, "bit {bit}");
     }
 }
@@ -212,7 +212,7 @@ fn completeness_is_only_claimed_where_it_is_sure() {
     ];
     for (row, (bytes, boot, complete, cut)) in cases.into_iter().enumerate() {
         let got = replay(&bytes, boot).expect("begun");
-        assert_eq!((got.complete, got.cut.is_some()), (complete, cut), "row {row}");
+        assert_eq!((got.complete, got.truncation.is_some()), (complete, cut), "row {row}");
     }
 }
 
@@ -228,7 +228,7 @@ fn a_new_file_says_all_that_the_one_before_it_said() {
             writer.append(record, &mut bytes).expect("short");
         }
         let got = replay(&bytes, BOOT).expect("whole");
-        assert_eq!(got.books, books(&life), "rotated after record {at}");
+        assert_eq!(got.state, books(&life), "rotated after record {at}");
         assert_eq!(got.file, 2);
     }
 }
@@ -241,9 +241,9 @@ fn a_checkpoint_of_many_pieces_counts_only_whole() {
     }
     let mut bytes = Vec::new();
     Writer::begin(2, &mut bytes).checkpoint(&many, &mut bytes).expect("short");
-    assert_eq!(replay(&bytes, BOOT).map(|got| got.books), Ok(many));
+    assert_eq!(replay(&bytes, BOOT).map(|got| got.state), Ok(many));
     let refused = replay(&bytes[..bytes.len() - 1], BOOT).expect_err("a piece is missing");
-    assert!(matches!(refused, JournalError::NotBegun { cut: Some(_) }), "{refused:?}");
+    assert!(matches!(refused, JournalError::NotStarted { cut: Some(_) }), "{refused:?}");
 }
 
 #[test]
@@ -259,7 +259,11 @@ fn a_frame_of_another_file_is_not_believed() {
     }
     new.extend_from_slice(&old[at..]);
     let got = replay(&new, BOOT).expect("begun");
-    assert_eq!(got.cut, Some(Cut { at_byte: at, why: Fault::Checksum }), "at the very place, and in order");
+    assert_eq!(
+        got.truncation,
+        Some(Truncation { at_byte: at, reason: FrameError::Checksum }),
+        "at the very place, and in order"
+    );
 }
 
 #[test]
@@ -267,19 +271,19 @@ fn records_that_cannot_follow_are_refused_and_change_nothing() {
     let many: Vec<_> = (0..65).map(|slot| part(lease(slot), 1, 0)).collect();
     #[rustfmt::skip]
     let cases = [
-        (opened(),                                       Disorder::OpenedAgain),
-        (reserved(3, &[], "a"),                          Disorder::HoldTwice { hold: 3 }),
-        (reserved(8, &many, "a"),                        Disorder::TooManyParts { hold: 8 }),
-        (settled(1, &[], 1),                             Disorder::NoHold { hold: 1 }), // settled before
-        (Record::Released { hold: 4 },                   Disorder::NoHold { hold: 4 }), // released before
-        (sent(1, &[]),                                   Disorder::Sequence { expected: 3, got: 1 }), // answered
-        (sent(4, &[]),                                   Disorder::Sequence { expected: 3, got: 4 }),
-        (sent(3, &[("b", 1, 8)]),                        Disorder::NotSettled { sequence: 3 }), // 7 tokens were
-        (sent(3, &[("b", 1, 7), ("a", 1, 1)]),           Disorder::NotSettled { sequence: 3 }), // a went with batch 2
-        (sent(2, &[("a", 2, 4)]),                        Disorder::NotSettled { sequence: 2 }), // nor in its place
-        (sent(3, &vec![("b", 0, 0); MOST_BATCH_ROWS + 1]),             Disorder::TooManyRows { sequence: 3 }),
-        (Record::Reported { sequence: 3 },               Disorder::Sequence { expected: 2, got: 3 }),
-        (Record::Checkpoint { pieces_left: 0, entries: vec![] }, Disorder::OpenedAgain),
+        (opened(),                                       RecordOrderError::OpenedAgain),
+        (reserved(3, &[], "a"),                          RecordOrderError::DuplicateReservation { hold: 3 }),
+        (reserved(8, &many, "a"),                        RecordOrderError::TooManyParts { hold: 8 }),
+        (settled(1, &[], 1),                             RecordOrderError::UnknownReservation { hold: 1 }), // settled before
+        (Record::Released { hold: 4 },                   RecordOrderError::UnknownReservation { hold: 4 }), // released before
+        (sent(1, &[]),                                   RecordOrderError::Sequence { expected: 3, got: 1 }), // answered
+        (sent(4, &[]),                                   RecordOrderError::Sequence { expected: 3, got: 4 }),
+        (sent(3, &[("b", 1, 8)]),                        RecordOrderError::NotSettled { sequence: 3 }), // 7 tokens were
+        (sent(3, &[("b", 1, 7), ("a", 1, 1)]),           RecordOrderError::NotSettled { sequence: 3 }), // a went with batch 2
+        (sent(2, &[("a", 2, 4)]),                        RecordOrderError::NotSettled { sequence: 2 }), // nor in its place
+        (sent(3, &vec![("b", 0, 0); MAX_BATCH_ROWS + 1]),             RecordOrderError::TooManyRows { sequence: 3 }),
+        (Record::Reported { sequence: 3 },               RecordOrderError::Sequence { expected: 2, got: 3 }),
+        (Record::Checkpoint { pieces_left: 0, entries: vec![] }, RecordOrderError::OpenedAgain),
     ];
     let life = life();
     for (record, expected) in cases {
@@ -290,15 +294,18 @@ fn records_that_cannot_follow_are_refused_and_change_nothing() {
 
         let at_byte = written(&life).len();
         let got = replay(&written(&[&life[..], &[record]].concat()), BOOT).expect("begun");
-        assert_eq!((got.cut, got.complete), (Some(Cut { at_byte, why: Fault::Disorder(expected) }), false));
+        assert_eq!(
+            (got.truncation, got.complete),
+            (Some(Truncation { at_byte, reason: FrameError::OutOfOrder(expected) }), false)
+        );
     }
-    assert_eq!(Books::default().apply(Record::Clean), Err(Disorder::NotOpened));
+    assert_eq!(JournalState::default().apply(Record::Clean), Err(RecordOrderError::NotOpened));
     let mut ended = books(&[opened(), Record::Clean]);
-    assert_eq!(ended.apply(Record::Released { hold: 1 }), Err(Disorder::AfterEnd));
+    assert_eq!(ended.apply(Record::Released { hold: 1 }), Err(RecordOrderError::AfterEnd));
     let piece = |pieces_left| Record::Checkpoint { pieces_left, entries: vec![] };
     let mut restoring = books(&[piece(2)]);
-    assert_eq!(restoring.apply(piece(0)), Err(Disorder::Unfinished { pieces: 2 }));
-    assert_eq!(restoring.apply(piece(u32::MAX)), Err(Disorder::Unfinished { pieces: 2 }));
+    assert_eq!(restoring.apply(piece(0)), Err(RecordOrderError::Unfinished { missing_chunks: 2 }));
+    assert_eq!(restoring.apply(piece(u32::MAX)), Err(RecordOrderError::Unfinished { missing_chunks: 2 }));
 }
 
 #[test]
@@ -321,7 +328,7 @@ fn a_batch_that_is_sent_again_stands_for_the_one_before() {
 
 #[test]
 fn a_full_batch_of_long_names_is_one_record() {
-    let names: Vec<String> = (0..MOST_BATCH_ROWS).map(|number| format!("{number:02000}")).collect();
+    let names: Vec<String> = (0..MAX_BATCH_ROWS).map(|number| format!("{number:02000}")).collect();
     let mut records = vec![opened()];
     for (hold, name) in (0..).zip(&names) {
         records.push(reserved(hold, &[], name));
@@ -330,7 +337,7 @@ fn a_full_batch_of_long_names_is_one_record() {
     let rows: Vec<_> = names.iter().map(|name| (name.as_str(), 1, 1)).collect();
     records.push(sent(1, &rows));
     let got = replay(&written(&records), BOOT).expect("whole");
-    assert_eq!((got.books.sent, got.books.in_flight.len(), got.books.rows.len()), (1, MOST_BATCH_ROWS, 0));
+    assert_eq!((got.state.sent, got.state.in_flight.len(), got.state.rows.len()), (1, MAX_BATCH_ROWS, 0));
 }
 
 #[test]
@@ -355,10 +362,10 @@ fn a_record_that_is_too_long_is_not_written() {
     writer.append(&opened(), &mut out).expect("short");
     let before = out.clone();
     let refused = writer.append(&reserved(1, &[], &"x".repeat(20_000)), &mut out).expect_err("long");
-    assert_eq!(refused.most, 16 << 10);
+    assert_eq!(refused.max, 16 << 10);
     assert_eq!(out, before);
     writer.append(&reserved(1, &[], "a"), &mut out).expect("the writer goes on");
-    assert_eq!(replay(&out, BOOT).expect("whole").books.open.len(), 1);
+    assert_eq!(replay(&out, BOOT).expect("whole").state.open.len(), 1);
 }
 
 #[test]
@@ -377,6 +384,6 @@ fn amounts_and_lengths_beyond_all_bounds_are_taken_as_such() {
     let mut bytes = written(&life);
     let at_byte = bytes.len();
     bytes.extend_from_slice(&[0xff; 8]);
-    let cut = replay(&bytes, BOOT).expect("begun").cut;
-    assert_eq!(cut, Some(Cut { at_byte, why: Fault::TooLong { bytes: u32::MAX as usize } }));
+    let cut = replay(&bytes, BOOT).expect("begun").truncation;
+    assert_eq!(cut, Some(Truncation { at_byte, reason: FrameError::TooLong { bytes: u32::MAX as usize } }));
 }

@@ -16,25 +16,25 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::record::{Place, Spent};
+use super::record::{FundingSource, Spent};
 use super::replay::Replayed;
-use super::sums::{in_order, merge};
+use super::sums::{merge, sorted};
 use crate::budget::BucketName;
-use crate::fault::{self, Fault};
+use crate::fault::{self, PlantedFault};
 use crate::ledger::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
-use crate::ledger::limits::{MOST_BATCH_ROWS, MOST_ITEMS};
-use crate::ledger::outcome::{LeaseRecord, Unfinished};
+use crate::ledger::limits::{MAX_BATCH_ROWS, MAX_ITEMS};
+use crate::ledger::outcome::{LeaseRecord, UnfinishedSession};
 use crate::ledger::rows::{Row, RowKey};
 use crate::unit::Amount;
 
 /// Max items, and max rows, per recovery batch.
-const MOST_IN_BATCH: usize = 4096;
+const MAX_BATCH_SIZE: usize = 4096;
 const _: () =
-    assert!(MOST_IN_BATCH <= MOST_ITEMS && MOST_IN_BATCH <= MOST_BATCH_ROWS, "exceeds the ledger's limit");
+    assert!(MAX_BATCH_SIZE <= MAX_ITEMS && MAX_BATCH_SIZE <= MAX_BATCH_ROWS, "exceeds the ledger's limit");
 
 /// The step that remains after the batches are applied: closing the session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ending {
+pub struct PendingClose {
     /// The session to close.
     pub session: SessionId,
     /// The amounts that closing will count as spent, because nothing proves that they are unspent.
@@ -56,87 +56,96 @@ pub struct WrongSession {
 ///
 /// A response whose item count differs from its batch's belongs to a batch of the previous session that arrived first
 /// and may have changed leases. In that case, fetch the session's state again and repeat the call.
-pub fn settle_old(
-    unfinished: &Unfinished,
+pub fn settle_previous_session(
+    unfinished: &UnfinishedSession,
     replayed: Option<&Replayed>,
-) -> Result<(Vec<Batch>, Ending), WrongSession> {
+) -> Result<(Vec<Batch>, PendingClose), WrongSession> {
     let session = unfinished.session;
     let Some(replayed) = replayed else {
-        let forfeited = unfinished.leases.iter().filter_map(rest).collect();
-        return Ok((Vec::new(), Ending { session, forfeited }));
+        let forfeited = unfinished.leases.iter().filter_map(remainder).collect();
+        return Ok((Vec::new(), PendingClose { session, forfeited }));
     };
     let got = replayed.opened().session;
     if got != session {
         return Err(WrongSession { expected: session, got });
     }
-    let due = unfinished.last_sequence.saturating_add(1);
-    let mut pieces = pieces(replayed, due);
-    if replayed.cut.is_some() && unfinished.last_sequence > replayed.books.sent {
+    let next_sequence = unfinished.last_sequence.saturating_add(1);
+    let mut contents = batch_contents(replayed, next_sequence);
+    if replayed.truncation.is_some() && unfinished.last_sequence > replayed.state.sent {
         // The ledger applied batches whose records were cut off. They carried the rows that the journal lists as
         // unsent.
-        for (rows, _) in &mut pieces {
+        for (rows, _) in &mut contents {
             rows.clear();
         }
     }
-    let last = replayed.books.sent.saturating_add(pieces.len() as u64 - 1);
+    let last = replayed.state.sent.saturating_add(contents.len() as u64 - 1);
     // If the ledger has more batches than the journal and an earlier recovery explain, the journal's end is missing.
     let complete = replayed.complete && unfinished.last_sequence <= last;
-    let (items, forfeited) = items(unfinished, replayed, complete);
-    let left = (replayed.books.sent..).zip(pieces).filter(|(sequence, _)| *sequence >= due);
-    let batches =
-        numbered(session, due.max(replayed.books.sent.saturating_add(FIXED)), left.collect(), items);
-    Ok((batches, Ending { session, forfeited }))
+    let (items, forfeited) = lease_items(unfinished, replayed, complete);
+    let left = (replayed.state.sent..).zip(contents).filter(|(sequence, _)| *sequence >= next_sequence);
+    let batches = build_batches(
+        session,
+        next_sequence.max(replayed.state.sent.saturating_add(FIXED_BATCHES)),
+        left.collect(),
+        items,
+    );
+    Ok((batches, PendingClose { session, forfeited }))
 }
 
 /// The number of batches that never carry lease items: n and n + 1.
-const FIXED: u64 = 2;
+const FIXED_BATCHES: u64 = 2;
 
 /// Rows and spend without a lease: the part of a batch that is identical on every attempt.
-type Piece = (Vec<(RowKey, Row)>, Vec<Item>);
+type BatchContent = (Vec<(RowKey, Row)>, Vec<Item>);
 
 /// The contents of batches n and later, without lease items.
-fn pieces(replayed: &Replayed, due: u64) -> Vec<Piece> {
-    let books = &replayed.books;
-    let told = |rows: Vec<(&Arc<RowKey>, &Row)>| {
+fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> {
+    let books = &replayed.state;
+    let to_owned = |rows: Vec<(&Arc<RowKey>, &Row)>| {
         rows.into_iter().map(|(key, row)| ((**key).clone(), *row)).collect::<Vec<_>>()
     };
-    let in_flight = told(in_order(&books.in_flight));
-    let mut pieces = vec![(in_flight, Vec::new()), Piece::default()];
+    let in_flight = to_owned(sorted(&books.in_flight));
+    let mut contents = vec![(in_flight, Vec::new()), BatchContent::default()];
     let mut rows = books.rows.clone();
-    if due > books.sent && fault::planted(Fault::RowsSentTwice) {
+    if next_sequence > books.sent && fault::planted(PlantedFault::RowsSentTwice) {
         merge(&mut rows, &books.in_flight);
     }
     for open in books.open.values() {
         merge(&mut rows, [(&open.intent.key, &open.intent.as_unknown())]);
     }
-    let mut spent = spent(replayed).into_iter().filter_map(|(place, spent)| match place {
-        Place::Bucket(bucket) => Some(without_lease(bucket, spent)),
-        Place::Lease(_) => None,
+    let mut spent = spent_by_source(replayed).into_iter().filter_map(|(source, spent)| match source {
+        FundingSource::Bucket(bucket) => Some(without_lease(bucket, spent)),
+        FundingSource::Lease(_) => None,
     });
-    let mut rows = told(in_order(&rows)).into_iter();
+    let mut rows = to_owned(sorted(&rows)).into_iter();
     loop {
-        let piece: Piece =
-            (rows.by_ref().take(MOST_IN_BATCH).collect(), spent.by_ref().take(MOST_IN_BATCH).collect());
-        if piece.0.is_empty() && piece.1.is_empty() {
-            return pieces;
+        let content: BatchContent =
+            (rows.by_ref().take(MAX_BATCH_SIZE).collect(), spent.by_ref().take(MAX_BATCH_SIZE).collect());
+        if content.0.is_empty() && content.1.is_empty() {
+            return contents;
         }
-        pieces.push(piece);
+        contents.push(content);
     }
 }
 
 /// Builds the remaining batches. Lease items go into those numbered `first` or later, and into extra batches if needed.
-fn numbered(session: SessionId, first: u64, left: Vec<(u64, Piece)>, leases: Vec<Item>) -> Vec<Batch> {
+fn build_batches(
+    session: SessionId,
+    first: u64,
+    left: Vec<(u64, BatchContent)>,
+    leases: Vec<Item>,
+) -> Vec<Batch> {
     let mut leases = leases.into_iter().peekable();
     let mut batches: Vec<Batch> = Vec::new();
     for (sequence, (rows, named)) in left {
         // Lease items come first, so that an item that names a bucket gets a lease of its own.
-        let most = if sequence < first { 0 } else { MOST_IN_BATCH };
-        let items = leases.by_ref().take(most).chain(named).collect();
+        let max = if sequence < first { 0 } else { MAX_BATCH_SIZE };
+        let items = leases.by_ref().take(max).chain(named).collect();
         batches.push(Batch { session, sequence, items, rows });
     }
     let mut sequence = batches.last().map_or(first, |batch| batch.sequence.saturating_add(1));
     while leases.peek().is_some() {
-        let items = leases.by_ref().take(MOST_IN_BATCH).collect();
+        let items = leases.by_ref().take(MAX_BATCH_SIZE).collect();
         batches.push(Batch { session, sequence, items, rows: Vec::new() });
         sequence = sequence.saturating_add(1);
     }
@@ -144,30 +153,30 @@ fn numbered(session: SessionId, first: u64, left: Vec<(u64, Piece)>, leases: Vec
 }
 
 /// Spend by source, counting open reservations as fully spent.
-fn spent(replayed: &Replayed) -> BTreeMap<Place, Spent> {
-    let settled = replayed.books.spent.iter().map(|(place, spent)| (place.clone(), *spent));
-    let mut spent: BTreeMap<Place, Spent> = settled.collect();
-    if fault::planted(Fault::JournalForgotten) {
+fn spent_by_source(replayed: &Replayed) -> BTreeMap<FundingSource, Spent> {
+    let settled = replayed.state.spent.iter().map(|(source, spent)| (source.clone(), *spent));
+    let mut spent: BTreeMap<FundingSource, Spent> = settled.collect();
+    if fault::planted(PlantedFault::JournalForgotten) {
         return spent;
     }
-    for part in replayed.books.open.values().flat_map(|open| &open.parts) {
-        let place = spent.entry(part.place.clone()).or_default();
-        *place = place.plus(part.spent);
+    for part in replayed.state.open.values().flat_map(|open| &open.parts) {
+        let source = spent.entry(part.place.clone()).or_default();
+        *source = source.plus(part.spent);
     }
     spent
 }
 
 /// The items to report for the leases, and the amounts to forfeit.
-fn items(
-    unfinished: &Unfinished,
+fn lease_items(
+    unfinished: &UnfinishedSession,
     replayed: &Replayed,
     complete: bool,
 ) -> (Vec<Item>, Vec<(LeaseId, Amount)>) {
-    let mut spent = spent(replayed);
+    let mut spent = spent_by_source(replayed);
     let (mut items, mut forfeited) = (Vec::new(), Vec::new());
     for record in &unfinished.leases {
-        let journal = spent.remove(&Place::Lease(record.lease)).unwrap_or_default();
-        let known = told(record, journal);
+        let journal = spent.remove(&FundingSource::Lease(record.lease)).unwrap_or_default();
+        let known = merged_totals(record, journal);
         let proven = complete && journal.leased >= record.settled && journal.overrun >= record.overrun;
         if proven {
             let returned = record.granted.saturating_sub(known.settled);
@@ -176,7 +185,7 @@ fn items(
             if (known.settled, known.overrun) != (record.settled, record.overrun) {
                 items.push(item(Target::Lease(record.lease), known, Keep::Open));
             }
-            forfeited.extend(rest(&known));
+            forfeited.extend(remainder(&known));
         }
     }
     // Leases that the ledger does not list are already closed.
@@ -192,15 +201,15 @@ fn without_lease(bucket: BucketName, spent: Spent) -> Item {
 }
 
 /// The totals to report for a lease, never less than the ledger already has. Spend beyond the lease is overrun.
-fn told(record: &LeaseRecord, journal: Spent) -> LeaseRecord {
-    let room = record.granted.saturating_sub(record.returned);
-    let settled = journal.leased.min(room);
+fn merged_totals(record: &LeaseRecord, journal: Spent) -> LeaseRecord {
+    let capacity = record.granted.saturating_sub(record.returned);
+    let settled = journal.leased.min(capacity);
     let overrun = journal.overrun.saturating_add(journal.leased - settled);
     LeaseRecord { settled: settled.max(record.settled), overrun: overrun.max(record.overrun), ..*record }
 }
 
 /// The amount that is neither spent nor returned.
-fn rest(record: &LeaseRecord) -> Option<(LeaseId, Amount)> {
+fn remainder(record: &LeaseRecord) -> Option<(LeaseId, Amount)> {
     let rest = record.granted.saturating_sub(record.settled).saturating_sub(record.returned);
     (rest > 0).then_some((record.lease, rest))
 }

@@ -48,7 +48,7 @@ fn row(tokens: u64) -> Row {
 }
 
 fn parts(lease: LeaseId, leased: u64) -> Cow<'static, [Part]> {
-    Cow::Owned(vec![Part { place: Place::Lease(lease), spent: Spent { leased, overrun: 0 } }])
+    Cow::Owned(vec![Part { place: FundingSource::Lease(lease), spent: Spent { leased, overrun: 0 } }])
 }
 
 fn reserves(hold: u64, lease: LeaseId, tokens: u64) -> Event {
@@ -109,7 +109,7 @@ fn life() -> Vec<Event> {
 /// As much of a ledger as a session sees.
 #[derive(Clone)]
 struct Ledger {
-    state: Unfinished,
+    state: UnfinishedSession,
     rows: RowsByKey,
     answered: usize,
 }
@@ -118,7 +118,7 @@ impl Ledger {
     fn new() -> Self {
         let lease = |lease, granted| LeaseRecord { lease, granted, settled: 0, overrun: 0, returned: 0 };
         let leases = vec![lease(FIRST, 100), lease(SECOND, 40)];
-        let state = Unfinished { session: SESSION, incarnation: 9, last_sequence: 0, leases };
+        let state = UnfinishedSession { session: SESSION, incarnation: 9, last_sequence: 0, leases };
         Self { state, rows: RowsByKey::default(), answered: 0 }
     }
 
@@ -149,7 +149,7 @@ impl Ledger {
     }
 
     fn free(&self) -> u64 {
-        self.state.leases.iter().filter_map(rest).map(|(_, amount)| amount).sum()
+        self.state.leases.iter().filter_map(remainder).map(|(_, amount)| amount).sum()
     }
 }
 
@@ -192,7 +192,7 @@ fn crash(events: &[Event]) -> Crash {
             Event::Hears => left.records.push(Record::Reported { sequence: applied }),
         }
     }
-    let mut books = crate::journal::Books::default();
+    let mut books = crate::journal::JournalState::default();
     left.records.iter().for_each(|record| books.apply(record.clone()).expect("in order"));
     let open = books.open.values().flat_map(|open| &open.parts).map(|part| part.spent.leased);
     left.spent = open.chain(books.spent.values().map(|spent| spent.leased)).sum();
@@ -234,7 +234,7 @@ fn restart(left: &Crash, kept: usize, boot: BootId, fate: Fate) -> (Ledger, u64)
     };
     arrives(&mut ledger, Fate::BeforeTheRestartAsks);
     'asks: for _ in 0..3 {
-        let (batches, ending) = settle_old(&ledger.state, Some(&replayed)).expect("its journal");
+        let (batches, ending) = settle_previous_session(&ledger.state, Some(&replayed)).expect("its journal");
         arrives(&mut ledger, Fate::BeforeTheFirstBatch);
         for batch in &batches {
             let answered = ledger.apply(batch);
@@ -280,11 +280,12 @@ fn killed_while_it_settles_each_request_is_booked_once() {
         let journal = replay(&bytes, BOOT).expect("begun");
         for said in 0..4 {
             let mut ledger = left.ledger.clone();
-            let (batches, _) = settle_old(&ledger.state, Some(&journal)).expect("its journal");
+            let (batches, _) = settle_previous_session(&ledger.state, Some(&journal)).expect("its journal");
             for batch in batches.iter().take(said) {
                 ledger.apply(batch);
             }
-            let (batches, ending) = settle_old(&ledger.state, Some(&journal)).expect("its journal");
+            let (batches, ending) =
+                settle_previous_session(&ledger.state, Some(&journal)).expect("its journal");
             for batch in &batches {
                 ledger.apply(batch);
             }
@@ -331,7 +332,7 @@ fn a_journal_that_lost_what_it_had_flushed_books_nothing_twice() {
             writer.append(record, &mut bytes).expect("short");
             let Ok(torn) = replay(&bytes[..bytes.len() - 1], BOOT) else { continue };
             let mut ledger = left.ledger.clone();
-            for batch in settle_old(&ledger.state, Some(&torn)).expect("its journal").0 {
+            for batch in settle_previous_session(&ledger.state, Some(&torn)).expect("its journal").0 {
                 ledger.apply(&batch);
             }
             let booked: u64 = ledger.rows.values().map(|row| row.requests - row.unknown_requests).sum();
@@ -345,8 +346,8 @@ fn a_journal_that_lost_what_it_had_flushed_books_nothing_twice() {
     }
 }
 
-fn unfinished(last_sequence: u64, lease: LeaseRecord) -> Unfinished {
-    Unfinished { session: SESSION, incarnation: 9, last_sequence, leases: vec![lease] }
+fn unfinished(last_sequence: u64, lease: LeaseRecord) -> UnfinishedSession {
+    UnfinishedSession { session: SESSION, incarnation: 9, last_sequence, leases: vec![lease] }
 }
 
 fn replayed(records: &[Record<'_>], boot: BootId) -> Replayed {
@@ -390,7 +391,8 @@ fn only_what_is_proven_is_given_back() {
         (journal(&all),                     1, LeaseRecord { returned: 90, ..lease },          Some((10,  2, 90, Keep::Close)),  0), // and what was returned is gone
     ];
     for (row, (journal, last, lease, expected, forfeited)) in cases.into_iter().enumerate() {
-        let (batches, ending) = settle_old(&unfinished(last, lease), journal.as_ref()).expect("its journal");
+        let (batches, ending) =
+            settle_previous_session(&unfinished(last, lease), journal.as_ref()).expect("its journal");
         let items: Vec<_> = batches.iter().flat_map(|batch| &batch.items).collect();
         let told = items.first().map(|item| (item.settled, item.overrun, item.returned, item.keep));
         assert_eq!(told, expected, "row {row}");
@@ -402,12 +404,12 @@ fn only_what_is_proven_is_given_back() {
 #[test]
 fn what_was_spent_before_there_was_a_lease_is_told_by_its_bucket() {
     let name = BucketName { budget: BudgetId(4), key: Key("bob".into()) };
-    let place = Place::Bucket(name.clone());
+    let place = FundingSource::Bucket(name.clone());
     let parts = Cow::Owned(vec![Part { place, spent: Spent { leased: 0, overrun: 9 } }]);
     let intent = Intent { key: key("a").into(), usage: usage(9), cost_nano_usd: 0, prices: 0 };
     let replayed = replayed(&[Record::Reserved { hold: 1, parts, intent: Cow::Owned(intent) }], BOOT);
-    let state = Unfinished { leases: Vec::new(), ..Ledger::new().state };
-    let (batches, ending) = settle_old(&state, Some(&replayed)).expect("its journal");
+    let state = UnfinishedSession { leases: Vec::new(), ..Ledger::new().state };
+    let (batches, ending) = settle_previous_session(&state, Some(&replayed)).expect("its journal");
     let [_, batch] = batches.as_slice() else { panic!("{batches:?}") };
     let [item] = batch.items.as_slice() else { panic!("{batch:?}") };
     assert_eq!((&item.target, item.overrun, item.keep), (&Target::Current(name), 9, Keep::Close));
@@ -426,7 +428,7 @@ fn batches_have_a_bound_and_are_numbered_on() {
         records.push(Record::Settled { hold, parts, key: Some(Cow::Owned(key(&hold.to_string()))), row });
     }
     let state = Ledger::new().state;
-    let (batches, _) = settle_old(&state, Some(&replayed(&records, BOOT))).expect("its journal");
+    let (batches, _) = settle_previous_session(&state, Some(&replayed(&records, BOOT))).expect("its journal");
     let shape: Vec<_> =
         batches.iter().map(|batch| (batch.sequence, batch.rows.len(), batch.items.len())).collect();
     assert_eq!(shape, [(1, 0, 0), (2, 4096, 2), (3, 904, 0)], "sent was 0: nothing stands alone");
@@ -435,7 +437,7 @@ fn batches_have_a_bound_and_are_numbered_on() {
 #[test]
 fn a_journal_of_another_session_is_refused() {
     let replayed = replayed(&[], BOOT);
-    let state = Unfinished { session: SessionId(4), ..Ledger::new().state };
-    let refused = settle_old(&state, Some(&replayed)).expect_err("another's");
+    let state = UnfinishedSession { session: SessionId(4), ..Ledger::new().state };
+    let refused = settle_previous_session(&state, Some(&replayed)).expect_err("another's");
     assert_eq!(refused.to_string(), "expected the journal of session 4, got session 3");
 }

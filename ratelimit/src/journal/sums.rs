@@ -7,16 +7,16 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::record::{OpenHold, Place, Spent};
+use super::record::{FundingSource, OpenReservation, Spent};
 use crate::ledger::rows::{Row, RowKey, Rows};
 
 /// Hash maps, because every request looks up its row and its sources. Use `sorted` where order matters.
 pub(super) type RowsByKey = HashMap<Arc<RowKey>, Row, FixedState>;
 /// Spend by funding source.
-pub(super) type SpentByPlace = HashMap<Place, Spent, FixedState>;
+pub(super) type SpentBySource = HashMap<FundingSource, Spent, FixedState>;
 
 /// Open reservations by ID.
-pub(super) type OpenHolds = HashMap<u64, OpenHold, FixedState>;
+pub(super) type OpenReservations = HashMap<u64, OpenReservation, FixedState>;
 
 /// Adds `rows` to `into`.
 pub(super) fn merge<'a>(into: &mut RowsByKey, rows: impl IntoIterator<Item = (&'a Arc<RowKey>, &'a Row)>) {
@@ -26,7 +26,7 @@ pub(super) fn merge<'a>(into: &mut RowsByKey, rows: impl IntoIterator<Item = (&'
 }
 
 /// The entries of a map sorted by key, which is deterministic.
-pub(super) fn in_order<K: Ord, V>(table: &HashMap<K, V, FixedState>) -> Vec<(&K, &V)> {
+pub(super) fn sorted<K: Ord, V>(table: &HashMap<K, V, FixedState>) -> Vec<(&K, &V)> {
     let mut all: Vec<_> = table.iter().collect();
     all.sort_unstable_by_key(|(key, _)| *key);
     all
@@ -36,20 +36,22 @@ pub(super) fn in_order<K: Ord, V>(table: &HashMap<K, V, FixedState>) -> Vec<(&K,
 ///
 /// A wallet with too many rows merges an hour's rows into [`Rows::OTHER`], which loses their keys. Until that hour is
 /// fully reported, only its total is kept here too.
-pub(super) fn take_out(rows: &mut RowsByKey, batch: &RowsByKey) -> Option<()> {
+pub(super) fn subtract(rows: &mut RowsByKey, batch: &RowsByKey) -> Option<()> {
     let hours: BTreeSet<u32> = batch.keys().map(|key| key.hour).collect();
-    let is_summed = |hour: &u32| rows.contains_key(&other(*hour)) || batch.contains_key(&other(*hour));
+    let is_summed =
+        |hour: &u32| rows.contains_key(&overflow_key(*hour)) || batch.contains_key(&overflow_key(*hour));
     let summed: BTreeSet<u32> = hours.into_iter().filter(is_summed).collect();
 
     let mut taken = RowsByKey::default();
     for (key, row) in batch {
-        let key = if summed.contains(&key.hour) { other(key.hour) } else { Arc::clone(key) };
+        let key = if summed.contains(&key.hour) { overflow_key(key.hour) } else { Arc::clone(key) };
         taken.entry(key).or_default().merge(row);
     }
     let mut left = Vec::with_capacity(taken.len());
     for (key, row) in taken {
-        let had = if summed.contains(&key.hour) { of_hour(rows, key.hour) } else { of_key(rows, &key) };
-        left.push((key, had.minus(&row)?));
+        let before =
+            if summed.contains(&key.hour) { hour_total(rows, key.hour) } else { row_for_key(rows, &key) };
+        left.push((key, before.minus(&row)?));
     }
     rows.retain(|key, _| !summed.contains(&key.hour));
     for (key, row) in left {
@@ -62,17 +64,17 @@ pub(super) fn take_out(rows: &mut RowsByKey, batch: &RowsByKey) -> Option<()> {
     Some(())
 }
 
-fn of_key(rows: &RowsByKey, key: &RowKey) -> Row {
+fn row_for_key(rows: &RowsByKey, key: &RowKey) -> Row {
     rows.get(key).copied().unwrap_or_default()
 }
 
-fn of_hour(rows: &RowsByKey, hour: u32) -> Row {
+fn hour_total(rows: &RowsByKey, hour: u32) -> Row {
     let mut sum = Row::default();
     rows.iter().filter(|(key, _)| key.hour == hour).for_each(|(_, row)| sum.merge(row));
     sum
 }
 
-fn other(hour: u32) -> Arc<RowKey> {
+fn overflow_key(hour: u32) -> Arc<RowKey> {
     let name = || Rows::OTHER.to_owned();
     Arc::new(RowKey { consumer: name(), model: name(), backend: name(), hour })
 }
@@ -89,7 +91,7 @@ mod tests {
     fn rows(said: Said) -> RowsByKey {
         let row = |requests, cost_nano_usd| Row { requests, cost_nano_usd, prices: 3, ..Row::default() };
         let key = |name: &str, hour| match name {
-            Rows::OTHER => other(hour),
+            Rows::OTHER => overflow_key(hour),
             _ => Arc::new(RowKey {
                 consumer: name.to_owned(),
                 model: "gpt".into(),
@@ -123,7 +125,7 @@ mod tests {
         ];
         for (case, (settled, batch, expected)) in cases.into_iter().enumerate() {
             let mut left = rows(settled);
-            let taken = take_out(&mut left, &rows(batch));
+            let taken = subtract(&mut left, &rows(batch));
             assert_eq!(taken.is_some(), expected.is_some(), "row {case}");
             assert_eq!(left, rows(expected.unwrap_or(settled)), "row {case}");
         }

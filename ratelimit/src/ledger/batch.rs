@@ -3,17 +3,21 @@
 
 use super::Ledger;
 use super::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
-use super::grant::Ask;
+use super::grant::GrantRequest;
 use super::lease::Recall;
-use super::limits::{MOST_BATCH_ROWS, MOST_ITEMS, MOST_LEASES};
-use super::outcome::{Answer, BatchVerdict, Field, ItemAnswer, Nudge, Rejected};
-use super::session::Standing;
-use crate::fault::{self, Fault};
-use crate::unit::{Amount, MOST_AMOUNT};
+use super::limits::{MAX_BATCH_ROWS, MAX_ITEMS, MAX_LEASES};
+use super::outcome::{BatchResponse, BatchVerdict, Field, ItemResponse, LeaseNotification, Rejected};
+use super::session::SessionStatus;
+use crate::fault::{self, PlantedFault};
+use crate::unit::{Amount, MAX_AMOUNT};
 
 impl Ledger {
-    pub(super) fn batch(&mut self, batch: &Batch, nudges: &mut Vec<Nudge>) -> Answer {
-        let answer = |verdict, items| Answer {
+    pub(super) fn apply_batch(
+        &mut self,
+        batch: &Batch,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> BatchResponse {
+        let response = |verdict, items| BatchResponse {
             session: batch.session,
             sequence: batch.sequence,
             at: self.now,
@@ -21,77 +25,82 @@ impl Ledger {
             items,
         };
         let Some(session) = self.sessions.get(&batch.session) else {
-            return answer(BatchVerdict::NoSession, Vec::new());
+            return response(BatchVerdict::NoSession, Vec::new());
         };
-        if session.standing == Standing::Forgotten {
+        if session.standing == SessionStatus::Forgotten {
             // The process is alive and will move its unreported usage to a new session. Remove this session, so that
             // nothing more of it, such as a second copy of this batch, is applied as well.
             self.sessions.remove(&batch.session);
-            return answer(BatchVerdict::NoSession, Vec::new());
+            return response(BatchVerdict::NoSession, Vec::new());
         }
         let expected = session.last_sequence + 1;
-        if batch.sequence != expected && !fault::planted(Fault::SequenceUnchecked) {
+        if batch.sequence != expected && !fault::planted(PlantedFault::SequenceUnchecked) {
             return match &session.last_answer {
                 Some(last) if last.sequence == batch.sequence => last.clone(),
-                Some(_) | None => answer(BatchVerdict::OutOfSequence { expected }, Vec::new()),
+                Some(_) | None => response(BatchVerdict::OutOfSequence { expected }, Vec::new()),
             };
         }
 
         // The sequence number is consumed either way. Otherwise two batches could share it and get each other's
         // response.
-        let (verdict, items) = if batch.items.len() > MOST_ITEMS || batch.rows.len() > MOST_BATCH_ROWS {
+        let (verdict, items) = if batch.items.len() > MAX_ITEMS || batch.rows.len() > MAX_BATCH_ROWS {
             (BatchVerdict::TooLarge, Vec::new())
         } else {
             for (key, row) in &batch.rows {
-                self.book(key, row);
+                self.record_row(key, row);
             }
-            let items = batch.items.iter().map(|item| self.item(batch.session, item, nudges));
+            let items = batch.items.iter().map(|item| self.apply_item(batch.session, item, notifications));
             (BatchVerdict::Applied, items.collect())
         };
-        let answer =
-            Answer { session: batch.session, sequence: batch.sequence, at: self.now, verdict, items };
+        let response =
+            BatchResponse { session: batch.session, sequence: batch.sequence, at: self.now, verdict, items };
         let now = self.now;
         if let Some(session) = self.sessions.get_mut(&batch.session) {
             session.last_sequence = batch.sequence;
-            session.last_answer = Some(answer.clone());
+            session.last_answer = Some(response.clone());
             session.heard_at = now;
-            session.standing = session.standing.heard();
+            session.standing = session.standing.after_batch();
         }
-        answer
+        response
     }
 
     /// Applies one item atomically.
-    fn item(&mut self, session: SessionId, item: &Item, nudges: &mut Vec<Nudge>) -> ItemAnswer {
-        let slot = match self.resolve(session, item) {
+    fn apply_item(
+        &mut self,
+        session: SessionId,
+        item: &Item,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> ItemResponse {
+        let slot = match self.resolve_lease(session, item) {
             Ok(slot) => slot,
-            Err(rejected) => return ItemAnswer::Rejected(rejected),
+            Err(rejected) => return ItemResponse::Rejected(rejected),
         };
-        self.absorb(slot, item);
+        self.apply_totals(slot, item);
         let bucket = self.leases[slot].bucket;
-        let answer = match item.keep {
+        let response = match item.keep {
             Keep::Close => {
                 self.end_lease(slot);
-                ItemAnswer::Closed
+                ItemResponse::Closed
             }
             Keep::Open => {
-                let ask = Ask { want: item.want, need: item.need, idle: item.idle };
-                ItemAnswer::Lease(self.grant(slot, ask, nudges))
+                let request = GrantRequest { want: item.want, need: item.need, idle: item.idle };
+                ItemResponse::Lease(self.grant(slot, request, notifications))
             }
         };
-        self.tell_denied(bucket, nudges);
-        answer
+        self.notify_denied(bucket, notifications);
+        response
     }
 
     /// Finds or creates the lease that an item refers to. Nothing is created for an invalid item.
-    fn resolve(&mut self, session: SessionId, item: &Item) -> Result<u32, Rejected> {
+    fn resolve_lease(&mut self, session: SessionId, item: &Item) -> Result<u32, Rejected> {
         let bucket = match &item.target {
             Target::Lease(id) => {
                 let slot = self.own_lease(session, *id)?;
                 self.check_totals(slot, item)?;
                 return Ok(slot);
             }
-            Target::Current(_) | Target::Next(_) if self.leases.len() >= MOST_LEASES => {
-                return Err(Rejected::full("leases", MOST_LEASES));
+            Target::Current(_) | Target::Next(_) if self.leases.len() >= MAX_LEASES => {
+                return Err(Rejected::full("leases", MAX_LEASES));
             }
             Target::Current(name) => {
                 check_new(item)?;
@@ -105,7 +114,7 @@ impl Ledger {
                 self.next_bucket(name)?
             }
         };
-        self.lease_in(bucket, session)
+        self.open_lease(bucket, session)
     }
 
     fn own_lease(&self, session: SessionId, id: LeaseId) -> Result<u32, Rejected> {
@@ -135,7 +144,7 @@ impl Ledger {
     }
 
     /// Records the increase of the item's totals over the stored ones.
-    fn absorb(&mut self, slot: u32, item: &Item) {
+    fn apply_totals(&mut self, slot: u32, item: &Item) {
         self.mint(self.leases[slot].bucket);
         let lease = &self.leases[slot];
         let returned = item.returned - lease.returned;
@@ -148,9 +157,9 @@ impl Ledger {
             self.spend(slot, settled);
         }
         if overrun > 0 {
-            self.overrun(slot, overrun);
+            self.record_overrun(slot, overrun);
         }
-        self.cover(slot);
+        self.cover_overrun(slot);
         let now = self.now;
         let lease = &mut self.leases[slot];
         if matches!(lease.recall, Recall::Asked(_)) {
@@ -182,7 +191,7 @@ impl Ledger {
         lease.returned += amount;
         let bucket = &mut self.buckets[lease.bucket];
         bucket.outstanding -= amount;
-        if fault::planted(Fault::ReturnedTwice) {
+        if fault::planted(PlantedFault::ReturnedTwice) {
             bucket.adjusted += i64::try_from(amount).unwrap_or(0);
         }
     }
@@ -210,7 +219,7 @@ fn check_overrun(before: Amount, got: Amount) -> Result<(), Rejected> {
     let field = Field::Overrun;
     match got {
         got if got < before => Err(Rejected::Impossible { field, bound: before, got }),
-        got if got > MOST_AMOUNT => Err(Rejected::Impossible { field, bound: MOST_AMOUNT, got }),
+        got if got > MAX_AMOUNT => Err(Rejected::Impossible { field, bound: MAX_AMOUNT, got }),
         _ => Ok(()),
     }
 }

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Entry;
+use super::BudgetEntry;
 use super::lease::NONE;
 use crate::budget::{BucketName, Budget, BudgetId, Key};
 use crate::time::{Span, Timestamp};
-use crate::unit::{Amount, MOST_AMOUNT};
+use crate::unit::{Amount, MAX_AMOUNT};
 use crate::window::{Window, rolling};
 
 /// Invariant: `spent + outstanding + free = allowed`, where `allowed` is the limit plus adjustments.
@@ -78,59 +78,61 @@ impl Bucket {
     /// The amount that may be granted, given `free`.
     pub(crate) fn grantable(&self, free: i128) -> Amount {
         // Never grant beyond `MAX_AMOUNT`, so that sums fit in an `Amount`.
-        let room = i128::from(MOST_AMOUNT) - i128::from(self.spent) - i128::from(self.outstanding);
-        Amount::try_from(free.min(room)).unwrap_or(0)
+        let headroom = i128::from(MAX_AMOUNT) - i128::from(self.spent) - i128::from(self.outstanding);
+        Amount::try_from(free.min(headroom)).unwrap_or(0)
     }
 
     /// The most that the bucket can ever hold. Debits do not count for a rolling window, which refills them.
-    pub(crate) fn most(&self, rule: &Budget) -> Amount {
+    pub(crate) fn capacity(&self, rule: &Budget) -> Amount {
         let adjusted = if self.minted.is_some() { self.adjusted.max(0) } else { self.adjusted };
-        Amount::try_from(i128::from(most_at_once(rule)) + i128::from(adjusted)).unwrap_or(0)
+        Amount::try_from(i128::from(base_capacity(rule)) + i128::from(adjusted)).unwrap_or(0)
     }
 
     /// Removes what a rolling bucket holds beyond its burst, after the burst was lowered by `less`.
     pub(crate) fn shrink(&mut self, rule: &Budget, less: Amount) {
         let held = self.free(rule) + i128::from(self.outstanding);
-        let beyond = Amount::try_from(held - i128::from(most_at_once(rule))).unwrap_or(0);
+        let excess = Amount::try_from(held - i128::from(base_capacity(rule))).unwrap_or(0);
         if let Some(minted) = &mut self.minted {
-            minted.total = minted.total.saturating_sub(beyond.min(less));
+            minted.total = minted.total.saturating_sub(excess.min(less));
         }
     }
 
     /// Refills a rolling bucket for the time since its last refill.
-    pub(crate) fn mint(&mut self, entry: &Entry, now: Timestamp) {
+    pub(crate) fn mint(&mut self, entry: &BudgetEntry, now: Timestamp) {
         let rule = &entry.budget;
         let Window::Rolling(rolling) = &rule.window else { return };
         let free = self.free(rule);
         let Some(minted) = &mut self.minted else { return };
-        let room = i128::from(rolling.burst) - free - i128::from(self.outstanding);
-        let room = Amount::try_from(room).unwrap_or(0);
-        let fresh = rolling.mint(rule.limit.saturating_sub(entry.ceded), &mut minted.state, now, room);
+        let headroom = i128::from(rolling.burst) - free - i128::from(self.outstanding);
+        let headroom = Amount::try_from(headroom).unwrap_or(0);
+        let fresh = rolling.mint(rule.limit.saturating_sub(entry.ceded), &mut minted.state, now, headroom);
         minted.total = minted.total.saturating_add(fresh);
     }
 
     /// The amount by which the bucket would fall short of full if all leases were returned.
     pub(crate) fn missing(&self, rule: &Budget) -> Amount {
-        let missing = i128::from(most_at_once(rule)) - self.free(rule) - i128::from(self.outstanding);
+        let missing = i128::from(base_capacity(rule)) - self.free(rule) - i128::from(self.outstanding);
         Amount::try_from(missing).unwrap_or(0)
     }
 
     /// When the bucket is full again, if nothing more is spent.
-    pub(crate) fn whole(&self, rule: &Budget, now: Timestamp) -> Timestamp {
-        self.when(rule, now, self.missing(rule))
+    pub(crate) fn full_at(&self, rule: &Budget, now: Timestamp) -> Timestamp {
+        self.available_at(rule, now, self.missing(rule))
     }
 
     /// When a rolling window will have refilled `missing`. For other windows, the end of the window.
-    pub(crate) fn when(&self, rule: &Budget, now: Timestamp, missing: Amount) -> Timestamp {
+    pub(crate) fn available_at(&self, rule: &Budget, now: Timestamp, missing: Amount) -> Timestamp {
         match (&rule.window, &self.minted) {
-            (Window::Rolling(rolling), Some(minted)) => rolling.when(rule.limit, &minted.state, now, missing),
+            (Window::Rolling(rolling), Some(minted)) => {
+                rolling.available_at(rule.limit, &minted.state, now, missing)
+            }
             _ => self.window.end,
         }
     }
 }
 
 /// A bucket's capacity without adjustments.
-pub(crate) fn most_at_once(rule: &Budget) -> Amount {
+pub(crate) fn base_capacity(rule: &Budget) -> Amount {
     match &rule.window {
         Window::Rolling(rolling) => rolling.burst,
         Window::Fixed(_) | Window::Lifetime => rule.limit,

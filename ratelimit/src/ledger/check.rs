@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
 use super::bucket::Bucket;
-use super::index::Sought;
+use super::index::BucketLookup;
 use crate::budget::Enforcement;
 use crate::unit::Amount;
 
@@ -23,7 +23,7 @@ impl Ledger {
             leases += self.check_bucket_at(slot, bucket)?;
         }
         expect_equal("leases in buckets", leases, self.leases.len())?;
-        self.check_held()?;
+        self.check_session_leases()?;
         for (id, entry) in &self.budgets {
             let counted = open.get(id).copied().unwrap_or_default();
             expect_equal("open buckets per budget", counted as usize, entry.open_buckets as usize)?;
@@ -41,30 +41,36 @@ impl Ledger {
     }
 
     /// Checks that each lease is indexed under its session, and that the session exists.
-    fn check_held(&self) -> Result<(), Violation> {
+    fn check_session_leases(&self) -> Result<(), Violation> {
         for (slot, lease) in self.leases.iter() {
-            let held = self.held.get(&lease.session);
+            let held = self.session_leases.get(&lease.session);
             if !self.sessions.contains_key(&lease.session) || held.is_none_or(|held| !held.contains(&slot)) {
                 return Err(Violation(format!("lease {slot} is missing from its session: {lease:?}")));
             }
         }
-        expect_equal("leases of sessions", self.held.values().map(BTreeSet::len).sum(), self.leases.len())
+        expect_equal(
+            "leases of sessions",
+            self.session_leases.values().map(BTreeSet::len).sum(),
+            self.leases.len(),
+        )
     }
 
     /// Checks one bucket and returns its number of leases.
     fn check_bucket_at(&self, slot: u32, bucket: &Bucket) -> Result<usize, Violation> {
-        let sought = Sought { budget: bucket.budget, key: &bucket.key, start: bucket.window.start };
-        if self.index.find(sought, &self.buckets) != Some(slot) {
+        let lookup = BucketLookup { budget: bucket.budget, key: &bucket.key, start: bucket.window.start };
+        if self.index.find(lookup, &self.buckets) != Some(slot) {
             return Err(Violation(format!("bucket {slot} is missing from the index")));
         }
         let (mut outstanding, mut count, mut denied) = (0, 0_usize, 0);
-        for (place, lease) in self.chain(bucket) {
+        for (lease_slot, lease) in self.bucket_leases(bucket) {
             let ended = lease.settled.checked_add(lease.returned);
             if ended.is_none_or(|ended| ended > lease.granted) || lease.covered > lease.overrun {
-                return Err(Violation(format!("lease {place} has inconsistent totals: {lease:?}")));
+                return Err(Violation(format!("lease {lease_slot} has inconsistent totals: {lease:?}")));
             }
             if lease.bucket != slot {
-                return Err(Violation(format!("lease {place} is misfiled under bucket {slot}: {lease:?}")));
+                return Err(Violation(format!(
+                    "lease {lease_slot} is misfiled under bucket {slot}: {lease:?}"
+                )));
             }
             outstanding = lease.outstanding().saturating_add(outstanding);
             denied += usize::from(lease.denied_need > 0);
@@ -76,9 +82,9 @@ impl Ledger {
         expect_equal("leases of a bucket", count, bucket.leases as usize)?;
         expect_equal("denied leases of a bucket", denied, bucket.denied as usize)?;
         if outstanding != bucket.outstanding {
-            let told = bucket.outstanding;
+            let stored = bucket.outstanding;
             return Err(Violation(format!(
-                "bucket {slot}: outstanding is {told}, but its leases sum to {outstanding}"
+                "bucket {slot}: outstanding is {stored}, but its leases sum to {outstanding}"
             )));
         }
         self.check_debt(slot, bucket)?;
@@ -105,7 +111,7 @@ impl Ledger {
     }
 
     /// Total spend of a budget over all buckets and windows, including forfeits.
-    pub fn spent_ever(&self, budget: crate::budget::BudgetId) -> Amount {
+    pub fn total_spent(&self, budget: crate::budget::BudgetId) -> Amount {
         let open = self.buckets.iter().filter(|(_, bucket)| bucket.budget == budget);
         let open = open.map(|(_, bucket)| bucket.spent);
         let entry = self.budgets.get(&budget);
@@ -114,6 +120,10 @@ impl Ledger {
     }
 }
 
-fn expect_equal(what: &str, counted: usize, told: usize) -> Result<(), Violation> {
-    if counted == told { Ok(()) } else { Err(Violation(format!("{what}: counted {counted}, stored {told}"))) }
+fn expect_equal(what: &str, counted: usize, stored: usize) -> Result<(), Violation> {
+    if counted == stored {
+        Ok(())
+    } else {
+        Err(Violation(format!("{what}: counted {counted}, stored {stored}")))
+    }
 }

@@ -3,32 +3,32 @@
 //! becomes a debt, so neither lowering a limit nor a shadow budget creates one.
 
 use super::Ledger;
-use super::index::Sought;
+use super::index::BucketLookup;
 use crate::budget::{BucketName, Enforcement};
-use crate::fault::{self, Fault};
-use crate::unit::{Amount, MOST_AMOUNT};
+use crate::fault::{self, PlantedFault};
+use crate::unit::{Amount, MAX_AMOUNT};
 
 impl Ledger {
     /// Records spend beyond a lease, as a debt if necessary. The amount is capped at what a bucket can count, so that
     /// an absurd number from a provider does not block the rest of the report.
-    pub(super) fn overrun(&mut self, slot: u32, amount: Amount) {
-        if fault::planted(Fault::OverrunForgotten) {
+    pub(super) fn record_overrun(&mut self, slot: u32, amount: Amount) {
+        if fault::planted(PlantedFault::OverrunForgotten) {
             return;
         }
         let lease = &mut self.leases[slot];
-        let place = lease.bucket;
-        let amount = amount.min(MOST_AMOUNT.saturating_sub(self.buckets[place].spent));
+        let bucket_slot = lease.bucket;
+        let amount = amount.min(MAX_AMOUNT.saturating_sub(self.buckets[bucket_slot].spent));
         lease.overrun += amount;
-        let Some(entry) = self.budgets.get_mut(&self.buckets[place].budget) else { return };
+        let Some(entry) = self.budgets.get_mut(&self.buckets[bucket_slot].budget) else { return };
         entry.overran = true;
-        let is_counted_only = entry.budget.enforcement == Enforcement::Shadow;
-        self.owe(place, if is_counted_only { 0 } else { amount });
-        self.buckets[place].spent += amount;
+        let is_shadow = entry.budget.enforcement == Enforcement::Shadow;
+        self.add_debt(bucket_slot, if is_shadow { 0 } else { amount });
+        self.buckets[bucket_slot].spent += amount;
         self.spend_reserved(slot, amount);
     }
 
     /// Marks as covered the part of a lease's overrun that the bucket can pay for.
-    pub(super) fn cover(&mut self, slot: u32) {
+    pub(super) fn cover_overrun(&mut self, slot: u32) {
         let lease = &self.leases[slot];
         let open = lease.overrun - lease.covered;
         if open == 0 {
@@ -52,7 +52,7 @@ impl Ledger {
 
     /// Increases a bucket's debt. Call this, even with 0, before anything other than a grant reduces the free amount,
     /// so that overrun which the bucket has already paid for does not turn into debt.
-    pub(super) fn owe(&mut self, slot: u32, more: Amount) {
+    pub(super) fn add_debt(&mut self, slot: u32, more: Amount) {
         let owed = self.debt(slot).saturating_add(more);
         if owed > 0 {
             self.overruns.insert(slot, owed);
@@ -63,24 +63,24 @@ impl Ledger {
 
     /// Whether an expired bucket must stay open because no window can pay its debt: its calendar has run out and may
     /// still be extended.
-    pub(super) fn waits_to_be_paid(&self, slot: u32) -> bool {
+    pub(super) fn has_unpayable_debt(&self, slot: u32) -> bool {
         let bucket = &self.buckets[slot];
         let budget = self.budgets.get(&bucket.budget);
         self.debt(slot) > 0 && budget.is_some_and(|entry| entry.budget.window.span_at(self.now).is_none())
     }
 
     /// Charges a closed bucket's debt to the current window. What that window cannot pay moves on to the next.
-    pub(super) fn carry(&mut self, name: &BucketName, debt: Amount) {
+    pub(super) fn carry_debt(&mut self, name: &BucketName, debt: Amount) {
         let Ok(window) = self.current_window(name) else { return };
-        let sought = Sought { budget: name.budget, key: &name.key, start: window.start };
-        let open = self.index.find(sought, &self.buckets);
+        let lookup = BucketLookup { budget: name.budget, key: &name.key, start: window.start };
+        let open = self.index.find(lookup, &self.buckets);
         // The bucket limit does not apply, because a bucket was just closed.
         let Some(slot) = open.or_else(|| self.open_bucket(name, window)) else { return };
-        self.owe(slot, debt);
-        let most = i64::try_from(MOST_AMOUNT).expect("2^61 fits in an i64");
+        self.add_debt(slot, debt);
+        let max = i64::try_from(MAX_AMOUNT).expect("2^61 fits in an i64");
         let bucket = &mut self.buckets[slot];
-        let debt = i64::try_from(debt).unwrap_or(most);
-        bucket.adjusted = bucket.adjusted.saturating_sub(debt).max(-most);
+        let debt = i64::try_from(debt).unwrap_or(max);
+        bucket.adjusted = bucket.adjusted.saturating_sub(debt).max(-max);
         self.recall_owed(slot);
     }
 }

@@ -3,11 +3,11 @@
 use super::command::{BucketAdjustment, Command, Item, Keep, Target};
 use super::edges_test::{change, close, entry, free, set};
 use super::ledger_test::{Bench, ask, budget, minute, name, tell, until};
-use super::limits::MOST_BUCKETS;
-use super::outcome::{ItemAnswer, Outcome, Rejected};
+use super::limits::MAX_BUCKETS;
+use super::outcome::{ItemResponse, Outcome, Rejected};
 use super::*;
 use crate::budget::{BucketName, Enforcement, Key};
-use crate::dice::Dice;
+use crate::test_rng::TestRng;
 use crate::window::{Fixed, Period, Window};
 
 fn hours(boundaries: &[u64]) -> Window {
@@ -39,7 +39,7 @@ struct Honest {
 fn an_allowance_is_whole_again_only_by_what_the_budget_paid() {
     const PER_NODE: Amount = 10;
     for seed in 0..100 {
-        let mut dice = Dice(seed);
+        let mut dice = TestRng(seed);
         let enforcement = Enforcement::Bounded { per_node: PER_NODE };
         let mut bench = Bench::new(Budget { enforcement, ..budget(60, Window::Lifetime) }, 3);
         let mut nodes = [Honest::default(); 4];
@@ -61,7 +61,7 @@ fn an_allowance_is_whole_again_only_by_what_the_budget_paid() {
             };
             let state = bench.lease(1, node, item);
             (one.lease, one.granted, one.covered) = (Some(state.lease), state.granted, state.covered);
-            let spent = bench.ledger.spent_ever(BudgetId(1));
+            let spent = bench.ledger.total_spent(BudgetId(1));
             assert!(spent <= 60 + 3 * PER_NODE, "seed {seed}: {spent} spent");
         }
     }
@@ -94,16 +94,16 @@ fn a_debt_waits_for_a_window_that_can_pay_it() {
 #[test]
 fn what_is_told_once_while_there_is_no_window_waits_for_one() {
     let told = |overrun| Item { overrun, keep: Keep::Close, ..ask(Target::Current(name()), 0, 0) };
-    let none = ItemAnswer::Rejected(Rejected::NoWindow);
+    let none = ItemResponse::Rejected(Rejected::NoWindow);
     let mut bench = Bench::new(budget(100, hours(&[0, 1])), 1);
     assert_eq!(
         bench.send(4_000, 1, told(90)),
-        ItemAnswer::Closed,
+        ItemResponse::Closed,
         "what a restart tells does not come again"
     );
-    assert_eq!(bench.send(4_001, 1, told(60)), ItemAnswer::Closed);
+    assert_eq!(bench.send(4_001, 1, told(60)), ItemResponse::Closed);
     assert_eq!(bench.send(4_002, 1, ask(Target::Current(name()), 0, 1)), none, "nothing is granted of it");
-    assert_eq!(bench.ledger.spent_ever(BudgetId(1)), 150);
+    assert_eq!(bench.ledger.total_spent(BudgetId(1)), 150);
     bench.apply(5_000, &extended(&[2]));
     assert_eq!(free(&bench, 3_600_000), -50, "the window that there is now");
     bench.apply(7_300, &Command::Tick);
@@ -112,7 +112,7 @@ fn what_is_told_once_while_there_is_no_window_waits_for_one() {
     assert_eq!(bench.ledger.buckets().count(), 1, "it is over, and closed");
 
     let mut early = Bench::new(budget(100, hours(&[2, 3])), 1);
-    assert_eq!(early.send(4_000, 1, told(30)), ItemAnswer::Closed);
+    assert_eq!(early.send(4_000, 1, told(30)), ItemResponse::Closed);
     assert_eq!(free(&early, 2 * 3_600_000), 70, "the first one there is");
 }
 
@@ -120,7 +120,7 @@ fn what_is_told_once_while_there_is_no_window_waits_for_one() {
 fn a_debt_is_carried_though_no_more_buckets_fit() {
     let mut bench = Bench::new(budget(100, minute()), 1);
     let lease = bench.ask(0, 1, 100, 100).lease;
-    fill(&mut bench, MOST_BUCKETS);
+    fill(&mut bench, MAX_BUCKETS);
     bench.send(61, 1, close(lease, 100, 30, 0));
     assert_eq!(free(&bench, 60_000), 70, "the bucket that was closed makes room for the one that pays");
 }
@@ -129,14 +129,14 @@ fn a_debt_is_carried_though_no_more_buckets_fit() {
 fn an_entry_for_which_there_is_no_room_changes_nothing() {
     let mut bench = Bench::new(budget(100, minute()), 1);
     bench.ask(0, 1, 10, 10);
-    fill(&mut bench, MOST_BUCKETS - 1);
+    fill(&mut bench, MAX_BUCKETS - 1);
     let credit = |key: &str| BucketAdjustment {
         bucket: BucketName { budget: BudgetId(1), key: Key(key.into()) },
         window: None,
         amount: 5,
     };
     let before = written_without_rows(&bench);
-    let full = Outcome::Rejected(Rejected::full("buckets", MOST_BUCKETS));
+    let full = Outcome::Rejected(Rejected::full("buckets", MAX_BUCKETS));
     let two = vec![change(None, 5), credit("new"), credit("newer")];
     assert_eq!(bench.apply(1, &entry("two", two, Vec::new())), full, "room for one of two");
     assert_eq!(written_without_rows(&bench), before, "nothing is half done");

@@ -2,11 +2,11 @@
 
 use super::command::{Batch, BucketAdjustment, Item, Keep, Target};
 use super::ledger_test::{Bench, ask, budget, minute, name, tell, until, written};
-use super::limits::MOST_ITEMS;
-use super::outcome::{BatchVerdict, ItemAnswer, Rejected, Verdict, Why};
+use super::limits::MAX_ITEMS;
+use super::outcome::{BatchVerdict, ItemResponse, NotificationReason, Rejected, Verdict};
 use super::rows::Change;
 use super::*;
-use crate::unit::{MOST_AMOUNT, Unit};
+use crate::unit::{MAX_AMOUNT, Unit};
 use crate::window::{Rolling, Window};
 use crate::wire::snapshot::{Reader, Writer};
 
@@ -48,23 +48,23 @@ pub(super) fn free(bench: &Bench, start: u64) -> i128 {
 
 #[test]
 fn a_lease_that_went_round_often_is_granted_no_more_than_can_be_counted() {
-    let mut bench = Bench::new(budget(MOST_AMOUNT, Window::Lifetime), 1);
+    let mut bench = Bench::new(budget(MAX_AMOUNT, Window::Lifetime), 1);
     for round in 0..20 {
-        let state = bench.ask(round, 1, MOST_AMOUNT, 0);
-        assert!(state.granted <= MOST_AMOUNT, "a wallet takes no more: {state:?}");
+        let state = bench.ask(round, 1, MAX_AMOUNT, 0);
+        assert!(state.granted <= MAX_AMOUNT, "a wallet takes no more: {state:?}");
         bench.send(round, 1, tell(state.lease, 0, 0, state.granted));
     }
-    assert_eq!(free(&bench, 0), i128::from(MOST_AMOUNT), "all of it came back");
+    assert_eq!(free(&bench, 0), i128::from(MAX_AMOUNT), "all of it came back");
 }
 
 #[test]
 fn one_bucket_under_two_names_is_adjusted_within_its_bounds() {
     let mut bench = Bench::new(budget(100, Window::Lifetime), 1);
-    let most = i64::try_from(MOST_AMOUNT).unwrap();
+    let most = i64::try_from(MAX_AMOUNT).unwrap();
     for (id, amount) in [("a", most), ("b", -2 * most), ("c", i64::MAX), ("d", i64::MAX)] {
         bench.apply(1, &entry(id, vec![change(None, amount), change(Some(0), amount)], Vec::new()));
         let adjusted = bench.ledger.bucket(&name(), Timestamp(0)).map_or(0, |view| view.adjusted);
-        assert!(adjusted.unsigned_abs() <= MOST_AMOUNT, "{id}: {adjusted}");
+        assert!(adjusted.unsigned_abs() <= MAX_AMOUNT, "{id}: {adjusted}");
     }
 }
 
@@ -74,11 +74,11 @@ fn debts_of_many_windows_add_up_without_overflow() {
     let mut leases = Vec::new();
     for window in 0..6 {
         let lease = bench.ask(window * 60, 1, 1, 1).lease;
-        bench.send(window * 60, 1, tell(lease, 0, MOST_AMOUNT, 0));
+        bench.send(window * 60, 1, tell(lease, 0, MAX_AMOUNT, 0));
         leases.push(lease);
     }
     for lease in leases {
-        bench.send(400, 1, close(lease, 0, MOST_AMOUNT, 0));
+        bench.send(400, 1, close(lease, 0, MAX_AMOUNT, 0));
     }
     assert!(free(&bench, 360_000) < 0, "six windows of debt");
 }
@@ -139,8 +139,8 @@ fn whatever_is_accepted_can_be_written() {
     let long = "x".repeat(2 << 20);
     let key = RowKey { consumer: long.clone(), model: String::new(), backend: String::new(), hour: 1 };
     let mut patterns = budget(1, Window::Lifetime);
-    let matcher = crate::cover::Matcher {
-        dimension: crate::cover::Dimension::User,
+    let matcher = crate::selector::Matcher {
+        dimension: crate::selector::Dimension::User,
         patterns: vec!["x".repeat(256); 256],
     };
     patterns.covers.matchers = vec![matcher; 32];
@@ -165,7 +165,11 @@ fn who_was_refused_is_told_also_after_a_report() {
     assert_eq!(bench.ask(1, 1, 0, 10).verdict, Verdict::Held);
     bench.send(2, 1, tell(lease, 100, 0, 0));
     bench.apply(3, &set(budget(200, Window::Lifetime)));
-    assert_eq!(bench.nudges, [(SessionId(1), Why::Changed)], "the refusal is remembered over there");
+    assert_eq!(
+        bench.nudges,
+        [(SessionId(1), NotificationReason::Changed)],
+        "the refusal is remembered over there"
+    );
 }
 
 #[test]
@@ -173,11 +177,11 @@ fn a_recall_that_was_lost_is_said_again() {
     let mut bench = Bench::new(budget(100, Window::Lifetime), 2);
     bench.ask(0, 1, 100, 100);
     assert_eq!(bench.ask(1, 2, 10, 10).verdict, Verdict::Wait);
-    assert_eq!(bench.nudges, [(SessionId(1), Why::Recalled)]);
+    assert_eq!(bench.nudges, [(SessionId(1), NotificationReason::Recalled)]);
     assert_eq!(bench.ask(1, 2, 10, 10).verdict, Verdict::Wait);
     assert_eq!(bench.nudges, [], "not at each question");
     assert_eq!(bench.ask(2, 2, 10, 10).verdict, Verdict::Wait);
-    assert_eq!(bench.nudges, [(SessionId(1), Why::Recalled)], "it had time to answer");
+    assert_eq!(bench.nudges, [(SessionId(1), NotificationReason::Recalled)], "it had time to answer");
 }
 
 #[test]
@@ -218,9 +222,9 @@ fn a_number_that_was_answered_is_used_up() {
         items: vec![ask(Target::Current(name()), 0, 0); items],
         rows: Vec::new(),
     };
-    let refused = bench.batch(1, batch(1, MOST_ITEMS + 1));
+    let refused = bench.batch(1, batch(1, MAX_ITEMS + 1));
     assert_eq!(refused.verdict, BatchVerdict::TooLarge);
-    assert_eq!(bench.batch(1, batch(1, MOST_ITEMS + 1)), refused, "a copy gets the same answer");
+    assert_eq!(bench.batch(1, batch(1, MAX_ITEMS + 1)), refused, "a copy gets the same answer");
     assert_eq!(bench.batch(2, batch(2, 1)).verdict, BatchVerdict::Applied);
 }
 
@@ -229,10 +233,16 @@ fn an_absurd_cost_is_booked_as_far_as_it_can_be() {
     let mut bench = Bench::new(budget(100, Window::Lifetime), 1);
     let lease = bench.ask(0, 1, 50, 50).lease;
     bench.send(1, 1, tell(lease, 40, 0, 0));
-    let answer = bench.send(2, 1, tell(lease, 50, MOST_AMOUNT, 0));
-    assert!(matches!(answer, ItemAnswer::Lease(_)), "a refused report would leave 10 unsettled: {answer:?}");
-    let answer = bench.send(3, 1, tell(lease, 50, MOST_AMOUNT, 0));
-    assert!(matches!(answer, ItemAnswer::Lease(_)), "nor does it stand in the way of later ones: {answer:?}");
+    let answer = bench.send(2, 1, tell(lease, 50, MAX_AMOUNT, 0));
+    assert!(
+        matches!(answer, ItemResponse::Lease(_)),
+        "a refused report would leave 10 unsettled: {answer:?}"
+    );
+    let answer = bench.send(3, 1, tell(lease, 50, MAX_AMOUNT, 0));
+    assert!(
+        matches!(answer, ItemResponse::Lease(_)),
+        "nor does it stand in the way of later ones: {answer:?}"
+    );
 }
 
 #[test]
@@ -249,7 +259,7 @@ fn a_lease_that_is_asked_for_and_let_go_at_once_is_one_of_its_own() {
     ];
     for (target, overrun, answer, why) in steps {
         let item = Item { overrun, keep: Keep::Close, ..ask(target, 30, 30) };
-        let expected = answer.map_or_else(ItemAnswer::Rejected, |()| ItemAnswer::Closed);
+        let expected = answer.map_or_else(ItemResponse::Rejected, |()| ItemResponse::Closed);
         assert_eq!(bench.send(2, 1, item), expected, "{why}");
     }
     let leases = bench.ledger.leases(&name(), Timestamp(0));
@@ -259,7 +269,7 @@ fn a_lease_that_is_asked_for_and_let_go_at_once_is_one_of_its_own() {
     assert_eq!((view.spent, view.outstanding), (70, 0), "what is closed is granted nothing");
 
     let item = Item { keep: Keep::Close, ..ask(Target::Next(name()), 30, 30) };
-    assert_eq!(bench.send(59, 1, item), ItemAnswer::Closed, "the next window's, too");
+    assert_eq!(bench.send(59, 1, item), ItemResponse::Closed, "the next window's, too");
     assert_eq!(bench.ledger.buckets().count(), 1, "nothing ever happened in the next window's bucket");
 }
 
@@ -272,7 +282,7 @@ fn an_item_that_is_refused_leaves_nothing_behind() {
         Item { overrun: u64::MAX, ..ask(Target::Current(name()), 1, 1) },
     ];
     for item in impossible {
-        assert!(matches!(bench.send(1, 1, item.clone()), ItemAnswer::Rejected(_)), "{item:?}");
+        assert!(matches!(bench.send(1, 1, item.clone()), ItemResponse::Rejected(_)), "{item:?}");
         assert_eq!(bench.ledger.buckets().count(), 0, "no bucket was opened for {item:?}");
     }
 }

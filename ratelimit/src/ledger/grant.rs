@@ -4,27 +4,27 @@
 use super::Ledger;
 use super::bucket::Bucket;
 use super::command::SessionId;
-use super::lease::{Chain, Lease, Recall};
-use super::outcome::{LeaseState, Nudge, Verdict, Why};
+use super::lease::{BucketLeases, Lease, Recall};
+use super::outcome::{LeaseNotification, LeaseState, NotificationReason, Verdict};
 use super::regions::Urgency;
 use super::session::is_superseded;
-use crate::fault::{self, Fault};
-use crate::unit::{Amount, MOST_AMOUNT};
+use crate::fault::{self, PlantedFault};
+use crate::unit::{Amount, MAX_AMOUNT};
 
 /// One grant is at most a holder's fair share of the remainder, divided by this. With 2, shares shrink by half, so the
 /// last tokens are not stranded and no lease is so small that every request costs a round trip.
-const SHARES_A_HOLDER: u64 = 2;
+const SHARES_PER_HOLDER: u64 = 2;
 /// Interval between recalls of a lease whose holder kept its balance or did not respond.
-pub(super) const RECALL_AGAIN_MS: u64 = 500;
+pub(super) const RECALL_RETRY_MS: u64 = 500;
 /// Retry interval when an unresponsive node holds the missing amount, because the node may return.
-pub(super) const SILENT_AGAIN_MS: u64 = 5_000;
+pub(super) const SILENT_RETRY_MS: u64 = 5_000;
 
 /// A bucket is scarce when less than a tenth of it is unspent (reference 3.14).
-const SCARCE_PART: i128 = 10;
+const SCARCE_DIVISOR: i128 = 10;
 
 /// A session's request for a grant.
 #[derive(Clone, Copy)]
-pub(super) struct Ask {
+pub(super) struct GrantRequest {
     pub(super) want: Amount,
     pub(super) need: Amount,
     /// The unreserved balance that the node already has.
@@ -33,7 +33,7 @@ pub(super) struct Ask {
 
 /// What could still become available to a lease that was denied.
 #[derive(Clone, Copy)]
-pub(super) struct Reach {
+pub(super) struct Shortfall {
     /// The unreserved balance that the holder already has.
     pub(super) idle: Amount,
     /// The shortfall that would remain if everything recoverable were returned.
@@ -48,30 +48,35 @@ pub(super) struct Reach {
 
 /// The amount to grant: `want`, capped at a share of `free` unless `need` is larger. Less than `need` is useless, so
 /// the result is then 0.
-pub(super) fn size(ask: Ask, free: Amount, holders: u32) -> Amount {
-    let share = free / (SHARES_A_HOLDER * u64::from(holders.max(1)));
-    let granted = ask.want.max(ask.need).min(ask.need.max(share)).min(free);
-    if granted < ask.need { 0 } else { granted }
+pub(super) fn grant_size(request: GrantRequest, free: Amount, holders: u32) -> Amount {
+    let share = free / (SHARES_PER_HOLDER * u64::from(holders.max(1)));
+    let granted = request.want.max(request.need).min(request.need.max(share)).min(free);
+    if granted < request.need { 0 } else { granted }
 }
 
 impl Ledger {
     /// Grants what is available to the lease at `slot`, and returns the lease's state.
-    pub(super) fn grant(&mut self, slot: u32, ask: Ask, nudges: &mut Vec<Nudge>) -> LeaseState {
+    pub(super) fn grant(
+        &mut self,
+        slot: u32,
+        request: GrantRequest,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> LeaseState {
         let lease = &self.leases[slot];
         let (bucket_slot, session) = (lease.bucket, lease.session);
         let recalled = matches!(lease.recall, Recall::Asked(_));
-        let verdict = match self.decide(slot, ask) {
+        let verdict = match self.decide(slot, request) {
             Decision::Grant(amount) => {
-                self.hand_out(slot, amount);
+                self.add_grant(slot, amount);
                 Verdict::Granted
             }
             Decision::Deny(verdict) => {
-                self.remember_denied(slot, ask.need);
+                self.remember_denied(slot, request.need);
                 verdict
             }
             Decision::Recall => {
-                self.remember_denied(slot, ask.need);
-                self.recall(bucket_slot, Some(session), nudges);
+                self.remember_denied(slot, request.need);
+                self.recall(bucket_slot, Some(session), notifications);
                 Verdict::Wait
             }
         };
@@ -88,22 +93,22 @@ impl Ledger {
     }
 
     fn is_scarce(&self, bucket: u32) -> bool {
-        let elsewhere = if self.borrower().is_some() { self.left_in_world(bucket) } else { Some(0) };
+        let elsewhere = if self.borrower().is_some() { self.global_remaining(bucket) } else { Some(0) };
         let Some(elsewhere) = elsewhere else { return false };
         let bucket = &self.buckets[bucket];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return false };
         let unspent = bucket.free(&entry.budget) + i128::from(bucket.outstanding) + i128::from(elsewhere);
-        unspent * SCARCE_PART < i128::from(bucket.most(&entry.budget))
+        unspent * SCARCE_DIVISOR < i128::from(bucket.capacity(&entry.budget))
     }
 
-    fn decide(&mut self, slot: u32, ask: Ask) -> Decision {
-        if ask.want == 0 && ask.need == 0 {
+    fn decide(&mut self, slot: u32, request: GrantRequest) -> Decision {
+        if request.want == 0 && request.need == 0 {
             return Decision::Grant(0); // Only a report: an earlier denial still stands.
         }
         let now = self.now;
         let lease = &mut self.leases[slot];
         let (bucket_slot, denied_before) = (lease.bucket, lease.denied_need > 0);
-        let room = MOST_AMOUNT.saturating_sub(lease.granted);
+        let headroom = MAX_AMOUNT.saturating_sub(lease.granted);
         let is_superseded = is_superseded(self.sessions.get(&lease.session));
         lease.denied_need = 0;
         let bucket = &mut self.buckets[bucket_slot];
@@ -120,72 +125,78 @@ impl Ledger {
         let (session, mut holders) = (lease.session, bucket.leases);
         self.mint(bucket_slot);
         if self.borrower().is_some() {
-            self.note_use(bucket_slot);
+            self.mark_used(bucket_slot);
             // In a region, idle leases are missed sooner and another request costs less.
             holders = holders.max(u32::try_from(self.sessions.len()).unwrap_or(u32::MAX));
         }
         // A lease's totals are capped like a bucket's. The holder closes the lease when idle and opens another.
-        let granted = size(ask, self.grantable(bucket_slot, session).min(room), holders);
-        if granted > 0 || ask.need == 0 {
+        let granted = grant_size(request, self.grantable(bucket_slot, session).min(headroom), holders);
+        if granted > 0 || request.need == 0 {
             return Decision::Grant(granted);
         }
-        let reach = self.reach(slot, ask);
+        let shortfall = self.shortfall(slot, request);
         if self.borrower().is_some() {
-            self.refuse_borrowed(bucket_slot, ask, reach)
+            self.refuse_borrowed(bucket_slot, request, shortfall)
         } else {
-            self.refuse(bucket_slot, ask, reach)
+            self.refuse(bucket_slot, request, shortfall)
         }
     }
 
     /// Determines why `request` gets nothing, checking the most permanent reason first.
-    fn refuse(&self, slot: u32, ask: Ask, reach: Reach) -> Decision {
+    fn refuse(&self, slot: u32, request: GrantRequest, shortfall: Shortfall) -> Decision {
         let bucket = &self.buckets[slot];
         let rule = &self.budgets[&bucket.budget].budget;
-        let Reach { idle, missing, silent, may_recall, is_held } = reach;
-        let most = bucket.most(rule);
-        if ask.need.saturating_add(idle) > most {
-            return Decision::Deny(Verdict::TooLarge { limit: most });
+        let Shortfall { idle, missing, silent, may_recall, is_held } = shortfall;
+        let capacity = bucket.capacity(rule);
+        if request.need.saturating_add(idle) > capacity {
+            return Decision::Deny(Verdict::TooLarge { limit: capacity });
         }
         match (missing, may_recall, is_held) {
             (0, true, _) => Decision::Recall,
             (0, false, true) => Decision::Deny(Verdict::Held),
             _ => {
-                let until = bucket.when(rule, self.now, missing);
+                let until = bucket.available_at(rule, self.now, missing);
                 let may_return = silent > 0 && missing <= silent;
-                let until = if may_return { until.min(self.now.plus(SILENT_AGAIN_MS)) } else { until };
+                let until = if may_return { until.min(self.now.plus(SILENT_RETRY_MS)) } else { until };
                 Decision::Deny(Verdict::Exhausted { until })
             }
         }
     }
 
-    fn reach(&self, asking: u32, ask: Ask) -> Reach {
-        let own = &self.leases[asking];
-        let (idle, withheld) = (ask.idle.min(own.outstanding()), self.withheld(own.bucket, own.session));
+    fn shortfall(&self, requester: u32, request: GrantRequest) -> Shortfall {
+        let own = &self.leases[requester];
+        let (idle, withheld) = (request.idle.min(own.outstanding()), self.withheld(own.bucket, own.session));
         // The session's own running requests will also end.
         let mut is_held = own.outstanding() > idle;
         let (mut may_recall, mut silent) = (withheld.advanced > 0, withheld.silent);
-        let mut in_reach =
-            self.free(own.bucket) - silent - withheld.barred + i128::from(own.outstanding() - idle);
-        for (slot, lease) in self.chain(&self.buckets[own.bucket]) {
-            if slot == asking || lease.outstanding() == 0 {
+        let mut recoverable =
+            self.free(own.bucket) - silent - withheld.reserved_unspent + i128::from(own.outstanding() - idle);
+        for (slot, lease) in self.bucket_leases(&self.buckets[own.bucket]) {
+            if slot == requester || lease.outstanding() == 0 {
                 continue;
             }
-            if !self.speaks(lease.session) {
+            if !self.is_active(lease.session) {
                 silent += i128::from(lease.outstanding()); // Only returns if its node does.
                 continue;
             }
-            in_reach += i128::from(lease.outstanding());
+            recoverable += i128::from(lease.outstanding());
             if lease.session == own.session {
                 is_held = true; // A retired lease with requests still running.
                 continue;
             }
             match lease.recall {
-                Recall::Answered(at) if self.now.since(at) < RECALL_AGAIN_MS => is_held = true,
+                Recall::Answered(at) if self.now.since(at) < RECALL_RETRY_MS => is_held = true,
                 Recall::No | Recall::Asked(_) | Recall::Answered(_) => may_recall = true,
             }
         }
-        let missing = Amount::try_from(i128::from(ask.need) - in_reach).unwrap_or(0);
-        Reach { idle, missing, silent: Amount::try_from(silent).unwrap_or(Amount::MAX), may_recall, is_held }
+        let missing = Amount::try_from(i128::from(request.need) - recoverable).unwrap_or(0);
+        Shortfall {
+            idle,
+            missing,
+            silent: Amount::try_from(silent).unwrap_or(Amount::MAX),
+            may_recall,
+            is_held,
+        }
     }
 
     /// Records the denied amount, so that the holder is notified when it becomes available.
@@ -195,7 +206,7 @@ impl Ledger {
         self.buckets[lease.bucket].denied += u32::from(need > 0);
     }
 
-    pub(super) fn hand_out(&mut self, slot: u32, amount: Amount) {
+    pub(super) fn add_grant(&mut self, slot: u32, amount: Amount) {
         if amount == 0 {
             return;
         }
@@ -205,14 +216,19 @@ impl Ledger {
             Recall::Answered(_) | Recall::No => Recall::No,
             asked @ Recall::Asked(_) => asked,
         };
-        if !fault::planted(Fault::GrantUncounted) {
+        if !fault::planted(PlantedFault::GrantUncounted) {
             self.buckets[lease.bucket].outstanding += amount;
         }
     }
 
     /// Asks all holders of the bucket other than `except` to return what they do not need.
-    pub(super) fn recall(&mut self, bucket: u32, but: Option<SessionId>, nudges: &mut Vec<Nudge>) {
-        self.recall_groups(bucket, but, if but.is_some() { Urgency::Needed } else { Urgency::Owed });
+    pub(super) fn recall(
+        &mut self,
+        bucket: u32,
+        except: Option<SessionId>,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        self.recall_groups(bucket, except, if except.is_some() { Urgency::Needed } else { Urgency::Owed });
         let now = self.now;
         let mut at = self.buckets[bucket].first_lease;
         while let Some(lease) = self.leases.get_mut(at) {
@@ -221,64 +237,77 @@ impl Ledger {
             let due = match lease.recall {
                 Recall::No => true,
                 // The holder may not have received the last recall.
-                Recall::Asked(at) | Recall::Answered(at) => now.since(at) >= RECALL_AGAIN_MS,
+                Recall::Asked(at) | Recall::Answered(at) => now.since(at) >= RECALL_RETRY_MS,
             };
             if !due
                 || lease.outstanding() == 0
-                || Some(lease.session) == but
+                || Some(lease.session) == except
                 || self.regions.is_group(lease.session)
             {
                 continue;
             }
             lease.recall = Recall::Asked(now);
             let session = lease.session;
-            nudges.push(Nudge { session, lease: self.lease_id(slot), why: Why::Recalled });
+            notifications.push(LeaseNotification {
+                session,
+                lease: self.lease_id(slot),
+                why: NotificationReason::Recalled,
+            });
         }
     }
 
     /// Notifies denied sessions whose need can now be met.
-    pub(super) fn tell_denied(&mut self, bucket: u32, nudges: &mut Vec<Nudge>) {
+    pub(super) fn notify_denied(&mut self, bucket: u32, notifications: &mut Vec<LeaseNotification>) {
         if self.buckets.get(bucket).is_none() {
             return;
         }
         if self.borrower().is_some() {
-            self.note_news(bucket);
+            self.mark_changed(bucket);
         }
         self.serve_groups(bucket);
-        let held = &self.buckets[bucket];
+        let state = &self.buckets[bucket];
         let is_over = || {
-            self.budgets.get(&held.budget).is_none_or(|entry| entry.deleted) || held.window.end <= self.now
+            self.budgets.get(&state.budget).is_none_or(|entry| entry.deleted) || state.window.end <= self.now
         };
-        if held.denied == 0 || is_over() {
+        if state.denied == 0 || is_over() {
             return; // An expired or deleted bucket grants nothing, even if it has a balance.
         }
         self.mint(bucket);
         let free = self.free(bucket);
-        self.tell_changed(bucket, nudges, |ledger, lease| {
+        self.notify_changed(bucket, notifications, |ledger, lease| {
             i128::from(lease.denied_need) <= free
                 && lease.denied_need <= ledger.grantable(bucket, lease.session)
         });
     }
 
     /// Notifies all denied sessions to retry.
-    pub(super) fn tell_all_denied(&mut self, bucket: u32, nudges: &mut Vec<Nudge>) {
-        self.tell_changed(bucket, nudges, |_, _| true);
+    pub(super) fn notify_all_denied(&mut self, bucket: u32, notifications: &mut Vec<LeaseNotification>) {
+        self.notify_changed(bucket, notifications, |_, _| true);
     }
 
-    fn tell_changed(&mut self, bucket: u32, nudges: &mut Vec<Nudge>, helps: impl Fn(&Self, &Lease) -> bool) {
+    fn notify_changed(
+        &mut self,
+        bucket: u32,
+        notifications: &mut Vec<LeaseNotification>,
+        helps: impl Fn(&Self, &Lease) -> bool,
+    ) {
         let mut at = self.buckets[bucket].first_lease;
         while let Some(lease) = self.leases.get(at) {
             let slot = std::mem::replace(&mut at, lease.next);
             if lease.denied_need > 0 && helps(self, lease) {
-                nudges.push(Nudge { session: lease.session, lease: self.lease_id(slot), why: Why::Changed });
+                notifications.push(LeaseNotification {
+                    session: lease.session,
+                    lease: self.lease_id(slot),
+                    why: NotificationReason::Changed,
+                });
                 self.leases[slot].denied_need = 0;
                 self.buckets[bucket].denied -= 1;
             }
         }
     }
 
-    pub(super) fn chain<'a>(&'a self, bucket: &Bucket) -> Chain<'a> {
-        Chain { leases: &self.leases, at: bucket.first_lease }
+    pub(super) fn bucket_leases<'a>(&'a self, bucket: &Bucket) -> BucketLeases<'a> {
+        BucketLeases { leases: &self.leases, at: bucket.first_lease }
     }
 }
 

@@ -13,7 +13,7 @@ use crate::time::Timestamp;
 
 /// The lookup key of a bucket.
 #[derive(Clone, Copy)]
-pub(crate) struct Sought<'a> {
+pub(crate) struct BucketLookup<'a> {
     pub(crate) budget: BudgetId,
     pub(crate) key: &'a Key,
     pub(crate) start: Timestamp,
@@ -31,40 +31,41 @@ impl Index {
         Self { table: HashTable::new(), seed }
     }
 
-    pub(crate) fn find(&self, sought: Sought<'_>, buckets: &Slab<Bucket>) -> Option<u32> {
-        self.table.find(self.hash(sought), |slot| is(&buckets[*slot], sought)).copied()
+    pub(crate) fn find(&self, lookup: BucketLookup<'_>, buckets: &Slab<Bucket>) -> Option<u32> {
+        self.table.find(self.hash(lookup), |slot| is_match(&buckets[*slot], lookup)).copied()
     }
 
     pub(crate) fn insert(&mut self, slot: u32, buckets: &Slab<Bucket>) {
-        let hash = self.hash(name(&buckets[slot]));
+        let hash = self.hash(lookup_of(&buckets[slot]));
         let seed = self.seed;
-        self.table.insert_unique(hash, slot, |slot| hash_with(seed, name(&buckets[*slot])));
+        self.table.insert_unique(hash, slot, |slot| hash_with(seed, lookup_of(&buckets[*slot])));
     }
 
     /// Call this before the bucket is removed from `buckets`.
     pub(crate) fn remove(&mut self, slot: u32, buckets: &Slab<Bucket>) {
-        if let Ok(entry) = self.table.find_entry(self.hash(name(&buckets[slot])), |other| *other == slot) {
+        if let Ok(entry) = self.table.find_entry(self.hash(lookup_of(&buckets[slot])), |other| *other == slot)
+        {
             entry.remove();
         }
     }
 
-    fn hash(&self, sought: Sought<'_>) -> u64 {
-        hash_with(self.seed, sought)
+    fn hash(&self, lookup: BucketLookup<'_>) -> u64 {
+        hash_with(self.seed, lookup)
     }
 }
 
-fn hash_with(seed: u64, sought: Sought<'_>) -> u64 {
+fn hash_with(seed: u64, lookup: BucketLookup<'_>) -> u64 {
     let mut hasher = FixedState::with_seed(seed).build_hasher();
-    sought.budget.hash(&mut hasher);
-    sought.key.hash(&mut hasher);
-    sought.start.hash(&mut hasher);
+    lookup.budget.hash(&mut hasher);
+    lookup.key.hash(&mut hasher);
+    lookup.start.hash(&mut hasher);
     hasher.finish()
 }
 
-fn name(bucket: &Bucket) -> Sought<'_> {
-    Sought { budget: bucket.budget, key: &bucket.key, start: bucket.window.start }
+fn lookup_of(bucket: &Bucket) -> BucketLookup<'_> {
+    BucketLookup { budget: bucket.budget, key: &bucket.key, start: bucket.window.start }
 }
 
-fn is(bucket: &Bucket, sought: Sought<'_>) -> bool {
-    bucket.budget == sought.budget && bucket.window.start == sought.start && bucket.key == *sought.key
+fn is_match(bucket: &Bucket, lookup: BucketLookup<'_>) -> bool {
+    bucket.budget == lookup.budget && bucket.window.start == lookup.start && bucket.key == *lookup.key
 }

@@ -62,12 +62,12 @@ impl Lease {
 }
 
 /// Iterates over the leases of one bucket, newest first.
-pub(crate) struct Chain<'a> {
+pub(crate) struct BucketLeases<'a> {
     pub(crate) leases: &'a Slab<Lease>,
     pub(crate) at: u32,
 }
 
-impl<'a> Iterator for Chain<'a> {
+impl<'a> Iterator for BucketLeases<'a> {
     type Item = (u32, &'a Lease);
 
     fn next(&mut self) -> Option<Self::Item> {

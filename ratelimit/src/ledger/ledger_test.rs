@@ -1,10 +1,12 @@
 //! The ledger told step by step: each row a command, what it answers, and why.
 
 use super::command::{Batch, BucketAdjustment, Item, Keep, LeaseId, Target};
-use super::outcome::{Answer, BatchVerdict, Field, ItemAnswer, LeaseState, Rejected, Verdict, Why};
+use super::outcome::{
+    BatchResponse, BatchVerdict, Field, ItemResponse, LeaseState, NotificationReason, Rejected, Verdict,
+};
 use super::*;
 use crate::budget::{BucketName, Enforcement, Key, OnExhausted};
-use crate::cover::Cover;
+use crate::selector::BudgetSelector;
 use crate::unit::Unit;
 use crate::window::{Fixed, Period, Rolling, Window};
 use crate::wire::snapshot::{Reader, Writer};
@@ -12,7 +14,7 @@ use crate::wire::snapshot::{Reader, Writer};
 pub(crate) fn budget(limit: Amount, window: Window) -> Budget {
     Budget {
         name: "b".to_owned(),
-        covers: Cover::default(),
+        covers: BudgetSelector::default(),
         per: Vec::new(),
         unit: Unit::TotalTokens,
         limit,
@@ -34,7 +36,7 @@ pub(super) fn name() -> BucketName {
 pub(super) struct Bench {
     pub(super) ledger: Ledger,
     sequences: Vec<u64>,
-    pub(super) nudges: Vec<(SessionId, Why)>,
+    pub(super) nudges: Vec<(SessionId, NotificationReason)>,
     known: BTreeMap<u32, (Timestamp, Item)>,
 }
 
@@ -57,11 +59,11 @@ impl Bench {
         let applied = self.ledger.apply(command, Timestamp(at_s * 1000));
         assert_eq!(self.ledger.check(), Ok(()), "after {command:?}");
         assert_eq!(restored(&self.ledger), written(&self.ledger), "a snapshot gives the same bytes back");
-        self.nudges = applied.nudges.iter().map(|nudge| (nudge.session, nudge.why)).collect();
+        self.nudges = applied.notifications.iter().map(|nudge| (nudge.session, nudge.why)).collect();
         applied.outcome
     }
 
-    pub(super) fn send(&mut self, at_s: u64, node: u32, item: Item) -> ItemAnswer {
+    pub(super) fn send(&mut self, at_s: u64, node: u32, item: Item) -> ItemResponse {
         self.sequences[node as usize] += 1;
         let sequence = self.sequences[node as usize];
         let batch = Batch { session: SessionId(node), sequence, items: vec![item], rows: Vec::new() };
@@ -74,22 +76,22 @@ impl Bench {
     }
 
     /// The last lease of each node, and what it said of it.
-    fn remember(&mut self, node: u32, said: Item, answer: &ItemAnswer) {
+    fn remember(&mut self, node: u32, said: Item, answer: &ItemResponse) {
         match answer {
-            ItemAnswer::Lease(state)
+            ItemResponse::Lease(state)
                 if !self.known.contains_key(&node) || said.target != Target::Lease(state.lease) =>
             {
                 let said = Item { target: Target::Lease(state.lease), ..said };
                 self.known.insert(node, (state.window.end, said));
             }
-            ItemAnswer::Lease(state) => {
+            ItemResponse::Lease(state) => {
                 let known = self.known.get_mut(&node).filter(|(_, known)| known.target == said.target);
                 if let Some(known) = known {
                     *known = (state.window.end, said);
                 }
             }
-            ItemAnswer::Closed => self.known.retain(|_, (_, known)| known.target != said.target),
-            ItemAnswer::Rejected(_) => {}
+            ItemResponse::Closed => self.known.retain(|_, (_, known)| known.target != said.target),
+            ItemResponse::Rejected(_) => {}
         }
     }
 
@@ -104,11 +106,11 @@ impl Bench {
     /// Says something about a lease that goes on.
     pub(super) fn lease(&mut self, at_s: u64, node: u32, item: Item) -> LeaseState {
         let answer = self.send(at_s, node, item);
-        let ItemAnswer::Lease(state) = answer else { panic!("a lease was expected, got {answer:?}") };
+        let ItemResponse::Lease(state) = answer else { panic!("a lease was expected, got {answer:?}") };
         state
     }
 
-    pub(super) fn batch(&mut self, at_s: u64, batch: Batch) -> Answer {
+    pub(super) fn batch(&mut self, at_s: u64, batch: Batch) -> BatchResponse {
         let outcome = self.apply(at_s, &Command::Batches(vec![batch]));
         let Outcome::Answers(mut answers) = outcome else { panic!("answers were expected, got {outcome:?}") };
         answers.remove(0)
@@ -189,10 +191,14 @@ fn a_refusal_is_final_only_after_a_recall() {
     let mut bench = Bench::new(budget(100, minute()), 2);
     let first = bench.ask(0, 1, 0, 100);
     assert_eq!(bench.ask(1, 2, 0, 30).verdict, Verdict::Wait);
-    assert_eq!(bench.nudges, [(SessionId(1), Why::Recalled)], "node 1 is asked for what it does not need");
+    assert_eq!(
+        bench.nudges,
+        [(SessionId(1), NotificationReason::Recalled)],
+        "node 1 is asked for what it does not need"
+    );
 
     bench.send(2, 1, tell(first.lease, 20, 0, 40));
-    assert_eq!(bench.nudges, [(SessionId(2), Why::Changed)], "40 came back, 30 were needed");
+    assert_eq!(bench.nudges, [(SessionId(2), NotificationReason::Changed)], "40 came back, 30 were needed");
     assert_eq!(bench.ask(2, 2, 0, 30).granted, 30);
     assert_eq!(bench.ask(2, 2, 0, 30).verdict, Verdict::Held, "node 1 kept what it needs just now");
     bench.send(2, 1, tell(first.lease, 60, 0, 40));
@@ -247,7 +253,7 @@ fn totals_that_can_not_be_are_refused_whole() {
     ];
     let before = bench.ledger.bucket(&name(), Timestamp(0));
     for (node, item, why) in steps {
-        assert!(matches!(bench.send(2, node, item), ItemAnswer::Rejected(_)), "{why}");
+        assert!(matches!(bench.send(2, node, item), ItemResponse::Rejected(_)), "{why}");
         assert_eq!(bench.ledger.bucket(&name(), Timestamp(0)), before, "{why}");
     }
 }
@@ -264,7 +270,7 @@ fn what_a_lease_pays_for_is_charged_to_its_window() {
     bench.apply(61, &Command::Tick);
     assert_eq!(spent(&bench, 0), Some(80), "held open by its lease");
     let last = Item { keep: Keep::Close, ..tell(old.lease, 80, 0, 0) };
-    assert_eq!(bench.send(62, 1, last), ItemAnswer::Closed);
+    assert_eq!(bench.send(62, 1, last), ItemResponse::Closed);
     assert_eq!(spent(&bench, 0), None);
     let (_, closed) = bench.ledger.closed(BudgetId(1));
     assert_eq!(closed.iter().map(|one| (one.window.start.0, one.spent)).collect::<Vec<_>>(), [(0, 80)]);
@@ -282,7 +288,7 @@ fn a_silent_node_is_not_waited_for_and_never_robbed() {
         "what it holds may be spent, or come back with it: look again"
     );
     bench.send(40, 1, tell(lease, 10, 0, 60));
-    assert_eq!(bench.nudges, [(SessionId(2), Why::Changed)], "it was only cut off");
+    assert_eq!(bench.nudges, [(SessionId(2), NotificationReason::Changed)], "it was only cut off");
     assert_eq!(bench.ask(41, 2, 0, 50).granted, 50);
 
     bench.apply(50, &Command::ForgetNode { node: NodeId(2) });
@@ -308,7 +314,7 @@ fn a_rolling_window_is_seen_as_it_will_be() {
     ];
     for (at, free, whole, why) in rows {
         let view = bench.ledger.bucket_at(&name(), Timestamp(0), Timestamp(at)).expect("open");
-        assert_eq!((view.free, view.whole), (free, Timestamp(whole)), "{why}");
+        assert_eq!((view.free, view.full_at), (free, Timestamp(whole)), "{why}");
     }
 }
 
@@ -317,7 +323,7 @@ fn limits_move_while_leases_are_out() {
     let mut bench = Bench::new(budget(100, Window::Lifetime), 2);
     let lease = bench.ask(0, 1, 0, 90).lease;
     bench.apply(1, &Command::SetBudget(Box::new(budget(50, Window::Lifetime))));
-    assert_eq!(bench.nudges, [(SessionId(1), Why::Recalled)]);
+    assert_eq!(bench.nudges, [(SessionId(1), NotificationReason::Recalled)]);
     let free = |bench: &Bench| bench.ledger.bucket(&name(), Timestamp(0)).map(|view| view.free);
     assert_eq!(free(&bench), Some(-40));
     assert_eq!(bench.ask(2, 2, 0, 1).verdict, Verdict::Wait, "down below what is out: grants stop");
@@ -328,7 +334,7 @@ fn limits_move_while_leases_are_out() {
     assert_eq!(free(&bench), Some(-10), "down below what is spent is legal");
     assert_eq!(bench.ask(4, 2, 0, 1).verdict, Verdict::Exhausted { until: Timestamp::NEVER });
     bench.apply(5, &Command::SetBudget(Box::new(budget(80, Window::Lifetime))));
-    assert_eq!(bench.nudges, [(SessionId(2), Why::Changed)], "up: who was refused is told");
+    assert_eq!(bench.nudges, [(SessionId(2), NotificationReason::Changed)], "up: who was refused is told");
     assert_eq!(bench.ask(6, 2, 0, 20).granted, 20);
     let other_unit = Budget { unit: Unit::Cost, ..budget(80, Window::Lifetime) };
     assert!(matches!(bench.apply(7, &Command::SetBudget(Box::new(other_unit))), Outcome::Rejected(_)));
@@ -337,12 +343,12 @@ fn limits_move_while_leases_are_out() {
 
     bench.apply(8, &Command::DeleteBudget { name: "b".to_owned() });
     let last = Item { keep: Keep::Close, ..tell(lease, 60, 0, 30) };
-    assert_eq!(bench.send(9, 1, last), ItemAnswer::Closed, "leases of a deleted budget still settle");
+    assert_eq!(bench.send(9, 1, last), ItemResponse::Closed, "leases of a deleted budget still settle");
     assert_eq!(
         bench.send(9, 2, ask(Target::Current(name()), 0, 1)),
-        ItemAnswer::Rejected(Rejected::UnknownBudget)
+        ItemResponse::Rejected(Rejected::UnknownBudget)
     );
-    assert_eq!(bench.ledger.spent_ever(BudgetId(1)), 60);
+    assert_eq!(bench.ledger.total_spent(BudgetId(1)), 60);
 }
 
 #[test]
@@ -359,7 +365,7 @@ fn nobody_is_called_for_what_is_not_handed_out_any_more() {
             bench.apply(at_s, &Command::DeleteBudget { name: "b".to_owned() });
         }
         let asks = Item { need: 5, ..tell(lease, 60, 0, 0) };
-        let ItemAnswer::Lease(state) = bench.send(at_s, 1, asks) else { panic!("a lease") };
+        let ItemResponse::Lease(state) = bench.send(at_s, 1, asks) else { panic!("a lease") };
         assert_eq!(state.verdict, verdict, "{why}");
         assert_eq!(bench.nudges, [], "40 are free, and stay so: {why}");
     }
@@ -369,9 +375,9 @@ fn nobody_is_called_for_what_is_not_handed_out_any_more() {
 fn overruns_are_booked_covered_where_possible_and_carried() {
     let mut bench = Bench::new(budget(100, minute()), 1);
     let lease = bench.ask(0, 1, 0, 60).lease;
-    let ItemAnswer::Lease(state) = bench.send(1, 1, tell(lease, 60, 30, 0)) else { panic!("a lease") };
+    let ItemResponse::Lease(state) = bench.send(1, 1, tell(lease, 60, 30, 0)) else { panic!("a lease") };
     assert_eq!(state.covered, 30, "40 were free");
-    let ItemAnswer::Lease(state) = bench.send(2, 1, tell(lease, 60, 55, 0)) else { panic!("a lease") };
+    let ItemResponse::Lease(state) = bench.send(2, 1, tell(lease, 60, 55, 0)) else { panic!("a lease") };
     assert_eq!(state.covered, 40, "15 are a debt");
     bench.send(3, 1, Item { keep: Keep::Close, ..tell(lease, 60, 55, 0) });
     bench.apply(60, &Command::Tick);
@@ -382,12 +388,12 @@ fn overruns_are_booked_covered_where_possible_and_carried() {
 fn an_allowance_that_was_spent_before_a_lease_came_is_told_by_the_buckets_name() {
     let mut bench = Bench::new(budget(100, minute()), 1);
     let item = |overrun, keep| Item { overrun, keep, ..ask(Target::Current(name()), 0, 0) };
-    assert_eq!(bench.send(0, 1, item(30, Keep::Close)), ItemAnswer::Closed);
+    assert_eq!(bench.send(0, 1, item(30, Keep::Close)), ItemResponse::Closed);
     assert_eq!(bench.ledger.bucket(&name(), Timestamp(0)).map(|view| view.spent), Some(30));
-    let ItemAnswer::Lease(state) = bench.send(1, 1, item(30, Keep::Open)) else { panic!("a lease") };
+    let ItemResponse::Lease(state) = bench.send(1, 1, item(30, Keep::Open)) else { panic!("a lease") };
     assert_eq!(state.covered, 30, "another lease has totals of its own");
     let backwards = bench.send(2, 1, tell(state.lease, 0, 0, 0));
-    assert!(matches!(backwards, ItemAnswer::Rejected(Rejected::Impossible { field: Field::Overrun, .. })));
+    assert!(matches!(backwards, ItemResponse::Rejected(Rejected::Impossible { field: Field::Overrun, .. })));
 }
 
 #[test]
@@ -403,7 +409,7 @@ fn never_and_later_are_told_apart_by_what_lies_idle() {
         (    60,    0, Verdict::Held,                       "its own requests will end"),
     ];
     for (need, idle, verdict, why) in steps {
-        let ItemAnswer::Lease(state) = bench.send(1, 1, ask(need, idle)) else { panic!("{why}") };
+        let ItemResponse::Lease(state) = bench.send(1, 1, ask(need, idle)) else { panic!("{why}") };
         assert_eq!(state.verdict, verdict, "{why}");
     }
     bench.send(2, 1, tell(lease, 30, 0, 0));
@@ -416,7 +422,7 @@ fn never_and_later_are_told_apart_by_what_lies_idle() {
 fn a_bucket_that_nobody_spent_from_is_as_if_it_had_never_been() {
     let mut bench = Bench::new(budget(100, Window::Lifetime), 1);
     let lease = bench.ask(0, 1, 0, 50).lease;
-    assert_eq!(bench.send(1, 1, Item { keep: Keep::Close, ..tell(lease, 0, 0, 50) }), ItemAnswer::Closed);
+    assert_eq!(bench.send(1, 1, Item { keep: Keep::Close, ..tell(lease, 0, 0, 50) }), ItemResponse::Closed);
     assert_eq!((bench.ledger.buckets().count(), bench.ledger.closed(BudgetId(1)).1.len()), (0, 0));
 }
 
@@ -435,7 +441,7 @@ fn an_operators_entry_is_booked_once() {
         }))
     };
     assert_eq!(bench.apply(2, &entry(10)), Outcome::Done);
-    assert_eq!(bench.nudges, [(SessionId(1), Why::Changed)]);
+    assert_eq!(bench.nudges, [(SessionId(1), NotificationReason::Changed)]);
     assert_eq!(bench.apply(3, &entry(10)), Outcome::Done);
     let view = bench.ledger.bucket(&name(), Timestamp(0)).expect("open");
     assert_eq!((view.allowed, view.adjusted, bench.ledger.adjustments().count()), (110, 10, 1));
@@ -457,5 +463,5 @@ fn a_rolling_window_gives_back_at_its_rate() {
     assert_eq!(bench.ledger.buckets().count(), 1);
     bench.apply(100, &Command::Tick);
     assert_eq!(bench.ledger.buckets().count(), 0, "full again: as if it had never been opened");
-    assert_eq!(bench.ledger.spent_ever(BudgetId(1)), 65);
+    assert_eq!(bench.ledger.total_spent(BudgetId(1)), 65);
 }

@@ -1,31 +1,31 @@
 //! Size limits for the ledger's collections, so that no sequence of commands can exhaust a member's memory.
 
 /// Max budgets. Deleted budgets are kept while there is capacity.
-pub const MOST_BUDGETS: usize = 10_000;
+pub const MAX_BUDGETS: usize = 10_000;
 /// Max open buckets, about 1 GB. Lower in tests, which reach the limit.
-pub const MOST_BUCKETS: usize = if cfg!(test) { 1_000 } else { 4_000_000 };
+pub const MAX_BUCKETS: usize = if cfg!(test) { 1_000 } else { 4_000_000 };
 /// Max open leases.
-pub const MOST_LEASES: usize = 8_000_000;
+pub const MAX_LEASES: usize = 8_000_000;
 /// Max sessions. Those of forgotten nodes count too, and are evicted when the limit is reached. Lower in tests.
-pub const MOST_SESSIONS: usize = if cfg!(test) { 100 } else { 4_096 };
+pub const MAX_SESSIONS: usize = if cfg!(test) { 100 } else { 4_096 };
 /// Max nodes over the cluster's lifetime, because node IDs are never reused.
-pub const MOST_NODES: usize = 1_000_000;
+pub const MAX_NODES: usize = 1_000_000;
 /// Max items per batch.
-pub const MOST_ITEMS: usize = 4_096;
+pub const MAX_ITEMS: usize = 4_096;
 /// Max rows per batch.
-pub const MOST_BATCH_ROWS: usize = 4_096;
+pub const MAX_BATCH_ROWS: usize = 4_096;
 /// Max adjustments kept in the history. The oldest are dropped.
-pub const MOST_ADJUSTMENTS: usize = 10_000;
+pub const MAX_ADJUSTMENTS: usize = 10_000;
 /// Max buckets and rows that one adjustment may change.
-pub const MOST_ADJUSTED: usize = 1_000;
+pub const MAX_ADJUSTMENT_CHANGES: usize = 1_000;
 
 /// Max length of a budget name, an operator name or an adjustment ID.
-pub const MOST_NAME_BYTES: usize = 253;
+pub const MAX_NAME_BYTES: usize = 253;
 /// Max length of an adjustment's reason.
-pub const MOST_REASON_BYTES: usize = 1_024;
+pub const MAX_REASON_BYTES: usize = 1_024;
 /// Max length of a budget's unit expression.
-pub const MOST_EXPRESSION_BYTES: usize = 16 << 10;
+pub const MAX_EXPRESSION_BYTES: usize = 16 << 10;
 /// Max closed windows that a budget keeps individually. Older ones are merged into one total.
-pub const MOST_CLOSED_WINDOWS: usize = 400;
+pub const MAX_CLOSED_WINDOWS: usize = 400;
 /// Max buckets closed per tick, which keeps a tick to a few milliseconds.
-pub const MOST_CLOSED_A_TICK: usize = 20_000;
+pub const MAX_CLOSED_PER_TICK: usize = 20_000;

@@ -12,7 +12,6 @@
 //! one.
 
 mod adjust;
-mod age;
 mod batch;
 mod bucket;
 mod check;
@@ -25,13 +24,14 @@ mod lease;
 pub mod limits;
 mod open;
 pub mod outcome;
+mod reconcile;
 pub mod regions;
 pub mod rows;
 mod session;
 mod slab;
 mod snapshot;
+mod tick;
 mod view;
-mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -41,26 +41,26 @@ use self::bucket::Bucket;
 use self::command::{Adjustment, Batch, Command, NodeId, SessionId};
 use self::index::Index;
 use self::lease::Lease;
-use self::outcome::{Applied, Nudge, Outcome};
+use self::outcome::{Applied, LeaseNotification, Outcome};
 use self::regions::Regions;
 use self::rows::{Row, RowKey, Rows};
 use self::session::Session;
 use self::slab::Slab;
 use crate::budget::{Budget, BudgetId};
-use crate::fault::{self, Fault};
+use crate::fault::{self, PlantedFault};
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
 pub use check::Violation;
 pub use session::{FENCED_AFTER_MS, VALIDITY_MS};
-pub use snapshot::{RestoreError, Restoring, SECTIONS};
+pub use snapshot::{LedgerRestorer, RestoreError, SECTIONS};
 pub use view::{BucketView, LeaseView};
 
 /// The replicated state of all budgets, buckets, leases, sessions and usage rows.
 #[derive(Clone, Default)]
 pub struct Ledger {
     now: Timestamp,
-    budgets: BTreeMap<BudgetId, Entry>,
+    budgets: BTreeMap<BudgetId, BudgetEntry>,
     names: BTreeMap<String, BudgetId>,
     next_budget: u32,
     buckets: Slab<Bucket>,
@@ -74,12 +74,12 @@ pub struct Ledger {
     /// The latest incarnation of each node.
     incarnations: BTreeMap<NodeId, u64>,
     rows: Rows,
-    adjustments: VecDeque<Booked>,
+    adjustments: VecDeque<AppliedAdjustment>,
     regions: Regions,
     /// Each node's region. See `set_node_regions`.
-    places: BTreeMap<NodeId, String>,
+    node_regions: BTreeMap<NodeId, String>,
     /// The leases of each session. Derived from `leases`.
-    held: BTreeMap<SessionId, BTreeSet<u32>>,
+    session_leases: BTreeMap<SessionId, BTreeSet<u32>>,
     /// The buckets to check, by due time. Derived from `buckets`.
     due: BTreeMap<Timestamp, BTreeSet<u32>>,
     /// Derived from `buckets`.
@@ -88,7 +88,7 @@ pub struct Ledger {
 
 /// A budget and the history of its windows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct BudgetEntry {
     pub(crate) budget: Budget,
     pub(crate) deleted: bool,
     pub(crate) open_buckets: u32,
@@ -96,9 +96,9 @@ pub(crate) struct Entry {
     pub(crate) lowered: bool,
     pub(crate) overran: bool,
     /// The most recent closed windows.
-    pub(crate) closed: BTreeMap<Timestamp, Closed>,
+    pub(crate) closed: BTreeMap<Timestamp, ClosedWindow>,
     /// The total of all older windows.
-    pub(crate) earlier: Closed,
+    pub(crate) earlier: ClosedWindow,
     /// The part of a rolling limit that disconnected groups currently refill themselves. Derived from the groups.
     #[serde(skip)]
     pub(crate) ceded: Amount,
@@ -106,7 +106,7 @@ pub(crate) struct Entry {
 
 /// The totals of a window's closed buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Closed {
+pub struct ClosedWindow {
     /// The window. For merged windows, from the start of the first to the end of the last.
     pub window: Span,
     /// The number of buckets.
@@ -121,7 +121,7 @@ pub struct Closed {
 
 /// An adjustment and the time at which it was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Booked {
+pub struct AppliedAdjustment {
     /// When the adjustment was applied.
     pub at: Timestamp,
     /// The adjustment.
@@ -137,24 +137,24 @@ impl Ledger {
     /// Applies one command from the log. `stamp` is the time at the leader that proposed it. Time never runs backwards:
     /// an older stamp is treated as the previous one.
     pub fn apply(&mut self, command: &Command, stamp: Timestamp) -> Applied {
-        let backwards = fault::planted(Fault::TimeRunsBack);
+        let backwards = fault::planted(PlantedFault::TimeRunsBack);
         self.now = if backwards { stamp } else { self.now.max(stamp) };
-        self.notice_silence();
-        let mut nudges = Vec::new();
+        self.detect_disconnected();
+        let mut notifications = Vec::new();
         let outcome = match command {
-            Command::Batches(batches) => self.batches(batches, &mut nudges),
-            Command::SetBudget(budget) => self.set_budget(budget, &mut nudges),
-            Command::DeleteBudget { name } => self.delete_budget(name, &mut nudges),
+            Command::Batches(batches) => self.apply_batches(batches, &mut notifications),
+            Command::SetBudget(budget) => self.set_budget(budget, &mut notifications),
+            Command::DeleteBudget { name } => self.delete_budget(name, &mut notifications),
             Command::ExtendCalendar { name, boundaries } => self.extend_calendar(name, boundaries),
             Command::OpenSession { node, incarnation } => self.open_session(*node, *incarnation),
             Command::CloseSession { session } => self.close_session(*session),
             Command::ForgetNode { node } => self.forget_node(*node),
-            Command::Adjust(entry) => self.adjust(entry, &mut nudges),
-            Command::Tick => self.tick(&mut nudges),
-            Command::Region(command) => self.region_command(command, &mut nudges),
+            Command::Adjust(entry) => self.adjust(entry, &mut notifications),
+            Command::Tick => self.tick(&mut notifications),
+            Command::Region(command) => self.region_command(command, &mut notifications),
         };
         debug_assert_eq!(self.check_if_small(), Ok(()), "after {command:?}");
-        Applied { outcome, nudges }
+        Applied { outcome, notifications }
     }
 
     /// See [`Rows::archive`].
@@ -169,15 +169,15 @@ impl Ledger {
         rows
     }
 
-    fn batches(&mut self, batches: &[Batch], nudges: &mut Vec<Nudge>) -> Outcome {
-        Outcome::Answers(batches.iter().map(|batch| self.batch(batch, nudges)).collect())
+    fn apply_batches(&mut self, batches: &[Batch], notifications: &mut Vec<LeaseNotification>) -> Outcome {
+        Outcome::Answers(batches.iter().map(|batch| self.apply_batch(batch, notifications)).collect())
     }
 
     /// Adds usage to a row. A future hour means that the node's clock is ahead, so the current hour is used instead.
-    fn book(&mut self, key: &RowKey, row: &Row) {
+    fn record_row(&mut self, key: &RowKey, row: &Row) {
         let now = self.now.hour();
         if self.borrower().is_some() {
-            self.pass_row_on(key, row);
+            self.queue_row(key, row);
         } else if key.hour > now {
             let key = RowKey { hour: now, ..key.clone() };
             self.rows.add(&key, row);
@@ -194,6 +194,6 @@ mod edges_test;
 #[cfg(test)]
 mod ledger_test;
 #[cfg(test)]
-mod sessions_test;
+mod reconcile_test;
 #[cfg(test)]
-mod wanted_test;
+mod sessions_test;

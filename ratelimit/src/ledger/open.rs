@@ -1,21 +1,21 @@
 //! The lifecycle of buckets and leases. A bucket opens on first use, and closes into its budget's history after its
 //! leases have ended.
 
-use super::bucket::{Bucket, most_at_once};
+use super::bucket::{Bucket, base_capacity};
 use super::command::SessionId;
-use super::index::Sought;
+use super::index::BucketLookup;
 use super::lease::{Lease, NONE};
-use super::limits::{MOST_BUCKETS, MOST_CLOSED_WINDOWS, MOST_LEASES};
+use super::limits::{MAX_BUCKETS, MAX_CLOSED_WINDOWS, MAX_LEASES};
 use super::outcome::Rejected;
-use super::{Closed, Entry, Ledger};
+use super::{BudgetEntry, ClosedWindow, Ledger};
 use crate::budget::{BucketName, Budget};
-use crate::fault::{self, Fault};
-use crate::key::MOST_KEY_BYTES;
+use crate::fault::{self, PlantedFault};
+use crate::key::MAX_KEY_BYTES;
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
 /// Leases for the next window are available in the last tenth of a window.
-const PREFETCH_PART: u64 = 10;
+const PREFETCH_DIVISOR: u64 = 10;
 
 impl Ledger {
     /// Finds or opens the named bucket in the current window.
@@ -29,7 +29,7 @@ impl Ledger {
     pub(super) fn bucket_to_charge(&mut self, name: &BucketName) -> Result<u32, Rejected> {
         let window = match self.current_window(name) {
             Err(Rejected::NoWindow) => {
-                self.numbered(name.budget).and_then(|rule| rule.window.span_to_pay(self.now))
+                self.budget_by_id(name.budget).and_then(|rule| rule.window.span_to_charge(self.now))
             }
             known => Some(known?),
         };
@@ -37,14 +37,14 @@ impl Ledger {
     }
 
     /// Sets the end of a bucket's open-ended window, if the calendar now has it.
-    pub(super) fn find_end(&mut self, slot: u32) {
+    pub(super) fn resolve_window_end(&mut self, slot: u32) {
         let bucket = &self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
         if let Some(window) = entry.budget.window.span_at(bucket.window.start)
             && bucket.window.end == Timestamp::NEVER
         {
             self.buckets[slot].window = window;
-            self.look_again(slot, window.end);
+            self.schedule_check(slot, window.end);
         }
     }
 
@@ -53,39 +53,39 @@ impl Ledger {
         let current = self.current_window(name)?;
         let length = current.end.since(current.start);
         let next = self.budgets[&name.budget].budget.window.span_after(current).ok_or(Rejected::NoWindow)?;
-        if current.end.since(self.now) > length / PREFETCH_PART {
+        if current.end.since(self.now) > length / PREFETCH_DIVISOR {
             return Err(Rejected::NoWindow);
         }
         self.bucket_in(name, next)
     }
 
     pub(super) fn current_window(&self, name: &BucketName) -> Result<Span, Rejected> {
-        if self.awaits(name.budget) {
+        if self.awaits_budget(name.budget) {
             return Err(Rejected::NoWindow); // Temporary: the node reports its unleased spend again.
         }
         let entry = self.budgets.get(&name.budget).filter(|entry| !entry.deleted);
         let entry = entry.ok_or(Rejected::UnknownBudget)?;
-        let late = if fault::planted(Fault::WindowOffByOne) { 50 } else { 0 };
+        let late = if fault::planted(PlantedFault::WindowOffByOne) { 50 } else { 0 };
         let at = Timestamp(self.now.0.saturating_sub(late));
         entry.budget.window.span_at(at).ok_or(Rejected::NoWindow)
     }
 
     /// The open bucket with this name whose window begins at `start`.
     pub(super) fn find(&self, name: &BucketName, start: Timestamp) -> Option<u32> {
-        self.index.find(Sought { budget: name.budget, key: &name.key, start }, &self.buckets)
+        self.index.find(BucketLookup { budget: name.budget, key: &name.key, start }, &self.buckets)
     }
 
     fn bucket_in(&mut self, name: &BucketName, window: Span) -> Result<u32, Rejected> {
         if let Some(slot) = self.find(name, window.start) {
             return Ok(slot);
         }
-        if name.key.0.len() > MOST_KEY_BYTES {
-            return Err(Rejected::invalid("key", format!("at most {MOST_KEY_BYTES} bytes")));
+        if name.key.0.len() > MAX_KEY_BYTES {
+            return Err(Rejected::invalid("key", format!("at most {MAX_KEY_BYTES} bytes")));
         }
-        if self.buckets.len() >= MOST_BUCKETS {
-            return Err(Rejected::full("buckets", MOST_BUCKETS));
+        if self.buckets.len() >= MAX_BUCKETS {
+            return Err(Rejected::full("buckets", MAX_BUCKETS));
         }
-        self.open_bucket(name, window).ok_or_else(|| Rejected::full("buckets", MOST_BUCKETS))
+        self.open_bucket(name, window).ok_or_else(|| Rejected::full("buckets", MAX_BUCKETS))
     }
 
     /// Returns `None` if the budget is unknown or no slot is left.
@@ -95,14 +95,14 @@ impl Ledger {
         let slot = self.buckets.insert(bucket)?;
         entry.open_buckets += 1;
         self.index.insert(slot, &self.buckets);
-        self.look_again(slot, window.end);
+        self.schedule_check(slot, window.end);
         self.take_advance(slot);
         Some(slot)
     }
 
     /// Schedules the bucket's next check for `at`.
-    pub(super) fn look_again(&mut self, slot: u32, at: Timestamp) {
-        self.forget_due(slot);
+    pub(super) fn schedule_check(&mut self, slot: u32, at: Timestamp) {
+        self.cancel_check(slot);
         self.buckets[slot].due = at;
         if at < Timestamp::NEVER {
             self.due.entry(at).or_default().insert(slot);
@@ -110,7 +110,7 @@ impl Ledger {
     }
 
     /// Keeps `due` consistent with `Bucket::due`, from which it is rebuilt on restore. A bucket is listed at most once.
-    fn forget_due(&mut self, slot: u32) {
+    fn cancel_check(&mut self, slot: u32) {
         let at = std::mem::replace(&mut self.buckets[slot].due, Timestamp::NEVER);
         if let Some(slots) = self.due.get_mut(&at) {
             slots.remove(&slot);
@@ -122,14 +122,14 @@ impl Ledger {
 
     /// Opens a new lease on a bucket. A session that requests by bucket name has no active lease there, although
     /// requests may still settle into one that it has retired.
-    pub(super) fn lease_in(&mut self, bucket: u32, session: SessionId) -> Result<u32, Rejected> {
+    pub(super) fn open_lease(&mut self, bucket: u32, session: SessionId) -> Result<u32, Rejected> {
         let held = &self.buckets[bucket];
         let lease = Lease::new(bucket, session, held.first_lease);
-        let slot = self.leases.insert(lease).ok_or_else(|| Rejected::full("leases", MOST_LEASES))?;
+        let slot = self.leases.insert(lease).ok_or_else(|| Rejected::full("leases", MAX_LEASES))?;
         let held = &mut self.buckets[bucket];
         held.first_lease = slot;
         held.leases += 1;
-        self.held.entry(session).or_default().insert(slot);
+        self.session_leases.entry(session).or_default().insert(slot);
         Ok(slot)
     }
 
@@ -150,7 +150,7 @@ impl Ledger {
         let lease = &self.leases[slot];
         let (bucket, left) = (lease.bucket, lease.outstanding());
         self.mint(bucket);
-        if fault::planted(Fault::ForfeitFreed) {
+        if fault::planted(PlantedFault::ForfeitFreed) {
             self.give_back(slot, left);
         } else if left > 0 {
             self.spend(slot, left);
@@ -160,7 +160,7 @@ impl Ledger {
 
     fn unlink(&mut self, slot: u32) {
         let Some(lease) = self.leases.remove(slot) else { return };
-        if let Some(held) = self.held.get_mut(&lease.session) {
+        if let Some(held) = self.session_leases.get_mut(&lease.session) {
             held.remove(&slot);
         }
         self.regions.forget_lease(lease.session, slot);
@@ -186,7 +186,7 @@ impl Ledger {
     /// that is still refilling, schedules another check.
     pub(super) fn close_if_over(&mut self, slot: u32) {
         if self.borrower().is_some() {
-            return self.note_news(slot); // In a regional ledger, a report closes the bucket.
+            return self.mark_changed(slot); // In a regional ledger, a report closes the bucket.
         }
         let now = self.now;
         let Some(bucket) = self.buckets.get_mut(slot).filter(|bucket| bucket.first_lease == NONE) else {
@@ -195,7 +195,7 @@ impl Ledger {
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
         let is_untouched = bucket.spent == 0 && bucket.adjusted == 0;
         if entry.deleted || bucket.window.end <= now || is_untouched {
-            if !self.waits_to_be_paid(slot) {
+            if !self.has_unpayable_debt(slot) {
                 self.close(slot);
             }
             return;
@@ -205,12 +205,12 @@ impl Ledger {
         }
         // A rolling bucket that is full again is equivalent to a new one.
         bucket.mint(entry, now);
-        let missing = i128::from(most_at_once(&entry.budget)) - bucket.free(&entry.budget);
+        let missing = i128::from(base_capacity(&entry.budget)) - bucket.free(&entry.budget);
         match Amount::try_from(missing) {
             Ok(0) => self.close(slot),
             Ok(missing) => {
-                let full_at = bucket.when(&entry.budget, now, missing);
-                self.look_again(slot, full_at);
+                let full_at = bucket.available_at(&entry.budget, now, missing);
+                self.schedule_check(slot, full_at);
             }
             Err(_) => {} // An operator's credit remains, which a new bucket would not have.
         }
@@ -218,7 +218,7 @@ impl Ledger {
 
     pub(super) fn close(&mut self, slot: u32) {
         let debt = self.debt(slot);
-        self.forget_due(slot);
+        self.cancel_check(slot);
         self.index.remove(slot, &self.buckets);
         self.overruns.remove(&slot);
         self.regions.forget_bucket(slot);
@@ -229,7 +229,7 @@ impl Ledger {
         if bucket.spent == 0 && bucket.adjusted == 0 {
             return; // The bucket was never used.
         }
-        entry.remember(&Closed {
+        entry.add_closed(&ClosedWindow {
             window: bucket.window,
             buckets: 1,
             spent: bucket.spent,
@@ -237,12 +237,12 @@ impl Ledger {
             adjusted: bucket.adjusted,
         });
         if debt > 0 {
-            self.carry(&BucketName { budget: bucket.budget, key: bucket.key }, debt);
+            self.carry_debt(&BucketName { budget: bucket.budget, key: bucket.key }, debt);
         }
     }
 }
 
-impl Entry {
+impl BudgetEntry {
     pub(super) const fn new(budget: Budget) -> Self {
         Self {
             budget,
@@ -251,28 +251,28 @@ impl Entry {
             lowered: false,
             overran: false,
             closed: std::collections::BTreeMap::new(),
-            earlier: Closed::NOTHING,
+            earlier: ClosedWindow::EMPTY,
             ceded: 0,
         }
     }
 
     /// Adds a closed bucket to its window's total, and merges the oldest windows into one.
-    fn remember(&mut self, one: &Closed) {
-        match self.closed.get_mut(&one.window.start) {
-            Some(sum) => sum.add(one),
+    fn add_closed(&mut self, closed: &ClosedWindow) {
+        match self.closed.get_mut(&closed.window.start) {
+            Some(sum) => sum.add(closed),
             None => {
-                self.closed.insert(one.window.start, *one);
+                self.closed.insert(closed.window.start, *closed);
             }
         }
-        while self.closed.len() > MOST_CLOSED_WINDOWS {
+        while self.closed.len() > MAX_CLOSED_WINDOWS {
             let Some((_, oldest)) = self.closed.pop_first() else { return };
             self.earlier.add(&oldest);
         }
     }
 }
 
-impl Closed {
-    pub(super) const NOTHING: Self = Self {
+impl ClosedWindow {
+    pub(super) const EMPTY: Self = Self {
         window: Span { start: Timestamp(0), end: Timestamp(0) },
         buckets: 0,
         spent: 0,

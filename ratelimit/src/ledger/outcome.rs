@@ -13,7 +13,7 @@ pub struct Applied {
     /// The result for the sender.
     pub outcome: Outcome,
     /// Hints for other sessions. A lost notification causes a delay but never an incorrect result.
-    pub nudges: Vec<Nudge>,
+    pub notifications: Vec<LeaseNotification>,
 }
 
 /// The result of a command.
@@ -32,17 +32,17 @@ pub enum Outcome {
         /// The session's ID.
         session: SessionId,
         /// The node's earlier sessions that were never closed. Their journals should be replayed.
-        earlier: Vec<Unfinished>,
+        earlier: Vec<UnfinishedSession>,
     },
     /// One response per batch, in order.
-    Answers(Vec<Answer>),
+    Answers(Vec<BatchResponse>),
     /// The command was rejected and changed nothing.
     Rejected(Rejected),
 }
 
 /// An earlier session that was not closed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unfinished {
+pub struct UnfinishedSession {
     /// The session.
     pub session: SessionId,
     /// The incarnation of the process that owned the session.
@@ -70,7 +70,7 @@ pub struct LeaseRecord {
 
 /// The response to a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct BatchResponse {
     /// The session that sent the batch.
     pub session: SessionId,
     /// The batch's sequence number.
@@ -80,7 +80,7 @@ pub struct Answer {
     /// The result for the batch as a whole.
     pub verdict: BatchVerdict,
     /// One response per item, in order. Empty unless the batch was applied.
-    pub items: Vec<ItemAnswer>,
+    pub items: Vec<ItemResponse>,
 }
 
 /// The result for a batch as a whole.
@@ -101,7 +101,7 @@ pub enum BatchVerdict {
 
 /// The response to one item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ItemAnswer {
+pub enum ItemResponse {
     /// The lease's current state.
     Lease(LeaseState),
     /// The lease has ended.
@@ -158,18 +158,18 @@ pub enum Verdict {
 
 /// A hint from the ledger to a session about one of its leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Nudge {
+pub struct LeaseNotification {
     /// The session to notify.
     pub session: SessionId,
     /// The lease.
     pub lease: LeaseId,
     /// What happened.
-    pub why: Why,
+    pub why: NotificationReason,
 }
 
 /// The reason for a lease notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Why {
+pub enum NotificationReason {
     /// Other sessions are waiting, so the holder should return what it does not need now.
     Recalled,
     /// More is available, so the holder should discard its cached denial.
@@ -237,8 +237,8 @@ pub enum Field {
 }
 
 impl Rejected {
-    pub(crate) fn full(what: &str, most: usize) -> Self {
-        Self::Full { what: what.to_owned(), most: most as u64 }
+    pub(crate) fn full(what: &str, max: usize) -> Self {
+        Self::Full { what: what.to_owned(), most: max as u64 }
     }
 
     pub(crate) fn invalid(field: &str, expected: impl Into<String>) -> Self {

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Ledger;
 use super::command::{LeaseId, NodeId, SessionId};
-use super::limits::{MOST_NODES, MOST_SESSIONS};
-use super::outcome::{Answer, LeaseRecord, Outcome, Rejected, Unfinished};
+use super::limits::{MAX_NODES, MAX_SESSIONS};
+use super::outcome::{BatchResponse, LeaseRecord, Outcome, Rejected, UnfinishedSession};
 use super::regions::Borrower;
-use crate::fault::{self, Fault};
+use crate::fault::{self, PlantedFault};
 use crate::time::Timestamp;
 
 /// A node may spend its leases for this long after sending a batch; every batch renews all of them. This bounds how
@@ -23,14 +23,14 @@ pub(crate) struct Session {
     pub(crate) incarnation: u64,
     pub(crate) last_sequence: u64,
     /// Returned again if the batch is resent.
-    pub(crate) last_answer: Option<Answer>,
+    pub(crate) last_answer: Option<BatchResponse>,
     pub(crate) heard_at: Timestamp,
-    pub(crate) standing: Standing,
+    pub(crate) standing: SessionStatus,
 }
 
 /// What a session is allowed to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Standing {
+pub(crate) enum SessionStatus {
     /// Active: the session may spend and request more.
     Speaks,
     /// Unresponsive for so long that it may no longer spend. Its leases stay outstanding, but no request waits for
@@ -45,9 +45,9 @@ pub(crate) enum Standing {
     Forgotten,
 }
 
-impl Standing {
+impl SessionStatus {
     /// The status after a batch is received.
-    pub(super) const fn heard(self) -> Self {
+    pub(super) const fn after_batch(self) -> Self {
         match self {
             Self::Speaks | Self::Fenced => Self::Speaks,
             Self::Superseded | Self::Forgotten => self,
@@ -57,13 +57,13 @@ impl Standing {
 
 /// Whether the session can only settle.
 pub(super) fn is_superseded(session: Option<&Session>) -> bool {
-    session.is_none_or(|session| session.standing == Standing::Superseded)
+    session.is_none_or(|session| session.standing == SessionStatus::Superseded)
 }
 
 impl Session {
     /// Whether this is the live session of the given process.
-    fn is_run(&self, node: NodeId, incarnation: u64) -> bool {
-        let may_speak = matches!(self.standing, Standing::Speaks | Standing::Fenced);
+    fn is_live_for(&self, node: NodeId, incarnation: u64) -> bool {
+        let may_speak = matches!(self.standing, SessionStatus::Speaks | SessionStatus::Fenced);
         self.node == node && self.incarnation == incarnation && may_speak
     }
 }
@@ -72,7 +72,11 @@ impl Ledger {
     /// Opens a session, or returns the one that this incarnation already has.
     pub(super) fn open_session(&mut self, node: NodeId, incarnation: u64) -> Outcome {
         let newest = self.incarnations.get(&node).copied();
-        let known = self.sessions.iter().find(|(_, one)| one.is_run(node, incarnation)).map(|(id, _)| *id);
+        let known = self
+            .sessions
+            .iter()
+            .find(|(_, session)| session.is_live_for(node, incarnation))
+            .map(|(id, _)| *id);
         let session = match known {
             Some(session) => session,
             None if newest.is_some_and(|newest| incarnation <= newest) => {
@@ -81,11 +85,11 @@ impl Ledger {
             None if self.borrower().is_some_and(Borrower::has_closed) => {
                 return Outcome::Rejected(Rejected::UnknownSession);
             }
-            None if !self.has_room_for_session() => {
-                return Outcome::Rejected(Rejected::full("sessions", MOST_SESSIONS));
+            None if !self.ensure_session_capacity() => {
+                return Outcome::Rejected(Rejected::full("sessions", MAX_SESSIONS));
             }
-            None if newest.is_none() && self.incarnations.len() >= MOST_NODES => {
-                return Outcome::Rejected(Rejected::full("nodes", MOST_NODES));
+            None if newest.is_none() && self.incarnations.len() >= MAX_NODES => {
+                return Outcome::Rejected(Rejected::full("nodes", MAX_NODES));
             }
             None => self.begin_session(node, incarnation),
         };
@@ -93,20 +97,21 @@ impl Ledger {
     }
 
     /// Whether another session fits. If the table is full, first evicts the oldest session of a forgotten node.
-    pub(super) fn has_room_for_session(&mut self) -> bool {
-        if self.sessions.len() >= MOST_SESSIONS {
-            let oldest = self.sessions.iter().find(|(_, one)| one.standing == Standing::Forgotten);
+    pub(super) fn ensure_session_capacity(&mut self) -> bool {
+        if self.sessions.len() >= MAX_SESSIONS {
+            let oldest =
+                self.sessions.iter().find(|(_, session)| session.standing == SessionStatus::Forgotten);
             if let Some(oldest) = oldest.map(|(id, _)| *id) {
                 self.sessions.remove(&oldest);
             }
         }
-        self.sessions.len() < MOST_SESSIONS && self.next_session < u32::MAX
+        self.sessions.len() < MAX_SESSIONS && self.next_session < u32::MAX
     }
 
     fn begin_session(&mut self, node: NodeId, incarnation: u64) -> SessionId {
         self.incarnations.insert(node, incarnation);
         for earlier in self.sessions.values_mut().filter(|earlier| earlier.node == node) {
-            earlier.standing = Standing::Superseded;
+            earlier.standing = SessionStatus::Superseded;
         }
         self.add_session(node, incarnation)
     }
@@ -120,26 +125,26 @@ impl Ledger {
             last_sequence: 0,
             last_answer: None,
             heard_at: self.now,
-            standing: Standing::Speaks,
+            standing: SessionStatus::Speaks,
         };
         self.sessions.insert(session, fresh);
         session
     }
 
     /// The sessions that earlier processes of `node` left open.
-    fn unfinished(&self, node: NodeId, but: SessionId) -> Vec<Unfinished> {
-        let earlier = self.sessions.iter().filter(|(id, one)| one.node == node && **id != but);
+    fn unfinished(&self, node: NodeId, except: SessionId) -> Vec<UnfinishedSession> {
+        let earlier = self.sessions.iter().filter(|(id, session)| session.node == node && **id != except);
         earlier
-            .map(|(id, one)| Unfinished {
+            .map(|(id, session)| UnfinishedSession {
                 session: *id,
-                incarnation: one.incarnation,
-                last_sequence: one.last_sequence,
-                leases: self.leases_of(*id).map(|slot| self.record(slot)).collect(),
+                incarnation: session.incarnation,
+                last_sequence: session.last_sequence,
+                leases: self.leases_of(*id).map(|slot| self.lease_record(slot)).collect(),
             })
             .collect()
     }
 
-    fn record(&self, slot: u32) -> LeaseRecord {
+    fn lease_record(&self, slot: u32) -> LeaseRecord {
         let lease = &self.leases[slot];
         LeaseRecord {
             lease: self.lease_id(slot),
@@ -155,12 +160,12 @@ impl Ledger {
     }
 
     pub(super) fn leases_of(&self, session: SessionId) -> impl Iterator<Item = u32> {
-        self.held.get(&session).into_iter().flatten().copied()
+        self.session_leases.get(&session).into_iter().flatten().copied()
     }
 
     /// Whether a session has sent a batch recently, so that requests may wait for its leases.
-    pub fn speaks(&self, session: SessionId) -> bool {
-        self.sessions.get(&session).is_some_and(|session| session.standing == Standing::Speaks)
+    pub fn is_active(&self, session: SessionId) -> bool {
+        self.sessions.get(&session).is_some_and(|session| session.standing == SessionStatus::Speaks)
     }
 
     /// Ends a session. The balance of its leases is forfeited: it may have been spent, so it counts as spent.
@@ -178,7 +183,7 @@ impl Ledger {
         for slot in leases {
             self.forfeit(slot);
         }
-        self.held.remove(&session);
+        self.session_leases.remove(&session);
     }
 
     /// Forfeits the leases of all of a node's sessions. The sessions are kept, so that the node's next process, if
@@ -187,12 +192,12 @@ impl Ledger {
         if !self.incarnations.contains_key(&node) {
             return Outcome::Rejected(Rejected::UnknownNode);
         }
-        let of_node = self.sessions.iter().filter(|(_, one)| one.node == node);
+        let of_node = self.sessions.iter().filter(|(_, session)| session.node == node);
         let sessions: Vec<SessionId> = of_node.map(|(id, _)| *id).collect();
         for id in sessions {
             self.forfeit_all(id);
             if let Some(session) = self.sessions.get_mut(&id) {
-                session.standing = Standing::Forgotten;
+                session.standing = SessionStatus::Forgotten;
                 session.last_answer = None;
             }
         }
@@ -202,15 +207,16 @@ impl Ledger {
     /// Fences sessions that have been unresponsive for too long.
     pub(super) fn fence_silent(&mut self) {
         let now = self.now;
-        let silent =
-            |one: &Session| one.standing == Standing::Speaks && now.since(one.heard_at) > FENCED_AFTER_MS;
+        let silent = |session: &Session| {
+            session.standing == SessionStatus::Speaks && now.since(session.heard_at) > FENCED_AFTER_MS
+        };
         let fenced: Vec<SessionId> =
-            self.sessions.iter().filter(|(_, one)| silent(one)).map(|(id, _)| *id).collect();
+            self.sessions.iter().filter(|(_, session)| silent(session)).map(|(id, _)| *id).collect();
         for id in fenced {
             if let Some(session) = self.sessions.get_mut(&id) {
-                session.standing = Standing::Fenced;
+                session.standing = SessionStatus::Fenced;
             }
-            if fault::planted(Fault::ReclaimedByTimeout) {
+            if fault::planted(PlantedFault::ReclaimedByTimeout) {
                 let leases: Vec<u32> = self.leases_of(id).collect();
                 for slot in leases {
                     let outstanding = self.leases[slot].outstanding();

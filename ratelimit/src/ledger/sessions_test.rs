@@ -3,12 +3,12 @@
 use super::command::{Batch, Command, Item, Keep, Target};
 use super::edges_test::free;
 use super::ledger_test::{Bench, ask, budget, name, tell};
-use super::limits::MOST_SESSIONS;
-use super::outcome::{BatchVerdict, ItemAnswer, Outcome, Rejected, Unfinished, Verdict};
+use super::limits::MAX_SESSIONS;
+use super::outcome::{BatchVerdict, ItemResponse, Outcome, Rejected, UnfinishedSession, Verdict};
 use super::*;
 use crate::window::Window;
 
-fn open(bench: &mut Bench, node: u64, incarnation: u64) -> (SessionId, Vec<Unfinished>) {
+fn open(bench: &mut Bench, node: u64, incarnation: u64) -> (SessionId, Vec<UnfinishedSession>) {
     let outcome = bench.apply(10, &Command::OpenSession { node: NodeId(node), incarnation });
     let Outcome::SessionOpened { session, earlier } = outcome else { panic!("{outcome:?}") };
     (session, earlier)
@@ -43,7 +43,7 @@ fn a_run_that_another_took_over_from_settles_and_gets_nothing() {
     let answer = bench.batch(11, late);
     assert_eq!(answer.verdict, BatchVerdict::Applied);
     for item in &answer.items {
-        let ItemAnswer::Lease(state) = item else { panic!("a lease was expected: {item:?}") };
+        let ItemResponse::Lease(state) = item else { panic!("a lease was expected: {item:?}") };
         assert_eq!(state.verdict, Verdict::Exhausted { until: Timestamp::NEVER }, "{state:?}");
     }
     let view = bench.ledger.bucket(&name(), Timestamp(0)).expect("open");
@@ -94,7 +94,7 @@ fn what_a_forgotten_node_has_still_to_tell_is_taken_when_it_comes_back() {
     let mut items = vec![tell(lease, 30, 0, 10)];
     items.push(Item { overrun: 7, keep: Keep::Close, ..ask(Target::Current(name()), 0, 0) });
     let answer = bench.batch(12, batch(SessionId(1), 2, items.clone()));
-    assert_eq!(answer.items, [ItemAnswer::Rejected(Rejected::UnknownLease), ItemAnswer::Closed]);
+    assert_eq!(answer.items, [ItemResponse::Rejected(Rejected::UnknownLease), ItemResponse::Closed]);
     assert_eq!(bench.batch(13, batch(SessionId(1), 2, items)), answer, "once");
     assert_eq!((requests(&bench), free(&bench, 0)), (1, 53), "the row, and what was spent without a lease");
     assert_eq!(bench.apply(14, &Command::CloseSession { session: SessionId(1) }), Outcome::Done);
@@ -120,11 +120,11 @@ fn a_process_that_outlives_its_node_being_forgotten_goes_on_under_another_sessio
 fn forgotten_runs_make_room() {
     let mut bench = Bench::new(budget(100, Window::Lifetime), 0);
     let mut ledger = std::mem::replace(&mut bench.ledger, Ledger::new(1));
-    for node in 0..MOST_SESSIONS as u64 {
+    for node in 0..MAX_SESSIONS as u64 {
         ledger.apply(&Command::OpenSession { node: NodeId(node), incarnation: 1 }, Timestamp(0));
     }
     let another = Command::OpenSession { node: NodeId(u64::MAX), incarnation: 1 };
-    let full = Outcome::Rejected(Rejected::full("sessions", MOST_SESSIONS));
+    let full = Outcome::Rejected(Rejected::full("sessions", MAX_SESSIONS));
     assert_eq!(ledger.apply(&another, Timestamp(1)).outcome, full);
     for node in [7, 5] {
         ledger.apply(&Command::ForgetNode { node: NodeId(node) }, Timestamp(1));

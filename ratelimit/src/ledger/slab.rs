@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 /// A vector with reusable slots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Slab<T> {
-    pub(super) places: Vec<Place<T>>,
+    pub(super) entries: Vec<SlabEntry<T>>,
     /// A stack of vacant slots.
-    pub(super) empty: Vec<u32>,
+    pub(super) vacant: Vec<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Place<T> {
+pub(super) struct SlabEntry<T> {
     /// How many times this slot was vacated.
     generation: u32,
     pub(super) value: Option<T>,
@@ -20,56 +20,56 @@ pub(super) struct Place<T> {
 
 impl<T> Default for Slab<T> {
     fn default() -> Self {
-        Self { places: Vec::new(), empty: Vec::new() }
+        Self { entries: Vec::new(), vacant: Vec::new() }
     }
 }
 
 impl<T> Slab<T> {
     /// Stores a value and returns its slot. `None` if no slot is left.
     pub(crate) fn insert(&mut self, value: T) -> Option<u32> {
-        if let Some(slot) = self.empty.pop() {
-            self.places[slot as usize].value = Some(value);
+        if let Some(slot) = self.vacant.pop() {
+            self.entries[slot as usize].value = Some(value);
             return Some(slot);
         }
-        let slot = u32::try_from(self.places.len()).ok().filter(|slot| *slot != u32::MAX)?;
-        self.places.push(Place { generation: 0, value: Some(value) });
+        let slot = u32::try_from(self.entries.len()).ok().filter(|slot| *slot != u32::MAX)?;
+        self.entries.push(SlabEntry { generation: 0, value: Some(value) });
         Some(slot)
     }
 
     /// Removes a value and vacates its slot.
     pub(crate) fn remove(&mut self, slot: u32) -> Option<T> {
-        let place = self.places.get_mut(slot as usize)?;
-        let value = place.value.take()?;
-        place.generation = place.generation.wrapping_add(1);
-        self.empty.push(slot);
+        let entry = self.entries.get_mut(slot as usize)?;
+        let value = entry.value.take()?;
+        entry.generation = entry.generation.wrapping_add(1);
+        self.vacant.push(slot);
         Some(value)
     }
 
     pub(crate) fn get(&self, slot: u32) -> Option<&T> {
-        self.places.get(slot as usize)?.value.as_ref()
+        self.entries.get(slot as usize)?.value.as_ref()
     }
 
     pub(crate) fn get_mut(&mut self, slot: u32) -> Option<&mut T> {
-        self.places.get_mut(slot as usize)?.value.as_mut()
+        self.entries.get_mut(slot as usize)?.value.as_mut()
     }
 
     /// How many times `slot` was vacated.
     pub(crate) fn generation(&self, slot: u32) -> u32 {
-        self.places.get(slot as usize).map_or(0, |place| place.generation)
+        self.entries.get(slot as usize).map_or(0, |entry| entry.generation)
     }
 
     /// Whether `slot` exists, occupied or not.
-    pub(crate) const fn has_place(&self, slot: u32) -> bool {
-        (slot as usize) < self.places.len()
+    pub(crate) const fn has_slot(&self, slot: u32) -> bool {
+        (slot as usize) < self.entries.len()
     }
 
     pub(crate) const fn len(&self) -> usize {
-        self.places.len() - self.empty.len()
+        self.entries.len() - self.vacant.len()
     }
 
     /// All values in slot order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
-        (0_u32..).zip(&self.places).filter_map(|(slot, place)| Some((slot, place.value.as_ref()?)))
+        (0_u32..).zip(&self.entries).filter_map(|(slot, entry)| Some((slot, entry.value.as_ref()?)))
     }
 }
 

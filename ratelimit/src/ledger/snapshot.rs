@@ -31,7 +31,7 @@ const OVERRUNS: u8 = 10;
 const ADJUSTMENTS: u8 = 11;
 /// A single value, split into chunks. Since data format 3.
 const REGIONS: u8 = 12;
-const PIECE_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// The ledger's scalar fields.
 #[derive(Serialize, Deserialize)]
@@ -51,37 +51,37 @@ pub enum RestoreError {
 }
 
 /// Restores a ledger chunk by chunk, from a snapshot that also contains other data.
-pub struct Restoring {
+pub struct LedgerRestorer {
     ledger: Ledger,
     seed: u64,
     regions: Vec<u8>,
 }
 
-impl Restoring {
+impl LedgerRestorer {
     /// Starts with an empty ledger. See [`Ledger::new`] for `seed`.
     pub fn new(seed: u64) -> Self {
         Self { ledger: Ledger::new(seed), seed, regions: Vec::new() }
     }
 
     /// Restores a chunk of one of the ledger's sections.
-    pub fn take(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
+    pub fn restore(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         if chunk.section == REGIONS {
             self.regions.extend(chunk.items::<Vec<u8>>()?.concat());
             return Ok(());
         }
-        self.ledger.take(chunk)
+        self.ledger.restore_chunk(chunk)
     }
 
     /// Checks and returns the ledger. Call this after the end of the snapshot was read.
     pub fn finish(self) -> Result<Ledger, Violation> {
         let Self { mut ledger, seed, regions } = self;
         if !regions.is_empty() {
-            ledger.regions = bytes::read(&regions).map_err(|why| Violation(format!("regions: {why}")))?;
+            ledger.regions = bytes::read(&regions).map_err(|error| Violation(format!("regions: {error}")))?;
             ledger.derive_ceded();
         }
         let named = ledger.budgets.iter().filter(|(_, entry)| !entry.deleted);
         ledger.names = named.map(|(id, entry)| (entry.budget.name.clone(), *id)).collect();
-        ledger.derive(seed).and_then(|()| ledger.check())?;
+        ledger.rebuild_indexes(seed).and_then(|()| ledger.check())?;
         Ok(ledger)
     }
 }
@@ -104,40 +104,40 @@ impl Ledger {
             rows,
             adjustments,
             regions,
-            places: _,
-            held: _,
+            node_regions: _,
+            session_leases: _,
             due: _,
             index: _,
         } = self;
         out.item(HEAD, &Head { now: *now, next_budget: *next_budget, next_session: *next_session })?;
-        all(out, BUDGETS, budgets.iter())?;
-        all(out, SESSIONS, sessions.iter())?;
-        all(out, INCARNATIONS, incarnations.iter())?;
-        all(out, BUCKETS, buckets.places.iter())?;
-        all(out, EMPTY_BUCKETS, buckets.empty.iter())?;
-        all(out, LEASES, leases.places.iter())?;
-        all(out, EMPTY_LEASES, leases.empty.iter())?;
-        all(out, FORFEITED, forfeited.iter())?;
-        all(out, OVERRUNS, overruns.iter())?;
-        all(out, ADJUSTMENTS, adjustments.iter())?;
+        write_section(out, BUDGETS, budgets.iter())?;
+        write_section(out, SESSIONS, sessions.iter())?;
+        write_section(out, INCARNATIONS, incarnations.iter())?;
+        write_section(out, BUCKETS, buckets.entries.iter())?;
+        write_section(out, EMPTY_BUCKETS, buckets.vacant.iter())?;
+        write_section(out, LEASES, leases.entries.iter())?;
+        write_section(out, EMPTY_LEASES, leases.vacant.iter())?;
+        write_section(out, FORFEITED, forfeited.iter())?;
+        write_section(out, OVERRUNS, overruns.iter())?;
+        write_section(out, ADJUSTMENTS, adjustments.iter())?;
         if *regions != Regions::default() {
-            let mut whole = Vec::new();
-            bytes::append(regions, &mut whole);
-            all(out, REGIONS, whole.chunks(PIECE_BYTES))?;
+            let mut encoded = Vec::new();
+            bytes::append(regions, &mut encoded);
+            write_section(out, REGIONS, encoded.chunks(CHUNK_BYTES))?;
         }
         rows.write(out)
     }
 
     /// Restores a ledger from a snapshot that contains nothing else. See [`Ledger::new`] for `seed`.
     pub fn read<R: Read>(reader: &mut Reader<R>, seed: u64) -> Result<Self, RestoreError> {
-        let mut restoring = Restoring::new(seed);
+        let mut restorer = LedgerRestorer::new(seed);
         while let Some(chunk) = reader.chunk().map_err(RestoreError::Unreadable)? {
-            restoring.take(&chunk).map_err(RestoreError::Unreadable)?;
+            restorer.restore(&chunk).map_err(RestoreError::Unreadable)?;
         }
-        restoring.finish().map_err(RestoreError::Inconsistent)
+        restorer.finish().map_err(RestoreError::Inconsistent)
     }
 
-    fn take(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
+    fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         match chunk.section {
             HEAD => {
                 for Head { now, next_budget, next_session } in chunk.items()? {
@@ -147,22 +147,22 @@ impl Ledger {
             BUDGETS => self.budgets.extend(chunk.items()?),
             SESSIONS => self.sessions.extend(chunk.items()?),
             INCARNATIONS => self.incarnations.extend(chunk.items::<(NodeId, u64)>()?),
-            BUCKETS => self.buckets.places.extend(chunk.items()?),
-            EMPTY_BUCKETS => self.buckets.empty.extend(chunk.items::<u32>()?),
-            LEASES => self.leases.places.extend(chunk.items()?),
-            EMPTY_LEASES => self.leases.empty.extend(chunk.items::<u32>()?),
+            BUCKETS => self.buckets.entries.extend(chunk.items()?),
+            EMPTY_BUCKETS => self.buckets.vacant.extend(chunk.items::<u32>()?),
+            LEASES => self.leases.entries.extend(chunk.items()?),
+            EMPTY_LEASES => self.leases.vacant.extend(chunk.items::<u32>()?),
             FORFEITED => self.forfeited.extend(chunk.items::<(u32, Amount)>()?),
             OVERRUNS => self.overruns.extend(chunk.items::<(u32, Amount)>()?),
             ADJUSTMENTS => self.adjustments.extend(chunk.items()?),
-            _ => self.rows.take(chunk)?,
+            _ => self.rows.restore(chunk)?,
         }
         Ok(())
     }
 
     /// Rebuilds the derived indexes, which snapshots do not store.
-    fn derive(&mut self, seed: u64) -> Result<(), Violation> {
-        self.buckets.expect_sound("buckets")?;
-        self.leases.expect_sound("leases")?;
+    fn rebuild_indexes(&mut self, seed: u64) -> Result<(), Violation> {
+        self.buckets.check_vacant("buckets")?;
+        self.leases.check_vacant("leases")?;
         self.index = super::Index::new(seed);
         self.due.clear();
         for (slot, bucket) in self.buckets.iter() {
@@ -171,9 +171,9 @@ impl Ledger {
                 self.due.entry(bucket.due).or_default().insert(slot);
             }
         }
-        self.held.clear();
+        self.session_leases.clear();
         for (slot, lease) in self.leases.iter() {
-            self.held.entry(lease.session).or_default().insert(slot);
+            self.session_leases.entry(lease.session).or_default().insert(slot);
         }
         match self.leases.iter().find(|(_, lease)| self.buckets.get(lease.bucket).is_none()) {
             Some((slot, lease)) => Err(Violation(format!("lease {slot} has no bucket: {lease:?}"))),
@@ -182,7 +182,7 @@ impl Ledger {
     }
 }
 
-fn all<W: Write, T: Serialize>(
+fn write_section<W: Write, T: Serialize>(
     out: &mut Writer<W>,
     section: u8,
     mut items: impl Iterator<Item = T>,
@@ -192,16 +192,16 @@ fn all<W: Write, T: Serialize>(
 
 impl<T> Slab<T> {
     /// Checks that the vacant list names exactly the vacant slots.
-    fn expect_sound(&self, what: &str) -> Result<(), Violation> {
-        let holes = self.places.iter().filter(|place| place.value.is_none()).count();
-        let mut listed = self.empty.clone();
+    fn check_vacant(&self, what: &str) -> Result<(), Violation> {
+        let vacant = self.entries.iter().filter(|entry| entry.value.is_none()).count();
+        let mut listed = self.vacant.clone();
         listed.sort_unstable();
         listed.dedup();
-        let empty = |slot: &u32| self.places.get(*slot as usize).is_some_and(|place| place.value.is_none());
-        if listed.len() == holes && self.empty.len() == holes && listed.iter().all(empty) {
+        let empty = |slot: &u32| self.entries.get(*slot as usize).is_some_and(|entry| entry.value.is_none());
+        if listed.len() == vacant && self.vacant.len() == vacant && listed.iter().all(empty) {
             Ok(())
         } else {
-            Err(Violation(format!("{what}: {holes} vacant slots, but {} listed", self.empty.len())))
+            Err(Violation(format!("{what}: {vacant} vacant slots, but {} listed", self.vacant.len())))
         }
     }
 }

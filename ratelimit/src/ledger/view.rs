@@ -4,12 +4,12 @@ use std::ops::Range;
 
 use super::bucket::Bucket;
 use super::command::{LeaseId, NodeId, SessionId};
-use super::index::Sought;
+use super::index::BucketLookup;
 use super::lease::Recall;
-use super::outcome::{LeaseRecord, Nudge, Why};
+use super::outcome::{LeaseNotification, LeaseRecord, NotificationReason};
 use super::rows::Rows;
-use super::session::Standing;
-use super::{Booked, Closed, Ledger};
+use super::session::SessionStatus;
+use super::{AppliedAdjustment, ClosedWindow, Ledger};
 use crate::budget::{BucketName, Budget, BudgetId};
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
@@ -37,7 +37,7 @@ pub struct BucketView {
     pub missing: Amount,
     /// When the bucket is full again if nothing more is spent: at the window's end, or when a rolling bucket has
     /// refilled.
-    pub whole: Timestamp,
+    pub full_at: Timestamp,
 }
 
 /// The current state of a lease.
@@ -69,7 +69,7 @@ impl Ledger {
     }
 
     /// Looks up a budget by ID, including deleted budgets that are still kept.
-    pub fn numbered(&self, id: BudgetId) -> Option<&Budget> {
+    pub fn budget_by_id(&self, id: BudgetId) -> Option<&Budget> {
         self.budgets.get(&id).map(|entry| &entry.budget)
     }
 
@@ -80,8 +80,8 @@ impl Ledger {
 
     /// The open bucket with this name whose window begins at `start`.
     pub fn bucket(&self, name: &BucketName, start: Timestamp) -> Option<BucketView> {
-        let sought = Sought { budget: name.budget, key: &name.key, start };
-        self.index.find(sought, &self.buckets).map(|slot| self.view(slot))
+        let lookup = BucketLookup { budget: name.budget, key: &name.key, start };
+        self.index.find(lookup, &self.buckets).map(|slot| self.view(slot))
     }
 
     /// All open buckets.
@@ -91,17 +91,17 @@ impl Ledger {
 
     /// Like [`Ledger::bucket`], but with a rolling window refilled up to the later time `at`.
     pub fn bucket_at(&self, name: &BucketName, start: Timestamp, at: Timestamp) -> Option<BucketView> {
-        let sought = Sought { budget: name.budget, key: &name.key, start };
-        let slot = self.index.find(sought, &self.buckets)?;
+        let lookup = BucketLookup { budget: name.budget, key: &name.key, start };
+        let slot = self.index.find(lookup, &self.buckets)?;
         Some(self.view_at(slot, at))
     }
 
     /// The open buckets in a range of slots, refilled up to `at`, and the next slot to read, if any.
-    pub fn buckets_at(&self, at: Timestamp, places: Range<u32>) -> (Vec<BucketView>, Option<u32>) {
-        let next = Some(places.end).filter(|next| self.buckets.has_place(*next));
-        let places = places.take_while(|slot| self.buckets.has_place(*slot));
-        let there = places.filter(|slot| self.buckets.get(*slot).is_some());
-        (there.map(|slot| self.view_at(slot, at)).collect(), next)
+    pub fn buckets_at(&self, at: Timestamp, slots: Range<u32>) -> (Vec<BucketView>, Option<u32>) {
+        let next = Some(slots.end).filter(|next| self.buckets.has_slot(*next));
+        let slots = slots.take_while(|slot| self.buckets.has_slot(*slot));
+        let occupied = slots.filter(|slot| self.buckets.get(*slot).is_some());
+        (occupied.map(|slot| self.view_at(slot, at)).collect(), next)
     }
 
     /// The outstanding amount of each of a session's leases.
@@ -111,26 +111,31 @@ impl Ledger {
     }
 
     /// The recalls that a session has not replied to. A session that reconnects may have missed them.
-    pub fn recalled(&self, session: SessionId) -> Vec<Nudge> {
+    pub fn recalled(&self, session: SessionId) -> Vec<LeaseNotification> {
         let is_due = |slot: &u32| {
             let lease = &self.leases[*slot];
             matches!(lease.recall, Recall::Asked(_)) && lease.outstanding() > 0
         };
         let due = self.leases_of(session).filter(is_due);
-        due.map(|slot| Nudge { session, lease: self.lease_id(slot), why: Why::Recalled }).collect()
+        due.map(|slot| LeaseNotification {
+            session,
+            lease: self.lease_id(slot),
+            why: NotificationReason::Recalled,
+        })
+        .collect()
     }
 
     fn view_at(&self, slot: u32, at: Timestamp) -> BucketView {
         let mut bucket = self.buckets[slot].clone();
         bucket.mint(&self.budgets[&bucket.budget], at);
-        self.seen(slot, &bucket, at)
+        self.build_view(slot, &bucket, at)
     }
 
     fn view(&self, slot: u32) -> BucketView {
-        self.seen(slot, &self.buckets[slot], self.now)
+        self.build_view(slot, &self.buckets[slot], self.now)
     }
 
-    fn seen(&self, slot: u32, bucket: &Bucket, now: Timestamp) -> BucketView {
+    fn build_view(&self, slot: u32, bucket: &Bucket, now: Timestamp) -> BucketView {
         let rule = &self.budgets[&bucket.budget].budget;
         let in_groups = self.left_in_groups(slot);
         BucketView {
@@ -143,15 +148,15 @@ impl Ledger {
             free: bucket.free(rule) + in_groups,
             adjusted: bucket.adjusted,
             missing: bucket.missing(rule),
-            whole: bucket.whole(rule, now),
+            full_at: bucket.full_at(rule, now),
         }
     }
 
     /// The leases of a bucket.
     pub fn leases(&self, name: &BucketName, start: Timestamp) -> Vec<LeaseView> {
-        let sought = Sought { budget: name.budget, key: &name.key, start };
-        let Some(bucket) = self.index.find(sought, &self.buckets) else { return Vec::new() };
-        self.chain(&self.buckets[bucket]).map(|(slot, _)| self.lease_view(slot)).collect()
+        let lookup = BucketLookup { budget: name.budget, key: &name.key, start };
+        let Some(bucket) = self.index.find(lookup, &self.buckets) else { return Vec::new() };
+        self.bucket_leases(&self.buckets[bucket]).map(|(slot, _)| self.lease_view(slot)).collect()
     }
 
     fn lease_view(&self, slot: u32) -> LeaseView {
@@ -165,13 +170,13 @@ impl Ledger {
                 overrun: lease.overrun,
                 returned: lease.returned,
             },
-            fenced: !self.speaks(lease.session),
+            fenced: !self.is_active(lease.session),
         }
     }
 
     /// A budget's closed windows: the merged total of the oldest ones, and the recent ones individually.
-    pub fn closed(&self, budget: BudgetId) -> (Closed, Vec<Closed>) {
-        self.budgets.get(&budget).map_or((Closed::NOTHING, Vec::new()), |entry| {
+    pub fn closed(&self, budget: BudgetId) -> (ClosedWindow, Vec<ClosedWindow>) {
+        self.budgets.get(&budget).map_or((ClosedWindow::EMPTY, Vec::new()), |entry| {
             (entry.earlier, entry.closed.values().copied().collect())
         })
     }
@@ -182,22 +187,29 @@ impl Ledger {
     }
 
     /// Operator adjustments, oldest first.
-    pub fn adjustments(&self) -> impl Iterator<Item = &Booked> {
+    pub fn adjustments(&self) -> impl Iterator<Item = &AppliedAdjustment> {
         self.adjustments.iter()
     }
 
     /// Open sessions, as (session, node, incarnation, last sequence number, is inactive).
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64, bool)> {
-        let open = self.sessions.iter().filter(|(_, one)| one.standing != Standing::Forgotten);
-        open.map(|(id, one)| {
-            (*id, one.node, one.incarnation, one.last_sequence, one.standing != Standing::Speaks)
+        let open = self.sessions.iter().filter(|(_, session)| session.standing != SessionStatus::Forgotten);
+        open.map(|(id, session)| {
+            (
+                *id,
+                session.node,
+                session.incarnation,
+                session.last_sequence,
+                session.standing != SessionStatus::Speaks,
+            )
         })
     }
 
     /// Sessions of forgotten nodes that have not returned, as (session, node, incarnation, last sequence number). Their
     /// unreported usage is missing from the rows, but buckets count their whole leases as spent.
     pub fn forgotten(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64)> {
-        let forgotten = self.sessions.iter().filter(|(_, one)| one.standing == Standing::Forgotten);
-        forgotten.map(|(id, one)| (*id, one.node, one.incarnation, one.last_sequence))
+        let forgotten =
+            self.sessions.iter().filter(|(_, session)| session.standing == SessionStatus::Forgotten);
+        forgotten.map(|(id, session)| (*id, session.node, session.incarnation, session.last_sequence))
     }
 }

@@ -4,15 +4,15 @@
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use super::balance::{Balance, Paid, Taken, Usable};
-use super::denial::{Denials, Denied, Sought};
-use super::notes::Notes;
-use super::refused::Why;
+use super::denial::{DenialQuery, Denials, Denied};
+use super::refused::RefusalReason;
+use super::shared::SharedState;
 use super::sync::{AtomicBool, AtomicU64, Ordering, Swap, lock};
 use crate::budget::{BucketName, Enforcement};
-use crate::fault::{self, Fault};
+use crate::fault::{self, PlantedFault};
 use crate::ledger::command::LeaseId;
 use crate::time::NodeTime;
-use crate::unit::{Amount, MOST_AMOUNT, Unit};
+use crate::unit::{Amount, MAX_AMOUNT, Unit};
 
 /// The parts of a budget's definition that a wallet needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,11 +29,11 @@ impl Terms {
     /// The amount that may be spent without a lease.
     pub(super) fn allowance(&self) -> Amount {
         match self.enforcement {
-            Enforcement::Strict if fault::planted(Fault::LimitByHearsay) => self.limit,
+            Enforcement::Strict if fault::planted(PlantedFault::LimitByHearsay) => self.limit,
             Enforcement::Strict => 0,
-            Enforcement::Bounded { per_node } if per_node < MOST_AMOUNT => per_node,
-            Enforcement::Bounded { .. } => MOST_AMOUNT - 1, // The maximum itself identifies a shadow budget.
-            Enforcement::Shadow => MOST_AMOUNT,
+            Enforcement::Bounded { per_node } if per_node < MAX_AMOUNT => per_node,
+            Enforcement::Bounded { .. } => MAX_AMOUNT - 1, // The maximum itself identifies a shadow budget.
+            Enforcement::Shadow => MAX_AMOUNT,
         }
     }
 }
@@ -50,22 +50,22 @@ pub struct Part<'a> {
 
 /// A shared handle to one lease. Reservations keep it after the allotment has switched to another lease.
 #[derive(Debug)]
-pub(super) struct Leased {
+pub(super) struct LeaseHandle {
     pub(super) balance: Balance,
     /// Set when the ledger grants the lease.
     pub(super) id: OnceLock<LeaseId>,
     /// The allotment's index in the reporter.
-    pub(super) place: u32,
+    pub(super) index: u32,
     pub(super) allotment: Weak<Allotment>,
-    pub(super) notes: Arc<Notes>,
+    pub(super) shared: Arc<SharedState>,
 }
 
 /// How long a denial is cached when other nodes hold the remainder: about the duration of a request.
-pub(super) const HELD_MS: u64 = 250;
+pub(super) const CONTENDED_TTL_MS: u64 = 250;
 
 /// A request's access to the amount set aside for the first waiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Claim {
+pub(super) enum Precedence {
     /// A request that has not waited. It cannot use that amount.
     New,
     /// The first waiter, or a running request that extends its reservation.
@@ -76,8 +76,8 @@ pub(super) enum Claim {
 #[derive(Debug)]
 pub struct Allotment {
     name: BucketName,
-    pub(super) place: u32,
-    pub(super) current: Swap<Leased>,
+    pub(super) index: u32,
+    pub(super) current: Swap<LeaseHandle>,
     terms: Mutex<Terms>,
     denials: Mutex<Denials>,
     is_denied: AtomicBool,
@@ -88,16 +88,21 @@ pub struct Allotment {
 }
 
 impl Allotment {
-    pub(super) fn new(name: BucketName, terms: Terms, place: u32, notes: &Arc<Notes>) -> Arc<Self> {
+    pub(super) fn new(name: BucketName, terms: Terms, index: u32, shared: &Arc<SharedState>) -> Arc<Self> {
         Arc::new_cyclic(|allotment| {
             let balance = Balance::new(terms.allowance());
-            let notes = Arc::clone(notes);
-            let leased =
-                Leased { balance, id: OnceLock::new(), place, allotment: Weak::clone(allotment), notes };
+            let shared = Arc::clone(shared);
+            let handle = LeaseHandle {
+                balance,
+                id: OnceLock::new(),
+                index,
+                allotment: Weak::clone(allotment),
+                shared,
+            };
             Self {
                 name,
-                place,
-                current: Swap::new(Arc::new(leased)),
+                index,
+                current: Swap::new(Arc::new(handle)),
                 terms: Mutex::new(terms),
                 denials: Mutex::default(),
                 is_denied: AtomicBool::new(false),
@@ -170,13 +175,17 @@ impl Allotment {
     }
 
     /// Creates a balance that has no lease yet.
-    pub(super) fn fresh(self: &Arc<Self>, allowance: Amount, notes: &Arc<Notes>) -> Arc<Leased> {
-        Arc::new(Leased {
+    pub(super) fn new_handle(
+        self: &Arc<Self>,
+        allowance: Amount,
+        shared: &Arc<SharedState>,
+    ) -> Arc<LeaseHandle> {
+        Arc::new(LeaseHandle {
             balance: Balance::new(allowance),
             id: OnceLock::new(),
-            place: self.place,
+            index: self.index,
             allotment: Arc::downgrade(self),
-            notes: Arc::clone(notes),
+            shared: Arc::clone(shared),
         })
     }
 
@@ -184,50 +193,52 @@ impl Allotment {
     pub(super) fn take(
         &self,
         amount: Amount,
-        claim: Claim,
+        precedence: Precedence,
         now: NodeTime,
-    ) -> Result<(Arc<Leased>, Taken), Why> {
-        let leased = self.current.load();
-        match leased.take(amount, claim, now) {
-            Some(taken) => Ok((leased, taken)),
-            None => Err(self.refuse(&leased, amount, now)),
+    ) -> Result<(Arc<LeaseHandle>, Taken), RefusalReason> {
+        let handle = self.current.load();
+        match handle.take(amount, precedence, now) {
+            Some(taken) => Ok((handle, taken)),
+            None => Err(self.refuse(&handle, amount, now)),
         }
     }
 
-    fn refuse(&self, leased: &Leased, amount: Amount, now: NodeTime) -> Why {
+    fn refuse(&self, handle: &LeaseHandle, amount: Amount, now: NodeTime) -> RefusalReason {
         self.misses.fetch_add(1, Ordering::Relaxed);
         let budget = self.name.budget;
-        let valid_until = leased.notes.valid_until();
+        let valid_until = handle.shared.valid_until();
         if valid_until != NodeTime(0) && now >= valid_until {
-            return Why::Unreachable;
+            return RefusalReason::Unreachable;
         }
-        let has = if leased.is_usable(now) { leased.balance.lease.avail() } else { 0 };
-        match self.denied(Sought { amount, need: amount.saturating_sub(has) }, now) {
-            None => Why::Dry,
-            Some(Denied::Held) => Why::Held { budget },
-            Some(Denied::Exhausted { until }) => Why::Exhausted { budget, until_ms: until.since(now) },
-            Some(Denied::TooLarge { limit }) => Why::TooLarge { limit },
-            Some(Denied::Unreachable) => Why::Unreachable,
-            Some(Denied::NotKept) => Why::NotKept { budget },
+        let has = if handle.is_usable(now) { handle.balance.lease.avail() } else { 0 };
+        match self.denied(DenialQuery { amount, need: amount.saturating_sub(has) }, now) {
+            None => RefusalReason::NeedsLease,
+            Some(Denied::Contended) => RefusalReason::Contended { budget },
+            Some(Denied::Exhausted { until }) => {
+                RefusalReason::Exhausted { budget, until_ms: until.since(now) }
+            }
+            Some(Denied::TooLarge { limit }) => RefusalReason::TooLarge { limit },
+            Some(Denied::Unreachable) => RefusalReason::Unreachable,
+            Some(Denied::NoBucket) => RefusalReason::NoBucket { budget },
         }
     }
 
     /// The cached denial that applies to `query`, if any.
-    fn denied(&self, sought: Sought, now: NodeTime) -> Option<Denied> {
+    fn denied(&self, query: DenialQuery, now: NodeTime) -> Option<Denied> {
         if !self.is_denied.load(Ordering::Acquire) {
             return None;
         }
         let limit = self.limit();
-        lock(&self.denials).of(sought, limit, now)
+        lock(&self.denials).lookup(query, limit, now)
     }
 
     /// Whether the bucket was recently unable to meet a need.
-    pub(super) fn is_scant(&self, now: NodeTime) -> bool {
+    pub(super) fn has_denials(&self, now: NodeTime) -> bool {
         self.is_denied.load(Ordering::Acquire) && lock(&self.denials).has_any(now)
     }
 
-    pub(super) fn deny(&self, sought: Sought, what: Denied, forget_at: NodeTime, now: NodeTime) {
-        lock(&self.denials).add(sought, what, forget_at, now);
+    pub(super) fn deny(&self, query: DenialQuery, reason: Denied, forget_at: NodeTime, now: NodeTime) {
+        lock(&self.denials).add(query, reason, forget_at, now);
         self.is_denied.store(true, Ordering::Release);
     }
 
@@ -238,46 +249,46 @@ impl Allotment {
         self.is_denied.store(!denials.is_empty(), Ordering::Release);
     }
 
-    pub(super) fn forget_denials(&self) {
+    pub(super) fn clear_denials(&self) {
         self.is_denied.store(false, Ordering::Release);
         *lock(&self.denials) = Denials::default();
     }
 }
 
-impl Leased {
+impl LeaseHandle {
     fn is_usable(&self, now: NodeTime) -> bool {
-        now < self.notes.valid_until() && self.balance.is_open_at(now)
+        now < self.shared.valid_until() && self.balance.is_open_at(now)
     }
 
     /// Takes all of `amount` or nothing.
-    pub(super) fn take(&self, amount: Amount, claim: Claim, now: NodeTime) -> Option<Taken> {
-        let usable = match claim {
-            Claim::New | Claim::First if !self.is_usable(now) => Usable::AllowanceOnly,
-            Claim::New => Usable::Lease,
-            Claim::First => Usable::KeptToo,
+    pub(super) fn take(&self, amount: Amount, precedence: Precedence, now: NodeTime) -> Option<Taken> {
+        let usable = match precedence {
+            Precedence::New | Precedence::First if !self.is_usable(now) => Usable::AllowanceOnly,
+            Precedence::New => Usable::Lease,
+            Precedence::First => Usable::All,
         };
         let taken = self.balance.take(amount, usable)?;
-        if self.balance.notice_low(taken) {
-            self.notes.note_low(self.place);
+        if self.balance.should_notify_low(taken) {
+            self.shared.mark_low(self.index);
         }
         Some(taken)
     }
 
     pub(super) fn settle(&self, taken: Taken, actual: Amount) -> Paid {
         let paid = self.balance.settle(taken, actual);
-        self.note_spent();
+        self.mark_spent();
         paid
     }
 
     pub(super) fn release(&self, taken: Taken) {
         self.balance.release(taken);
-        self.note_spent();
+        self.mark_spent();
     }
 
     /// Tells the reporter that something was spent, or that a closing lease has one reservation fewer.
-    fn note_spent(&self) {
-        if self.balance.notice_spent() {
-            self.notes.note_spent(self.place, self.balance.pace());
+    fn mark_spent(&self) {
+        if self.balance.mark_dirty() {
+            self.shared.mark_spent(self.index, self.balance.urgency());
         }
     }
 }

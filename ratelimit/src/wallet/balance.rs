@@ -10,9 +10,9 @@
 //! it. Only the reporter writes `granted` and `withdrawn`. Any thread may write the others.
 
 use super::sync::{AtomicBool, AtomicU64, Ordering};
-use crate::fault::{self, Fault};
+use crate::fault::{self, PlantedFault};
 use crate::time::NodeTime;
-use crate::unit::{Amount, MOST_AMOUNT};
+use crate::unit::{Amount, MAX_AMOUNT};
 
 /// The counters of a lease, or of the allowance of a budget that does not wait for leases.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl Account {
             let left = avail.checked_sub(amount).filter(|left| *left >= kept)?;
             match self.avail.compare_exchange_weak(avail, left, Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) => return Some(left),
-                Err(now) => avail = now,
+                Err(current) => avail = current,
             }
         }
     }
@@ -77,7 +77,7 @@ impl Account {
             let left = avail - taken;
             match self.avail.compare_exchange_weak(avail, left, Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) => return taken,
-                Err(now) => avail = now,
+                Err(current) => avail = current,
             }
         }
     }
@@ -133,12 +133,12 @@ impl Account {
 
     /// Reporter only. Permanently withdraws up to `max` and returns the amount. It can no longer be spent, so it may be
     /// reported as returned (invariant 3).
-    pub fn withdraw(&self, most: Amount) -> Amount {
-        let taken = self.take_up_to(most, 0);
+    pub fn withdraw(&self, max: Amount) -> Amount {
+        let taken = self.take_up_to(max, 0);
         if taken > 0 {
             self.withdrawn.fetch_add(taken, Ordering::AcqRel);
         }
-        if fault::planted(Fault::ReturnStillSpendable) {
+        if fault::planted(PlantedFault::ReturnStillSpendable) {
             self.give_back(taken);
         }
         taken
@@ -168,13 +168,13 @@ pub struct Taken {
     /// From the lease.
     pub leased: Amount,
     /// From the allowance.
-    pub lent: Amount,
+    pub allowance: Amount,
 }
 
 impl Taken {
     /// The sum of both amounts.
     pub const fn total(self) -> Amount {
-        self.leased + self.lent
+        self.leased + self.allowance
     }
 }
 
@@ -193,16 +193,16 @@ pub enum Usable {
     /// The allowance and the lease, except for the amount set aside for the first waiter.
     Lease,
     /// The whole balance.
-    KeptToo,
+    All,
     /// Only the allowance, because the lease's window is not current or the node was disconnected for too long.
     AllowanceOnly,
 }
 
 /// How soon spend is reported to the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pace {
+pub(super) enum ReportUrgency {
     /// With the next regular report.
-    Usual,
+    Normal,
     /// Sooner, because the bucket is nearly exhausted.
     Soon,
 }
@@ -225,9 +225,9 @@ pub struct Balance {
     typical: AtomicU64,
     /// The amount set aside for the first waiter.
     kept: AtomicU64,
-    low_told: AtomicBool,
+    low_notified: AtomicBool,
     is_scarce: AtomicBool,
-    touched: AtomicBool,
+    dirty: AtomicBool,
 }
 
 impl Balance {
@@ -242,9 +242,9 @@ impl Balance {
             low: AtomicU64::new(0),
             typical: AtomicU64::new(0),
             kept: AtomicU64::new(0),
-            low_told: AtomicBool::new(false),
+            low_notified: AtomicBool::new(false),
             is_scarce: AtomicBool::new(false),
-            touched: AtomicBool::new(false),
+            dirty: AtomicBool::new(false),
         }
     }
 
@@ -253,19 +253,19 @@ impl Balance {
         self.typical.store(amount, Ordering::Relaxed);
         let kept = match usable {
             Usable::Lease => self.kept.load(Ordering::Relaxed),
-            Usable::KeptToo => 0,
+            Usable::All => 0,
             Usable::AllowanceOnly => Amount::MAX,
         };
         if usable != Usable::AllowanceOnly && self.lease.take(amount, kept).is_some() {
-            return Some(Taken { leased: amount, lent: 0 });
+            return Some(Taken { leased: amount, allowance: 0 });
         }
         if self.allowance.avail() == 0 {
             return None;
         }
         let leased = self.lease.take_up_to(amount, kept);
-        let lent = amount - leased;
-        if self.allowance.take(lent, 0).is_some() {
-            return Some(Taken { leased, lent });
+        let allowance = amount - leased;
+        if self.allowance.take(allowance, 0).is_some() {
+            return Some(Taken { leased, allowance });
         }
         self.lease.give_back(leased);
         None
@@ -274,18 +274,18 @@ impl Balance {
     /// Settles a reservation of `taken` that cost `actual`. Any excess is paid from the lease, then from the allowance,
     /// and the rest becomes debt.
     pub fn settle(&self, taken: Taken, actual: Amount) -> Paid {
-        let actual = actual.min(MOST_AMOUNT);
-        let beyond = actual.saturating_sub(taken.total());
-        let mut paid = Taken { leased: actual.min(taken.leased), lent: 0 };
-        paid.lent = (actual - paid.leased).min(taken.lent);
-        let more = Taken { leased: self.lease.take_up_to(beyond, 0), lent: 0 };
-        let more = Taken { lent: self.allowance.take_up_to(beyond - more.leased, 0), ..more };
+        let actual = actual.min(MAX_AMOUNT);
+        let excess = actual.saturating_sub(taken.total());
+        let mut paid = Taken { leased: actual.min(taken.leased), allowance: 0 };
+        paid.allowance = (actual - paid.leased).min(taken.allowance);
+        let more = Taken { leased: self.lease.take_up_to(excess, 0), allowance: 0 };
+        let more = Taken { allowance: self.allowance.take_up_to(excess - more.leased, 0), ..more };
         // Update debt and allowance first, so that a thread that sees the lease fully spent also sees their final
         // values.
-        self.owe(beyond - more.total());
-        self.allowance.pay(paid.lent + more.lent);
+        self.add_debt(excess - more.total());
+        self.allowance.pay(paid.allowance + more.allowance);
         self.lease.pay(paid.leased + more.leased);
-        self.allowance.give_back(taken.lent - paid.lent);
+        self.allowance.give_back(taken.allowance - paid.allowance);
         self.lease.give_back(taken.leased - paid.leased);
         let leased = paid.leased + more.leased;
         Paid { leased, overrun: actual - leased }
@@ -293,42 +293,42 @@ impl Balance {
 
     /// Releases a reservation that cost nothing.
     pub fn release(&self, taken: Taken) {
-        self.allowance.give_back(taken.lent);
+        self.allowance.give_back(taken.allowance);
         self.lease.give_back(taken.leased);
     }
 
-    fn owe(&self, amount: Amount) {
+    fn add_debt(&self, amount: Amount) {
         if amount == 0 {
             return;
         }
         let mut debt = self.debt.load(Ordering::Acquire);
         loop {
-            let more = debt.saturating_add(amount).min(MOST_AMOUNT);
+            let more = debt.saturating_add(amount).min(MAX_AMOUNT);
             match self.debt.compare_exchange_weak(debt, more, Ordering::AcqRel, Ordering::Acquire) {
                 Ok(_) => return,
-                Err(now) => debt = now,
+                Err(current) => debt = current,
             }
         }
     }
 
     /// The total spent beyond the lease.
     pub fn overrun(&self) -> Amount {
-        self.allowance.spent().saturating_add(self.debt.load(Ordering::Acquire)).min(MOST_AMOUNT)
+        self.allowance.spent().saturating_add(self.debt.load(Ordering::Acquire)).min(MAX_AMOUNT)
     }
 
     /// Reporter only. Withdraws everything available. Open reservations can still settle.
-    pub fn empty(&self) {
+    pub fn withdraw_all(&self) {
         self.lease.withdraw(Amount::MAX);
         self.allowance.withdraw(Amount::MAX);
     }
 
     /// Reporter only. Whether nothing is held or available, so that the totals are final.
-    pub fn is_over(&self) -> bool {
+    pub fn is_final(&self) -> bool {
         self.allowance.is_exhausted() && self.lease.is_exhausted()
     }
 
     /// Reporter only. Sets the period `from..until`, in node time, during which the lease may be spent.
-    pub(super) fn open_between(&self, from: NodeTime, until: NodeTime) {
+    pub(super) fn set_period(&self, from: NodeTime, until: NodeTime) {
         self.from.store(from.0, Ordering::Release);
         self.until.store(until.0, Ordering::Release);
     }
@@ -354,19 +354,19 @@ impl Balance {
     }
 
     /// Reporter only. Requests one notification when the available amount falls below `low`.
-    pub(super) fn watch(&self, low: Amount) {
+    pub(super) fn set_low_watermark(&self, low: Amount) {
         self.low.store(low, Ordering::Relaxed);
-        self.low_told.store(false, Ordering::Release);
+        self.low_notified.store(false, Ordering::Release);
     }
 
     /// Returns true, once, when the reporter must be notified that the balance is low.
-    pub(super) fn notice_low(&self, taken: Taken) -> bool {
-        let low = taken.lent > 0 || self.lease.avail() < self.low.load(Ordering::Relaxed);
-        low && !self.low_told.load(Ordering::Relaxed) && !self.low_told.swap(true, Ordering::AcqRel)
+    pub(super) fn should_notify_low(&self, taken: Taken) -> bool {
+        let low = taken.allowance > 0 || self.lease.avail() < self.low.load(Ordering::Relaxed);
+        low && !self.low_notified.load(Ordering::Relaxed) && !self.low_notified.swap(true, Ordering::AcqRel)
     }
 
     /// Reporter only. Sets aside `amount` for the first waiter.
-    pub(super) fn keep(&self, amount: Amount) {
+    pub(super) fn set_kept(&self, amount: Amount) {
         self.kept.store(amount, Ordering::Relaxed);
     }
 
@@ -381,19 +381,19 @@ impl Balance {
     }
 
     /// How soon spend should be reported.
-    pub(super) fn pace(&self) -> Pace {
-        if self.is_scarce.load(Ordering::Relaxed) { Pace::Soon } else { Pace::Usual }
+    pub(super) fn urgency(&self) -> ReportUrgency {
+        if self.is_scarce.load(Ordering::Relaxed) { ReportUrgency::Soon } else { ReportUrgency::Normal }
     }
 
     /// Marks the balance as dirty. Returns true if it was clean, in which case the reporter must be notified. This is a
     /// swap and not a load first: swaps are totally ordered, so either this call returns true or the reporter sees the
     /// spend.
-    pub fn notice_spent(&self) -> bool {
-        !self.touched.swap(true, Ordering::AcqRel)
+    pub fn mark_dirty(&self) -> bool {
+        !self.dirty.swap(true, Ordering::AcqRel)
     }
 
     /// Reporter only. Call this before reading the totals, so that later spend marks the balance as dirty again.
-    pub fn look(&self) {
-        self.touched.swap(false, Ordering::AcqRel);
+    pub fn clear_dirty(&self) {
+        self.dirty.swap(false, Ordering::AcqRel);
     }
 }

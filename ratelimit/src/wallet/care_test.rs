@@ -4,10 +4,10 @@ use super::pair_test::{Pair, budget, minute, row};
 use super::*;
 use crate::budget::{BudgetId, Enforcement, Key};
 use crate::ledger::command::{Command, LeaseId, Target};
-use crate::ledger::outcome::{BatchVerdict, ItemAnswer, Rejected};
+use crate::ledger::outcome::{BatchVerdict, ItemResponse, Rejected};
 use crate::ledger::rows::RowKey;
 use crate::time::Timestamp;
-use crate::unit::{MOST_AMOUNT, Unit};
+use crate::unit::{MAX_AMOUNT, Unit};
 use crate::window::Window;
 
 fn named(key: &str) -> BucketName {
@@ -88,7 +88,7 @@ fn a_little_that_was_spent_once_is_told_in_the_end() {
 fn rows_of_many_users_are_told_less_often_and_none_is_lost() {
     // Users that call each second, and how often the ledger gets rows in half a minute.
     for (users, told) in [(50, 28..=30), (1_000, 5..=7)] {
-        let mut pair = Pair::new(&budget(MOST_AMOUNT, Window::Lifetime, Enforcement::Strict), 1);
+        let mut pair = Pair::new(&budget(MAX_AMOUNT, Window::Lifetime, Enforcement::Strict), 1);
         let (mut requests, mut times) = (0, 0);
         for step in 0..300 {
             for user in (0..users).filter(|user| user % 10 == step % 10) {
@@ -128,7 +128,7 @@ fn a_prefetch_that_was_refused_is_tried_again() {
         for (item, said) in batch.items.iter().zip(&mut answer.items) {
             // There is no room for another bucket before five seconds to midnight.
             if matches!(item.target, Target::Next(_)) && pair.now < 55_000 {
-                *said = ItemAnswer::Rejected(Rejected::full("buckets", 1));
+                *said = ItemResponse::Rejected(Rejected::full("buckets", 1));
                 refused += 1;
             }
         }
@@ -145,8 +145,8 @@ fn a_allotment_is_not_forgotten_while_its_lease_is_on_the_way() {
     let pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let wallet = Arc::clone(&pair.wallets[0]);
     let first = wallet.allotment(&named("first"), &terms(Enforcement::Strict)).unwrap();
-    let Asked::Wait(ticket) =
-        wallet.ask(&[Part { allotment: &first, amount: 5 }], NodeTime(9_000), pair.now())
+    let Enqueued::Pending(ticket) =
+        wallet.enqueue(&[Part { allotment: &first, amount: 5 }], NodeTime(9_000), pair.now())
     else {
         panic!("nothing is leased yet")
     };
@@ -200,9 +200,9 @@ fn a_lease_that_the_ledger_does_not_know_any_more_takes_no_allowance_along() {
         pair.now += 1_000;
         let batch = pair.wallets[0].poll(pair.now()).expect("a report is due");
         assert!(!batch.items.is_empty());
-        let items = batch.items.iter().map(|_| ItemAnswer::Rejected(Rejected::UnknownLease)).collect();
+        let items = batch.items.iter().map(|_| ItemResponse::Rejected(Rejected::UnknownLease)).collect();
         let (session, sequence, verdict) = (batch.session, batch.sequence, BatchVerdict::Applied);
-        let answer = Answer { session, sequence, at: Timestamp(pair.now), verdict, items };
+        let answer = BatchResponse { session, sequence, at: Timestamp(pair.now), verdict, items };
         drop(pair.wallets[0].handle(&answer, pair.now()));
         pair.reserve(0, 20).expect("what was not lent before can be lent still").release();
     }
@@ -217,14 +217,14 @@ fn terms_that_change_again_and_again_leave_a_shadow_its_shade() {
             pair.wallets[0].allotment(&name, &terms(enforcement)).unwrap();
         }
     }
-    assert_eq!(pair.allotments[0].avail(pair.now()), MOST_AMOUNT);
+    assert_eq!(pair.allotments[0].avail(pair.now()), MAX_AMOUNT);
 }
 
 #[test]
 fn a_machine_that_slept_does_not_wait_for_hours_before_it_speaks_again() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let parts = [Part { allotment: &pair.allotments[0], amount: 1 }];
-    assert!(matches!(pair.wallets[0].ask(&parts, NodeTime(9_000), pair.now()), Asked::Wait(_)));
+    assert!(matches!(pair.wallets[0].enqueue(&parts, NodeTime(9_000), pair.now()), Enqueued::Pending(_)));
     let batch = pair.wallets[0].poll(pair.now()).expect("somebody waits");
     let answer = pair.answer(batch);
     pair.now += 8 * 60 * 60 * 1_000;
@@ -260,7 +260,7 @@ fn what_the_budget_could_pay_for_may_be_lent_again() {
     let asked = |pair: &mut Pair| {
         for _ in 0..24 {
             let parts = [Part { allotment: &pair.allotments[0], amount: 50 }];
-            drop(pair.wallets[0].ask(&parts, pair.now().plus(100), pair.now()));
+            drop(pair.wallets[0].enqueue(&parts, pair.now().plus(100), pair.now()));
             drop(pair.pass(500));
         }
     };
@@ -276,8 +276,11 @@ fn what_the_budget_could_pay_for_may_be_lent_again() {
 fn a_hint_about_a_lease_that_nobody_knows_is_nothing() {
     let pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let lease = LeaseId { slot: 9, generation: 9 };
-    for why in [crate::ledger::outcome::Why::Recalled, crate::ledger::outcome::Why::Changed] {
-        pair.wallets[0].nudge(&Nudge { session: SessionId(1), lease, why }, pair.now());
+    for why in [
+        crate::ledger::outcome::NotificationReason::Recalled,
+        crate::ledger::outcome::NotificationReason::Changed,
+    ] {
+        pair.wallets[0].notify(&LeaseNotification { session: SessionId(1), lease, why }, pair.now());
     }
     assert!(!pair.wallets[0].is_urgent());
 }

@@ -3,7 +3,7 @@
 //! `want = r*T + z*sigma*sqrt(T) + backlog - avail` (reference 3.4), with `r` and `sigma` as moving averages.
 
 use crate::time::NodeTime;
-use crate::unit::{Amount, MOST_AMOUNT};
+use crate::unit::{Amount, MAX_AMOUNT};
 
 /// Half-life of the moving averages. A lease follows a change in traffic within seconds, but a pause between two
 /// requests does not shrink it to nothing.
@@ -11,19 +11,19 @@ const HALF_LIFE_MS: u64 = 2_000;
 /// A lease covers two standard deviations above the mean, so about 1 lease in 40 runs out early.
 const DEVIATIONS: u128 = 2;
 /// Min time that a lease is sized for: about the longest leader election that should go unnoticed.
-const SHORTEST_MS: u64 = 250;
+const MIN_HORIZON_MS: u64 = 250;
 /// Max time that a lease is sized for. Anything held longer is unavailable to other nodes.
-const LONGEST_MS: u64 = 10_000;
+const MAX_HORIZON_MS: u64 = 10_000;
 /// A grant arrives within this many round trips.
 const ROUND_TRIPS: u64 = 4;
 /// Cost model: one batch item costs as much as holding a typical request's amount for this long.
 const ITEM_COST_MS: u64 = 500;
 /// Fixed-point scale of rates, because many allotments spend less than one unit per second.
-const FINE: u128 = 1 << 16;
+const RATE_SCALE: u128 = 1 << 16;
 /// A shorter interval is merged into the next sample, because its rate would be noise.
-const SHORTEST_SAMPLE_MS: u64 = 20;
+const MIN_SAMPLE_MS: u64 = 20;
 /// A first lease is at least 1/20 of the limit, so it serves about 20 requests before the next one.
-const FIRST_SHARE: u64 = 20;
+const FIRST_LEASE_DIVISOR: u64 = 20;
 
 /// An allotment's moving averages.
 #[derive(Clone, Copy, Debug, Default)]
@@ -59,17 +59,17 @@ impl Demand {
             return;
         };
         let passed_ms = now.since(before);
-        if passed_ms < SHORTEST_SAMPLE_MS {
+        if passed_ms < MIN_SAMPLE_MS {
             return;
         }
         let more = u128::from(taken.saturating_sub(self.taken));
-        let seen = more * FINE * 1_000 / u128::from(passed_ms);
-        let kept = kept(passed_ms);
-        let off = seen.abs_diff(self.rate) / FINE;
+        let observed = more * RATE_SCALE * 1_000 / u128::from(passed_ms);
+        let weight = decay_weight(passed_ms);
+        let deviation = observed.abs_diff(self.rate) / RATE_SCALE;
         // A rate measured over `passed_ms` has 1000 / `passed_ms` times the variance of a one-second rate.
-        let variance = off.min(1 << 60).pow(2) / 1_000 * u128::from(passed_ms.min(1_000));
-        self.rate = blend(self.rate, seen, kept);
-        self.variance = blend(self.variance, variance, kept);
+        let variance = deviation.min(1 << 60).pow(2) / 1_000 * u128::from(passed_ms.min(1_000));
+        self.rate = blend(self.rate, observed, weight);
+        self.variance = blend(self.variance, variance, weight);
         self.sampled_at = Some(now);
         self.taken = taken;
     }
@@ -80,8 +80,8 @@ impl Demand {
     }
 
     /// The average amount taken in `ms` milliseconds.
-    pub(super) fn in_ms(&self, ms: u64) -> Amount {
-        narrow(self.rate * u128::from(ms) / 1_000 / FINE)
+    pub(super) fn expected_in_ms(&self, ms: u64) -> Amount {
+        clamp_amount(self.rate * u128::from(ms) / 1_000 / RATE_SCALE)
     }
 
     /// How long a lease should last.
@@ -89,28 +89,28 @@ impl Demand {
         let trips = ROUND_TRIPS.saturating_mul(sizing.round_trip_ms);
         // Economic order quantity: T = sqrt(2c/(h*r)), where r is requests per second.
         let typical = u128::from(sizing.typical.max(1));
-        let order = (2 * u128::from(ITEM_COST_MS) * 1_000 * typical * FINE).checked_div(self.rate);
+        let order = (2 * u128::from(ITEM_COST_MS) * 1_000 * typical * RATE_SCALE).checked_div(self.rate);
         let order_ms = order.and_then(|order| u64::try_from(order.isqrt()).ok());
-        order_ms.unwrap_or(LONGEST_MS).max(trips).clamp(SHORTEST_MS, LONGEST_MS)
+        order_ms.unwrap_or(MAX_HORIZON_MS).max(trips).clamp(MIN_HORIZON_MS, MAX_HORIZON_MS)
     }
 
     /// The amount to add to the lease.
     pub(super) fn want(&self, sizing: Sizing) -> Amount {
         let horizon_ms = self.horizon_ms(sizing);
         let spread = DEVIATIONS * (self.variance * u128::from(horizon_ms) / 1_000).isqrt();
-        let level = u128::from(self.in_ms(horizon_ms)) + spread + u128::from(sizing.backlog);
-        narrow(level).saturating_sub(sizing.avail)
+        let level = u128::from(self.expected_in_ms(horizon_ms)) + spread + u128::from(sizing.backlog);
+        clamp_amount(level).saturating_sub(sizing.avail)
     }
 }
 
 /// The amount to request for an allotment that has no lease.
 pub(super) fn first_want(need: Amount, limit: Amount) -> Amount {
-    need.max(limit / FIRST_SHARE).max(1)
+    need.max(limit / FIRST_LEASE_DIVISOR).max(1)
 }
 
 /// The weight of the old average after `passed_ms`: 2^(-passed/half-life) scaled by 2^16, interpolated linearly between
 /// halvings.
-fn kept(passed_ms: u64) -> u128 {
+fn decay_weight(passed_ms: u64) -> u128 {
     let halvings = passed_ms / HALF_LIFE_MS;
     let Some(whole) = u32::try_from(halvings).ok().and_then(|halvings| (1_u64 << 16).checked_shr(halvings))
     else {
@@ -120,11 +120,11 @@ fn kept(passed_ms: u64) -> u128 {
     u128::from(whole - whole * part / (2 * HALF_LIFE_MS))
 }
 
-fn blend(old: u128, new: u128, kept: u128) -> u128 {
-    let most = u128::MAX >> 18;
-    (old.min(most) * kept + new.min(most) * ((1 << 16) - kept)) >> 16
+fn blend(old: u128, new: u128, weight: u128) -> u128 {
+    let max = u128::MAX >> 18;
+    (old.min(max) * weight + new.min(max) * ((1 << 16) - weight)) >> 16
 }
 
-fn narrow(amount: u128) -> Amount {
-    Amount::try_from(amount).unwrap_or(MOST_AMOUNT).min(MOST_AMOUNT)
+fn clamp_amount(amount: u128) -> Amount {
+    Amount::try_from(amount).unwrap_or(MAX_AMOUNT).min(MAX_AMOUNT)
 }

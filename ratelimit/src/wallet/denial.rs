@@ -7,26 +7,26 @@
 //! - The ledger only guarantees a notification for the need that it denied last, and for larger ones. Denials of
 //!   smaller needs therefore expire quickly.
 
-use super::allotment::HELD_MS;
+use super::allotment::CONTENDED_TTL_MS;
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
 /// Max cached needs: the smallest and largest for each reason, plus a few that were requested concurrently.
-const MOST: usize = 8;
+const MAX_DENIALS: usize = 8;
 
 /// The reason for a denial, from least to most permanent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Denied {
-    Held,
+    Contended,
     Unreachable,
     Exhausted { until: NodeTime },
-    NotKept,
+    NoBucket,
     TooLarge { limit: Amount },
 }
 
 /// A request for `amount`, of which `need` is not available locally.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sought {
+pub(super) struct DenialQuery {
     pub(super) amount: Amount,
     pub(super) need: Amount,
 }
@@ -34,9 +34,9 @@ pub(super) struct Sought {
 #[derive(Clone, Copy, Debug)]
 struct Denial {
     /// The need that was denied. For [`Denied::TooLarge`], the whole amount, regardless of the local balance.
-    of: Amount,
-    what: Denied,
-    forget_at: NodeTime,
+    need: Amount,
+    reason: Denied,
+    expires_at: NodeTime,
 }
 
 /// The cached denials of one allotment.
@@ -50,9 +50,9 @@ pub(super) struct Denials {
 impl Denied {
     const fn rank(self) -> u8 {
         match self {
-            Self::Held => 0,
+            Self::Contended => 0,
             Self::Unreachable | Self::Exhausted { .. } => 1,
-            Self::NotKept => 2,
+            Self::NoBucket => 2,
             Self::TooLarge { .. } => 3,
         }
     }
@@ -61,62 +61,62 @@ impl Denied {
 impl Denials {
     /// The cached denial for a request. `None` if the ledger might decide differently and must be asked. `limit` is the
     /// bucket's assumed capacity.
-    pub(super) fn of(&self, sought: Sought, limit: Amount, now: NodeTime) -> Option<Denied> {
-        let valid = |denial: &&Denial| now < denial.forget_at;
+    pub(super) fn lookup(&self, query: DenialQuery, limit: Amount, now: NodeTime) -> Option<Denied> {
+        let valid = |denial: &&Denial| now < denial.expires_at;
         let too_large = self.too_large.as_ref().filter(valid);
-        if let Some(denial) = too_large.filter(|denial| sought.amount >= denial.of) {
-            return Some(denial.what);
+        if let Some(denial) = too_large.filter(|denial| query.amount >= denial.need) {
+            return Some(denial.reason);
         }
-        let below = self.needs.iter().rev().filter(valid).find(|denial| denial.of <= sought.need)?;
-        let above = self.needs.iter().filter(valid).find(|denial| denial.of >= sought.need);
-        let is_sure = match below.what {
+        let below = self.needs.iter().rev().filter(valid).find(|denial| denial.need <= query.need)?;
+        let above = self.needs.iter().filter(valid).find(|denial| denial.need >= query.need);
+        let is_sure = match below.reason {
             // For a larger need, even everything that others hold may not be enough.
-            Denied::Held => above.is_some_and(|above| above.what == Denied::Held),
+            Denied::Contended => above.is_some_and(|above| above.reason == Denied::Contended),
             // A larger need may exceed the bucket's capacity.
-            Denied::Exhausted { .. } => sought.amount <= limit || above.is_some() || too_large.is_some(),
-            Denied::Unreachable | Denied::NotKept | Denied::TooLarge { .. } => true,
+            Denied::Exhausted { .. } => query.amount <= limit || above.is_some() || too_large.is_some(),
+            Denied::Unreachable | Denied::NoBucket | Denied::TooLarge { .. } => true,
         };
-        is_sure.then_some(below.what)
+        is_sure.then_some(below.reason)
     }
 
     /// Whether any unexpired denial exists, other than for a request that exceeds the bucket's capacity.
     pub(super) fn has_any(&self, now: NodeTime) -> bool {
-        self.needs.iter().any(|denial| now < denial.forget_at)
+        self.needs.iter().any(|denial| now < denial.expires_at)
     }
 
     /// Caches a denial from the ledger.
-    pub(super) fn add(&mut self, sought: Sought, what: Denied, forget_at: NodeTime, now: NodeTime) {
-        let Sought { amount, need } = sought;
-        self.doubt(need, now);
-        if let Denied::TooLarge { limit } = what {
+    pub(super) fn add(&mut self, query: DenialQuery, reason: Denied, expires_at: NodeTime, now: NodeTime) {
+        let DenialQuery { amount, need } = query;
+        self.expire_soon(need, now);
+        if let Denied::TooLarge { limit } = reason {
             let of = amount.min(limit.saturating_add(1));
-            self.too_large = Some(Denial { of, what, forget_at });
+            self.too_large = Some(Denial { need: of, reason, expires_at });
             return;
         }
         // Drop the older denials that contradict this one.
         self.needs.retain(|old| {
-            let is_out = old.of == need
-                || old.of < need && old.what.rank() > what.rank()
-                || old.of > need && old.what.rank() < what.rank();
-            !is_out && now < old.forget_at
+            let is_contradicted = old.need == need
+                || old.need < need && old.reason.rank() > reason.rank()
+                || old.need > need && old.reason.rank() < reason.rank();
+            !is_contradicted && now < old.expires_at
         });
-        if self.needs.len() >= MOST {
-            self.needs.remove(MOST / 2);
+        if self.needs.len() >= MAX_DENIALS {
+            self.needs.remove(MAX_DENIALS / 2);
         }
-        let place = self.needs.partition_point(|old| old.of < need);
-        self.needs.insert(place, Denial { of: need, what, forget_at });
+        let index = self.needs.partition_point(|old| old.need < need);
+        self.needs.insert(index, Denial { need: need, reason, expires_at });
     }
 
     /// Updates the cache after the ledger granted `need`.
     pub(super) fn granted(&mut self, need: Amount, now: NodeTime) {
-        self.needs.retain(|old| old.of > need);
-        self.doubt(Amount::MAX, now);
+        self.needs.retain(|old| old.need > need);
+        self.expire_soon(Amount::MAX, now);
     }
 
     /// Shortens the lifetime of denials below `below`, because the ledger will send no notification for them.
-    fn doubt(&mut self, below: Amount, now: NodeTime) {
-        for old in self.needs.iter_mut().filter(|old| old.of < below) {
-            old.forget_at = old.forget_at.min(now.plus(HELD_MS));
+    fn expire_soon(&mut self, below: Amount, now: NodeTime) {
+        for old in self.needs.iter_mut().filter(|old| old.need < below) {
+            old.expires_at = old.expires_at.min(now.plus(CONTENDED_TTL_MS));
         }
     }
 
@@ -129,7 +129,7 @@ impl Denials {
 mod tests {
     use super::*;
 
-    const HELD: Denied = Denied::Held;
+    const HELD: Denied = Denied::Contended;
     const SPENT: Denied = Denied::Exhausted { until: NodeTime(90_000) };
     const LARGE: Denied = Denied::TooLarge { limit: 100 };
     const LONG: u64 = 10_000;
@@ -142,10 +142,10 @@ mod tests {
     /// What the allotment has is nothing.
     fn denials(refused: &[Refused]) -> Denials {
         let mut denials = Denials::default();
-        for (at, need, what) in refused {
-            let lasts = if *what == HELD { HELD_MS } else { LONG };
-            let sought = Sought { amount: *need, need: *need };
-            denials.add(sought, *what, NodeTime(at + lasts), NodeTime(*at));
+        for (at, need, reason) in refused {
+            let lasts = if *reason == HELD { CONTENDED_TTL_MS } else { LONG };
+            let query = DenialQuery { amount: *need, need: *need };
+            denials.add(query, *reason, NodeTime(at + lasts), NodeTime(*at));
         }
         denials
     }
@@ -175,7 +175,7 @@ mod tests {
             (&[(0, 30, HELD), (1, 10, SPENT)], 2,     30,  Some(SPENT), "10 are not there: 30 are not"),
         ];
         for (refused, at, need, expected, why) in cases {
-            let got = denials(refused).of(Sought { amount: need, need }, 100, NodeTime(at));
+            let got = denials(refused).lookup(DenialQuery { amount: need, need }, 100, NodeTime(at));
             assert_eq!(got, expected, "{why}: {refused:?}");
         }
     }
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn what_lacks_counts_and_not_how_large_the_request_is() {
         let denials = denials(&[(0, 10, SPENT)]);
-        let of = |amount, need| denials.of(Sought { amount, need }, 100, NodeTime(1));
+        let of = |amount, need| denials.lookup(DenialQuery { amount, need }, 100, NodeTime(1));
         assert_eq!(of(50, 10), Some(SPENT));
         assert_eq!(of(50, 9), None, "the allotment has the rest");
     }
@@ -192,7 +192,8 @@ mod tests {
     fn a_grant_ends_refusals_of_as_much_and_shortens_others() {
         let mut denials = denials(&[(0, 10, SPENT)]);
         denials.granted(5, NodeTime(100));
-        let of = |denials: &Denials, at| denials.of(Sought { amount: 10, need: 10 }, 100, NodeTime(at));
+        let of =
+            |denials: &Denials, at| denials.lookup(DenialQuery { amount: 10, need: 10 }, 100, NodeTime(at));
         assert_eq!((of(&denials, 349), of(&denials, 350)), (Some(SPENT), None), "five are not ten");
         denials.granted(10, NodeTime(101));
         assert_eq!(of(&denials, 102), None);
@@ -202,8 +203,9 @@ mod tests {
     fn however_many_needs_are_refused_few_are_remembered() {
         let refused: Vec<_> = (1..100).map(|need| (0, 100 - need, HELD)).collect();
         let denials = denials(&refused);
-        assert!(denials.needs.len() <= MOST);
-        let sure = (1..100).all(|need| denials.of(Sought { amount: need, need }, 100, NodeTime(1)).is_some());
+        assert!(denials.needs.len() <= MAX_DENIALS);
+        let sure = (1..100)
+            .all(|need| denials.lookup(DenialQuery { amount: need, need }, 100, NodeTime(1)).is_some());
         assert!(sure, "all between the first and the last: {denials:?}");
     }
 }

@@ -13,7 +13,7 @@ fn a_node_has_not_left_while_a_request_has_no_row() {
     let spending = pair.hold(0, 10).expect("plenty").spend(&[10]);
     let dropped = pair.hold(0, 10).expect("plenty");
     let mut absorbing = pair.hold(0, 10).expect("plenty");
-    absorbing.absorb(pair.hold(0, 10).expect("plenty"));
+    absorbing.merge(pair.hold(0, 10).expect("plenty"));
     let _ =
         wallet.reserve(&[Part { allotment: &pair.allotments[0], amount: 5_000 }], pair.now()).unwrap_err();
     drop(wallet.drain(pair.now()));
@@ -22,7 +22,7 @@ fn a_node_has_not_left_while_a_request_has_no_row() {
     absorbing.settle(&[20], row());
     pass();
     assert!(!wallet.drained(), "two have no row yet");
-    spending.book(row());
+    spending.record(row());
     pass();
     assert!(!wallet.drained(), "one has no row yet");
     uncovered.settle(&[], row());
@@ -57,7 +57,7 @@ fn answers_that_get_lost_delay_a_node_that_leaves_and_no_more() {
                     open.settle(&[35], row());
                 }
             }
-            let spent = pair.ledger.spent_ever(BudgetId(1));
+            let spent = pair.ledger.total_spent(BudgetId(1));
             assert!(wallet.drained(), "{lost_each} {enforcement:?}: {:?}", wallet.stats());
             assert_eq!(spent, 45, "{lost_each} {enforcement:?}: to the last unit");
             assert!(pair.ledger.buckets().all(|bucket| bucket.outstanding == 0));

@@ -77,31 +77,31 @@ mod allotment;
 pub mod balance;
 mod demand;
 mod denial;
-mod hold;
-mod notes;
 mod refused;
 mod reporter;
+mod reservation;
+mod shared;
 pub mod sync;
 
 use std::sync::{Arc, Mutex};
 
 pub use allotment::{Allotment, Part, Terms};
 pub use balance::Paid;
-pub use hold::{HeldPart, Hold, PaidPart, Spending};
-pub use refused::{Refused, Why};
-pub use reporter::{Asked, Stats, Ticket, Woken};
+pub use refused::{RefusalReason, Refused};
+pub use reporter::{Enqueued, Stats, Ticket, WaitResult};
+pub use reservation::{PaidPart, PendingSettlement, ReservedPart, WalletReservation};
 
 use crate::budget::BucketName;
 use crate::ledger::command::{Batch, SessionId};
-use crate::ledger::outcome::{Answer, Nudge};
+use crate::ledger::outcome::{BatchResponse, LeaseNotification};
 use crate::time::NodeTime;
-use allotment::Claim;
-use notes::Notes;
+use allotment::Precedence;
 use reporter::Reporter;
+use shared::SharedState;
 use sync::lock;
 
 /// Max allotments per wallet, about 500 MB. Unreferenced allotments without a lease are evicted.
-pub const MOST_ALLOTMENTS: usize = 1_000_000;
+pub const MAX_ALLOTMENTS: usize = 1_000_000;
 
 /// A wallet's reporting intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,52 +144,56 @@ pub enum Heartbeats {
 
 /// The wallet has reached its allotment limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Full {
+pub struct WalletFull {
     /// The limit.
-    pub most: usize,
+    pub max: usize,
 }
 
 /// All leases of one node's session.
 #[derive(Debug)]
 pub struct Wallet {
-    notes: Arc<Notes>,
+    shared: Arc<SharedState>,
     reporter: Mutex<Reporter>,
 }
 
 impl Wallet {
     /// Creates a wallet without leases.
     pub fn new(session: SessionId, settings: Settings) -> Arc<Self> {
-        let notes = Arc::new(Notes::new());
-        let reporter = Reporter::new(session, settings, Arc::clone(&notes));
-        Arc::new(Self { notes, reporter: Mutex::new(reporter) })
+        let shared = Arc::new(SharedState::new());
+        let reporter = Reporter::new(session, settings, Arc::clone(&shared));
+        Arc::new(Self { shared, reporter: Mutex::new(reporter) })
     }
 
     /// Returns the allotment for a bucket, creating it if needed. Callers should keep it for later requests.
-    pub fn allotment(&self, name: &BucketName, terms: &Terms) -> Result<Arc<Allotment>, Full> {
+    pub fn allotment(&self, name: &BucketName, terms: &Terms) -> Result<Arc<Allotment>, WalletFull> {
         lock(&self.reporter).allotment(name, terms)
     }
 
     /// Reserves all parts or nothing. Takes no lock, sends no message, and does not allocate for up to four parts.
-    pub fn reserve(self: &Arc<Self>, parts: &[Part<'_>], now: NodeTime) -> Result<Hold, Refused> {
-        hold::reserve(&self.notes, parts, |_| Claim::New, now)
+    pub fn reserve(
+        self: &Arc<Self>,
+        parts: &[Part<'_>],
+        now: NodeTime,
+    ) -> Result<WalletReservation, Refused> {
+        reservation::reserve(&self.shared, parts, |_| Precedence::New, now)
     }
 
     /// Queues a request that was refused with `NeedsLease`, and asks the ledger for a lease. The result comes from
     /// [`Wallet::handle`], [`Wallet::tick`] or [`Wallet::drain`], by `deadline` at the latest.
-    pub fn ask(&self, parts: &[Part<'_>], deadline: NodeTime, now: NodeTime) -> Asked {
-        self.ask_then(parts, deadline, now, |_| {})
+    pub fn enqueue(&self, parts: &[Part<'_>], deadline: NodeTime, now: NodeTime) -> Enqueued {
+        self.enqueue_with(parts, deadline, now, |_| {})
     }
 
     /// Like `enqueue`, for when another thread delivers the results. `on_ticket` runs before any result for the ticket
     /// can exist, so it can register the waiter. It must not call the wallet.
-    pub fn ask_then(
+    pub fn enqueue_with(
         &self,
         parts: &[Part<'_>],
         deadline: NodeTime,
         now: NodeTime,
-        ticketed: impl FnOnce(Ticket),
-    ) -> Asked {
-        lock(&self.reporter).ask(parts, deadline, now, ticketed)
+        on_ticket: impl FnOnce(Ticket),
+    ) -> Enqueued {
+        lock(&self.reporter).enqueue(parts, deadline, now, on_ticket)
     }
 
     /// Removes a waiting request from the queue.
@@ -199,7 +203,7 @@ impl Wallet {
 
     /// Whether polling now instead of at the next interval would shorten a wait. Costs one atomic load.
     pub fn is_urgent(&self) -> bool {
-        self.notes.is_urgent()
+        self.shared.is_urgent()
     }
 
     /// The batch to send to the ledger now. `None` while a batch is in flight, or if there is nothing to report.
@@ -208,37 +212,37 @@ impl Wallet {
     }
 
     /// Applies the ledger's response. A duplicate, or a response for another session, is ignored.
-    pub fn handle(&self, answer: &Answer, now: NodeTime) -> Vec<Woken> {
-        lock(&self.reporter).handle(answer, now)
+    pub fn handle(&self, response: &BatchResponse, now: NodeTime) -> Vec<WaitResult> {
+        lock(&self.reporter).handle(response, now)
     }
 
     /// Applies a notification from the ledger.
-    pub fn nudge(&self, nudge: &Nudge, now: NodeTime) {
-        lock(&self.reporter).nudge(nudge, now);
+    pub fn notify(&self, notification: &LeaseNotification, now: NodeTime) {
+        lock(&self.reporter).notify(notification, now);
     }
 
     /// Processes deadlines, window ends and idle leases.
-    pub fn tick(&self, now: NodeTime) -> Vec<Woken> {
+    pub fn tick(&self, now: NodeTime) -> Vec<WaitResult> {
         lock(&self.reporter).tick(now)
     }
 
     /// Sets when the wallet sends heartbeats.
-    pub fn beat(&self, heartbeats: Heartbeats) {
+    pub fn set_heartbeats(&self, heartbeats: Heartbeats) {
         lock(&self.reporter).heartbeats = heartbeats;
     }
 
     /// Whether the ledger has responded recently enough for leases to be spent.
     pub fn is_valid(&self, now: NodeTime) -> bool {
-        now < self.notes.valid_until()
+        now < self.shared.valid_until()
     }
 
     /// Whether a reservation is open or a row is waiting to be reported.
     pub fn is_in_use(&self) -> bool {
-        self.notes.expects_rows()
+        self.shared.expects_rows()
     }
 
     /// Refuses new reservations, and returns the leases as the open ones end.
-    pub fn drain(&self, now: NodeTime) -> Vec<Woken> {
+    pub fn drain(&self, now: NodeTime) -> Vec<WaitResult> {
         lock(&self.reporter).drain(now)
     }
 

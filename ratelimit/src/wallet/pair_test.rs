@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::budget::{Budget, BudgetId, Enforcement, Key, OnExhausted};
-use crate::cover::Cover;
-use crate::dice::Dice;
 use crate::ledger::Ledger;
 use crate::ledger::command::{Adjustment, BucketAdjustment, Command, NodeId};
-use crate::ledger::outcome::{ItemAnswer, Outcome, Rejected};
+use crate::ledger::outcome::{ItemResponse, Outcome, Rejected};
 use crate::ledger::rows::{Row, RowKey};
+use crate::selector::BudgetSelector;
+use crate::test_rng::TestRng;
 use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
 use crate::window::{Fixed, Period, Window};
@@ -19,7 +19,7 @@ pub(super) fn minute() -> Window {
 pub(super) fn budget(limit: Amount, window: Window, enforcement: Enforcement) -> Budget {
     Budget {
         name: "b".to_owned(),
-        covers: Cover::default(),
+        covers: BudgetSelector::default(),
         per: Vec::new(),
         unit: Unit::TotalTokens,
         limit,
@@ -41,7 +41,7 @@ pub(super) struct Pair {
     pub(super) wallets: Vec<Arc<Wallet>>,
     pub(super) allotments: Vec<Arc<Allotment>>,
     /// Hints on their way.
-    nudges: Vec<Nudge>,
+    nudges: Vec<LeaseNotification>,
     pub(super) now: u64,
     /// Cluster time goes no further: there is no leader, or one whose clock is behind.
     stands_at: u64,
@@ -79,11 +79,11 @@ impl Pair {
     pub(super) fn apply(&mut self, command: &Command) -> Outcome {
         let applied = self.ledger.apply(command, Timestamp(self.now.min(self.stands_at)));
         assert_eq!(self.ledger.check(), Ok(()), "after {command:?}");
-        self.nudges.extend(applied.nudges);
+        self.nudges.extend(applied.notifications);
         applied.outcome
     }
 
-    pub(super) fn answer(&mut self, batch: Batch) -> Answer {
+    pub(super) fn answer(&mut self, batch: Batch) -> BatchResponse {
         self.batches += 1;
         let Outcome::Answers(mut answers) = self.apply(&Command::Batches(vec![batch])) else {
             panic!("answers were expected")
@@ -91,7 +91,7 @@ impl Pair {
         let answer = answers.remove(0);
         for item in &answer.items {
             // A node may think that a window is nearly over when it is not.
-            let is_taken = !matches!(item, ItemAnswer::Rejected(why) if *why != Rejected::NoWindow);
+            let is_taken = !matches!(item, ItemResponse::Rejected(why) if *why != Rejected::NoWindow);
             assert!(is_taken, "nothing impossible was said: {item:?}");
         }
         answer
@@ -99,12 +99,12 @@ impl Pair {
 
     pub(super) fn deliver(&mut self) {
         for nudge in std::mem::take(&mut self.nudges) {
-            self.wallets[nudge.session.0 as usize - 1].nudge(&nudge, self.now());
+            self.wallets[nudge.session.0 as usize - 1].notify(&nudge, self.now());
         }
     }
 
     /// Time passes, and every node has its say.
-    pub(super) fn pass(&mut self, ms: u64) -> Vec<Woken> {
+    pub(super) fn pass(&mut self, ms: u64) -> Vec<WaitResult> {
         self.now += ms;
         let mut woken = Vec::new();
         for node in 0..self.wallets.len() {
@@ -119,25 +119,25 @@ impl Pair {
         woken
     }
 
-    pub(super) fn reserve(&self, node: usize, amount: Amount) -> Result<Hold, Why> {
+    pub(super) fn reserve(&self, node: usize, amount: Amount) -> Result<WalletReservation, RefusalReason> {
         let parts = [Part { allotment: &self.allotments[node], amount }];
-        self.wallets[node].reserve(&parts, self.now()).map_err(|refused| refused.why)
+        self.wallets[node].reserve(&parts, self.now()).map_err(|refused| refused.reason)
     }
 
     /// A hold, after a wait if need be.
-    pub(super) fn hold(&mut self, node: usize, amount: Amount) -> Result<Hold, Why> {
+    pub(super) fn hold(&mut self, node: usize, amount: Amount) -> Result<WalletReservation, RefusalReason> {
         match self.reserve(node, amount) {
-            Err(Why::Dry) => {}
+            Err(RefusalReason::NeedsLease) => {}
             known @ (Ok(_) | Err(_)) => return known,
         }
         let parts = [Part { allotment: &self.allotments[node], amount }];
-        match self.wallets[node].ask(&parts, self.now().plus(1_000), self.now()) {
-            Asked::Known(known) => return known.map_err(|refused| refused.why),
-            Asked::Wait(_) => {}
+        match self.wallets[node].enqueue(&parts, self.now().plus(1_000), self.now()) {
+            Enqueued::Ready(known) => return known.map_err(|refused| refused.reason),
+            Enqueued::Pending(_) => {}
         }
         for _ in 0..110 {
             if let Some(woken) = self.pass(10).pop() {
-                return woken.result.map_err(|refused| refused.why);
+                return woken.result.map_err(|refused| refused.reason);
             }
         }
         panic!("a request waits past its deadline")
@@ -149,17 +149,25 @@ fn a_budget_that_was_taken_away_is_asked_about_no_more() {
     let mut pair = Pair::new(&budget(100, minute(), Enforcement::Strict), 1);
     let hold = pair.hold(0, 60).unwrap();
     pair.apply(&Command::DeleteBudget { name: "b".to_owned() });
-    assert_eq!(pair.hold(0, 30).err(), Some(Why::NotKept { budget: BudgetId(1) }), "not spent: gone");
+    assert_eq!(
+        pair.hold(0, 30).err(),
+        Some(RefusalReason::NoBucket { budget: BudgetId(1) }),
+        "not spent: gone"
+    );
     for second in 0..70 {
         let known = pair.reserve(0, 30).err();
-        assert_eq!(known, Some(Why::NotKept { budget: BudgetId(1) }), "after {second} s, without a question");
+        assert_eq!(
+            known,
+            Some(RefusalReason::NoBucket { budget: BudgetId(1) }),
+            "after {second} s, without a question"
+        );
         pair.pass(1_000);
     }
     hold.settle(&[60], row());
     pair.pass(1_000);
     pair.pass(121_000);
     pair.pass(1_000);
-    assert_eq!((pair.ledger.spent_ever(BudgetId(1)), pair.ledger.buckets().count()), (60, 0), "it settled");
+    assert_eq!((pair.ledger.total_spent(BudgetId(1)), pair.ledger.buckets().count()), (60, 0), "it settled");
 }
 
 #[test]
@@ -226,8 +234,8 @@ fn a_refusal_is_not_believed_past_a_change_that_overtook_it() {
             pair.now += 10_100; // Past what a refusal is believed for.
         }
         let parts = [Part { allotment: &pair.allotments[0], amount: 10 }];
-        let asked = pair.wallets[0].ask(&parts, pair.now().plus(20_000), pair.now());
-        assert!(matches!(asked, Asked::Wait(_)), "{asked:?}");
+        let asked = pair.wallets[0].enqueue(&parts, pair.now().plus(20_000), pair.now());
+        assert!(matches!(asked, Enqueued::Pending(_)), "{asked:?}");
         let batch = pair.wallets[0].poll(pair.now()).expect("somebody waits");
         pair.answer(batch); // Lost.
         pair.apply(&Command::SetBudget(Box::new(budget(200, Window::Lifetime, Enforcement::Strict))));
@@ -266,11 +274,14 @@ fn a_refusal_ends_with_the_window_it_is_about() {
     while pair.now < 59_600 {
         pair.pass(200); // Who is silent for long is not waited for.
     }
-    assert!(matches!(pair.hold(1, 20), Err(Why::Held { .. })), "the other one was asked, and needs it");
+    assert!(
+        matches!(pair.hold(1, 20), Err(RefusalReason::Contended { .. })),
+        "the other one was asked, and needs it"
+    );
     pair.now = 59_990;
     let parts = [Part { allotment: &pair.allotments[1], amount: 20 }];
-    let asked = pair.wallets[1].ask(&parts, pair.now().plus(1_000), pair.now());
-    assert!(matches!(asked, Asked::Wait(_)), "a refusal is not believed for long: {asked:?}");
+    let asked = pair.wallets[1].enqueue(&parts, pair.now().plus(1_000), pair.now());
+    assert!(matches!(asked, Enqueued::Pending(_)), "a refusal is not believed for long: {asked:?}");
     let batch = pair.wallets[1].poll(pair.now()).expect("somebody waits");
     let answer = pair.answer(batch);
     pair.now = 60_010; // On the answer's way the window has ended.
@@ -336,8 +347,8 @@ fn scraps_that_serve_nobody_where_they_are_serve_somebody_together() {
     }
     for node in [0, 1] {
         let parts = [Part { allotment: &pair.allotments[node], amount: 50 }];
-        let asked = pair.wallets[node].ask(&parts, pair.now().plus(200), pair.now());
-        assert!(matches!(asked, Asked::Wait(_)), "30 are there: {asked:?}");
+        let asked = pair.wallets[node].enqueue(&parts, pair.now().plus(200), pair.now());
+        assert!(matches!(asked, Enqueued::Pending(_)), "30 are there: {asked:?}");
     }
     let mut woken = Vec::new();
     for _ in 0..30 {
@@ -351,7 +362,7 @@ fn scraps_that_serve_nobody_where_they_are_serve_somebody_together() {
 fn what_comes_back_after_a_recall_goes_on_to_who_was_refused() {
     let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 2);
     let holds = [0, 1].map(|_| pair.hold(0, 50).expect("all of it"));
-    assert!(matches!(pair.hold(1, 50), Err(Why::Held { .. })), "requests hold it");
+    assert!(matches!(pair.hold(1, 50), Err(RefusalReason::Contended { .. })), "requests hold it");
     for hold in holds {
         hold.settle(&[10], row());
     }
@@ -434,7 +445,7 @@ fn a_lease_that_was_laid_down_while_somebody_took_from_it_stands_in_nobodys_way(
         }
         pair.pass(0);
     }
-    let taken = leased.take(10, Claim::New, pair.now()).expect("a request that had loaded it before");
+    let taken = leased.take(10, Precedence::New, pair.now()).expect("a request that had loaded it before");
     for _ in 0..5 {
         pair.hold(0, 50).expect("900 are free").settle(&[50], row());
     }
@@ -444,10 +455,10 @@ fn a_lease_that_was_laid_down_while_somebody_took_from_it_stands_in_nobodys_way(
 /// Three nodes, one bucket a minute, and everything that may happen to them. `spent` is what truly was, by window.
 struct Walk {
     pair: Pair,
-    dice: Dice,
-    holds: Vec<(usize, Hold)>,
+    dice: TestRng,
+    holds: Vec<(usize, WalletReservation)>,
     /// Batches that the ledger got, and answers that did not come yet.
-    answers: Vec<(usize, Answer)>,
+    answers: Vec<(usize, BatchResponse)>,
     limit: Amount,
     /// The largest limit of all.
     most: Amount,
@@ -461,7 +472,7 @@ impl Walk {
     fn new(seed: u64, window: Window) -> Self {
         let pair = Pair::new(&budget(1_000, window, Enforcement::Strict), 3);
         let (holds, answers) = (Vec::new(), Vec::new());
-        let dice = Dice(seed);
+        let dice = TestRng(seed);
         Self {
             pair,
             dice,
@@ -508,7 +519,7 @@ impl Walk {
         usize::try_from(self.dice.below(of)).unwrap()
     }
 
-    fn keep(&mut self, node: usize, woken: Vec<Woken>) {
+    fn keep(&mut self, node: usize, woken: Vec<WaitResult>) {
         self.holds.extend(woken.into_iter().filter_map(|woken| Some((node, woken.result.ok()?))));
     }
 
@@ -518,9 +529,9 @@ impl Walk {
         let parts = [Part { allotment: &self.pair.allotments[node], amount }];
         match self.pair.wallets[node].reserve(&parts, now) {
             Ok(hold) => self.holds.push((node, hold)),
-            Err(_) => match self.pair.wallets[node].ask(&parts, now.plus(500), now) {
-                Asked::Known(Ok(hold)) => self.holds.push((node, hold)),
-                Asked::Known(Err(_)) | Asked::Wait(_) => {}
+            Err(_) => match self.pair.wallets[node].enqueue(&parts, now.plus(500), now) {
+                Enqueued::Ready(Ok(hold)) => self.holds.push((node, hold)),
+                Enqueued::Ready(Err(_)) | Enqueued::Pending(_) => {}
             },
         }
     }
@@ -598,7 +609,7 @@ impl Walk {
             assert!(wallet.drained(), "seed {seed}: {:?}", wallet.stats());
         }
         assert!(self.pair.ledger.buckets().all(|bucket| bucket.outstanding == 0), "seed {seed}");
-        assert_eq!(self.pair.ledger.spent_ever(BudgetId(1)), self.settled, "seed {seed}");
+        assert_eq!(self.pair.ledger.total_spent(BudgetId(1)), self.settled, "seed {seed}");
         let requests: u64 = self.pair.ledger.rows().rows().map(|(_, row)| row.requests).sum();
         assert_eq!(requests, self.requests, "seed {seed}");
     }

@@ -12,7 +12,7 @@ fn a_large_request_is_not_starved_by_small_ones() {
     pair.hold(0, 1_300).expect("more than half of it").settle(&[1_200], row());
     let parts = [Part { allotment: &pair.allotments[0], amount: 500 }];
     let deadline = pair.now().plus(1_000);
-    let Asked::Wait(ticket) = pair.wallets[0].ask(&parts, deadline, pair.now()) else {
+    let Enqueued::Pending(ticket) = pair.wallets[0].enqueue(&parts, deadline, pair.now()) else {
         panic!("there is too little on the lease")
     };
     let mut small = 0;
@@ -48,17 +48,17 @@ fn a_wait_in_vain_ends_with_its_reason() {
     let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 2);
     let late = |pair: &Pair| {
         let mut woken = pair.wallets[0].tick(pair.now());
-        woken.pop().expect("its time is up").result.unwrap_err().why
+        woken.pop().expect("its time is up").result.unwrap_err().reason
     };
     let ask = |pair: &Pair, amount| {
         let parts = [Part { allotment: &pair.allotments[0], amount }];
-        let asked = pair.wallets[0].ask(&parts, pair.now().plus(250), pair.now());
-        assert!(matches!(asked, Asked::Wait(_)), "{asked:?}");
+        let asked = pair.wallets[0].enqueue(&parts, pair.now().plus(250), pair.now());
+        assert!(matches!(asked, Enqueued::Pending(_)), "{asked:?}");
     };
     ask(&pair, 60);
     let lost = pair.wallets[0].poll(pair.now()).expect("somebody waits");
     pair.now += 250;
-    assert_eq!(late(&pair), Why::Unreachable, "no answer came");
+    assert_eq!(late(&pair), RefusalReason::Unreachable, "no answer came");
     let answer = pair.answer(lost);
     drop(pair.wallets[0].handle(&answer, pair.now()));
     pair.hold(1, 1).expect("40 are left").settle(&[1], row());
@@ -68,7 +68,7 @@ fn a_wait_in_vain_ends_with_its_reason() {
     let answer = pair.answer(batch);
     assert!(pair.wallets[0].handle(&answer, pair.now()).is_empty(), "{answer:?}");
     pair.now += 250;
-    assert!(matches!(late(&pair), Why::Held { .. }), "others have it");
+    assert!(matches!(late(&pair), RefusalReason::Contended { .. }), "others have it");
 }
 
 #[test]
@@ -76,11 +76,11 @@ fn whoever_waits_is_known_before_the_answer_comes() {
     let pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 1);
     let parts = [Part { allotment: &pair.allotments[0], amount: 10 }];
     let mut told = None;
-    let asked = pair.wallets[0].ask_then(&parts, pair.now().plus(250), pair.now(), |ticket| {
+    let asked = pair.wallets[0].enqueue_with(&parts, pair.now().plus(250), pair.now(), |ticket| {
         told = Some(ticket);
         assert!(pair.wallets[0].reporter.try_lock().is_err(), "nobody can be answered yet");
     });
-    assert!(matches!(asked, Asked::Wait(ticket) if Some(ticket) == told));
+    assert!(matches!(asked, Enqueued::Pending(ticket) if Some(ticket) == told));
     pair.wallets[0].cancel(told.expect("it waits"));
     assert_eq!(pair.wallets[0].stats().waiting, 0);
     assert!(pair.wallets[0].tick(pair.now().plus(1_000)).is_empty(), "nobody is woken who went away");

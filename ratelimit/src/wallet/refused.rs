@@ -11,17 +11,17 @@ pub struct Refused {
     /// The index of the part that was refused.
     pub part: usize,
     /// The reason.
-    pub why: Why,
+    pub reason: RefusalReason,
 }
 
 /// The reason that a reservation was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum RefusalReason {
     /// There is no lease, or its balance is too low. Enqueue the request and wait.
-    Dry,
+    NeedsLease,
     /// Other requests hold the remainder, and some of it returns as they end. Also returned when a wait for it times
     /// out.
-    Held {
+    Contended {
         /// The budget.
         budget: BudgetId,
     },
@@ -38,7 +38,7 @@ pub enum Why {
         limit: Amount,
     },
     /// The ledger has no such bucket: the budget is unknown, or its calendar has run out.
-    NotKept {
+    NoBucket {
         /// The budget.
         budget: BudgetId,
     },
@@ -48,32 +48,32 @@ pub enum Why {
     /// This node is shutting down.
     Draining,
     /// Too many requests are waiting for this bucket.
-    Crowded {
+    QueueFull {
         /// The queue limit.
-        most: usize,
+        max: usize,
     },
 }
 
-impl Why {
+impl RefusalReason {
     /// Whether asking the ledger may help.
-    pub const fn is_dry(self) -> bool {
-        matches!(self, Self::Dry)
+    pub const fn needs_lease(self) -> bool {
+        matches!(self, Self::NeedsLease)
     }
 }
 
-impl fmt::Display for Why {
-    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl fmt::Display for RefusalReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Dry => write!(to, "no lease with enough balance"),
-            Self::Held { budget } => write!(to, "the rest of budget {} is reserved", budget.0),
+            Self::NeedsLease => write!(f, "no lease with enough balance"),
+            Self::Contended { budget } => write!(f, "the rest of budget {} is reserved", budget.0),
             Self::Exhausted { budget, until_ms } => {
-                write!(to, "budget {} is exhausted for at least {until_ms} ms", budget.0)
+                write!(f, "budget {} is exhausted for at least {until_ms} ms", budget.0)
             }
-            Self::TooLarge { limit } => write!(to, "the request exceeds the bucket's capacity of {limit}"),
-            Self::NotKept { budget } => write!(to, "the ledger has no bucket for budget {}", budget.0),
-            Self::Unreachable => write!(to, "the ledger did not respond in time"),
-            Self::Draining => write!(to, "this node is shutting down"),
-            Self::Crowded { most } => write!(to, "{most} requests are already waiting for this bucket"),
+            Self::TooLarge { limit } => write!(f, "the request exceeds the bucket's capacity of {limit}"),
+            Self::NoBucket { budget } => write!(f, "the ledger has no bucket for budget {}", budget.0),
+            Self::Unreachable => write!(f, "the ledger did not respond in time"),
+            Self::Draining => write!(f, "this node is shutting down"),
+            Self::QueueFull { max } => write!(f, "{max} requests are already waiting for this bucket"),
         }
     }
 }

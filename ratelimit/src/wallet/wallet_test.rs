@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::budget::{BudgetId, Enforcement, Key};
 use crate::ledger::command::{Item, Keep, LeaseId, Target};
-use crate::ledger::outcome::{BatchVerdict, ItemAnswer, LeaseState, Rejected, Verdict};
+use crate::ledger::outcome::{BatchVerdict, ItemResponse, LeaseState, Rejected, Verdict};
 use crate::ledger::rows::{Row, RowKey};
 use crate::time::{Span, Timestamp};
 use crate::unit::{Amount, Unit};
@@ -31,7 +31,7 @@ struct SmallLedger {
     window_ms: u64,
     leases: Vec<Lease>,
     applied: u64,
-    last: Option<Answer>,
+    last: Option<BatchResponse>,
     rows: BTreeMap<RowKey, Row>,
     recall: bool,
 }
@@ -55,9 +55,9 @@ impl SmallLedger {
         of_bucket.map(|lease| lease.granted - lease.returned + lease.overrun).sum()
     }
 
-    fn apply(&mut self, batch: &Batch, at: Timestamp) -> Answer {
+    fn apply(&mut self, batch: &Batch, at: Timestamp) -> BatchResponse {
         let answer =
-            |verdict, items| Answer { session: SESSION, sequence: batch.sequence, at, verdict, items };
+            |verdict, items| BatchResponse { session: SESSION, sequence: batch.sequence, at, verdict, items };
         if let Some(last) = self.last.as_ref().filter(|last| last.sequence == batch.sequence) {
             return last.clone();
         }
@@ -71,11 +71,11 @@ impl SmallLedger {
         self.last.clone().expect("just set")
     }
 
-    fn item(&mut self, item: &Item, at: Timestamp) -> ItemAnswer {
+    fn item(&mut self, item: &Item, at: Timestamp) -> ItemResponse {
         let slot = match &item.target {
             Target::Lease(id) => id.slot as usize,
             Target::Current(name) => self.lease_of(name, self.window(at).start),
-            Target::Next(_) if self.window_ms == 0 => return ItemAnswer::Rejected(Rejected::NoWindow),
+            Target::Next(_) if self.window_ms == 0 => return ItemResponse::Rejected(Rejected::NoWindow),
             Target::Next(name) => self.lease_of(name, self.window(at).end),
         };
         let is_named = matches!(item.target, Target::Lease(_));
@@ -96,12 +96,12 @@ impl SmallLedger {
                 "nothing is held of a lease that closes"
             );
             lease.closed = true;
-            return ItemAnswer::Closed;
+            return ItemResponse::Closed;
         }
         self.grant(slot, item, at)
     }
 
-    fn grant(&mut self, slot: usize, item: &Item, at: Timestamp) -> ItemAnswer {
+    fn grant(&mut self, slot: usize, item: &Item, at: Timestamp) -> ItemResponse {
         let bucket = self.leases[slot].bucket.clone().expect("leases have buckets");
         let free = self.limit.saturating_sub(self.used(&bucket));
         let window = self.window(bucket.1);
@@ -117,7 +117,7 @@ impl SmallLedger {
         let lease = LeaseId { slot: u32::try_from(slot).unwrap(), generation: 1 };
         let granted = self.leases[slot].granted;
         let (covered, recalled, scarce) = (0, self.recall, false);
-        ItemAnswer::Lease(LeaseState { lease, window, granted, covered, verdict, recalled, scarce })
+        ItemResponse::Lease(LeaseState { lease, window, granted, covered, verdict, recalled, scarce })
     }
 
     fn lease_of(&mut self, name: &BucketName, start: Timestamp) -> usize {
@@ -135,7 +135,7 @@ struct Bench {
     wallet: Arc<Wallet>,
     ledger: SmallLedger,
     now: u64,
-    woken: Vec<Woken>,
+    woken: Vec<WaitResult>,
 }
 
 impl Bench {
@@ -163,21 +163,25 @@ impl Bench {
     }
 
     /// A hold of one part, after a wait if need be.
-    fn hold(&mut self, allotment: &Arc<Allotment>, amount: Amount) -> Result<Hold, Why> {
+    fn hold(
+        &mut self,
+        allotment: &Arc<Allotment>,
+        amount: Amount,
+    ) -> Result<WalletReservation, RefusalReason> {
         let parts = [Part { allotment, amount }];
         match self.wallet.reserve(&parts, self.now()) {
             Ok(hold) => return Ok(hold),
-            Err(Refused { why: Why::Dry, .. }) => {}
-            Err(refused) => return Err(refused.why),
+            Err(Refused { reason: RefusalReason::NeedsLease, .. }) => {}
+            Err(refused) => return Err(refused.reason),
         }
-        match self.wallet.ask(&parts, self.now().plus(100), self.now()) {
-            Asked::Known(known) => return known.map_err(|refused| refused.why),
-            Asked::Wait(_) => {}
+        match self.wallet.enqueue(&parts, self.now().plus(100), self.now()) {
+            Enqueued::Ready(known) => return known.map_err(|refused| refused.reason),
+            Enqueued::Pending(_) => {}
         }
         for _ in 0..20 {
             self.pass(5);
             if let Some(woken) = self.woken.pop() {
-                return woken.result.map_err(|refused| refused.why);
+                return woken.result.map_err(|refused| refused.reason);
             }
         }
         panic!("a request waits past its deadline")
@@ -199,10 +203,10 @@ fn row() -> (RowKey, Row) {
 }
 
 /// I2 for every lease, and that open holds are what is held.
-fn check(wallet: &Wallet, holds: &[Hold]) {
+fn check(wallet: &Wallet, holds: &[WalletReservation]) {
     let reporter = lock(&wallet.reporter);
     let mut held = reporter.held();
-    for part in holds.iter().flat_map(Hold::held).filter(|part| part.leased > 0) {
+    for part in holds.iter().flat_map(WalletReservation::reserved_parts).filter(|part| part.leased > 0) {
         let lease = part.lease.expect("what is leased has a number");
         let Some(left) = held.get_mut(&lease) else {
             panic!("{lease:?} is held, and not known any more");
@@ -250,8 +254,8 @@ fn what_a_settlement_costs_beyond_its_hold() {
         let case = format!("{allowance} {lease} {hold} {actual}");
         assert_eq!((balance.lease.spent(), balance.overrun()), (spent, overrun), "{case}");
         assert_eq!(balance.lease.parts().held(), Some(0), "{case}");
-        balance.empty();
-        assert!(balance.is_over(), "{case}");
+        balance.withdraw_all();
+        assert!(balance.is_final(), "{case}");
     }
 }
 
@@ -263,7 +267,7 @@ fn all_parts_or_none() {
     bench.hold(&rich, 10).expect("there is plenty").release();
     let parts = [Part { allotment: &rich, amount: 5 }, Part { allotment: &poor, amount: 5 }];
     let refused = bench.wallet.reserve(&parts, bench.now()).unwrap_err();
-    assert_eq!(refused, Refused { part: 1, why: Why::Dry });
+    assert_eq!(refused, Refused { part: 1, reason: RefusalReason::NeedsLease });
     assert_eq!(
         (bench.wallet.stats().held, rich.avail(bench.now())),
         (0, 50),
@@ -278,12 +282,12 @@ fn all_parts_that_lack_something_are_asked_for_in_one_batch() {
         .map(|key| bench.wallet.allotment(&name(key), &terms(Enforcement::Strict, 1_000)).unwrap());
     let deadline = NodeTime(9_000);
     assert!(matches!(
-        bench.wallet.ask(&[Part { allotment: &other, amount: 5 }], deadline, bench.now()),
-        Asked::Wait(_)
+        bench.wallet.enqueue(&[Part { allotment: &other, amount: 5 }], deadline, bench.now()),
+        Enqueued::Pending(_)
     ));
     let in_flight = bench.wallet.poll(bench.now()).expect("somebody waits");
     let parts = [Part { allotment: &one, amount: 5 }, Part { allotment: &two, amount: 5 }];
-    assert!(matches!(bench.wallet.ask(&parts, deadline, bench.now()), Asked::Wait(_)));
+    assert!(matches!(bench.wallet.enqueue(&parts, deadline, bench.now()), Enqueued::Pending(_)));
     bench.now += 5;
     assert!(bench.wallet.tick(bench.now()).is_empty(), "time alone brings nothing");
     let answer = bench.ledger.apply(&in_flight, bench.at());
@@ -298,22 +302,26 @@ fn refusals_are_remembered_until_something_changes() {
     let mut bench = Bench::new(100, 0);
     let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
     let budget = BudgetId(1);
-    assert_eq!(bench.hold(&allotment, 101).unwrap_err(), Why::TooLarge { limit: 100 });
+    assert_eq!(bench.hold(&allotment, 101).unwrap_err(), RefusalReason::TooLarge { limit: 100 });
     let again =
         bench.wallet.reserve(&[Part { allotment: &allotment, amount: 101 }], bench.now()).unwrap_err();
-    assert_eq!(again.why, Why::TooLarge { limit: 100 }, "from the cache");
+    assert_eq!(again.reason, RefusalReason::TooLarge { limit: 100 }, "from the cache");
     bench.hold(&allotment, 100).expect("all of it").settle(&[100], row());
-    assert!(matches!(bench.hold(&allotment, 1).unwrap_err(), Why::Exhausted { .. }));
+    assert!(matches!(bench.hold(&allotment, 1).unwrap_err(), RefusalReason::Exhausted { .. }));
     let before = bench.ledger.applied;
     for _ in 0..10 {
         let why = bench.hold(&allotment, 1).unwrap_err();
-        assert!(matches!(why, Why::Exhausted { budget: of, .. } if of == budget), "{why:?}");
+        assert!(matches!(why, RefusalReason::Exhausted { budget: of, .. } if of == budget), "{why:?}");
     }
     assert_eq!(bench.ledger.applied, before, "nobody was asked");
     bench.ledger.limit = 200;
     let lease = LeaseId { slot: 0, generation: 1 };
-    let nudge = Nudge { session: SESSION, lease, why: crate::ledger::outcome::Why::Changed };
-    bench.wallet.nudge(&nudge, bench.now());
+    let nudge = LeaseNotification {
+        session: SESSION,
+        lease,
+        why: crate::ledger::outcome::NotificationReason::Changed,
+    };
+    bench.wallet.notify(&nudge, bench.now());
     bench.hold(&allotment, 1).expect("the limit was raised").release();
 }
 
@@ -325,7 +333,11 @@ fn enforcement_beyond_the_lease() {
     let shadow = wallet.allotment(&name("s"), &terms(Enforcement::Shadow, 100)).unwrap();
     let reserve = |allotment, amount, now| wallet.reserve(&[Part { allotment, amount }], NodeTime(now));
     let first = reserve(&bounded, 30, 1_000).expect("no lease is needed within the allowance");
-    assert_eq!(reserve(&bounded, 1, 1_000).unwrap_err().why, Why::Dry, "the allowance is spent");
+    assert_eq!(
+        reserve(&bounded, 1, 1_000).unwrap_err().reason,
+        RefusalReason::NeedsLease,
+        "the allowance is spent"
+    );
     reserve(&shadow, 5_000, 1_000).expect("a shadow never refuses").settle(&[5_000], row());
     first.settle(&[30], row());
     bench.pass(1_000);
@@ -335,7 +347,7 @@ fn enforcement_beyond_the_lease() {
     overruns.sort_unstable();
     assert_eq!(overruns, [30, 5_000]);
     let cut_off = bench.now + 31_000;
-    assert_eq!(reserve(&bounded, 1, cut_off).unwrap_err().why, Why::Unreachable);
+    assert_eq!(reserve(&bounded, 1, cut_off).unwrap_err().reason, RefusalReason::Unreachable);
     reserve(&shadow, 1, cut_off).expect("not even then").release();
 }
 
@@ -346,11 +358,11 @@ fn what_was_spent_before_the_first_lease_is_named_by_it_once_it_is_there() {
     let allotment = bench.wallet.allotment(&name("b"), &bounded).unwrap();
     let hold = bench.wallet.reserve(&[Part { allotment: &allotment, amount: 30 }], bench.now());
     let spending = hold.expect("no lease is needed within the allowance").spend(&[20]);
-    let leases = |spending: &Spending| spending.parts().map(|part| part.lease).collect::<Vec<_>>();
+    let leases = |spending: &PendingSettlement| spending.parts().map(|part| part.lease).collect::<Vec<_>>();
     assert_eq!(leases(&spending), [None]);
     bench.pass(1_000);
     assert!(leases(&spending)[0].is_some(), "the journal would count it under both names");
-    spending.book(row());
+    spending.record(row());
 }
 
 #[test]
@@ -361,15 +373,16 @@ fn leases_are_not_spent_when_the_ledger_is_silent_for_too_long() {
     let sent = bench.now;
     let reserve = |at| bench.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], NodeTime(at));
     reserve(sent + 29_999).expect("still valid").release();
-    assert_eq!(reserve(sent + 30_000).unwrap_err().why, Why::Unreachable);
+    assert_eq!(reserve(sent + 30_000).unwrap_err().reason, RefusalReason::Unreachable);
 }
 
 #[test]
 fn a_lost_answer_is_asked_for_again_with_the_same_words() {
     let mut bench = Bench::new(1_000, 0);
     let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    let asked = bench.wallet.ask(&[Part { allotment: &allotment, amount: 5 }], NodeTime(9_000), bench.now());
-    assert!(matches!(asked, Asked::Wait(Ticket(1))));
+    let asked =
+        bench.wallet.enqueue(&[Part { allotment: &allotment, amount: 5 }], NodeTime(9_000), bench.now());
+    assert!(matches!(asked, Enqueued::Pending(Ticket(1))));
     let first = bench.wallet.poll(bench.now()).expect("somebody waits");
     let lost = bench.ledger.apply(&first, bench.at());
     assert_eq!(bench.wallet.poll(bench.now().plus(10)), None, "not yet");
@@ -392,13 +405,16 @@ fn waiters_are_served_in_their_order_and_let_go_at_their_deadlines() {
     let mut bench = Bench::new(100, 0);
     let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
     let ask = |amount, deadline| {
-        bench.wallet.ask(&[Part { allotment: &allotment, amount }], NodeTime(deadline), NodeTime(1_000))
+        bench.wallet.enqueue(&[Part { allotment: &allotment, amount }], NodeTime(deadline), NodeTime(1_000))
     };
     for (amount, deadline) in [(60, 1_050), (30, 1_020), (10, 1_050)] {
-        assert!(matches!(ask(amount, deadline), Asked::Wait(_)));
+        assert!(matches!(ask(amount, deadline), Enqueued::Pending(_)));
     }
     let late = bench.wallet.tick(NodeTime(1_020));
-    assert_eq!((late[0].ticket, late[0].result.as_ref().unwrap_err().why), (Ticket(2), Why::Unreachable));
+    assert_eq!(
+        (late[0].ticket, late[0].result.as_ref().unwrap_err().reason),
+        (Ticket(2), RefusalReason::Unreachable)
+    );
     assert_eq!(bench.wallet.stats().waiting, 2);
     bench.pass(25);
     bench.pass(1);
@@ -443,16 +459,16 @@ fn a_window_that_ended_is_not_spent_from_unless_the_ledger_says_that_it_goes_on(
     let parts = [Part { allotment: &allotment, amount: 1 }];
     let reserve = |at| bench.wallet.reserve(&parts, NodeTime(at));
     reserve(end - 1).expect("the window's last moment").release();
-    assert_eq!(reserve(end).unwrap_err().why, Why::Dry);
+    assert_eq!(reserve(end).unwrap_err().reason, RefusalReason::NeedsLease);
     bench.now = end;
-    assert!(matches!(bench.wallet.ask(&parts, NodeTime(end + 1_000), bench.now()), Asked::Wait(_)));
+    assert!(matches!(bench.wallet.enqueue(&parts, NodeTime(end + 1_000), bench.now()), Enqueued::Pending(_)));
     let batch = bench.wallet.poll(bench.now()).expect("somebody waits");
     // The leader's clock is 40 ms behind what this node made of it.
     let answer = bench.ledger.apply(&batch, Timestamp(bench.at().0 - 40));
     let woken = bench.wallet.handle(&answer, bench.now());
     assert!(woken[0].result.is_ok(), "the old window goes on: {woken:?}");
     assert_eq!(bench.ledger.leases.len(), 1);
-    assert_eq!(reserve(end + 40).unwrap_err().why, Why::Dry);
+    assert_eq!(reserve(end + 40).unwrap_err().reason, RefusalReason::NeedsLease);
 }
 
 #[test]
@@ -461,8 +477,12 @@ fn idle_leases_go_back_and_recalled_ones_at_once() {
     let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
     bench.hold(&allotment, 5).expect("there is plenty").settle(&[5], row());
     let lease = LeaseId { slot: 0, generation: 1 };
-    let nudge = Nudge { session: SESSION, lease, why: crate::ledger::outcome::Why::Recalled };
-    bench.wallet.nudge(&nudge, bench.now());
+    let nudge = LeaseNotification {
+        session: SESSION,
+        lease,
+        why: crate::ledger::outcome::NotificationReason::Recalled,
+    };
+    bench.wallet.notify(&nudge, bench.now());
     assert!(bench.wallet.is_urgent());
     bench.pass(1);
     assert_eq!((bench.ledger.leases[0].returned, bench.ledger.leases[0].closed), (45, false));
@@ -484,10 +504,13 @@ fn a_node_that_leaves_gives_everything_back() {
     let mut bench = Bench::new(1_000, 0);
     let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
     let open = bench.hold(&allotment, 5).expect("there is plenty");
-    let _ =
-        bench.wallet.ask(&[Part { allotment: &allotment, amount: 900 }], NodeTime(9_000_000), bench.now());
+    let _ = bench.wallet.enqueue(
+        &[Part { allotment: &allotment, amount: 900 }],
+        NodeTime(9_000_000),
+        bench.now(),
+    );
     let woken = bench.wallet.drain(bench.now());
-    assert_eq!(woken[0].result.as_ref().unwrap_err().why, Why::Draining);
+    assert_eq!(woken[0].result.as_ref().unwrap_err().reason, RefusalReason::Draining);
     bench.pass(10);
     bench.pass(10);
     assert!(!bench.wallet.drained(), "a request is running");
@@ -511,21 +534,21 @@ fn a_session_that_is_gone_is_left_behind() {
     let batch = bench.wallet.poll(bench.now()).expect("a heartbeat is due");
     let verdict = BatchVerdict::NoSession;
     let answer =
-        Answer { session: SESSION, sequence: batch.sequence, at: bench.at(), verdict, items: vec![] };
+        BatchResponse { session: SESSION, sequence: batch.sequence, at: bench.at(), verdict, items: vec![] };
     bench.wallet.handle(&answer, bench.now());
     assert!(bench.wallet.session_is_lost());
     let refused =
         bench.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], bench.now()).unwrap_err();
-    assert_eq!(refused.why, Why::Unreachable);
+    assert_eq!(refused.reason, RefusalReason::Unreachable);
     open.settle(&[5], row());
     bench.wallet.resume(SessionId(8), bench.now());
     let batch = bench.wallet.poll(bench.now().plus(1_000)).expect("it speaks again");
     assert_eq!((batch.session, batch.sequence, batch.rows.len()), (SessionId(8), 1, 1));
     let verdict = BatchVerdict::Applied;
-    let answer = Answer { session: SessionId(8), sequence: 1, at: bench.at(), verdict, items: vec![] };
+    let answer = BatchResponse { session: SessionId(8), sequence: 1, at: bench.at(), verdict, items: vec![] };
     bench.wallet.handle(&answer, bench.now().plus(1_000));
     let refused = other.extend(&[1], bench.now().plus(1_000)).unwrap_err();
-    assert_eq!(refused.why, Why::Dry, "what was leased to the old session is gone");
+    assert_eq!(refused.reason, RefusalReason::NeedsLease, "what was leased to the old session is gone");
 }
 
 #[test]
@@ -554,8 +577,8 @@ fn many_threads_spend_what_was_granted_and_not_one_more() {
                     done += 1;
                     hold.settle(&[actual, actual], row());
                 }
-                Err(refused) if refused.why.is_dry() => {
-                    let _ = wallet.ask(&parts, NodeTime(1_000), NodeTime(1_000));
+                Err(refused) if refused.reason.needs_lease() => {
+                    let _ = wallet.enqueue(&parts, NodeTime(1_000), NodeTime(1_000));
                     std::thread::yield_now();
                 }
                 // Spent, at the end. Before, another thread holds what this one needs.
@@ -615,7 +638,7 @@ fn walk(seed: u64) {
         .map(|at| bench.wallet.allotment(&name(&at.to_string()), &terms(enforcements[at], 2_000)).unwrap())
         .collect();
     let (mut holds, mut spent, mut settled) = (Vec::new(), [0; 3], 0);
-    let mut lost: Option<Answer> = None;
+    let mut lost: Option<BatchResponse> = None;
     for _ in 0..600 {
         match dice.below(10) {
             0..=3 => {
@@ -623,9 +646,9 @@ fn walk(seed: u64) {
                 let parts: Vec<_> = allotments.iter().map(|allotment| Part { allotment, amount }).collect();
                 match bench.wallet.reserve(&parts, bench.now()) {
                     Ok(hold) => holds.push(hold),
-                    Err(_) => match bench.wallet.ask(&parts, bench.now().plus(50), bench.now()) {
-                        Asked::Known(Ok(hold)) => holds.push(hold),
-                        Asked::Known(Err(_)) | Asked::Wait(_) => {}
+                    Err(_) => match bench.wallet.enqueue(&parts, bench.now().plus(50), bench.now()) {
+                        Enqueued::Ready(Ok(hold)) => holds.push(hold),
+                        Enqueued::Ready(Err(_)) | Enqueued::Pending(_) => {}
                     },
                 }
             }

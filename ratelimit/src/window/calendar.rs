@@ -11,7 +11,7 @@ use jiff::civil::{Date, Weekday};
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, ToSpan as _};
 
-use super::fixed::{MOST_BOUNDARIES, Period};
+use super::fixed::{MAX_BOUNDARIES, Period};
 use super::start::Start;
 use crate::time::Timestamp;
 
@@ -44,14 +44,14 @@ pub fn upcoming(
     let (name, start) = Start::split(zone).ok_or_else(unknown)?;
     let known = TimeZoneDatabase::bundled().get(name).ok().filter(|found| !found.is_unknown());
     let calendar = Calendar { zone: known.ok_or_else(unknown)?, start };
-    let count = count.min(MOST_BOUNDARIES);
+    let count = count.min(MAX_BOUNDARIES);
     let mut found = Vec::with_capacity(count);
     // Start early enough to pass the last boundary before `from`.
     let mut next = instant(from).and_then(|from| from.checked_sub(look_back(every)?).ok());
     while let Some(at) = next
         && found.len() < count
     {
-        next = after(every, &calendar, at);
+        next = next_boundary(every, &calendar, at);
         let Some(boundary) = next.map(timestamp) else { break };
         if boundary <= from {
             found.clear();
@@ -62,7 +62,7 @@ pub fn upcoming(
 }
 
 /// The first boundary after `at`. `None` at the end of the calendar, and for periods without boundaries.
-fn after(every: Period, calendar: &Calendar, at: jiff::Timestamp) -> Option<jiff::Timestamp> {
+fn next_boundary(every: Period, calendar: &Calendar, at: jiff::Timestamp) -> Option<jiff::Timestamp> {
     let Calendar { zone, start } = calendar;
     let step = match every {
         Period::Second | Period::Minute => return None,
@@ -98,9 +98,9 @@ fn first_moment(zone: &TimeZone, date: Date, hour: i8) -> Option<jiff::Timestamp
     let found = zone.to_ambiguous_timestamp(date.at(hour, 0, 0, 0));
     let is_skipped = matches!(found.offset(), AmbiguousOffset::Gap { .. });
     if is_skipped && hour != 0 {
-        let landed = change_after(zone, found.earlier().ok()?)?;
-        if zone.to_datetime(landed).date() == date {
-            return Some(landed);
+        let gap_end = change_after(zone, found.earlier().ok()?)?;
+        if zone.to_datetime(gap_end).date() == date {
+            return Some(gap_end);
         }
     }
     // This shifts a skipped time by the length of the gap. For midnight that is the end of the gap, because since 1970

@@ -80,7 +80,7 @@ fn windows_begin_on_the_day_and_at_the_hour_that_were_chosen() {
     ];
     for (every, start, zone, from, want, why) in rows {
         let want: Vec<_> = want.iter().map(|one| at(one)).collect();
-        let got = upcoming(every, &start.behind(zone), at(from), want.len()).unwrap();
+        let got = upcoming(every, &start.append_to(zone), at(from), want.len()).unwrap();
         assert_eq!(written(&got), written(&want), "{every:?} at {start} in {zone} from {from}: {why}");
     }
 }
@@ -168,7 +168,7 @@ fn what_can_not_be_told_is_said() {
     assert_eq!(upcoming(Period::Day, "UTC", Timestamp(0), 0).unwrap(), [], "none");
     assert_eq!(
         upcoming(Period::Hour, "UTC", Timestamp(0), usize::MAX).unwrap().len(),
-        MOST_BOUNDARIES,
+        MAX_BOUNDARIES,
         "a bound"
     );
 }

@@ -4,13 +4,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::invalid::Invalid;
+use crate::invalid::InvalidField;
 use crate::time::{Span, Timestamp};
 
 /// Max boundaries per budget: more than a year of hours, or decades of days.
-pub const MOST_BOUNDARIES: usize = 10_000;
+pub const MAX_BOUNDARIES: usize = 10_000;
 /// Max length of a time zone name. The longest IANA name has 32 bytes.
-const MOST_ZONE_BYTES: usize = 64;
+const MAX_ZONE_BYTES: usize = 64;
 
 /// How often a fixed window resets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ impl Fixed {
 
     /// The window that contains `at`, or else the next one. After the last boundary, the window is open-ended until
     /// another boundary is known.
-    pub fn span_to_pay(&self, at: Timestamp) -> Option<Span> {
+    pub fn span_to_charge(&self, at: Timestamp) -> Option<Span> {
         let nearest = self.boundaries.first().map_or(at, |first| at.max(*first));
         let last = self.boundaries.last().map(|last| Span { start: *last, end: Timestamp::NEVER });
         self.span_at(nearest).or(last)
@@ -77,19 +77,19 @@ impl Fixed {
 
     /// Appends the boundaries in `later` that follow the known ones. Drops windows that ended before `at`, except the
     /// last, which late settlements still refer to. Changes nothing on error.
-    pub fn extend(&mut self, later: &[Timestamp], at: Timestamp) -> Result<(), Invalid> {
+    pub fn extend(&mut self, later: &[Timestamp], at: Timestamp) -> Result<(), InvalidField> {
         if let Length::Ms(_) = self.every.length() {
-            return Err(self.boundaries_of_arithmetic(later.len()));
+            return Err(self.unexpected_boundaries(later.len()));
         }
-        in_order(later)?;
+        check_ascending(later)?;
         let current = self.boundaries.partition_point(|boundary| *boundary <= at).saturating_sub(1);
         // Keep at least one window, so that the list never becomes empty.
         let forgotten = current.saturating_sub(1).min(self.boundaries.len().saturating_sub(2));
         let known = self.boundaries.last().copied();
         let first_new = later.partition_point(|boundary| Some(*boundary) <= known);
         let new = later.get(first_new..).unwrap_or_default();
-        if self.boundaries.len() - forgotten + new.len() > MOST_BOUNDARIES {
-            return Err(Invalid::new("boundaries", format!("at most {MOST_BOUNDARIES} in total")));
+        if self.boundaries.len() - forgotten + new.len() > MAX_BOUNDARIES {
+            return Err(InvalidField::new("boundaries", format!("at most {MAX_BOUNDARIES} in total")));
         }
         self.boundaries.drain(..forgotten);
         self.boundaries.extend_from_slice(new);
@@ -97,29 +97,27 @@ impl Fixed {
     }
 
     /// Validates the window.
-    pub(super) fn check(&self) -> Result<(), Invalid> {
+    pub(super) fn check(&self) -> Result<(), InvalidField> {
         let zone = self.zone.as_str();
-        if zone.is_empty()
-            || zone.len() > MOST_ZONE_BYTES
-            || !zone.bytes().all(|byte| byte.is_ascii_graphic())
+        if zone.is_empty() || zone.len() > MAX_ZONE_BYTES || !zone.bytes().all(|byte| byte.is_ascii_graphic())
         {
-            return Err(Invalid::new(
+            return Err(InvalidField::new(
                 "zone",
-                format!("a time zone name of 1 to {MOST_ZONE_BYTES} ASCII characters"),
+                format!("a time zone name of 1 to {MAX_ZONE_BYTES} ASCII characters"),
             ));
         }
         let count = self.boundaries.len();
         match self.every.length() {
-            Length::Ms(_) if count > 0 => Err(self.boundaries_of_arithmetic(count)),
-            Length::Calendar if !(2..=MOST_BOUNDARIES).contains(&count) => {
-                Err(Invalid::new("boundaries", format!("2 to {MOST_BOUNDARIES} entries, not {count}")))
+            Length::Ms(_) if count > 0 => Err(self.unexpected_boundaries(count)),
+            Length::Calendar if !(2..=MAX_BOUNDARIES).contains(&count) => {
+                Err(InvalidField::new("boundaries", format!("2 to {MAX_BOUNDARIES} entries, not {count}")))
             }
-            Length::Ms(_) | Length::Calendar => in_order(&self.boundaries),
+            Length::Ms(_) | Length::Calendar => check_ascending(&self.boundaries),
         }
     }
 
-    fn boundaries_of_arithmetic(&self, count: usize) -> Invalid {
-        Invalid::new("boundaries", format!("none for the period {:?}, not {count}", self.every))
+    fn unexpected_boundaries(&self, count: usize) -> InvalidField {
+        InvalidField::new("boundaries", format!("none for the period {:?}, not {count}", self.every))
     }
 }
 
@@ -141,9 +139,9 @@ impl Period {
     }
 }
 
-fn in_order(boundaries: &[Timestamp]) -> Result<(), Invalid> {
+fn check_ascending(boundaries: &[Timestamp]) -> Result<(), InvalidField> {
     match boundaries.windows(2).find(|pair| pair[0] >= pair[1]) {
-        Some(pair) => Err(Invalid::new(
+        Some(pair) => Err(InvalidField::new(
             "boundaries",
             format!("strictly ascending times, not {} after {}", pair[1].0, pair[0].0),
         )),

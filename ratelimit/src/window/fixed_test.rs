@@ -43,7 +43,7 @@ fn a_calendar_grows_at_its_end_and_forgets_at_its_start() {
 
 #[test]
 fn an_extension_that_is_refused_changes_nothing() {
-    let too_many: Vec<u64> = (0..MOST_BOUNDARIES as u64).map(|n| 100 + n).collect();
+    let too_many: Vec<u64> = (0..MAX_BOUNDARIES as u64).map(|n| 100 + n).collect();
     let rows: [(&[u64], &str); 3] =
         [(&[50, 40], "not in order"), (&[40, 40], "an empty window"), (&too_many, "over the limit")];
     for (later, why) in rows {
@@ -78,7 +78,7 @@ fn a_window_that_can_not_be_kept_is_refused_by_field() {
     let fixed = |every, zone: &str, boundaries: &[u64]| {
         Window::Fixed(Fixed { every, zone: zone.to_owned(), boundaries: stamps(boundaries) })
     };
-    let many: Vec<u64> = (0..=MOST_BOUNDARIES as u64).collect();
+    let many: Vec<u64> = (0..=MAX_BOUNDARIES as u64).collect();
     let long = "x".repeat(65);
     let rows = [
         (fixed(Period::Day, "UTC", &[1, 2]),               None,               "the least that there is"),

@@ -7,10 +7,10 @@ pub mod start;
 
 use serde::{Deserialize, Serialize};
 
-use crate::invalid::Invalid;
+use crate::invalid::InvalidField;
 use crate::time::{Span, Timestamp};
 pub use calendar::{UnknownZone, upcoming};
-pub use fixed::{Fixed, MOST_BOUNDARIES, Period};
+pub use fixed::{Fixed, MAX_BOUNDARIES, Period};
 pub use rolling::{Minted, Rolling};
 pub use start::Start;
 
@@ -36,9 +36,9 @@ impl Window {
 
     /// The window to charge for spend at `at`: the one that contains it or, outside the known boundaries, the next one.
     /// A window that begins at the last boundary is open-ended.
-    pub fn span_to_pay(&self, at: Timestamp) -> Option<Span> {
+    pub fn span_to_charge(&self, at: Timestamp) -> Option<Span> {
         match self {
-            Self::Fixed(fixed) => fixed.span_to_pay(at),
+            Self::Fixed(fixed) => fixed.span_to_charge(at),
             Self::Rolling(_) | Self::Lifetime => Some(Span::ALWAYS),
         }
     }
@@ -60,7 +60,7 @@ impl Window {
     }
 
     /// Validates the window. Time zone data is not consulted, because members with different data must agree.
-    pub fn check(&self) -> Result<(), Invalid> {
+    pub fn check(&self) -> Result<(), InvalidField> {
         match self {
             Self::Fixed(fixed) => fixed.check(),
             Self::Rolling(rolling) => rolling.check(),

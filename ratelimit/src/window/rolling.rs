@@ -5,12 +5,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::invalid::Invalid;
+use crate::invalid::InvalidField;
 use crate::time::Timestamp;
-use crate::unit::{Amount, MOST_AMOUNT};
+use crate::unit::{Amount, MAX_AMOUNT};
 
 /// The longest period: a hundred years.
-const MOST_PERIOD_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1000;
+const MAX_PERIOD_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1000;
 
 /// A rolling window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,25 +33,25 @@ pub struct Minted {
 impl Rolling {
     /// Returns the amount refilled between `state.upto` and `at`, capped at `headroom`, which is the burst minus the
     /// free and outstanding amounts. The excess is lost. Call this before the limit or the free amount changes.
-    pub fn mint(&self, limit: Amount, state: &mut Minted, at: Timestamp, room: Amount) -> Amount {
+    pub fn mint(&self, limit: Amount, state: &mut Minted, at: Timestamp, headroom: Amount) -> Amount {
         let parts = u128::from(limit) * u128::from(at.since(state.upto)) + u128::from(state.remainder);
         let period = u128::from(self.period_ms.max(1));
         state.upto = state.upto.max(at);
         match (Amount::try_from(parts / period), u64::try_from(parts % period)) {
-            (Ok(minted), Ok(remainder)) if minted < room => {
+            (Ok(minted), Ok(remainder)) if minted < headroom => {
                 state.remainder = remainder;
                 minted
             }
             // A full bucket does not accumulate fractions either.
             _ => {
                 state.remainder = 0;
-                room
+                headroom
             }
         }
     }
 
     /// The earliest time, `at` or later, by which `missing` will have been refilled since `state`.
-    pub fn when(&self, limit: Amount, state: &Minted, at: Timestamp, missing: Amount) -> Timestamp {
+    pub fn available_at(&self, limit: Amount, state: &Minted, at: Timestamp, missing: Amount) -> Timestamp {
         let parts = u128::from(missing) * u128::from(self.period_ms);
         let lacking = parts.saturating_sub(u128::from(state.remainder));
         if lacking == 0 {
@@ -65,12 +65,15 @@ impl Rolling {
     }
 
     /// Validates the window.
-    pub(super) fn check(&self) -> Result<(), Invalid> {
-        if !(1..=MOST_PERIOD_MS).contains(&self.period_ms) {
-            return Err(Invalid::new("period", format!("1 to {MOST_PERIOD_MS} ms, not {}", self.period_ms)));
+    pub(super) fn check(&self) -> Result<(), InvalidField> {
+        if !(1..=MAX_PERIOD_MS).contains(&self.period_ms) {
+            return Err(InvalidField::new(
+                "period",
+                format!("1 to {MAX_PERIOD_MS} ms, not {}", self.period_ms),
+            ));
         }
-        if !(1..=MOST_AMOUNT).contains(&self.burst) {
-            return Err(Invalid::new("burst", format!("1 to {MOST_AMOUNT}, not {}", self.burst)));
+        if !(1..=MAX_AMOUNT).contains(&self.burst) {
+            return Err(InvalidField::new("burst", format!("1 to {MAX_AMOUNT}, not {}", self.burst)));
         }
         Ok(())
     }
@@ -79,7 +82,7 @@ impl Rolling {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dice::Dice;
+    use crate::test_rng::TestRng;
 
     /// 100 in a second, at most 30 at once.
     const ROLLING: Rolling = Rolling { period_ms: 1_000, burst: 30 };
@@ -97,12 +100,12 @@ mod tests {
             (    100,         0,      300,   30,     30,    0, "full to the moment"),
             (    100,       500,      900,    0,      0,    0, "a full bucket carries nothing"),
             (      0,       500,      900,   30,      0,  500, "no rate, nothing; what was carried stays"),
-            (MOST_AMOUNT,   999, u64::MAX,   30,     30,    0, "the largest numbers fit"),
+            (MAX_AMOUNT,   999, u64::MAX,   30,     30,    0, "the largest numbers fit"),
             (u64::MAX,      999, u64::MAX, u64::MAX, u64::MAX, 0, "whatever comes"),
         ];
-        for (limit, remainder, after_ms, room, minted, left, why) in rows {
+        for (limit, remainder, after_ms, headroom, minted, left, why) in rows {
             let mut state = Minted { upto: Timestamp(0), remainder };
-            assert_eq!(ROLLING.mint(limit, &mut state, Timestamp(after_ms), room), minted, "{why}");
+            assert_eq!(ROLLING.mint(limit, &mut state, Timestamp(after_ms), headroom), minted, "{why}");
             assert_eq!(state, Minted { upto: Timestamp(after_ms), remainder: left }, "{why}");
         }
         let mut state = Minted { upto: Timestamp(70), remainder: 5 };
@@ -125,7 +128,7 @@ mod tests {
         ];
         for (limit, remainder, missing, when, why) in rows {
             let state = Minted { upto: Timestamp(0), remainder };
-            let got = ROLLING.when(limit, &state, Timestamp(5), missing);
+            let got = ROLLING.available_at(limit, &state, Timestamp(5), missing);
             assert_eq!(got, Timestamp(when), "{why}");
             if got > Timestamp(5) && got < Timestamp::NEVER {
                 let minted = |at: u64| ROLLING.mint(limit, &mut state.clone(), Timestamp(at), u64::MAX);
@@ -136,9 +139,9 @@ mod tests {
 
     #[test]
     fn looking_often_or_seldom_mints_the_same() {
-        let mut dice = Dice(1);
+        let mut dice = TestRng(1);
         for round in 0..300 {
-            let rolling = Rolling { period_ms: 1 + dice.below(100_000), burst: MOST_AMOUNT };
+            let rolling = Rolling { period_ms: 1 + dice.below(100_000), burst: MAX_AMOUNT };
             let limit = 1 + dice.below(1 << (round % 40));
             let (mut often, mut once) = (Minted::default(), Minted::default());
             let (mut at, mut minted) = (0, 0);
@@ -158,7 +161,7 @@ mod tests {
     /// The promise of a token bucket, for every pair of moments: at most the burst and what the rate gives meanwhile.
     #[test]
     fn in_any_interval_no_more_is_spent_than_burst_and_rate_allow() {
-        let mut dice = Dice(2);
+        let mut dice = TestRng(2);
         for round in 0..200 {
             let rolling = Rolling { period_ms: 1 + dice.below(5_000), burst: 1 + dice.below(50) };
             let limit = 1 + dice.below(200);

@@ -9,7 +9,7 @@ use jiff::civil::Date;
 use super::fixed::Period;
 
 /// Separates the time zone from the start. No time zone name contains it.
-pub const BEHIND_ZONE: char = '@';
+pub const START_SEPARATOR: char = '@';
 
 /// A point within a period. Fields that do not apply to the period are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,20 +30,22 @@ impl Default for Start {
 
 impl Start {
     /// Appends this start to a time zone name, unless it is the default.
-    pub fn behind(self, zone: &str) -> String {
-        if self == Self::default() { zone.to_owned() } else { format!("{zone}{BEHIND_ZONE}{self}") }
+    pub fn append_to(self, zone: &str) -> String {
+        if self == Self::default() { zone.to_owned() } else { format!("{zone}{START_SEPARATOR}{self}") }
     }
 
     /// Splits a name into time zone and start. `None` if the name is malformed.
     pub(super) fn split(name: &str) -> Option<(&str, Self)> {
-        let Some((zone, start)) = name.split_once(BEHIND_ZONE) else { return Some((name, Self::default())) };
+        let Some((zone, start)) = name.split_once(START_SEPARATOR) else {
+            return Some((name, Self::default()));
+        };
         let (month, rest) = start.split_once('-')?;
         let (day, hour) = rest.split_once('T')?;
         let start = Self { month: month.parse().ok()?, day: day.parse().ok()?, hour: hour.parse().ok()? };
-        let is_one = (1..=12).contains(&start.month)
+        let is_valid = (1..=12).contains(&start.month)
             && (1..=31).contains(&start.day)
             && (0..=23).contains(&start.hour);
-        (is_one && start.behind(zone) == name).then_some((zone, start))
+        (is_valid && start.append_to(zone) == name).then_some((zone, start))
     }
 
     /// The date on which the window starts, in the period whose first day is `first`.

@@ -34,24 +34,24 @@ pub(crate) fn append<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
 
 /// Decodes a value that fills all of `bytes`. A forged length cannot cause a large allocation: postcard reads item by
 /// item, and serde preallocates at most 1 MiB.
-pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable> {
+pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     let (value, rest) = take(bytes)?;
-    if rest.is_empty() { Ok(value) } else { Err(Unreadable::Trailing { bytes: rest.len() }) }
+    if rest.is_empty() { Ok(value) } else { Err(DecodeError::Trailing { bytes: rest.len() }) }
 }
 
 /// Decodes a value from the start of `bytes`, and returns it with the remaining bytes.
-pub(crate) fn take<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), Unreadable> {
-    postcard::take_from_bytes(bytes).map_err(|why| Unreadable::Body { why: why.to_string() })
+pub(crate) fn take<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), DecodeError> {
+    postcard::take_from_bytes(bytes).map_err(|error| DecodeError::Body { reason: error.to_string() })
 }
 
 /// Bytes that do not decode as the expected type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unreadable {
+pub enum DecodeError {
     /// The encoding is invalid.
-    #[error("invalid encoding: {why}")]
+    #[error("invalid encoding: {reason}")]
     Body {
         /// The decoder's error message.
-        why: String,
+        reason: String,
     },
     /// Bytes remain after the value.
     #[error("{bytes} unexpected trailing bytes")]

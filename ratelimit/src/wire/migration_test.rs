@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::*;
 use crate::ledger::command::{LeaseId, SessionId};
-use crate::ledger::outcome::Why;
+use crate::ledger::outcome::NotificationReason;
 
 /// Nudges as they never were: without a reason, since there was only one.
 mod v0 {
@@ -16,18 +16,18 @@ mod v0 {
         pub(super) lease: LeaseId,
     }
 
-    impl From<Nudge> for super::Nudge {
+    impl From<Nudge> for super::LeaseNotification {
         fn from(old: Nudge) -> Self {
-            Self { session: old.session, lease: old.lease, why: Why::Recalled }
+            Self { session: old.session, lease: old.lease, why: NotificationReason::Recalled }
         }
     }
 }
 
-const BOTH: Form<Nudge> = Form {
+const BOTH: Codec<LeaseNotification> = Codec {
     kind: b'N',
     name: "notification",
-    most_bytes: 64,
-    versions: &[(0, |body| bytes::read::<v0::Nudge>(body).map(Nudge::from)), (1, bytes::read)],
+    max_bytes: 64,
+    versions: &[(0, |body| bytes::read::<v0::Nudge>(body).map(LeaseNotification::from)), (1, bytes::read)],
 };
 
 #[test]
@@ -35,13 +35,13 @@ fn an_old_version_is_read_as_the_new_one() {
     let (session, lease) = (SessionId(7), LeaseId { slot: 300, generation: 2 });
     let mut old = vec![b'N', 0];
     bytes::append(&v0::Nudge { session, lease }, &mut old);
-    let new = Nudge { session, lease, why: Why::Recalled };
+    let new = LeaseNotification { session, lease, why: NotificationReason::Recalled };
 
     assert_eq!(BOTH.decode(&old), Ok(new));
     assert_eq!(BOTH.encode(&new).map(|out| out[1]), Ok(1), "the newest version is written");
     assert_eq!(BOTH.decode(&BOTH.encode(&new).expect("short")), Ok(new));
     assert_eq!(
-        decode_nudge(&old),
+        decode_notification(&old),
         Err(WireError::Version { name: "notification", known: vec![1], got: 0 }),
         "who was never told of the old version refuses it"
     );
@@ -49,12 +49,16 @@ fn an_old_version_is_read_as_the_new_one() {
 
 #[test]
 fn what_is_not_one_is_refused_with_what_was_expected() {
-    let nudge = Nudge { session: SessionId(1), lease: LeaseId { slot: 1, generation: 1 }, why: Why::Changed };
-    let good = encode_nudge(&nudge).expect("short");
+    let nudge = LeaseNotification {
+        session: SessionId(1),
+        lease: LeaseId { slot: 1, generation: 1 },
+        why: NotificationReason::Changed,
+    };
+    let good = encode_notification(&nudge).expect("short");
     let with = |change: fn(&mut Vec<u8>)| {
         let mut bad = good.clone();
         change(&mut bad);
-        decode_nudge(&bad).expect_err("bad").to_string()
+        decode_notification(&bad).expect_err("bad").to_string()
     };
     #[rustfmt::skip]
     let cases = [
@@ -73,10 +77,10 @@ fn what_is_not_one_is_refused_with_what_was_expected() {
 
 #[test]
 fn a_value_that_nobody_could_read_is_not_written() {
-    let name = "x".repeat(MOST_COMMAND_BYTES);
-    let bytes = MOST_COMMAND_BYTES + 2 + 1 + 4;
+    let name = "x".repeat(MAX_COMMAND_BYTES);
+    let bytes = MAX_COMMAND_BYTES + 2 + 1 + 4;
     assert_eq!(
         encode_command(&Command::DeleteBudget { name }),
-        Err(WireError::TooLong { name: "command", bytes, most: MOST_COMMAND_BYTES })
+        Err(WireError::TooLong { name: "command", bytes, max: MAX_COMMAND_BYTES })
     );
 }

@@ -15,23 +15,23 @@ pub mod snapshot;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use self::bytes::Unreadable;
+pub use self::bytes::DecodeError;
 use crate::ledger::command::Command;
-use crate::ledger::outcome::{Answer, Nudge, Outcome};
+use crate::ledger::outcome::{BatchResponse, LeaseNotification, Outcome};
 
 /// Max size of a command: far more than a full entry of batches, yet small enough to keep many in memory.
-pub const MOST_COMMAND_BYTES: usize = 16 << 20;
+pub const MAX_COMMAND_BYTES: usize = 16 << 20;
 /// Max size of a response, which is at most a few times as large as its command.
-pub const MOST_ANSWER_BYTES: usize = 64 << 20;
+pub const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-const COMMAND: Form<Command> =
-    Form { kind: b'C', name: "command", most_bytes: MOST_COMMAND_BYTES, versions: &[(1, bytes::read)] };
-const OUTCOME: Form<Outcome> =
-    Form { kind: b'O', name: "outcome", most_bytes: MOST_ANSWER_BYTES, versions: &[(1, bytes::read)] };
-const ANSWER: Form<Answer> =
-    Form { kind: b'A', name: "response", most_bytes: MOST_ANSWER_BYTES, versions: &[(1, bytes::read)] };
-const NUDGE: Form<Nudge> =
-    Form { kind: b'N', name: "notification", most_bytes: 64, versions: &[(1, bytes::read)] };
+const COMMAND: Codec<Command> =
+    Codec { kind: b'C', name: "command", max_bytes: MAX_COMMAND_BYTES, versions: &[(1, bytes::read)] };
+const OUTCOME: Codec<Outcome> =
+    Codec { kind: b'O', name: "outcome", max_bytes: MAX_RESPONSE_BYTES, versions: &[(1, bytes::read)] };
+const RESPONSE: Codec<BatchResponse> =
+    Codec { kind: b'A', name: "response", max_bytes: MAX_RESPONSE_BYTES, versions: &[(1, bytes::read)] };
+const NOTIFICATION: Codec<LeaseNotification> =
+    Codec { kind: b'N', name: "notification", max_bytes: 64, versions: &[(1, bytes::read)] };
 
 /// Encodes a command.
 pub fn encode_command(command: &Command) -> Result<Vec<u8>, WireError> {
@@ -54,23 +54,23 @@ pub fn decode_outcome(input: &[u8]) -> Result<Outcome, WireError> {
 }
 
 /// Encodes a batch response.
-pub fn encode_answer(answer: &Answer) -> Result<Vec<u8>, WireError> {
-    ANSWER.encode(answer)
+pub fn encode_response(response: &BatchResponse) -> Result<Vec<u8>, WireError> {
+    RESPONSE.encode(response)
 }
 
 /// Decodes a batch response.
-pub fn decode_answer(input: &[u8]) -> Result<Answer, WireError> {
-    ANSWER.decode(input)
+pub fn decode_response(input: &[u8]) -> Result<BatchResponse, WireError> {
+    RESPONSE.decode(input)
 }
 
 /// Encodes a lease notification.
-pub fn encode_nudge(nudge: &Nudge) -> Result<Vec<u8>, WireError> {
-    NUDGE.encode(nudge)
+pub fn encode_notification(notification: &LeaseNotification) -> Result<Vec<u8>, WireError> {
+    NOTIFICATION.encode(notification)
 }
 
 /// Decodes a lease notification.
-pub fn decode_nudge(input: &[u8]) -> Result<Nudge, WireError> {
-    NUDGE.decode(input)
+pub fn decode_notification(input: &[u8]) -> Result<LeaseNotification, WireError> {
+    NOTIFICATION.decode(input)
 }
 
 /// A message that cannot be encoded or decoded.
@@ -83,14 +83,14 @@ pub enum WireError {
         bytes: usize,
     },
     /// The message exceeds the size limit of its kind.
-    #[error("{name} of {bytes} bytes exceeds the limit of {most} bytes")]
+    #[error("{name} of {bytes} bytes exceeds the limit of {max} bytes")]
     TooLong {
         /// The kind of message.
         name: &'static str,
         /// The message size.
         bytes: usize,
         /// The size limit.
-        most: usize,
+        max: usize,
     },
     /// The message is of another kind.
     #[error("expected message kind {expected}, got {got:#04x}")]
@@ -111,42 +111,42 @@ pub enum WireError {
         got: u8,
     },
     /// The version is supported, but the body does not decode.
-    #[error("cannot decode {name} version {version}: {why}")]
+    #[error("cannot decode {name} version {version}: {reason}")]
     Unreadable {
         /// The kind of message.
         name: &'static str,
         /// The message's version.
         version: u8,
         /// The decoding error.
-        why: Unreadable,
+        reason: DecodeError,
     },
 }
 
 /// Decodes the body of one version into the current type.
-type Reader<T> = fn(&[u8]) -> Result<T, Unreadable>;
+type Reader<T> = fn(&[u8]) -> Result<T, DecodeError>;
 
 /// The encoding of one message type.
-struct Form<T: 'static> {
+struct Codec<T: 'static> {
     /// The first byte, which distinguishes message types.
     kind: u8,
     name: &'static str,
-    most_bytes: usize,
+    max_bytes: usize,
     /// All readable versions. The last one is written.
     versions: &'static [(u8, Reader<T>)],
 }
 
-impl<T: Serialize + DeserializeOwned> Form<T> {
+impl<T: Serialize + DeserializeOwned> Codec<T> {
     /// Enforces the same size limit as `decode`, because a log entry that no member can read would stop them all.
     fn encode(&self, value: &T) -> Result<Vec<u8>, WireError> {
         let (version, _) = self.versions.last().expect("every codec has a version");
         let mut out = vec![self.kind, *version];
         bytes::append(value, &mut out);
-        self.fits(&out)?;
+        self.check_size(&out)?;
         Ok(out)
     }
 
     fn decode(&self, input: &[u8]) -> Result<T, WireError> {
-        self.fits(input)?;
+        self.check_size(input)?;
         let [kind, version, body @ ..] = input else {
             return Err(WireError::TooShort { bytes: input.len() });
         };
@@ -157,12 +157,12 @@ impl<T: Serialize + DeserializeOwned> Form<T> {
             let known = self.versions.iter().map(|(known, _)| *known).collect();
             return Err(WireError::Version { name: self.name, known, got: *version });
         };
-        read(body).map_err(|why| WireError::Unreadable { name: self.name, version: *version, why })
+        read(body).map_err(|reason| WireError::Unreadable { name: self.name, version: *version, reason })
     }
 
-    fn fits(&self, bytes: &[u8]) -> Result<(), WireError> {
-        if bytes.len() > self.most_bytes {
-            return Err(WireError::TooLong { name: self.name, bytes: bytes.len(), most: self.most_bytes });
+    fn check_size(&self, bytes: &[u8]) -> Result<(), WireError> {
+        if bytes.len() > self.max_bytes {
+            return Err(WireError::TooLong { name: self.name, bytes: bytes.len(), max: self.max_bytes });
         }
         Ok(())
     }

@@ -14,10 +14,10 @@ use std::io::{ErrorKind, Read, Write};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::bytes::{self, Unreadable};
+use super::bytes::{self, DecodeError};
 
 /// Max total size of a chunk's items, and therefore of a single item.
-pub const MOST_CHUNK_BYTES: usize = 1 << 20;
+pub const MAX_CHUNK_BYTES: usize = 1 << 20;
 
 const MAGIC: [u8; 8] = *b"tollsnap";
 const VERSION: u16 = 1;
@@ -66,7 +66,7 @@ impl<W: Write> Writer<W> {
     /// Adds an item to a section. Sections may appear in any order and more than once. Section 255 is reserved.
     pub fn item<T: Serialize + ?Sized>(&mut self, section: u8, item: &T) -> Result<(), SnapshotError> {
         if section == END {
-            return Err(self.failed(Why::Section { got: section }));
+            return Err(self.error(SnapshotErrorKind::Section { got: section }));
         }
         if section != self.section {
             self.flush()?;
@@ -75,11 +75,11 @@ impl<W: Write> Writer<W> {
         let start = self.chunk.len();
         bytes::append(item, &mut self.chunk);
         let length = self.chunk.len() - start;
-        if length > MOST_CHUNK_BYTES {
+        if length > MAX_CHUNK_BYTES {
             self.chunk.truncate(start);
-            return Err(self.failed(Why::TooLong { bytes: length as u64 }));
+            return Err(self.error(SnapshotErrorKind::TooLong { bytes: length as u64 }));
         }
-        if self.chunk.len() - CHUNK_HEADER_BYTES > MOST_CHUNK_BYTES {
+        if self.chunk.len() - CHUNK_HEADER_BYTES > MAX_CHUNK_BYTES {
             let item = self.chunk.split_off(start);
             self.flush()?;
             self.chunk.extend_from_slice(&item);
@@ -96,7 +96,7 @@ impl<W: Write> Writer<W> {
         bytes::append(&self.totals, &mut self.chunk);
         self.items = 1;
         self.flush()?;
-        self.output.flush().map_err(|why| self.failed(Why::Io(why.kind())))?;
+        self.output.flush().map_err(|error| self.error(SnapshotErrorKind::Io(error.kind())))?;
         Ok(self.output)
     }
 
@@ -121,13 +121,13 @@ impl<W: Write> Writer<W> {
     }
 
     fn put(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
-        self.output.write_all(bytes).map_err(|why| self.failed(Why::Io(why.kind())))?;
+        self.output.write_all(bytes).map_err(|error| self.error(SnapshotErrorKind::Io(error.kind())))?;
         self.at_byte += bytes.len() as u64;
         Ok(())
     }
 
-    const fn failed(&self, why: Why) -> SnapshotError {
-        SnapshotError { at_byte: self.at_byte, why }
+    const fn error(&self, kind: SnapshotErrorKind) -> SnapshotError {
+        SnapshotError { at_byte: self.at_byte, kind }
     }
 }
 
@@ -160,15 +160,15 @@ impl<R: Read> Reader<R> {
         let mut header = [0; HEADER_BYTES];
         reader.fill(&mut header)?;
         if header[..8] != MAGIC {
-            return Err(reader.failed(Why::Magic { got: header[..8].to_vec() }));
+            return Err(reader.error(SnapshotErrorKind::Magic { got: header[..8].to_vec() }));
         }
         let version = u16::from_le_bytes([header[8], header[9]]);
         if version != VERSION {
-            return Err(reader.failed(Why::Version { known: VERSION, got: version }));
+            return Err(reader.error(SnapshotErrorKind::Version { known: VERSION, got: version }));
         }
         reader.chain = checksum(0, &[&header[..HEADER_BYTES - 4]]);
         if reader.chain.to_le_bytes() != header[HEADER_BYTES - 4..] {
-            return Err(reader.failed(Why::Checksum));
+            return Err(reader.error(SnapshotErrorKind::Checksum));
         }
         reader.cluster.copy_from_slice(&header[10..26]);
         reader.at_byte = HEADER_BYTES as u64;
@@ -189,14 +189,14 @@ impl<R: Read> Reader<R> {
         self.fill(&mut head)?;
         let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         let (section, items, length, sum) = (head[0], word(1), word(5), word(9));
-        if length as usize > MOST_CHUNK_BYTES {
-            return Err(self.failed(Why::TooLong { bytes: u64::from(length) }));
+        if length as usize > MAX_CHUNK_BYTES {
+            return Err(self.error(SnapshotErrorKind::TooLong { bytes: u64::from(length) }));
         }
         let mut body = vec![0; length as usize];
         self.fill(&mut body)?;
         let chain = checksum(self.chain, &[&head[..9], &body]);
         if chain != sum {
-            return Err(self.failed(Why::Checksum));
+            return Err(self.error(SnapshotErrorKind::Checksum));
         }
         let chunk = Chunk { section, items, body, at_byte: self.at_byte };
         self.chain = chain;
@@ -209,36 +209,41 @@ impl<R: Read> Reader<R> {
     }
 
     fn end(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
-        let expected: Totals = bytes::read(&chunk.body).map_err(|why| self.failed(Why::Items(why)))?;
+        let expected: Totals =
+            bytes::read(&chunk.body).map_err(|error| self.error(SnapshotErrorKind::Items(error)))?;
         if expected != self.totals {
-            return Err(self.failed(Why::Totals { expected, got: self.totals.clone() }));
+            return Err(self.error(SnapshotErrorKind::Totals { expected, got: self.totals.clone() }));
         }
         match self.input.read(&mut [0]) {
             Ok(0) => {
                 self.ended = true;
                 Ok(())
             }
-            Ok(_) => Err(self.failed(Why::Trailing)),
-            Err(why) => Err(self.failed(Why::Io(why.kind()))),
+            Ok(_) => Err(self.error(SnapshotErrorKind::Trailing)),
+            Err(error) => Err(self.error(SnapshotErrorKind::Io(error.kind()))),
         }
     }
 
     fn fill(&mut self, into: &mut [u8]) -> Result<(), SnapshotError> {
-        self.input.read_exact(into).map_err(|why| {
-            let kind = why.kind();
-            self.failed(if kind == ErrorKind::UnexpectedEof { Why::Cut } else { Why::Io(kind) })
+        self.input.read_exact(into).map_err(|error| {
+            let kind = error.kind();
+            self.error(if kind == ErrorKind::UnexpectedEof {
+                SnapshotErrorKind::Truncated
+            } else {
+                SnapshotErrorKind::Io(kind)
+            })
         })
     }
 
-    const fn failed(&self, why: Why) -> SnapshotError {
-        SnapshotError { at_byte: self.at_byte, why }
+    const fn error(&self, kind: SnapshotErrorKind) -> SnapshotError {
+        SnapshotError { at_byte: self.at_byte, kind }
     }
 }
 
 impl Chunk {
     /// Decodes all items. Trailing bytes are an error.
     pub fn items<T: DeserializeOwned>(&self) -> Result<Vec<T>, SnapshotError> {
-        let failed = |why| SnapshotError { at_byte: self.at_byte, why: Why::Items(why) };
+        let failed = |error| SnapshotError { at_byte: self.at_byte, kind: SnapshotErrorKind::Items(error) };
         let mut items = Vec::new();
         let mut rest = self.body.as_slice();
         for _ in 0..self.items {
@@ -247,30 +252,30 @@ impl Chunk {
             rest = after;
         }
         if !rest.is_empty() {
-            return Err(failed(Unreadable::Trailing { bytes: rest.len() }));
+            return Err(failed(DecodeError::Trailing { bytes: rest.len() }));
         }
         Ok(items)
     }
 
     /// The error to return if the caller does not know this chunk's section.
     pub const fn unknown(&self) -> SnapshotError {
-        SnapshotError { at_byte: self.at_byte, why: Why::Section { got: self.section } }
+        SnapshotError { at_byte: self.at_byte, kind: SnapshotErrorKind::Section { got: self.section } }
     }
 }
 
 /// A snapshot cannot be written or is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("snapshot, byte {at_byte}: {why}")]
+#[error("snapshot, byte {at_byte}: {kind}")]
 pub struct SnapshotError {
     /// The offset of the affected header or chunk.
     pub at_byte: u64,
     /// The cause.
-    pub why: Why,
+    pub kind: SnapshotErrorKind,
 }
 
 /// The cause of a [`SnapshotError`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Why {
+pub enum SnapshotErrorKind {
     /// The underlying stream failed.
     #[error("{0}")]
     Io(ErrorKind),
@@ -290,7 +295,7 @@ pub enum Why {
     },
     /// The stream ends before the trailer.
     #[error("unexpected end of file")]
-    Cut,
+    Truncated,
     /// The stream continues after the trailer.
     #[error("unexpected data after the end")]
     Trailing,
@@ -298,7 +303,7 @@ pub enum Why {
     #[error("checksum mismatch")]
     Checksum,
     /// An item or chunk is larger than `MAX_CHUNK_BYTES`.
-    #[error("{bytes} bytes exceed the chunk limit of {MOST_CHUNK_BYTES} bytes")]
+    #[error("{bytes} bytes exceed the chunk limit of {MAX_CHUNK_BYTES} bytes")]
     TooLong {
         /// The size.
         bytes: u64,
@@ -311,7 +316,7 @@ pub enum Why {
     },
     /// The chunk is intact, but its items do not decode.
     #[error("{0}")]
-    Items(Unreadable),
+    Items(DecodeError),
     /// The item counts differ from those in the trailer.
     #[error("expected item counts {expected:?} by section, got {got:?}")]
     Totals {

@@ -42,7 +42,7 @@ fn what_was_written_is_read_in_chunks_that_have_a_bound() {
     let mut reader = Reader::begin(bytes.as_slice()).expect("whole");
     let mut chunks = 0;
     while let Some(chunk) = reader.chunk().expect("whole") {
-        assert!(chunk.body.len() <= MOST_CHUNK_BYTES);
+        assert!(chunk.body.len() <= MAX_CHUNK_BYTES);
         chunks += 1;
     }
     assert!(chunks >= 5, "{chunks} chunks");
@@ -54,12 +54,12 @@ fn a_cut_anywhere_is_refused() {
     let bytes = written(20, 0);
     for length in 0..bytes.len() {
         let refused = read(&bytes[..length]).expect_err("cut");
-        assert_eq!(refused.why, Why::Cut, "cut at {length}");
+        assert_eq!(refused.kind, SnapshotErrorKind::Truncated, "cut at {length}");
         assert!(refused.at_byte <= length as u64);
     }
     let mut longer = bytes.clone();
     longer.push(0);
-    assert_eq!(read(&longer).expect_err("longer").why, Why::Trailing);
+    assert_eq!(read(&longer).expect_err("longer").kind, SnapshotErrorKind::Trailing);
 }
 
 #[test]
@@ -91,20 +91,27 @@ fn chunks_can_be_neither_left_out_nor_moved() {
     let moved = [&bytes[..first], &bytes[second..rest], &bytes[first..second], &bytes[rest..]].concat();
     for (bad, why) in [(left_out, "left out"), (moved, "moved")] {
         let refused = read(&bad).expect_err(why);
-        assert_eq!(refused, SnapshotError { at_byte: first as u64, why: Why::Checksum }, "{why}");
+        assert_eq!(
+            refused,
+            SnapshotError { at_byte: first as u64, kind: SnapshotErrorKind::Checksum },
+            "{why}"
+        );
     }
 }
 
 #[test]
 fn errors_say_what_was_expected_and_what_came() {
     let mut writer = Writer::begin(CLUSTER, Vec::new()).expect("memory");
-    let huge = writer.item(1, &vec![0_u8; MOST_CHUNK_BYTES]).expect_err("with its length it is longer");
+    let huge = writer.item(1, &vec![0_u8; MAX_CHUNK_BYTES]).expect_err("with its length it is longer");
     assert_eq!(huge.to_string(), "snapshot, byte 30: 1048579 bytes exceed the chunk limit of 1048576 bytes");
-    assert_eq!(writer.item(255, &1_u8).expect_err("the end's number").why, Why::Section { got: 255 });
+    assert_eq!(
+        writer.item(255, &1_u8).expect_err("the end's number").kind,
+        SnapshotErrorKind::Section { got: 255 }
+    );
     writer.item(1, &(5_u32, "kept")).expect("a refused item leaves nothing behind");
     writer.item(9, &5_u32).expect("memory");
     let bytes = writer.finish().expect("memory");
-    assert_eq!(read(&bytes).expect_err("9 is unknown").why, Why::Section { got: 9 });
+    assert_eq!(read(&bytes).expect_err("9 is unknown").kind, SnapshotErrorKind::Section { got: 9 });
 
     let mut newer = bytes.clone();
     newer[8] = 2;
@@ -112,7 +119,7 @@ fn errors_say_what_was_expected_and_what_came() {
     assert_eq!(refused.to_string(), "snapshot, byte 0: unsupported version 2, expected 1");
     let mut reader = Reader::begin(bytes.as_slice()).expect("whole");
     let chunk = reader.chunk().expect("whole").expect("a chunk");
-    assert!(matches!(chunk.items::<u8>().expect_err("another type").why, Why::Items(_)));
+    assert!(matches!(chunk.items::<u8>().expect_err("another type").kind, SnapshotErrorKind::Items(_)));
 }
 
 #[test]
@@ -130,5 +137,5 @@ fn a_full_disk_is_said() {
     let mut writer = Writer::begin(CLUSTER, Full(40)).expect("room for the header");
     writer.item(1, &5_u8).expect("kept in memory yet");
     let refused = writer.finish().map(|_| ()).expect_err("no room");
-    assert_eq!(refused, SnapshotError { at_byte: 30, why: Why::Io(ErrorKind::StorageFull) });
+    assert_eq!(refused, SnapshotError { at_byte: 30, kind: SnapshotErrorKind::Io(ErrorKind::StorageFull) });
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_ratelimit::journal::{
-    Books, BootId, Intent, Opened, Part, Place, Record, Spent, Writer, replay,
+    BootId, FundingSource, Intent, JournalState, Opened, Part, Record, Spent, Writer, replay,
 };
 use tollgate_ratelimit::ledger::command::{LeaseId, NodeId, SessionId};
 use tollgate_ratelimit::wire::{self, WireError, snapshot};
@@ -105,8 +105,8 @@ fn part<T: Serialize + Debug>(text: &mut String, samples: &[T]) {
 fn what_is_sent_keeps_its_bytes() {
     check_form("wire/commands.txt", &samples::commands(), wire::encode_command, wire::decode_command);
     check_form("wire/outcomes.txt", &samples::outcomes(), wire::encode_outcome, wire::decode_outcome);
-    check_form("wire/answers.txt", &samples::answers(), wire::encode_answer, wire::decode_answer);
-    check_form("wire/nudges.txt", &samples::nudges(), wire::encode_nudge, wire::decode_nudge);
+    check_form("wire/answers.txt", &samples::answers(), wire::encode_response, wire::decode_response);
+    check_form("wire/nudges.txt", &samples::nudges(), wire::encode_notification, wire::decode_notification);
 
     let mut text = String::new();
     part(&mut text, &samples::items());
@@ -139,8 +139,9 @@ fn opened() -> Opened {
 /// One of each kind, in their order.
 fn records() -> Vec<Record<'static>> {
     let lease = LeaseId { slot: 300, generation: 2 };
-    let taken = Part { place: Place::Lease(lease), spent: Spent { leased: 100, overrun: 0 } };
-    let allowed = Part { place: Place::Bucket(samples::bucket()), spent: Spent { leased: 0, overrun: 40 } };
+    let taken = Part { place: FundingSource::Lease(lease), spent: Spent { leased: 100, overrun: 0 } };
+    let allowed =
+        Part { place: FundingSource::Bucket(samples::bucket()), spent: Spent { leased: 0, overrun: 40 } };
     let parts = || Cow::Owned(vec![taken.clone(), allowed.clone()]);
     let usage = Usage { input: 10, output: 20, total: 30, ..Usage::default() };
     let intent = Intent { key: samples::row_key().into(), usage, cost_nano_usd: 5, prices: 7 };
@@ -152,7 +153,7 @@ fn records() -> Vec<Record<'static>> {
         key: None,
         row: samples::row(),
     };
-    let mut books = Books::default();
+    let mut books = JournalState::default();
     let sent = Record::Sent { sequence: 1, rows: Cow::Owned(vec![(samples::row_key(), samples::row())]) };
     for record in
         [Record::Opened(opened()), reserved(1), reserved(2), reserved(3), settled(2), sent, settled(3)]
@@ -204,6 +205,6 @@ fn a_journal_keeps_its_bytes() {
         }
     }
     let read = replay(&bytes, opened().boot).unwrap();
-    assert_eq!((read.complete, read.cut), (true, None));
+    assert_eq!((read.complete, read.truncation), (true, None));
     check("journal/file.txt", &format!("{}\n", hex(&bytes)));
 }

@@ -1,16 +1,16 @@
 //! One value for each shape that is kept or sent, in the order in which their types name them.
 
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Enforcement, Key, OnExhausted};
-use tollgate_ratelimit::cover::{Cover, Dimension, Matcher};
 use tollgate_ratelimit::ledger::command::{
     Adjustment, Batch, BucketAdjustment, Command, Item, Keep, LeaseId, NodeId, SessionId, Target,
 };
 use tollgate_ratelimit::ledger::outcome::{
-    Answer, BatchVerdict, Field, ItemAnswer, LeaseRecord, LeaseState, Nudge, Outcome, Rejected, Unfinished,
-    Verdict, Why,
+    BatchResponse, BatchVerdict, Field, ItemResponse, LeaseNotification, LeaseRecord, LeaseState,
+    NotificationReason, Outcome, Rejected, UnfinishedSession, Verdict,
 };
 use tollgate_ratelimit::ledger::regions::RegionCommand;
 use tollgate_ratelimit::ledger::rows::Change;
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window};
@@ -38,7 +38,7 @@ pub(super) fn row() -> Row {
 
 fn budget(unit: Unit, window: Window, enforcement: Enforcement, on_exhausted: OnExhausted) -> Budget {
     let matcher = Matcher { dimension: Dimension::Organization, patterns: vec![name("acme"), name("a*")] };
-    let covers = Cover { matchers: vec![matcher] };
+    let covers = BudgetSelector { matchers: vec![matcher] };
     // Those that there were when the bytes of these budgets were kept: a newer one must not change them.
     let per = dimensions()[..11].to_vec();
     Budget {
@@ -161,7 +161,7 @@ fn batch() -> Batch {
 pub(super) fn outcomes() -> Vec<Outcome> {
     let record = LeaseRecord { lease: LEASE, granted: 100, settled: 60, overrun: 1, returned: 30 };
     let unfinished =
-        Unfinished { session: SessionId(2), incarnation: 8, last_sequence: 11, leases: vec![record] };
+        UnfinishedSession { session: SessionId(2), incarnation: 8, last_sequence: 11, leases: vec![record] };
     vec![
         Outcome::Done,
         Outcome::BudgetSet { budget: BudgetId(4) },
@@ -181,18 +181,18 @@ pub(super) fn batch_verdicts() -> Vec<BatchVerdict> {
 }
 
 /// One answer for each verdict about a batch.
-pub(super) fn answers() -> Vec<Answer> {
+pub(super) fn answers() -> Vec<BatchResponse> {
     let (session, at) = (SessionId(3), Timestamp(1_727_800_000_000));
     let answer = |verdict| {
         let items = if verdict == BatchVerdict::Applied { item_answers() } else { Vec::new() };
-        Answer { session, sequence: 12, at, verdict, items }
+        BatchResponse { session, sequence: 12, at, verdict, items }
     };
     batch_verdicts().into_iter().map(answer).collect()
 }
 
-pub(super) fn item_answers() -> Vec<ItemAnswer> {
+pub(super) fn item_answers() -> Vec<ItemResponse> {
     let state = lease_states().remove(0);
-    vec![ItemAnswer::Lease(state), ItemAnswer::Closed, ItemAnswer::Rejected(Rejected::NotYours)]
+    vec![ItemResponse::Lease(state), ItemResponse::Closed, ItemResponse::Rejected(Rejected::NotYours)]
 }
 
 /// One lease for each verdict about it.
@@ -222,13 +222,13 @@ pub(super) fn verdicts() -> Vec<Verdict> {
     ]
 }
 
-pub(super) fn nudges() -> Vec<Nudge> {
-    let nudge = |why| Nudge { session: SessionId(3), lease: LEASE, why };
+pub(super) fn nudges() -> Vec<LeaseNotification> {
+    let nudge = |why| LeaseNotification { session: SessionId(3), lease: LEASE, why };
     whys().into_iter().map(nudge).collect()
 }
 
-pub(super) fn whys() -> Vec<Why> {
-    vec![Why::Recalled, Why::Changed]
+pub(super) fn whys() -> Vec<NotificationReason> {
+    vec![NotificationReason::Recalled, NotificationReason::Changed]
 }
 
 pub(super) fn fields() -> Vec<Field> {

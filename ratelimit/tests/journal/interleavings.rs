@@ -4,7 +4,7 @@ use crate::journal::world::{Seen, Who, World, check, key};
 use tollgate_ratelimit::RowKey;
 
 /// Four steps a batch: poll, append `Sent`, deliver, answer.
-const MOST_REPORTER_STEPS: usize = 8;
+const MAX_REPORTER_STEPS: usize = 8;
 
 /// Every order of steps that goes on from `steps`.
 fn explore(keys: &[RowKey; 2], steps: &mut Vec<Who>, seen: &mut Seen) -> usize {
@@ -14,7 +14,7 @@ fn explore(keys: &[RowKey; 2], steps: &mut Vec<Who>, seen: &mut Seen) -> usize {
     }
     check(&world, steps, seen);
     let taken = |who| steps.iter().filter(|taken| **taken == who).count();
-    let left = [(Who::Request(0), 2), (Who::Request(1), 2), (Who::Reporter, MOST_REPORTER_STEPS)]
+    let left = [(Who::Request(0), 2), (Who::Request(1), 2), (Who::Reporter, MAX_REPORTER_STEPS)]
         .map(|(who, most)| (who, taken(who) < most));
     let mut orders = 1;
     for (who, _) in left.into_iter().filter(|(_, left)| *left) {
@@ -36,8 +36,8 @@ fn killed_in_any_order_of_steps_each_request_is_booked_once() {
 #[cfg(feature = "planted-faults")]
 #[test]
 fn a_planted_fault_is_seen() {
-    use tollgate_ratelimit::fault::{Fault, plant};
-    for fault in [Fault::JournalForgotten, Fault::RowsSentTwice] {
+    use tollgate_ratelimit::fault::{PlantedFault, plant};
+    for fault in [PlantedFault::JournalForgotten, PlantedFault::RowsSentTwice] {
         plant(Some(fault));
         let tried =
             std::panic::catch_unwind(|| explore(&[key("a"), key("b")], &mut Vec::new(), &mut Seen::new()));

@@ -1,7 +1,7 @@
 //! The ledger has closed a node's session while the node goes on. What was not told yet is told under the new session's name,
 //! also by a restart that knows nothing but the new session's file.
 
-use tollgate_ratelimit::journal::{Books, BootId, LastBatch, Opened};
+use tollgate_ratelimit::journal::{BootId, JournalState, LastBatch, Opened};
 use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::BatchVerdict;
 
@@ -28,7 +28,7 @@ fn lose_session(world: &mut World, last: LastBatch) {
 
     let (session, _) = open_session(&mut world.ledger, 2);
     let opened = Opened { session, incarnation: 2, node: NODE, boot: BootId::default() };
-    let mut books = Books::default();
+    let mut books = JournalState::default();
     world.records.drain(..).for_each(|record| books.apply(record).unwrap());
     world.begun = Some(books.resumed(opened, last));
     world.wallet.resume(session, world.now);

@@ -4,11 +4,13 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tollgate_ratelimit::journal::{Books, BootId, Intent, Opened, Record, Writer, replay, settle_old};
+use tollgate_ratelimit::journal::{
+    BootId, Intent, JournalState, Opened, Record, Writer, replay, settle_previous_session,
+};
 use tollgate_ratelimit::ledger::command::{Batch, Command, NodeId, SessionId};
-use tollgate_ratelimit::ledger::outcome::{Answer, BatchVerdict, Outcome, Unfinished};
+use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, Outcome, UnfinishedSession};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
-use tollgate_ratelimit::wallet::{Hold, Settings, Wallet};
+use tollgate_ratelimit::wallet::{Settings, Wallet, WalletReservation};
 use tollgate_ratelimit::{Ledger, Row, RowKey, Usage};
 
 pub(crate) const NODE: NodeId = NodeId(2);
@@ -44,7 +46,7 @@ pub(crate) enum Flight {
     Polled(Batch),
     /// It may have left the node.
     Sent(Batch),
-    Applied(Answer),
+    Applied(BatchResponse),
 }
 
 /// A node and its ledger.
@@ -52,10 +54,10 @@ pub(crate) struct World {
     keys: [RowKey; 2],
     pub(crate) ledger: Ledger,
     pub(crate) wallet: Arc<Wallet>,
-    holds: [Option<Hold>; 2],
+    holds: [Option<WalletReservation>; 2],
     settled: [bool; 2],
     /// What the journal's file begins with, if that is a checkpoint, and its records.
-    pub(crate) begun: Option<Books>,
+    pub(crate) begun: Option<JournalState>,
     pub(crate) records: Vec<Record<'static>>,
     pub(crate) flight: Flight,
     pub(crate) now: NodeTime,
@@ -74,7 +76,7 @@ impl World {
             let key = keys[at].clone();
             let intent = Intent { key: key.into(), usage: usage(RESERVED[at]), cost_nano_usd: 0, prices: 3 };
             let intent = Cow::Owned(intent);
-            records.push(Record::Reserved { hold: hold.number(), parts: Cow::Owned(Vec::new()), intent });
+            records.push(Record::Reserved { hold: hold.id(), parts: Cow::Owned(Vec::new()), intent });
         }
         let settled = [false; 2];
         Self { keys, ledger, wallet, holds, settled, begun: None, records, flight: Flight::None, now }
@@ -85,7 +87,7 @@ impl World {
             let hold = self.holds[at].take().unwrap();
             hold.settle(&[], (self.keys[at].clone(), row(ACTUAL[at])));
         } else {
-            let hold = self.holds[at].as_ref().unwrap().number();
+            let hold = self.holds[at].as_ref().unwrap().id();
             let parts = Cow::Owned(Vec::new());
             self.records.push(Record::Settled { hold, parts, key: None, row: row(ACTUAL[at]) });
             self.settled[at] = true;
@@ -124,20 +126,20 @@ impl World {
     }
 }
 
-pub(crate) fn open_session(ledger: &mut Ledger, incarnation: u64) -> (SessionId, Vec<Unfinished>) {
+pub(crate) fn open_session(ledger: &mut Ledger, incarnation: u64) -> (SessionId, Vec<UnfinishedSession>) {
     let outcome = ledger.apply(&Command::OpenSession { node: NODE, incarnation }, AT).outcome;
     let Outcome::SessionOpened { session, earlier } = outcome else { panic!("{outcome:?}") };
     (session, earlier)
 }
 
-pub(crate) fn deliver(ledger: &mut Ledger, batch: &Batch) -> Answer {
+pub(crate) fn deliver(ledger: &mut Ledger, batch: &Batch) -> BatchResponse {
     let outcome = ledger.apply(&Command::Batches(vec![batch.clone()]), AT).outcome;
     let Outcome::Answers(answers) = outcome else { panic!("{outcome:?}") };
     answers.into_iter().next().unwrap()
 }
 
 /// When the batch that was under way gets there, if it does: before the restart asks, or before or after one of its batches.
-const MOST_MOMENTS: usize = 5;
+const MAX_MOMENTS: usize = 5;
 
 /// What the restart meets.
 struct Restart<'a> {
@@ -162,9 +164,9 @@ impl Restart<'_> {
             self.moment();
             let (_, earlier) = open_session(&mut self.ledger, incarnation);
             let replayed = replay(self.journal, BootId::default()).unwrap();
-            let is_its = |unfinished: &&Unfinished| unfinished.session == replayed.opened().session;
+            let is_its = |unfinished: &&UnfinishedSession| unfinished.session == replayed.opened().session;
             let Some(unfinished) = earlier.iter().find(is_its) else { return };
-            let (batches, ending) = settle_old(unfinished, Some(&replayed)).unwrap();
+            let (batches, ending) = settle_previous_session(unfinished, Some(&replayed)).unwrap();
             self.moment();
             let mut is_other = false;
             for batch in &batches {
@@ -204,7 +206,7 @@ pub(crate) fn check(world: &World, steps: &[Who], seen: &mut Seen) {
     if !seen.insert((journal.clone(), late.is_some())) {
         return;
     }
-    let moments = if late.is_some() { MOST_MOMENTS } else { 1 };
+    let moments = if late.is_some() { MAX_MOMENTS } else { 1 };
     for moments_left in 0..moments {
         // How far the first restart comes before it is killed too.
         for killed_after in [1, 2, usize::MAX] {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Enforcement, Key, OnExhausted};
-use tollgate_ratelimit::cover::{Cover, Dimension};
 use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, NodeId, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{ItemAnswer, LeaseState, Verdict};
+use tollgate_ratelimit::ledger::outcome::{ItemResponse, LeaseState, Verdict};
 use tollgate_ratelimit::ledger::regions::{Notices, RegionCommand};
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window};
@@ -54,7 +54,7 @@ impl Bench {
     pub(crate) fn new(window: Window) -> Self {
         let budget = Budget {
             name: "b".to_owned(),
-            covers: Cover::default(),
+            covers: BudgetSelector::default(),
             per: vec![Dimension::User],
             unit: Unit::TotalTokens,
             limit: LIMIT,
@@ -63,7 +63,7 @@ impl Bench {
             on_exhausted: OnExhausted::Refuse,
         };
         let mut world = Ledger::new(1);
-        world.place(places());
+        world.set_node_regions(places());
         let mut bench = Self {
             now: Timestamp(6_000_000_000),
             ledgers: [(WORLD, world)].into(),
@@ -189,7 +189,7 @@ impl Bench {
         let Outcome::Answers(answers) = self.apply(ledger, Command::Batches(vec![batch])) else {
             return None;
         };
-        if let ItemAnswer::Lease(state) = answers[0].items[0] { Some(state) } else { None }
+        if let ItemResponse::Lease(state) = answers[0].items[0] { Some(state) } else { None }
     }
 
     /// All ledgers go on from their snapshots, which are returned.
@@ -199,7 +199,7 @@ impl Bench {
             ledger.write(&mut out).expect("memory");
             let bytes = out.finish().expect("memory");
             *ledger = Ledger::read(&mut Reader::begin(&bytes[..]).expect("whole"), 2).expect("whole");
-            ledger.place(places());
+            ledger.set_node_regions(places());
             bytes
         });
         restarted.collect()

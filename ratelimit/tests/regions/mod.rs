@@ -1,9 +1,9 @@
 //! Regions' groups and reserves: what they promise, case by case. `seeded` tries the same under drawn faults.
 
 mod bench;
-#[path = "../../src/dice.rs"]
-mod dice;
 mod seeded;
+#[path = "../../src/test_rng.rs"]
+mod test_rng;
 
 use bench::{Bench, LIMIT, Node, ROLLING, WORLD, bucket, item, minutes};
 use tollgate_ratelimit::Command;
@@ -94,7 +94,7 @@ fn a_region_that_is_cut_off_has_its_advance_in_each_window_of_its_mandate() {
         is_spent(bench.spend(ap, "alice", 1, &[ap, eu, us])),
         "a new mandate gives nothing that is spent"
     );
-    assert_eq!(bench.world().spent_ever(bucket("").budget), 2 * LIMIT);
+    assert_eq!(bench.world().total_spent(bucket("").budget), 2 * LIMIT);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn an_overrun_is_covered_only_as_far_as_the_world_has_room() {
             bench.talk(&all, 2);
         }
         assert_eq!(told.unwrap().covered, covered);
-        assert_eq!(bench.world().spent_ever(bucket("").budget), overrun);
+        assert_eq!(bench.world().total_spent(bucket("").budget), overrun);
     }
 }
 

@@ -11,7 +11,7 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
 use crate::regions::bench::{Bench, LIMIT, Node, ROLLING, WORLD, bucket, minutes};
-use crate::regions::dice::Dice;
+use crate::regions::test_rng::TestRng;
 
 const STEPS: u64 = 600;
 
@@ -27,7 +27,7 @@ fn nothing_is_overspent_and_the_books_close() {
 
 struct Run {
     seed: u64,
-    dice: Dice,
+    rng: TestRng,
     bench: Bench,
     nodes: Vec<Node>,
     under_way: Vec<(SessionId, RegionCommand)>,
@@ -39,12 +39,12 @@ struct Run {
 
 impl Run {
     fn through(seed: u64, restart_every: u64) -> Vec<Vec<u8>> {
-        let mut dice = Dice(seed);
-        let bench = Bench::new(pick(&mut dice, &[minutes(), Window::Lifetime, ROLLING]));
+        let mut rng = TestRng(seed);
+        let bench = Bench::new(pick(&mut rng, &[minutes(), Window::Lifetime, ROLLING]));
         let nodes = bench.direct.clone();
         let mut run = Self {
             seed,
-            dice,
+            rng,
             bench,
             nodes,
             under_way: vec![],
@@ -63,14 +63,14 @@ impl Run {
     }
 
     fn step(&mut self, step: u64) {
-        let Self { dice, bench, .. } = self;
-        let node = pick(dice, &self.nodes);
+        let Self { rng, bench, .. } = self;
+        let node = pick(rng, &self.nodes);
         let group = node.ledger;
-        match dice.below(200) {
+        match rng.below(200) {
             0..60 => {
                 // Users come and go, so that lifetime budgets are at their end again and again.
                 let (user, need) =
-                    (format!("u{}", step / 150 + dice.below(2)), pick(dice, &[1, 20, 50, 100, 100, 200]));
+                    (format!("u{}", step / 150 + rng.below(2)), pick(rng, &[1, 20, 50, 100, 100, 200]));
                 self.open.extend(bench.ask(node, &user, need).map(|lease| (node, user.clone(), lease)));
                 self.check();
             }
@@ -78,17 +78,17 @@ impl Run {
             115..130 => self.under_way.extend(bench.report(group).map(|report| (WORLD, report))),
             130..140 => self.under_way.extend(bench.notices(group).map(|notices| (group, notices))),
             140..150 if !self.under_way.is_empty() => {
-                let (to, message) = pick(dice, &self.under_way[self.under_way.len().saturating_sub(4)..]);
+                let (to, message) = pick(rng, &self.under_way[self.under_way.len().saturating_sub(4)..]);
                 bench.apply(to, message);
             }
             150..160 => bench.down(group),
             160..170 => bench.up(group),
             170..176 => bench.talk(&self.nodes, 1),
-            176..186 => bench.pass(pick(dice, &[300, 300, 1_000, 11_000, 35_000])),
-            186..192 => self.nodes.extend([bench.found(pick(dice, &[0, 1, 2])); 2].into_iter().flatten()),
-            192..197 => bench.reserve([0; 3].map(|_| pick(dice, &[0, 0, 100, 500]))),
-            197 if dice.below(3) == 0 => bench.pass(MANDATE_MS),
-            198 if dice.below(3) == 0 => drop(bench.apply(WORLD, RegionCommand::Close { group })),
+            176..186 => bench.pass(pick(rng, &[300, 300, 1_000, 11_000, 35_000])),
+            186..192 => self.nodes.extend([bench.found(pick(rng, &[0, 1, 2])); 2].into_iter().flatten()),
+            192..197 => bench.reserve([0; 3].map(|_| pick(rng, &[0, 0, 100, 500]))),
+            197 if rng.below(3) == 0 => bench.pass(MANDATE_MS),
+            198 if rng.below(3) == 0 => drop(bench.apply(WORLD, RegionCommand::Close { group })),
             // Of a rate, what is forfeited comes back with time: that is right only if its holder is gone.
             199 if self.seed.is_multiple_of(4) && bench.budget.window != ROLLING => {
                 self.has_lost = true;
@@ -100,7 +100,7 @@ impl Run {
 
     fn settle(&mut self) {
         let (node, user, lease) = self.open.remove(0);
-        let amount = pick(&mut self.dice, &[lease.granted, lease.granted, lease.granted / 2, 0]);
+        let amount = pick(&mut self.rng, &[lease.granted, lease.granted, lease.granted / 2, 0]);
         self.bench.settle(node, &lease, (amount, 0));
         self.spent.entry((user, lease.window.start)).or_default().push((self.bench.now, amount));
     }
@@ -142,7 +142,7 @@ impl Run {
         if !self.has_lost {
             let spent: u64 = self.spent.values().flatten().map(|(_, amount)| amount).sum();
             assert_eq!(
-                (world.spent_ever(bucket("").budget), world.groups().len()),
+                (world.total_spent(bucket("").budget), world.groups().len()),
                 (spent, 0),
                 "seed {seed}"
             );
@@ -150,6 +150,6 @@ impl Run {
     }
 }
 
-fn pick<T: Clone>(dice: &mut Dice, from: &[T]) -> T {
-    from[usize::try_from(dice.below(from.len() as u64)).expect("an index")].clone()
+fn pick<T: Clone>(rng: &mut TestRng, from: &[T]) -> T {
+    from[usize::try_from(rng.below(from.len() as u64)).expect("an index")].clone()
 }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use tollgate_ratelimit::journal::Record;
 use tollgate_ratelimit::ledger::command::{Batch, Command, Target};
-use tollgate_ratelimit::ledger::outcome::{Answer, BatchVerdict, ItemAnswer, Outcome};
+use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, Outcome};
 
 use crate::scenarios::words::Words;
 use crate::scenarios::world::{World, restored, written};
 
 /// Batches that one exchange may take: more of them go round in a circle.
-const MOST_ROUNDS: usize = 8;
+const MAX_ROUNDS: usize = 8;
 
 impl World {
     /// Everything that the node has to say now, and the answers.
     pub(crate) fn sync(&mut self, node: &str) -> Result<(), String> {
         self.tick_node(node)?;
-        for _ in 0..MOST_ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             if !self.send(node)? {
                 return Ok(());
             }
@@ -82,12 +82,12 @@ impl World {
     }
 
     /// Tells the ledger one batch.
-    pub(crate) fn tell(&mut self, batch: &Batch) -> Result<Answer, String> {
+    pub(crate) fn tell(&mut self, batch: &Batch) -> Result<BatchResponse, String> {
         let outcome = self.apply(&Command::Batches(vec![batch.clone()]))?;
         let Outcome::Answers(mut answers) = outcome else { return Err(format!("no answer: {outcome:?}")) };
         let answer = answers.pop().ok_or("no answer")?;
         for (item, said) in batch.items.iter().zip(&answer.items) {
-            if let ItemAnswer::Lease(state) = said {
+            if let ItemResponse::Lease(state) = said {
                 let name = self.target_text(&item.target);
                 self.lease_names.insert(state.lease, name.trim_start_matches("next ").to_owned());
             }
@@ -120,15 +120,17 @@ impl World {
         self.wake(node, woken)
     }
 
-    fn note_answer(&mut self, node: &str, batch: &Batch, answer: &Answer) -> Result<(), String> {
+    fn note_answer(&mut self, node: &str, batch: &Batch, answer: &BatchResponse) -> Result<(), String> {
         let one = self.node(node)?;
         one.append(&Record::Reported { sequence: answer.sequence })?;
         for (item, said) in batch.items.iter().zip(&answer.items) {
             match (&item.target, said) {
-                (Target::Current(bucket), ItemAnswer::Lease(state)) => {
+                (Target::Current(bucket), ItemResponse::Lease(state)) => {
                     one.append(&Record::Leased { bucket: Cow::Borrowed(bucket), lease: state.lease })?;
                 }
-                (Target::Lease(lease), ItemAnswer::Closed) => one.append(&Record::Ended { lease: *lease })?,
+                (Target::Lease(lease), ItemResponse::Closed) => {
+                    one.append(&Record::Ended { lease: *lease })?
+                }
                 (Target::Current(_) | Target::Next(_) | Target::Lease(_), _) => {}
             }
         }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::budget::BucketName;
-use tollgate_ratelimit::journal::{self, BootId, Intent, Place, Record, Spent};
+use tollgate_ratelimit::journal::{self, BootId, FundingSource, Intent, Record, Spent};
 use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
-use tollgate_ratelimit::ledger::outcome::Answer;
+use tollgate_ratelimit::ledger::outcome::BatchResponse;
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::wallet::{Allotment, HeldPart, Hold, Ticket, Wallet};
+use tollgate_ratelimit::wallet::{Allotment, ReservedPart, Ticket, Wallet, WalletReservation};
 
 use crate::scenarios::disk::Disk;
 use crate::scenarios::usage;
@@ -45,7 +45,7 @@ pub(crate) struct Life {
 #[derive(Default)]
 pub(crate) struct Wire {
     pub(crate) batch: Option<Batch>,
-    pub(crate) answer: Option<Answer>,
+    pub(crate) answer: Option<BatchResponse>,
     /// Batches that were noted and sent.
     pub(crate) sent: BTreeSet<(SessionId, u64)>,
     /// All batches that the ledger took.
@@ -72,7 +72,7 @@ pub(crate) struct Asked {
 /// A request that runs.
 pub(crate) struct Held {
     pub(crate) request: Request,
-    pub(crate) hold: Hold,
+    pub(crate) hold: WalletReservation,
     /// In whose name.
     pub(crate) session: SessionId,
 }
@@ -116,30 +116,34 @@ impl Node {
     }
 
     /// Notes what a request may spend from here on.
-    pub(crate) fn note_reserved(&mut self, request: &Request, hold: &Hold) -> Result<(), String> {
+    pub(crate) fn note_reserved(
+        &mut self,
+        request: &Request,
+        hold: &WalletReservation,
+    ) -> Result<(), String> {
         let amounts: Vec<(&Unit, Amount)> =
             request.parts.iter().enumerate().map(|(at, part)| (&part.unit, hold.amount(at))).collect();
         let (usage, cost_nano_usd) = usage::most(&amounts);
         let intent = Intent { key: request.key.clone().into(), usage, cost_nano_usd, prices: 0 };
-        let parts = hold.held().map(|held| noted(&held, request, held_spent(&held))).collect();
-        self.append(&Record::Reserved { hold: hold.number(), parts, intent: Cow::Owned(intent) })
+        let parts = hold.reserved_parts().map(|held| noted(&held, request, held_spent(&held))).collect();
+        self.append(&Record::Reserved { hold: hold.id(), parts, intent: Cow::Owned(intent) })
     }
 
     /// Notes how much more it may spend than what was held `before`.
-    pub(crate) fn note_extended(&mut self, held: &Held, before: &[HeldPart]) -> Result<(), String> {
+    pub(crate) fn note_extended(&mut self, held: &Held, before: &[ReservedPart]) -> Result<(), String> {
         let mut parts = Vec::new();
         let mut amounts = Vec::new();
-        for now in held.hold.held() {
+        for now in held.hold.reserved_parts() {
             let was = before.iter().find(|was| (was.part, was.lease) == (now.part, now.lease));
             let leased = now.leased - was.map_or(0, |was| was.leased);
-            let overrun = now.lent - was.map_or(0, |was| was.lent);
+            let overrun = now.allowance - was.map_or(0, |was| was.allowance);
             if leased + overrun > 0 {
                 parts.push(noted(&now, &held.request, Spent { leased, overrun }));
                 amounts.push((&held.request.parts[now.part].unit, leased + overrun));
             }
         }
         let (usage, cost_nano_usd) = usage::most(&amounts);
-        let record_of = held.hold.number();
+        let record_of = held.hold.id();
         self.append(&Record::Extended { hold: record_of, parts: Cow::Owned(parts), usage, cost_nano_usd })
     }
 
@@ -150,26 +154,26 @@ impl Node {
     }
 }
 
-fn held_spent(held: &HeldPart) -> Spent {
-    Spent { leased: held.leased, overrun: held.lent }
+fn held_spent(held: &ReservedPart) -> Spent {
+    Spent { leased: held.leased, overrun: held.allowance }
 }
 
 /// A part of a hold as the journal has it.
-pub(crate) fn noted(held: &HeldPart, request: &Request, spent: Spent) -> journal::Part {
+pub(crate) fn noted(held: &ReservedPart, request: &Request, spent: Spent) -> journal::Part {
     let place = match held.lease {
-        Some(lease) => Place::Lease(lease),
-        None => Place::Bucket(request.parts[held.part].bucket.clone()),
+        Some(lease) => FundingSource::Lease(lease),
+        None => FundingSource::Bucket(request.parts[held.part].bucket.clone()),
     };
     journal::Part { place, spent }
 }
 
 /// What each piece of a hold pays of an actual cost: earlier pieces of a part first, its last one all that is left.
-pub(crate) fn pays(held: &[HeldPart], actual: &[Amount]) -> Vec<Spent> {
+pub(crate) fn pays(held: &[ReservedPart], actual: &[Amount]) -> Vec<Spent> {
     let mut left = actual.to_vec();
-    let pay = |(at, piece): (usize, &HeldPart)| {
+    let pay = |(at, piece): (usize, &ReservedPart)| {
         let is_last = !held[at + 1..].iter().any(|later| later.part == piece.part);
         let left = &mut left[piece.part];
-        let pays = if is_last { *left } else { (*left).min(piece.leased + piece.lent) };
+        let pays = if is_last { *left } else { (*left).min(piece.leased + piece.allowance) };
         *left -= pays;
         let leased = pays.min(piece.leased);
         Spent { leased, overrun: pays - leased }

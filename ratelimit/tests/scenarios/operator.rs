@@ -2,10 +2,10 @@
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::cover::{Cover, Dimension};
 use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment, Command};
 use tollgate_ratelimit::ledger::outcome::{Outcome, Rejected};
 use tollgate_ratelimit::ledger::rows::Change;
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window, upcoming};
@@ -60,7 +60,7 @@ impl World {
         };
         let budget = Budget {
             name: name.clone(),
-            covers: Cover::default(),
+            covers: BudgetSelector::default(),
             per,
             unit: unit(&words.named("unit").unwrap_or_else(|| "tokens".to_owned()))?,
             limit,

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tollgate_ratelimit::journal::{Opened, Record, settle_old};
+use tollgate_ratelimit::journal::{Opened, Record, settle_previous_session};
 use tollgate_ratelimit::ledger::command::{Command, SessionId};
-use tollgate_ratelimit::ledger::outcome::{BatchVerdict, Outcome, Unfinished};
+use tollgate_ratelimit::ledger::outcome::{BatchVerdict, Outcome, UnfinishedSession};
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 
 use crate::scenarios::node::{Life, Node, Wire};
@@ -13,7 +13,7 @@ use crate::scenarios::words::Words;
 use crate::scenarios::world::World;
 
 /// Batches of the earlier run may get there first so often.
-const MOST_ROUNDS: usize = 3;
+const MAX_ROUNDS: usize = 3;
 
 impl World {
     /// A node that was never there.
@@ -93,7 +93,7 @@ impl World {
     }
 
     /// A session for this run, its journal begun, and those of earlier runs. None if the ledger can't be reached.
-    fn open_session(&mut self, name: &str) -> Result<Option<(SessionId, Vec<Unfinished>)>, String> {
+    fn open_session(&mut self, name: &str) -> Result<Option<(SessionId, Vec<UnfinishedSession>)>, String> {
         let quorum = self.quorum;
         let one = self.node(name)?;
         if one.is_cut_off || !quorum {
@@ -109,7 +109,7 @@ impl World {
         Ok(Some((session, earlier)))
     }
 
-    fn ask_session(&mut self, name: &str) -> Result<(SessionId, Vec<Unfinished>), String> {
+    fn ask_session(&mut self, name: &str) -> Result<(SessionId, Vec<UnfinishedSession>), String> {
         let one = self.node(name)?;
         let command = Command::OpenSession { node: one.id, incarnation: one.run };
         match self.apply(&command)? {
@@ -122,16 +122,16 @@ impl World {
     }
 
     /// Says in the name of an earlier run what its journal tells, and closes its session.
-    fn settle_earlier(&mut self, name: &str, mut unfinished: Unfinished) -> Result<(), String> {
+    fn settle_earlier(&mut self, name: &str, mut unfinished: UnfinishedSession) -> Result<(), String> {
         let session = unfinished.session;
-        for round in 0..MOST_ROUNDS {
+        for round in 0..MAX_ROUNDS {
             let one = self.node(name)?;
             let replayed = one.disk.read(session, one.boot());
             let replayed = replayed.transpose().map_err(|error| error.to_string())?;
             if round == 0 {
                 let state = match &replayed {
                     None => "there is no journal",
-                    Some(replayed) if replayed.cut.is_some() => {
+                    Some(replayed) if replayed.truncation.is_some() => {
                         "its journal is cut before a record that is not whole"
                     }
                     Some(replayed) if replayed.complete => "its journal is whole",
@@ -139,7 +139,7 @@ impl World {
                 };
                 self.say(format!("session {}: {state}", session.0));
             }
-            let (batches, ending) = settle_old(&unfinished, replayed.as_ref())
+            let (batches, ending) = settle_previous_session(&unfinished, replayed.as_ref())
                 .map_err(|wrong| format!("the journal is session {}'s", wrong.got.0))?;
             let mut was_first = true;
             for batch in &batches {

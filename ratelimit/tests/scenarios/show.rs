@@ -1,7 +1,7 @@
 //! What an operator can see.
 
 use tollgate_ratelimit::ledger::BucketView;
-use tollgate_ratelimit::ledger::Closed;
+use tollgate_ratelimit::ledger::ClosedWindow;
 use tollgate_ratelimit::ledger::rows::{GroupBy, Line, Query};
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::unit::Unit;
@@ -139,7 +139,7 @@ impl World {
         };
         let allotment = self.node(node)?.life()?.wallet.allotment(&name, &terms);
         let avail =
-            allotment.map_err(|full| format!("{} allotments are known already", full.most))?.avail(now);
+            allotment.map_err(|full| format!("{} allotments are known already", full.max))?.avail(now);
         self.say(format!("{node} can spend {avail} of {text} without asking"));
         Ok(())
     }
@@ -215,7 +215,7 @@ impl World {
             Unit::Cost => total.cost_nano_usd,
             Unit::Expression(_) => return Err("rows do not keep expressions".to_owned()),
         };
-        let [spent, rows] = [self.ledger.spent_ever(id), rows].map(|sum| texts::amount(&unit, sum.into()));
+        let [spent, rows] = [self.ledger.total_spent(id), rows].map(|sum| texts::amount(&unit, sum.into()));
         self.say(format!("{name}: {spent} by its buckets, {rows} by the rows"));
         Ok(())
     }
@@ -266,7 +266,7 @@ fn row_line(line: &Line) -> String {
     format!("{}: {}", place.join(" "), told.join(", "))
 }
 
-fn closed_line(closed: &Closed) -> String {
+fn closed_line(closed: &ClosedWindow) -> String {
     let Span { start, end } = closed.window;
     let mut told = vec![format!(
         "{} to {}: spent {} in {} buckets",

@@ -1,7 +1,7 @@
 //! How batches and their answers read.
 
 use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, Target};
-use tollgate_ratelimit::ledger::outcome::{Answer, BatchVerdict, ItemAnswer, LeaseState, Verdict};
+use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, LeaseState, Verdict};
 
 use crate::scenarios::texts;
 use crate::scenarios::world::World;
@@ -43,7 +43,7 @@ impl World {
         format!("{} {}", self.target_text(&item.target), told.join(", "))
     }
 
-    pub(crate) fn answer_text(&self, batch: &Batch, answer: &Answer) -> String {
+    pub(crate) fn answer_text(&self, batch: &Batch, answer: &BatchResponse) -> String {
         match answer.verdict {
             BatchVerdict::Applied => {}
             BatchVerdict::NoSession => return "no such session".to_owned(),
@@ -52,9 +52,9 @@ impl World {
         }
         let texts = batch.items.iter().zip(&answer.items).map(|(item, said)| {
             let said = match said {
-                ItemAnswer::Lease(state) => state_text(state),
-                ItemAnswer::Closed => "closed".to_owned(),
-                ItemAnswer::Rejected(rejected) => format!("not taken: {rejected:?}"),
+                ItemResponse::Lease(state) => state_text(state),
+                ItemResponse::Closed => "closed".to_owned(),
+                ItemResponse::Rejected(rejected) => format!("not taken: {rejected:?}"),
             };
             format!("{} {said}", self.target_text(&item.target))
         });

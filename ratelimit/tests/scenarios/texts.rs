@@ -6,7 +6,7 @@ use tollgate_ratelimit::ledger::outcome::Verdict;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::time::{DAY_MS, Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;
-use tollgate_ratelimit::wallet::Why;
+use tollgate_ratelimit::wallet::RefusalReason;
 
 /// Longer than anybody waits.
 const AGES_MS: u64 = 1_000 * 365 * DAY_MS;
@@ -71,17 +71,17 @@ pub(crate) fn verdict(verdict: Verdict) -> String {
 }
 
 /// What a wallet says to a request.
-pub(crate) fn refusal(why: Why) -> String {
+pub(crate) fn refusal(why: RefusalReason) -> String {
     match why {
-        Why::Dry => "no lease, or too little on it".to_owned(),
-        Why::Held { .. } => "wait: others hold what is left".to_owned(),
-        Why::Exhausted { until_ms, .. } if until_ms > AGES_MS => "spent for good".to_owned(),
-        Why::Exhausted { until_ms, .. } => format!("spent; come back in {}", lasting(until_ms)),
-        Why::TooLarge { limit } => format!("never: more than the {limit} there ever are"),
-        Why::NotKept { .. } => "the ledger does not keep it now".to_owned(),
-        Why::Unreachable => "the ledger does not answer in time".to_owned(),
-        Why::Draining => "this node is leaving".to_owned(),
-        Why::Crowded { most } => format!("{most} requests wait already"),
+        RefusalReason::NeedsLease => "no lease, or too little on it".to_owned(),
+        RefusalReason::Contended { .. } => "wait: others hold what is left".to_owned(),
+        RefusalReason::Exhausted { until_ms, .. } if until_ms > AGES_MS => "spent for good".to_owned(),
+        RefusalReason::Exhausted { until_ms, .. } => format!("spent; come back in {}", lasting(until_ms)),
+        RefusalReason::TooLarge { limit } => format!("never: more than the {limit} there ever are"),
+        RefusalReason::NoBucket { .. } => "the ledger does not keep it now".to_owned(),
+        RefusalReason::Unreachable => "the ledger does not answer in time".to_owned(),
+        RefusalReason::Draining => "this node is leaving".to_owned(),
+        RefusalReason::QueueFull { max: most } => format!("{most} requests wait already"),
     }
 }
 

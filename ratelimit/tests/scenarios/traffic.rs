@@ -7,7 +7,7 @@ use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::journal::Record;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{self, Hold, Part, Refused, Terms, Woken};
+use tollgate_ratelimit::wallet::{self, Part, Refused, Terms, WaitResult, WalletReservation};
 
 use crate::scenarios::node::{Asked, Held, Request, Waiting, noted, pays};
 use crate::scenarios::words::{Words, duration};
@@ -75,12 +75,12 @@ impl World {
         let now = self.clock(node)?;
         let wallet = Arc::clone(&self.node(node)?.life()?.wallet);
         match wallet.reserve(&wallet_parts(&request), now) {
-            Err(Refused { why: wallet::Why::Dry, .. }) => {}
+            Err(Refused { reason: wallet::RefusalReason::NeedsLease, .. }) => {}
             known @ (Ok(_) | Err(_)) => return self.admit(node, &name, request, known),
         }
-        match wallet.ask(&wallet_parts(&request), now.plus(within_ms), now) {
-            wallet::Asked::Known(known) => self.admit(node, &name, request, known),
-            wallet::Asked::Wait(ticket) => {
+        match wallet.enqueue(&wallet_parts(&request), now.plus(within_ms), now) {
+            wallet::Enqueued::Ready(known) => self.admit(node, &name, request, known),
+            wallet::Enqueued::Pending(ticket) => {
                 self.node(node)?.life()?.waits.insert(ticket, Waiting { name: name.clone(), request });
                 self.say(format!("{name} waits for a lease"));
                 Ok(())
@@ -93,7 +93,7 @@ impl World {
         let rule = self.rule(bucket.budget);
         let terms = Terms { unit: rule.unit.clone(), enforcement: rule.enforcement, limit: rule.limit };
         let allotment = self.node(node)?.life()?.wallet.allotment(&bucket, &terms);
-        let allotment = allotment.map_err(|full| format!("{} allotments are known already", full.most))?;
+        let allotment = allotment.map_err(|full| format!("{} allotments are known already", full.max))?;
         Ok(Asked { text, bucket, unit: terms.unit, allotment, amount })
     }
 
@@ -103,14 +103,14 @@ impl World {
         node: &str,
         name: &str,
         request: Request,
-        result: Result<Hold, Refused>,
+        result: Result<WalletReservation, Refused>,
     ) -> Result<(), String> {
         let got = match result {
             Ok(got) => got,
             Err(refused) => {
                 let part = &request.parts[refused.part];
                 let then = texts::then(self.rule(part.bucket.budget).on_exhausted);
-                let (why, text) = (texts::refusal(refused.why), part.text.clone());
+                let (why, text) = (texts::refusal(refused.reason), part.text.clone());
                 if self.node(node)?.life()?.holds.contains_key(name) {
                     self.say(format!("{name} gets no more of {text}: {why}"));
                 } else {
@@ -122,8 +122,8 @@ impl World {
         let one = self.node(node)?;
         let session = one.life()?.session;
         if let Some(before) = one.life()?.holds.get_mut(name) {
-            let was: Vec<_> = before.hold.held().collect();
-            before.hold.absorb(got);
+            let was: Vec<_> = before.hold.reserved_parts().collect();
+            before.hold.merge(got);
             let held = one.life()?.holds.remove(name).expect("it was just there");
             one.note_extended(&held, &was)?;
             one.life()?.holds.insert(name.to_owned(), held);
@@ -139,7 +139,9 @@ impl World {
 
     fn say_held(&mut self, node: &str, name: &str) -> Result<(), String> {
         let held = self.held(node, name)?;
-        let lent = |at: usize| held.hold.held().filter(|part| part.part == at).map(|part| part.lent).sum();
+        let lent = |at: usize| {
+            held.hold.reserved_parts().filter(|part| part.part == at).map(|part| part.allowance).sum()
+        };
         let parts = held.request.parts.iter().enumerate().map(|(at, part)| {
             let amount = texts::amount(&part.unit, i128::from(held.hold.amount(at)));
             match lent(at) {
@@ -175,7 +177,7 @@ impl World {
         let now = self.clock(node)?;
         let mut held = self.take_held(node, &name)?;
         more.resize(held.request.parts.len(), *more.last().ok_or("expected how much more")?);
-        let before: Vec<_> = held.hold.held().collect();
+        let before: Vec<_> = held.hold.reserved_parts().collect();
         let result = held.hold.extend(&more, now);
         let request = held.request.clone();
         let one = self.node(node)?;
@@ -190,16 +192,16 @@ impl World {
         let mut request = request;
         request.parts.iter_mut().zip(&more).for_each(|(part, more)| part.amount = *more);
         let wallet = Arc::clone(&self.node(node)?.life()?.wallet);
-        if refused.why.is_dry()
-            && let wallet::Asked::Wait(ticket) =
-                wallet.ask(&wallet_parts(&request), now.plus(PATIENCE_MS), now)
+        if refused.reason.needs_lease()
+            && let wallet::Enqueued::Pending(ticket) =
+                wallet.enqueue(&wallet_parts(&request), now.plus(PATIENCE_MS), now)
         {
             self.node(node)?.life()?.waits.insert(ticket, Waiting { name: name.clone(), request });
             self.say(format!("{name} waits for more"));
             return Ok(());
         }
         let part = &request.parts[refused.part].text;
-        self.say(format!("{name} gets no more of {part}: {}", texts::refusal(refused.why)));
+        self.say(format!("{name} gets no more of {part}: {}", texts::refusal(refused.reason)));
         Ok(())
     }
 
@@ -213,11 +215,11 @@ impl World {
         for (part, actual) in actual.iter().enumerate() {
             hold_more(&mut held.hold, part, *actual, now);
         }
-        let pieces: Vec<_> = held.hold.held().collect();
+        let pieces: Vec<_> = held.hold.reserved_parts().collect();
         let paid = pays(&pieces, &actual);
         let parts =
             pieces.iter().zip(&paid).map(|(piece, spent)| noted(piece, &held.request, *spent)).collect();
-        let record = Record::Settled { hold: held.hold.number(), parts: Cow::Owned(parts), key: None, row };
+        let record = Record::Settled { hold: held.hold.id(), parts: Cow::Owned(parts), key: None, row };
         let one = self.node(node)?;
         let is_ours = one.life()?.session == held.session;
         let noted = if is_ours { one.append(&record) } else { Ok(()) };
@@ -245,7 +247,7 @@ impl World {
         words.done()?;
         let held = self.take_held(node, &name)?;
         let one = self.node(node)?;
-        one.append(&Record::Released { hold: held.hold.number() })?;
+        one.append(&Record::Released { hold: held.hold.id() })?;
         held.hold.release();
         Ok(())
     }
@@ -268,8 +270,8 @@ impl World {
     }
 
     /// Requests that do not wait any more.
-    pub(crate) fn wake(&mut self, node: &str, woken: Vec<Woken>) -> Result<(), String> {
-        for Woken { ticket, result } in woken {
+    pub(crate) fn wake(&mut self, node: &str, woken: Vec<WaitResult>) -> Result<(), String> {
+        for WaitResult { ticket, result } in woken {
             if let Some(waiting) = self.node(node)?.life()?.waits.remove(&ticket) {
                 self.admit(node, &waiting.name, waiting.request, result)?;
             }
@@ -283,7 +285,7 @@ fn wallet_parts(request: &Request) -> Vec<Part<'_>> {
 }
 
 /// Holds what can be had, to the last unit, of what `actual` passes the hold by.
-fn hold_more(hold: &mut Hold, part: usize, actual: Amount, now: NodeTime) {
+fn hold_more(hold: &mut WalletReservation, part: usize, actual: Amount, now: NodeTime) {
     let mut lacking = actual.saturating_sub(hold.amount(part));
     let mut step = lacking.next_power_of_two();
     while step > 0 && lacking > 0 {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tollgate_ratelimit::Ledger;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
 use tollgate_ratelimit::ledger::command::{Command, LeaseId, SessionId};
-use tollgate_ratelimit::ledger::outcome::{Nudge, Outcome, Why};
+use tollgate_ratelimit::ledger::outcome::{LeaseNotification, NotificationReason, Outcome};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::wire::{self, snapshot};
 
@@ -30,7 +30,7 @@ pub(crate) struct World {
     /// Budgets as nodes last heard of them.
     pub(crate) rules: BTreeMap<BudgetId, Budget>,
     pub(crate) nodes: BTreeMap<String, Node>,
-    pub(crate) nudges: Vec<Nudge>,
+    pub(crate) nudges: Vec<LeaseNotification>,
     pub(crate) lease_names: BTreeMap<LeaseId, String>,
     pub(crate) session_names: BTreeMap<SessionId, String>,
     pub(crate) entries: u32,
@@ -158,16 +158,16 @@ impl World {
         let stamp = Timestamp(self.now.0.saturating_sub(self.stamps_behind_ms));
         let applied = self.ledger.apply(&command, stamp);
         self.log.push((command, stamp));
-        for nudge in &applied.nudges {
+        for nudge in &applied.notifications {
             let node = self.session_name(nudge.session);
             let what = match nudge.why {
-                Why::Recalled => "give back what you can",
-                Why::Changed => "there is more to be had",
+                NotificationReason::Recalled => "give back what you can",
+                NotificationReason::Changed => "there is more to be had",
             };
             let lease = self.lease_name(nudge.lease);
             self.say(format!("nudge to {node}: {lease}: {what}"));
         }
-        self.nudges.extend(applied.nudges);
+        self.nudges.extend(applied.notifications);
         Ok(applied.outcome)
     }
 
@@ -180,7 +180,7 @@ impl World {
             };
             let at = node.clock(now);
             if let Some(life) = &node.life {
-                life.wallet.nudge(&nudge, at);
+                life.wallet.notify(&nudge, at);
             }
         }
     }

@@ -5,7 +5,7 @@
 //! effort level; 4.7 and later reject budgets. Only the model name shows which form applies. A request in the other
 //! form is converted.
 
-use super::models::{self, Thinking};
+use super::models::{self, ThinkingSupport};
 use crate::canonical::{Effort, Reasoning, ReasoningMode};
 
 /// Anthropic requires `max_tokens` but OpenAI does not. This value fits a long response, and every Claude model allows
@@ -26,7 +26,7 @@ pub(in crate::dialects) struct Budget {
 
 impl Budget {
     /// Whether thinking is enabled. Most sampling parameters are then forbidden.
-    pub(super) fn thinks(&self) -> bool {
+    pub(super) fn is_thinking(&self) -> bool {
         match self.mode {
             Some(ReasoningMode::Budget(_) | ReasoningMode::Adaptive) => true,
             Some(ReasoningMode::Off) | None => false,
@@ -36,7 +36,7 @@ impl Budget {
 
 /// The target model and the limits on its output tokens.
 #[derive(Clone, Copy)]
-pub(in crate::dialects) struct Bounds<'a> {
+pub(in crate::dialects) struct OutputLimits<'a> {
     pub(in crate::dialects) model: &'a str,
     /// The client's limit.
     pub(in crate::dialects) max_output: Option<u64>,
@@ -46,30 +46,30 @@ pub(in crate::dialects) struct Bounds<'a> {
 
 /// Fits the requested thinking within the output limit. Thinking is omitted if it does not fit: Anthropic rejects a
 /// budget below its minimum, and effort is only a hint.
-pub(in crate::dialects) fn fit(reasoning: &Reasoning, bounds: Bounds<'_>) -> Budget {
-    let bound = match (bounds.max_output, bounds.cap) {
-        (Some(own), Some(cap)) => Some(own.min(cap)),
-        (own, cap) => own.or(cap),
+pub(in crate::dialects) fn fit(reasoning: &Reasoning, limits: OutputLimits<'_>) -> Budget {
+    let limit = match (limits.max_output, limits.cap) {
+        (Some(requested), Some(cap)) => Some(requested.min(cap)),
+        (requested, cap) => requested.or(cap),
     };
-    let thinking = models::thinking(bounds.model);
+    let thinking = models::thinking_support(limits.model);
     let (mode, effort) =
-        if models::never_thinks(bounds.model) { (None, None) } else { in_words_of(thinking, reasoning) };
-    let effort = effort.map(|effort| models::effort(bounds.model, effort));
+        if models::never_thinks(limits.model) { (None, None) } else { adapt_to_model(thinking, reasoning) };
+    let effort = effort.map(|effort| models::closest_effort(limits.model, effort));
     match (mode, effort) {
         (Some(ReasoningMode::Budget(tokens)), effort) => {
             // The client chose this budget, so reduce it only as much as needed.
-            let most = bound.map_or(tokens, |bound| bound.saturating_sub(1));
-            budgeted(tokens, most, bound, effort)
+            let max_budget = limit.map_or(tokens, |limit| limit.saturating_sub(1));
+            with_token_budget(tokens, max_budget, limit, effort)
         }
-        (None, Some(effort)) if thinking == Thinking::Budget => {
-            let tokens = budget_of_effort(effort);
+        (None, Some(effort)) if thinking == ThinkingSupport::Budget => {
+            let tokens = budget_for_effort(effort);
             // Thinking gets at most half of the limit, to leave tokens for the response.
-            let most = bound
-                .map_or(tokens, |bound| (bound / 2).max(MIN_THINKING_TOKENS.min(bound.saturating_sub(1))));
-            budgeted(tokens, most, bound, None)
+            let max_budget = limit
+                .map_or(tokens, |limit| (limit / 2).max(MIN_THINKING_TOKENS.min(limit.saturating_sub(1))));
+            with_token_budget(tokens, max_budget, limit, None)
         }
         (None, Some(effort)) => Budget {
-            max_tokens: bound.unwrap_or(DEFAULT_MAX_TOKENS + budget_of_effort(effort)),
+            max_tokens: limit.unwrap_or(DEFAULT_MAX_TOKENS + budget_for_effort(effort)),
             mode: Some(ReasoningMode::Adaptive),
             effort: Some(effort),
         },
@@ -77,38 +77,43 @@ pub(in crate::dialects) fn fit(reasoning: &Reasoning, bounds: Bounds<'_>) -> Bud
             let thinks = match mode {
                 Some(ReasoningMode::Adaptive) => true,
                 Some(_) => false,
-                None => models::thinks_unasked(bounds.model),
+                None => models::thinks_by_default(limits.model),
             };
             // Thinking tokens count towards `max_tokens`.
-            let thoughts = if thinks { budget_of_effort(effort.unwrap_or(Effort::High)) } else { 0 };
-            Budget { max_tokens: bound.unwrap_or(DEFAULT_MAX_TOKENS + thoughts), mode, effort }
+            let thinking_tokens = if thinks { budget_for_effort(effort.unwrap_or(Effort::High)) } else { 0 };
+            Budget { max_tokens: limit.unwrap_or(DEFAULT_MAX_TOKENS + thinking_tokens), mode, effort }
         }
     }
 }
 
 /// Converts a thinking mode that the model rejects to the closest effort.
-fn in_words_of(thinking: Thinking, reasoning: &Reasoning) -> (Option<ReasoningMode>, Option<Effort>) {
+fn adapt_to_model(
+    thinking: ThinkingSupport,
+    reasoning: &Reasoning,
+) -> (Option<ReasoningMode>, Option<Effort>) {
     let Reasoning { mode, effort, display: _ } = *reasoning;
     match (thinking, mode) {
-        (Thinking::Budget, Some(ReasoningMode::Adaptive)) => (None, effort.or(Some(Effort::High))),
-        (Thinking::Adaptive | Thinking::Always, Some(ReasoningMode::Budget(tokens))) => {
-            (None, effort.or(Some(Effort::of_budget(tokens))))
+        (ThinkingSupport::Budget, Some(ReasoningMode::Adaptive)) => (None, effort.or(Some(Effort::High))),
+        (ThinkingSupport::Adaptive | ThinkingSupport::Always, Some(ReasoningMode::Budget(tokens))) => {
+            (None, effort.or(Some(Effort::from_budget(tokens))))
         }
-        (Thinking::Always, Some(ReasoningMode::Off)) => (None, Some(Effort::Low)),
+        (ThinkingSupport::Always, Some(ReasoningMode::Off)) => (None, Some(Effort::Low)),
         // With thinking disabled, the model rejects an effort above `high`.
-        (Thinking::Adaptive, Some(ReasoningMode::Off)) => {
+        (ThinkingSupport::Adaptive, Some(ReasoningMode::Off)) => {
             (mode, effort.map(|effort| if effort.is_above_high() { Effort::High } else { effort }))
         }
-        (Thinking::Budget, Some(ReasoningMode::Budget(_) | ReasoningMode::Off) | None)
-        | (Thinking::Any, _)
-        | (Thinking::Adaptive | Thinking::Always, Some(ReasoningMode::Adaptive) | None) => (mode, effort),
+        (ThinkingSupport::Budget, Some(ReasoningMode::Budget(_) | ReasoningMode::Off) | None)
+        | (ThinkingSupport::Any, _)
+        | (ThinkingSupport::Adaptive | ThinkingSupport::Always, Some(ReasoningMode::Adaptive) | None) => {
+            (mode, effort)
+        }
     }
 }
 
-fn budgeted(wanted: u64, most: u64, bound: Option<u64>, effort: Option<Effort>) -> Budget {
-    let tokens = wanted.min(most);
+fn with_token_budget(requested: u64, max_budget: u64, limit: Option<u64>, effort: Option<Effort>) -> Budget {
+    let tokens = requested.min(max_budget);
     Budget {
-        max_tokens: bound.unwrap_or(DEFAULT_MAX_TOKENS.saturating_add(tokens)),
+        max_tokens: limit.unwrap_or(DEFAULT_MAX_TOKENS.saturating_add(tokens)),
         mode: (tokens >= MIN_THINKING_TOKENS).then_some(ReasoningMode::Budget(tokens)),
         effort,
     }
@@ -116,7 +121,7 @@ fn budgeted(wanted: u64, most: u64, bound: Option<u64>, effort: Option<Effort>) 
 
 /// The token budget for an effort. It grows from Anthropic's minimum to a size that fits in one response of every
 /// thinking model.
-pub(in crate::dialects) const fn budget_of_effort(effort: Effort) -> u64 {
+pub(in crate::dialects) const fn budget_for_effort(effort: Effort) -> u64 {
     match effort {
         Effort::None => 0,
         Effort::Minimal => MIN_THINKING_TOKENS,
@@ -128,16 +133,16 @@ pub(in crate::dialects) const fn budget_of_effort(effort: Effort) -> u64 {
 }
 
 /// The value of `output_config.effort`, which has no level below `low`.
-pub(in crate::dialects) const fn effort_word(effort: Effort) -> &'static str {
+pub(in crate::dialects) const fn effort_name(effort: Effort) -> &'static str {
     match effort {
-        Effort::None | Effort::Minimal => Effort::Low.word(),
-        Effort::Low | Effort::Medium | Effort::High | Effort::Xhigh | Effort::Max => effort.word(),
+        Effort::None | Effort::Minimal => Effort::Low.name(),
+        Effort::Low | Effort::Medium | Effort::High | Effort::Xhigh | Effort::Max => effort.name(),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Bounds, Budget, fit};
+    use super::{Budget, OutputLimits, fit};
     use crate::canonical::{Effort, Reasoning, ReasoningMode};
 
     #[test]
@@ -183,7 +188,7 @@ mod tests {
         ];
         for (model, mode, effort, max_output, cap, max_tokens, fitted, said) in cases {
             let reasoning = Reasoning { mode, effort, display: None };
-            let budget = fit(&reasoning, Bounds { model, max_output, cap });
+            let budget = fit(&reasoning, OutputLimits { model, max_output, cap });
             let expected = Budget { max_tokens, mode: fitted, effort: said };
             assert_eq!(budget, expected, "{model} {reasoning:?} {max_output:?} {cap:?}");
         }
@@ -192,7 +197,8 @@ mod tests {
     #[test]
     fn models_before_claude_3_7_get_no_thinking() {
         let reasoning = Reasoning { effort: Some(Effort::Medium), ..Reasoning::default() };
-        let thinks = |model| fit(&reasoning, Bounds { model, max_output: None, cap: None }).thinks();
+        let thinks =
+            |model| fit(&reasoning, OutputLimits { model, max_output: None, cap: None }).is_thinking();
         assert_eq!(["claude-3-5-haiku-20241022", "claude-3-7-sonnet-latest"].map(thinks), [false, true]);
     }
 }

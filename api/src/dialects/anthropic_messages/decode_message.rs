@@ -8,7 +8,7 @@ use crate::dialects::thinking;
 use crate::error::Untranslatable;
 
 /// Block fields that clients copy from earlier responses (`citations` on text, `caller` on tool calls).
-const HARMLESS_IN_BLOCK: &[&str] = &["caller", "citations"];
+const IGNORED_BLOCK_FIELDS: &[&str] = &["caller", "citations"];
 
 pub(super) fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
     let role: Cow<'_, str> = message.required("role")?;
@@ -30,44 +30,44 @@ pub(super) fn content(fields: &mut Fields<'_>, name: &str) -> Result<Vec<Part>, 
 
 /// Whether the block is a call or result of a server-side tool. These blocks are dropped: the response text has the
 /// outcome, and other providers cannot read them.
-fn ran_at_anthropic(kind: &str) -> bool {
+fn is_server_tool_block(kind: &str) -> bool {
     matches!(kind, "server_tool_use" | "mcp_tool_use") || kind.ends_with("_tool_result")
 }
 
 fn parts(
     fields: &mut Fields<'_>,
     name: &str,
-    read: fn(&str, &mut Fields<'_>) -> Result<Content, Untranslatable>,
+    decode_block: fn(&str, &mut Fields<'_>) -> Result<Content, Untranslatable>,
 ) -> Result<Vec<Part>, Untranslatable> {
-    let place = fields.path_of(name);
+    let path = fields.path_of(name);
     match fields.text_or_parts(name)? {
         None => Ok(Vec::new()),
         Some(TextOrParts::Text(text)) if text.is_empty() => Ok(Vec::new()),
-        Some(TextOrParts::Text(text)) => Ok(vec![Part { content: Content::Text(text), cache: None, place }]),
+        Some(TextOrParts::Text(text)) => Ok(vec![Part { content: Content::Text(text), cache: None, path }]),
         Some(TextOrParts::Parts(blocks)) => {
-            blocks.filter_map(|block| block.and_then(|block| part(block, read)).transpose()).collect()
+            blocks.filter_map(|block| block.and_then(|block| part(block, decode_block)).transpose()).collect()
         }
     }
 }
 
 fn part(
     mut fields: Fields<'_>,
-    read: fn(&str, &mut Fields<'_>) -> Result<Content, Untranslatable>,
+    decode_block: fn(&str, &mut Fields<'_>) -> Result<Content, Untranslatable>,
 ) -> Result<Option<Part>, Untranslatable> {
     let kind: Cow<'_, str> = fields.required("type")?;
-    if ran_at_anthropic(&kind) {
+    if is_server_tool_block(&kind) {
         return Ok(None);
     }
-    let content = read(&kind, &mut fields)?;
-    let part = Part { content, cache: fields.json("cache_control")?, place: fields.place() };
-    fields.ignore(HARMLESS_IN_BLOCK);
+    let content = decode_block(&kind, &mut fields)?;
+    let part = Part { content, cache: fields.json("cache_control")?, path: fields.path() };
+    fields.ignore(IGNORED_BLOCK_FIELDS);
     fields.finish()?;
     Ok(Some(part))
 }
 
 fn block(kind: &str, fields: &mut Fields<'_>) -> Result<Content, Untranslatable> {
-    if let Some(thought) = thinking::content(kind, fields)? {
-        return Ok(thought);
+    if let Some(content) = thinking::content(kind, fields)? {
+        return Ok(content);
     }
     match kind {
         "tool_use" => Ok(Content::ToolCall {
@@ -77,15 +77,15 @@ fn block(kind: &str, fields: &mut Fields<'_>) -> Result<Content, Untranslatable>
         }),
         "tool_result" => Ok(Content::ToolResult {
             call_id: fields.required("tool_use_id")?,
-            parts: parts(fields, "content", plain_block)?,
+            parts: parts(fields, "content", leaf_block)?,
             is_error: fields.optional("is_error")?.unwrap_or(false),
         }),
-        _ => plain_block(kind, fields),
+        _ => leaf_block(kind, fields),
     }
 }
 
 /// Decodes a block that is also valid inside a tool result. These blocks never nest, which bounds the recursion depth.
-fn plain_block(kind: &str, fields: &mut Fields<'_>) -> Result<Content, Untranslatable> {
+fn leaf_block(kind: &str, fields: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     match kind {
         "text" => Ok(Content::Text(fields.required("text")?)),
         "image" => Ok(Content::Image(image_source(fields)?)),
@@ -100,38 +100,38 @@ fn plain_block(kind: &str, fields: &mut Fields<'_>) -> Result<Content, Untransla
 }
 
 fn image_source(block: &mut Fields<'_>) -> Result<Source, Untranslatable> {
-    block.only("transformations", &[], "image transformations are not supported.")?;
+    block.allow_only("transformations", &[], "image transformations are not supported.")?;
     let mut source = required_source(block)?;
     let kind: Cow<'_, str> = source.required("type")?;
-    let read = match &*kind {
+    let decoded = match &*kind {
         "base64" => base64(&mut source)?,
         "url" => Source::Url(source.required("url")?),
-        _ => return Err(other_source(&source, &kind)),
+        _ => return Err(unsupported_source(&source, &kind)),
     };
     source.finish()?;
-    Ok(read)
+    Ok(decoded)
 }
 
 /// Decodes a document. `context` is extra text for the model, and no other API has a field for it.
 fn document(block: &mut Fields<'_>) -> Result<Document, Untranslatable> {
     if let Some(mut citations) = block.object("citations")? {
-        citations.only("enabled", &["false"], "document citations are not supported.")?;
+        citations.allow_only("enabled", &["false"], "document citations are not supported.")?;
     }
-    block.only("context", &[r#""""#], "document context is not supported.")?;
+    block.allow_only("context", &[r#""""#], "document context is not supported.")?;
     let title = block.optional("title")?;
     let mut source = required_source(block)?;
     let kind: Cow<'_, str> = source.required("type")?;
-    let read = match &*kind {
+    let decoded = match &*kind {
         "base64" => base64(&mut source)?,
         "url" => Source::Url(source.required("url")?),
         "text" => {
             source.ignore(&["media_type"]);
             Source::Text(source.required("data")?)
         }
-        _ => return Err(other_source(&source, &kind)),
+        _ => return Err(unsupported_source(&source, &kind)),
     };
     source.finish()?;
-    Ok(Document { source: read, title })
+    Ok(Document { source: decoded, title })
 }
 
 fn required_source<'a>(block: &mut Fields<'a>) -> Result<Fields<'a>, Untranslatable> {
@@ -139,7 +139,7 @@ fn required_source<'a>(block: &mut Fields<'a>) -> Result<Fields<'a>, Untranslata
 }
 
 /// The error for an unsupported source. For example, a file ID refers to the client's Anthropic workspace.
-fn other_source(source: &Fields<'_>, kind: &str) -> Untranslatable {
+fn unsupported_source(source: &Fields<'_>, kind: &str) -> Untranslatable {
     source.refuse("type", &format!("a source of type `{kind}` cannot be read by another provider."))
 }
 

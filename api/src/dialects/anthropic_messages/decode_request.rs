@@ -12,21 +12,22 @@ use crate::dialects::thinking;
 use crate::error::Untranslatable;
 
 /// Caching and context management that only Anthropic's servers do. Dropping these fields does not change the response.
-const HARMLESS: &[&str] = &["cache_control", "context_management", "diagnostics"];
+const IGNORED_FIELDS: &[&str] = &["cache_control", "context_management", "diagnostics"];
 
 /// Tool hints that only Anthropic's servers use. A tool works the same without them. Deferred tools are sent up front.
-const HARMLESS_IN_TOOL: &[&str] = &["defer_loading", "eager_input_streaming", "input_examples"];
+const IGNORED_TOOL_FIELDS: &[&str] = &["defer_loading", "eager_input_streaming", "input_examples"];
 
 /// The type prefix of Anthropic's tool search; a date follows it. The tool is dropped, because other providers get all
 /// tools up front.
-const TOOL_SEARCH: &str = "tool_search_tool_";
+const TOOL_SEARCH_PREFIX: &str = "tool_search_tool_";
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
-    fields.only("speed", &[r#""standard""#], "only the standard speed is supported.")?;
-    fields.only("mcp_servers", &["[]"], "only Anthropic can call MCP servers.")?;
+    fields.allow_only("speed", &[r#""standard""#], "only the standard speed is supported.")?;
+    fields.allow_only("mcp_servers", &["[]"], "only Anthropic can call MCP servers.")?;
     let (tool_choice, parallel_tool_calls) = tool_choice(&mut fields)?;
-    let mut reasoning = fields.object("thinking")?.map_or(Ok(Reasoning::default()), thinking::wish)?;
+    let mut reasoning =
+        fields.object("thinking")?.map_or(Ok(Reasoning::default()), thinking::decode_settings)?;
     let (effort, format) = output_config(&mut fields)?;
     reasoning.effort = effort;
     let request = Request {
@@ -51,12 +52,12 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         format,
         user: user(&mut fields)?,
         tier: tier(&mut fields)?,
-        likelihoods: None,
-        own: Vec::new(),
+        logprobs: None,
+        extensions: Vec::new(),
         image_output: None,
         echo: Echo::default(),
     };
-    fields.ignore(HARMLESS);
+    fields.ignore(IGNORED_FIELDS);
     fields.finish()?;
     Ok(request)
 }
@@ -76,14 +77,14 @@ fn turns(fields: &mut Fields<'_>) -> Result<Vec<Turn>, Untranslatable> {
 
 fn tool(mut fields: Fields<'_>) -> Result<Option<Tool>, Untranslatable> {
     let kind: Option<Cow<'_, str>> = fields.optional("type")?;
-    if kind.as_ref().is_some_and(|kind| kind.starts_with(TOOL_SEARCH)) {
+    if kind.as_ref().is_some_and(|kind| kind.starts_with(TOOL_SEARCH_PREFIX)) {
         return Ok(None);
     }
     if let Some(kind) = kind.filter(|kind| kind != "custom") {
         let why = format!("tools of type `{kind}` are supported only by Anthropic.");
         return Err(fields.refuse("type", &why));
     }
-    fields.only("allowed_callers", &[r#"["direct"]"#], "only direct tool calls are supported.")?;
+    fields.allow_only("allowed_callers", &[r#"["direct"]"#], "only direct tool calls are supported.")?;
     let tool = Tool {
         name: fields.required("name")?,
         description: fields.optional("description")?,
@@ -91,7 +92,7 @@ fn tool(mut fields: Fields<'_>) -> Result<Option<Tool>, Untranslatable> {
         strict: fields.optional("strict")?,
         cache: fields.json("cache_control")?,
     };
-    fields.ignore(HARMLESS_IN_TOOL);
+    fields.ignore(IGNORED_TOOL_FIELDS);
     fields.finish()?;
     Ok(Some(tool))
 }
@@ -105,7 +106,7 @@ pub(in crate::dialects) fn tool_choice(
     };
     let kind: Cow<'_, str> = choice.required("type")?;
     let one_at_a_time: Option<bool> = choice.optional("disable_parallel_tool_use")?;
-    let read = match &*kind {
+    let decoded = match &*kind {
         "auto" => ToolChoice::Auto,
         "none" => ToolChoice::None,
         "any" => ToolChoice::Required,
@@ -113,7 +114,7 @@ pub(in crate::dialects) fn tool_choice(
         _ => return Err(choice.refuse("type", &format!("`{kind}` is not a known tool choice."))),
     };
     choice.finish()?;
-    Ok((Some(read), one_at_a_time.map(|one| !one)))
+    Ok((Some(decoded), one_at_a_time.map(|one| !one)))
 }
 
 /// Decodes the effort and output format. `output_format` is the beta name of `output_config.format`.
@@ -124,9 +125,9 @@ fn output_config(fields: &mut Fields<'_>) -> Result<(Option<Effort>, Option<Outp
     };
     let effort = match config.optional::<String>("effort")? {
         None => None,
-        Some(word) => Some(
-            Effort::named(&word)
-                .ok_or_else(|| config.refuse("effort", &format!("`{word}` is not a known effort.")))?,
+        Some(name) => Some(
+            Effort::from_name(&name)
+                .ok_or_else(|| config.refuse("effort", &format!("`{name}` is not a known effort.")))?,
         ),
     };
     let new = config.object("format")?;

@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 
 use crate::canonical::{Content, Document, Json, Part, Role, Source, Turn};
 use crate::dialects::refuse;
-use crate::dialects::sealed::is_anthropics;
+use crate::dialects::signature_envelope::is_anthropic_signature;
 use crate::dialects::writer::long;
 use crate::error::Untranslatable;
 
@@ -113,7 +113,7 @@ pub(super) fn conversation(turns: &[Turn]) -> Result<Conversation<'_>, Untransla
     }
     for block in &system {
         if !matches!(block, Block::Text { .. }) {
-            return Err(not_text(turns));
+            return Err(non_text_system_error(turns));
         }
     }
     Ok(Conversation { system, messages })
@@ -123,37 +123,37 @@ impl Conversation<'_> {
     /// Whether the conversation is in a tool loop whose last assistant message did not start with thinking. Such a
     /// conversation cannot continue with a thinking budget.
     pub(super) fn continues_without_thinking(&self) -> bool {
-        let since_a_person_spoke = self.messages.iter().rev().take_while(|message| {
-            let answers_tools = message.content.iter().any(|block| matches!(block, Block::ToolResult { .. }));
-            message.role == "assistant" || answers_tools
+        let tool_loop = self.messages.iter().rev().take_while(|message| {
+            let has_tool_result =
+                message.content.iter().any(|block| matches!(block, Block::ToolResult { .. }));
+            message.role == "assistant" || has_tool_result
         });
-        let last = since_a_person_spoke.into_iter().find(|message| message.role == "assistant");
+        let last = tool_loop.into_iter().find(|message| message.role == "assistant");
         last.is_some_and(|last| {
-            let thought =
+            let starts_with_thinking =
                 matches!(last.content.first(), Some(Block::Thinking { .. } | Block::RedactedThinking { .. }));
-            !thought && last.content.iter().any(|block| matches!(block, Block::ToolUse { .. }))
+            !starts_with_thinking && last.content.iter().any(|block| matches!(block, Block::ToolUse { .. }))
         })
     }
 }
 
 /// The error for the first non-text part of a system turn.
-fn not_text(turns: &[Turn]) -> Untranslatable {
+fn non_text_system_error(turns: &[Turn]) -> Untranslatable {
     let system = turns.iter().filter(|turn| turn.role == Role::System);
     let mut parts = system.flat_map(|turn| &turn.parts);
     let part = parts.find(|part| !matches!(part.content, Content::Text(_)));
-    let place = part.map_or_else(String::new, |part| part.place.to_string());
-    let message =
-        format!("`{place}` cannot be translated for this model: a system prompt must be text only.");
-    Untranslatable::at(place, message)
+    let path = part.map_or_else(String::new, |part| part.path.to_string());
+    let message = format!("`{path}` cannot be translated for this model: a system prompt must be text only.");
+    Untranslatable::at(path, message)
 }
 
 fn blocks(parts: &[Part]) -> Result<Vec<Block<'_>>, Untranslatable> {
-    parts.iter().filter_map(|part| block(part, mark(part)).transpose()).collect()
+    parts.iter().filter_map(|part| block(part, cache_marker(part)).transpose()).collect()
 }
 
 /// The part's cache marker. A marker inside a tool result moves to the result itself, because Anthropic rejects it
 /// inside.
-fn mark(part: &Part) -> Option<&Json> {
+fn cache_marker(part: &Part) -> Option<&Json> {
     let Content::ToolResult { parts, .. } = &part.content else { return part.cache.as_ref() };
     part.cache.as_ref().or(parts.iter().rev().find_map(|part| part.cache.as_ref()))
 }
@@ -168,9 +168,11 @@ fn block<'a>(part: &'a Part, cache_control: Option<&'a Json>) -> Result<Option<B
         Content::Document(Document { source: document, title }) => {
             Block::Document { source: source(document), title: title.as_deref(), cache_control }
         }
-        Content::Sound(_) => return Err(refuse(part, "audio input is not supported.")),
+        Content::Audio(_) => return Err(refuse(part, "audio input is not supported.")),
         Content::Thinking { signature: None, .. } => return Ok(None),
-        Content::Thinking { signature: Some(by), .. } if !is_anthropics(by) => return Ok(None),
+        Content::Thinking { signature: Some(signature), .. } if !is_anthropic_signature(signature) => {
+            return Ok(None);
+        }
         Content::Thinking { text, signature: Some(signature) } => {
             Block::Thinking { thinking: text, signature }
         }
@@ -178,7 +180,7 @@ fn block<'a>(part: &'a Part, cache_control: Option<&'a Json>) -> Result<Option<B
         Content::ToolCall { id, name, arguments } => {
             let input = serde_json::from_str(arguments).map_err(|error| {
                 let message = format!("The arguments of tool call `{id}` are not JSON: {error}.");
-                Untranslatable::at(part.place.to_string(), message)
+                Untranslatable::at(part.path.to_string(), message)
             })?;
             Block::ToolUse { id, name, input, cache_control }
         }
@@ -197,7 +199,7 @@ fn block<'a>(part: &'a Part, cache_control: Option<&'a Json>) -> Result<Option<B
 fn source(source: &Source) -> WireSource<'_> {
     match source {
         Source::Base64 { media_type, data } => {
-            WireSource::Base64 { media_type: registered(media_type), data }
+            WireSource::Base64 { media_type: normalize_media_type(media_type), data }
         }
         Source::Url(url) => WireSource::Url { url },
         Source::Text(data) => WireSource::Text { media_type: "text/plain", data },
@@ -205,6 +207,6 @@ fn source(source: &Source) -> WireSource<'_> {
 }
 
 /// Corrects the common misspelling `image/jpg`. Anthropic accepts only the registered media type.
-fn registered(media_type: &str) -> &str {
+fn normalize_media_type(media_type: &str) -> &str {
     if media_type.eq_ignore_ascii_case("image/jpg") { "image/jpeg" } else { media_type }
 }

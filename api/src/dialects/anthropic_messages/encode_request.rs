@@ -4,13 +4,13 @@ use std::borrow::Cow;
 
 use serde::Serialize;
 
-use super::budget::{self, Bounds, Budget};
+use super::budget::{self, Budget, OutputLimits};
 use super::encode_message::{self, Block, Conversation, Message};
-use super::models::{self, Samplers, Thinking};
+use super::models::{self, SamplingSupport, ThinkingSupport};
 use crate::canonical::{
     Json, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tier, Tool, ToolChoice,
 };
-use crate::dialects::{EncodeTarget, image_output, likelihoods, schema, written};
+use crate::dialects::{EncodeTarget, image_output, logprobs, schema, to_json};
 use crate::error::Untranslatable;
 
 /// Anthropic rejects a lower `top_p` while thinking is enabled.
@@ -20,7 +20,7 @@ const MIN_TOP_P_WHILE_THINKING: f64 = 0.95;
 const MAX_TEMPERATURE: f64 = 1.0;
 
 /// The system prompt text that requests JSON without a schema. Anthropic has no field for this.
-pub(crate) const ONE_JSON_OBJECT: &str = "Answer with one JSON object and nothing else.";
+pub(crate) const JSON_OBJECT_INSTRUCTION: &str = "Answer with one JSON object and nothing else.";
 
 /// The schema of a tool without parameters. Anthropic requires a schema.
 pub(in crate::dialects) const NO_PARAMETERS: &str = r#"{"type":"object","properties":{}}"#;
@@ -120,9 +120,9 @@ struct Metadata<'a> {
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
     image_output::refuse(request)?;
-    likelihoods::refuse(request)?;
+    logprobs::refuse(request)?;
     let conversation = encode_message::conversation(&request.turns)?;
-    let (budget, sampling) = fitting(request, &conversation, target);
+    let (budget, sampling) = fit_to_model(request, &conversation, target);
     let body = Body {
         model: target.model,
         max_tokens: budget.max_tokens,
@@ -143,7 +143,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         tool_choice: tool_choice(request),
         thinking: thinking(&budget, &request.reasoning),
         output_config: OutputConfig {
-            effort: budget.effort.map(budget::effort_word),
+            effort: budget.effort.map(budget::effort_name),
             format: request.format.as_ref().and_then(format),
         },
         // Anthropic forbids personal data here and rejects values that look like an email address.
@@ -157,27 +157,27 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             Tier::Standard => "standard_only",
         }),
     };
-    Ok(written(&body))
+    Ok(to_json(&body))
 }
 
 /// The token budget and sampling parameters for a Claude model. The rules are the same at every provider that hosts
 /// Claude.
-pub(in crate::dialects) fn wishes(
+pub(in crate::dialects) fn budget_and_sampling(
     request: &Request,
     target: &EncodeTarget<'_>,
 ) -> Result<(Budget, Sampling), Untranslatable> {
-    Ok(fitting(request, &encode_message::conversation(&request.turns)?, target))
+    Ok(fit_to_model(request, &encode_message::conversation(&request.turns)?, target))
 }
 
-fn fitting(
+fn fit_to_model(
     request: &Request,
     conversation: &Conversation<'_>,
     target: &EncodeTarget<'_>,
 ) -> (Budget, Sampling) {
-    let bounds = Bounds { model: target.model, max_output: request.max_output, cap: target.output_cap };
-    let mut budget = budget::fit(&reasoning(request, conversation, target.model), bounds);
+    let limits = OutputLimits { model: target.model, max_output: request.max_output, cap: target.output_cap };
+    let mut budget = budget::fit(&reasoning(request, conversation, target.model), limits);
     budget.effort = budget.effort.and_then(|effort| models::output_effort(target.model, effort));
-    let sampling = sampling(&request.sampling, &budget, models::samplers(target.model));
+    let sampling = sampling(&request.sampling, &budget, models::sampling_support(target.model));
     (budget, sampling)
 }
 
@@ -190,29 +190,42 @@ fn reasoning(request: &Request, conversation: &Conversation<'_>, model: &str) ->
     }
     let forced = !request.tools.is_empty()
         && matches!(request.tool_choice, Some(ToolChoice::Required | ToolChoice::Named(_)));
-    match models::thinking(model) {
-        Thinking::Budget if forced || conversation.continues_without_thinking() => Reasoning::default(),
-        Thinking::Any if forced => Reasoning::default(),
+    match models::thinking_support(model) {
+        ThinkingSupport::Budget if forced || conversation.continues_without_thinking() => {
+            Reasoning::default()
+        }
+        ThinkingSupport::Any if forced => Reasoning::default(),
         // Some of these models think by default.
-        Thinking::Adaptive if forced => Reasoning { mode: Some(ReasoningMode::Off), ..Reasoning::default() },
-        Thinking::Budget | Thinking::Any | Thinking::Adaptive | Thinking::Always => request.reasoning.clone(),
+        ThinkingSupport::Adaptive if forced => {
+            Reasoning { mode: Some(ReasoningMode::Off), ..Reasoning::default() }
+        }
+        ThinkingSupport::Budget
+        | ThinkingSupport::Any
+        | ThinkingSupport::Adaptive
+        | ThinkingSupport::Always => request.reasoning.clone(),
     }
 }
 
 /// Adapts the sampling parameters as Anthropic's OpenAI-compatible endpoint does: the temperature is capped, and
 /// penalties are dropped.
-pub(in crate::dialects) fn sampling(wish: &Sampling, budget: &Budget, takes: Samplers) -> Sampling {
-    let Sampling { temperature, top_p, top_k, frequency_penalty: _, presence_penalty: _, seed: _ } = wish;
-    if takes == Samplers::None {
+pub(in crate::dialects) fn sampling(
+    requested: &Sampling,
+    budget: &Budget,
+    supported: SamplingSupport,
+) -> Sampling {
+    let Sampling { temperature, top_p, top_k, frequency_penalty: _, presence_penalty: _, seed: _ } =
+        requested;
+    if supported == SamplingSupport::None {
         return Sampling::default();
     }
-    if budget.thinks() {
+    if budget.is_thinking() {
         let top_p = top_p.filter(|top_p| *top_p >= MIN_TOP_P_WHILE_THINKING);
         return Sampling { top_p, ..Sampling::default() };
     }
     // A `top_p` of 1 is the default.
-    let top_p =
-        top_p.filter(|top_p| temperature.is_none() || (takes != Samplers::TemperatureOrTopP && *top_p < 1.0));
+    let top_p = top_p.filter(|top_p| {
+        temperature.is_none() || (supported != SamplingSupport::TemperatureOrTopP && *top_p < 1.0)
+    });
     let temperature = temperature.map(|temperature| temperature.min(MAX_TEMPERATURE));
     Sampling { temperature, top_p, top_k: *top_k, ..Sampling::default() }
 }
@@ -276,7 +289,7 @@ fn format(format: &OutputFormat) -> Option<Format<'_>> {
 /// The system prompt, plus an instruction if the request asks for JSON without a schema.
 fn system<'a>(mut system: Vec<Block<'a>>, format: Option<&OutputFormat>) -> Vec<Block<'a>> {
     if matches!(format, Some(OutputFormat::JsonObject)) {
-        system.push(Block::Text { text: ONE_JSON_OBJECT, cache_control: None });
+        system.push(Block::Text { text: JSON_OBJECT_INSTRUCTION, cache_control: None });
     }
     system
 }

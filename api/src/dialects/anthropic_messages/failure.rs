@@ -9,7 +9,7 @@ use crate::canonical::Event;
 use crate::error::{ErrorKind, anthropic_type};
 
 #[derive(Deserialize)]
-struct Read<'a> {
+struct ErrorRead<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
     #[serde(borrow, default)]
@@ -18,12 +18,12 @@ struct Read<'a> {
 
 /// The `error` field of an `error` event.
 #[derive(Serialize)]
-pub(super) struct Written<'a> {
+pub(super) struct ErrorWritten<'a> {
     r#type: &'static str,
     message: &'a str,
 }
 
-impl<'a> Written<'a> {
+impl<'a> ErrorWritten<'a> {
     pub(super) const fn new(message: &'a str, kind: ErrorKind) -> Self {
         Self { r#type: anthropic_type(kind), message }
     }
@@ -31,14 +31,14 @@ impl<'a> Written<'a> {
 
 /// Decodes the `error` field. If it cannot be parsed, its raw text becomes the message.
 pub(super) fn read(error: &str) -> Event {
-    let read: Option<Read<'_>> = serde_json::from_str(error).ok();
+    let read: Option<ErrorRead<'_>> = serde_json::from_str(error).ok();
     let kind = read.as_ref().map_or(ErrorKind::Upstream, |read| kind(&read.r#type));
     let message = read.map(|read| read.message.0.into_owned()).filter(|text| !text.is_empty());
     Event::Failed { message: message.unwrap_or_else(|| error.to_owned()), kind }
 }
 
-fn kind(word: &str) -> ErrorKind {
-    match word {
+fn kind(error_type: &str) -> ErrorKind {
+    match error_type {
         "invalid_request_error" => ErrorKind::InvalidRequest,
         "authentication_error" => ErrorKind::Authentication,
         "permission_error" => ErrorKind::Permission,

@@ -16,16 +16,16 @@ mod stream_decoder;
 mod stream_encoder;
 mod wire;
 
-pub(super) use budget::{Bounds, Budget, budget_of_effort, effort_word, fit};
+pub(super) use budget::{Budget, OutputLimits, budget_for_effort, effort_name, fit};
 pub(super) use decode_request::tool_choice;
-pub(crate) use encode_request::ONE_JSON_OBJECT;
+pub(crate) use encode_request::JSON_OBJECT_INSTRUCTION;
 pub(super) use encode_request::{
-    NO_PARAMETERS, WireChoice, WireThinking, sampling, thinking as thinking_written,
-    tool_choice as tool_choice_written, wishes,
+    NO_PARAMETERS, WireChoice, WireThinking, budget_and_sampling, sampling, thinking as thinking_written,
+    tool_choice as tool_choice_written,
 };
-pub(super) use models::Samplers;
-pub(crate) use models::refuses_to_go_on;
-pub(crate) use schema_rules::fit_schemas;
+pub(super) use models::SamplingSupport;
+pub(crate) use models::rejects_prefill;
+pub(crate) use schema_rules::adapt_schemas;
 
 use super::Codec;
 use crate::canonical::StopReason;
@@ -41,7 +41,7 @@ pub(crate) const CODEC: Codec = Codec {
 };
 
 /// Encodes `stop_reason`.
-const fn stop_word(reason: StopReason) -> &'static str {
+const fn stop_reason_name(reason: StopReason) -> &'static str {
     match reason {
         StopReason::EndTurn => "end_turn",
         StopReason::StopSequence => "stop_sequence",
@@ -54,8 +54,8 @@ const fn stop_word(reason: StopReason) -> &'static str {
 }
 
 /// Decodes `stop_reason`. An unknown value from a later API version is treated as a normal end.
-fn stop_reason(word: &str) -> StopReason {
-    match word {
+fn stop_reason(name: &str) -> StopReason {
+    match name {
         "stop_sequence" => StopReason::StopSequence,
         "max_tokens" => StopReason::MaxTokens,
         "model_context_window_exceeded" => StopReason::ContextWindow,

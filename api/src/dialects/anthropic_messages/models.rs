@@ -31,17 +31,17 @@ const UP_TO_4_5: &[&str] = &["claude-opus-4-1", "claude-opus-4-5", "claude-sonne
 const UP_TO_4_6: &[&str] = &["claude-opus-4-6", "claude-sonnet-4-6"];
 
 /// Claude 4.7 and 4.8 models.
-const UP_TO_5: &[&str] = &["claude-opus-4-7", "claude-opus-4-8"];
+const UP_TO_4_8: &[&str] = &["claude-opus-4-7", "claude-opus-4-8"];
 
 /// Claude 5 models. Only a date may follow the name, because `claude-opus-5-5` is a different generation.
-const OF_5: &[&str] = &["claude-opus-5", "claude-sonnet-5"];
+const VERSION_5: &[&str] = &["claude-opus-5", "claude-sonnet-5"];
 
 /// Every Anthropic model ID contains this. Any other name may be another vendor's model.
 const CLAUDE: &str = "claude-";
 
 /// The sampling parameters that a model accepts while thinking is disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::dialects) enum Samplers {
+pub(in crate::dialects) enum SamplingSupport {
     All,
     /// `temperature` and `top_p` are mutually exclusive.
     TemperatureOrTopP,
@@ -50,7 +50,7 @@ pub(in crate::dialects) enum Samplers {
 
 /// The thinking modes that a model accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Thinking {
+pub(super) enum ThinkingSupport {
     /// A token budget, or disabled.
     Budget,
     /// A token budget, adaptive, or disabled. Also used for unknown models.
@@ -61,30 +61,30 @@ pub(super) enum Thinking {
     Always,
 }
 
-pub(super) fn thinking(model: &str) -> Thinking {
-    if is_any(model, UP_TO_4_0) || is_any(model, UP_TO_4_5) {
-        Thinking::Budget
-    } else if is_any(model, UP_TO_4_6) || !model.contains(CLAUDE) {
-        Thinking::Any
-    } else if is_any(model, UP_TO_5) || OF_5.iter().any(|name| is_exactly(model, name)) {
-        Thinking::Adaptive
+pub(super) fn thinking_support(model: &str) -> ThinkingSupport {
+    if matches_any(model, UP_TO_4_0) || matches_any(model, UP_TO_4_5) {
+        ThinkingSupport::Budget
+    } else if matches_any(model, UP_TO_4_6) || !model.contains(CLAUDE) {
+        ThinkingSupport::Any
+    } else if matches_any(model, UP_TO_4_8) || VERSION_5.iter().any(|name| is_exactly(model, name)) {
+        ThinkingSupport::Adaptive
     } else {
-        Thinking::Always
+        ThinkingSupport::Always
     }
 }
 
 /// The closest effort that `model` supports. `xhigh` was added after Claude 4.6.
-pub(super) fn effort(model: &str, wish: Effort) -> Effort {
-    let knows_xhigh = ![UP_TO_4_0, UP_TO_4_5, UP_TO_4_6, &["claude-mythos-preview"]]
+pub(super) fn closest_effort(model: &str, requested: Effort) -> Effort {
+    let supports_xhigh = ![UP_TO_4_0, UP_TO_4_5, UP_TO_4_6, &["claude-mythos-preview"]]
         .iter()
-        .any(|names| is_any(model, names));
-    if wish == Effort::Xhigh && !knows_xhigh { Effort::High } else { wish }
+        .any(|names| matches_any(model, names));
+    if requested == Effort::Xhigh && !supports_xhigh { Effort::High } else { requested }
 }
 
 /// The `output_config.effort` that `model` accepts. Before Claude 4.6 only Opus 4.5 has the field, up to `high`
 /// (Anthropic's "What's new in Claude 4.5").
 pub(super) fn output_effort(model: &str, effort: Effort) -> Option<Effort> {
-    if thinking(model) == Thinking::Budget {
+    if thinking_support(model) == ThinkingSupport::Budget {
         model.contains("claude-opus-4-5").then(|| effort.min(Effort::High))
     } else {
         Some(effort)
@@ -93,30 +93,30 @@ pub(super) fn output_effort(model: &str, effort: Effort) -> Option<Effort> {
 
 /// Whether `model` predates extended thinking, which was added in Claude 3.7 Sonnet.
 pub(super) fn never_thinks(model: &str) -> bool {
-    model.contains("claude-3") && !is_any(model, &["claude-3-7", "claude-3.7"])
+    model.contains("claude-3") && !matches_any(model, &["claude-3-7", "claude-3.7"])
 }
 
 /// Whether `model` thinks when the request has no thinking settings.
-pub(super) fn thinks_unasked(model: &str) -> bool {
-    match thinking(model) {
-        Thinking::Always => true,
-        Thinking::Adaptive => !is_any(model, UP_TO_5),
-        Thinking::Budget | Thinking::Any => false,
+pub(super) fn thinks_by_default(model: &str) -> bool {
+    match thinking_support(model) {
+        ThinkingSupport::Always => true,
+        ThinkingSupport::Adaptive => !matches_any(model, UP_TO_4_8),
+        ThinkingSupport::Budget | ThinkingSupport::Any => false,
     }
 }
 
 /// Whether `model` rejects a prefilled assistant message with "The conversation must end with a user message".
-pub(crate) fn refuses_to_go_on(model: &str) -> bool {
-    model.contains(CLAUDE) && !is_any(model, UP_TO_4_0) && !is_any(model, UP_TO_4_5)
+pub(crate) fn rejects_prefill(model: &str) -> bool {
+    model.contains(CLAUDE) && !matches_any(model, UP_TO_4_0) && !matches_any(model, UP_TO_4_5)
 }
 
-pub(super) fn samplers(model: &str) -> Samplers {
-    if !model.contains(CLAUDE) || is_any(model, UP_TO_4_0) {
-        Samplers::All
-    } else if is_any(model, UP_TO_4_5) || is_any(model, UP_TO_4_6) {
-        Samplers::TemperatureOrTopP
+pub(super) fn sampling_support(model: &str) -> SamplingSupport {
+    if !model.contains(CLAUDE) || matches_any(model, UP_TO_4_0) {
+        SamplingSupport::All
+    } else if matches_any(model, UP_TO_4_5) || matches_any(model, UP_TO_4_6) {
+        SamplingSupport::TemperatureOrTopP
     } else {
-        Samplers::None
+        SamplingSupport::None
     }
 }
 
@@ -126,18 +126,18 @@ fn is_exactly(model: &str, name: &str) -> bool {
     after.is_some_and(|after| after.is_empty() || after.starts_with("-20") || after.starts_with(['@', ':']))
 }
 
-fn is_any(model: &str, names: &[&str]) -> bool {
+fn matches_any(model: &str, names: &[&str]) -> bool {
     names.iter().any(|name| model.contains(name))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Samplers, Thinking, samplers, thinking};
+    use super::{SamplingSupport, ThinkingSupport, sampling_support, thinking_support};
 
     #[test]
     fn models_are_told_apart() {
-        use Samplers::{All, None, TemperatureOrTopP as One};
-        use Thinking::{Adaptive, Always, Any, Budget};
+        use SamplingSupport::{All, None, TemperatureOrTopP as One};
+        use ThinkingSupport::{Adaptive, Always, Any, Budget};
         #[rustfmt::skip]
         let cases = [
             // id                                          thinking  samplers
@@ -158,8 +158,8 @@ mod tests {
             ("my-own-alias",                               Any,      All),  // whose?
         ];
         for (model, thinks, expected) in cases {
-            assert_eq!(thinking(model), thinks, "{model}");
-            assert_eq!(samplers(model), expected, "{model}");
+            assert_eq!(thinking_support(model), thinks, "{model}");
+            assert_eq!(sampling_support(model), expected, "{model}");
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Decodes and encodes non-streaming Anthropic Messages responses.
 
-use super::wire::{BlockRead, BlockWritten, Input, MessageRead, MessageWritten, UsageWritten};
-use super::{stop_reason, stop_word};
+use super::wire::{BlockRead, BlockWritten, MessageRead, MessageWritten, ToolInput, UsageWritten};
+use super::{stop_reason, stop_reason_name};
 use crate::canonical::{Block, Reply, Stop, StopReason, Usage};
-use crate::dialects::{said, writer};
+use crate::dialects::{non_empty, writer};
 use crate::error::Malformed;
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
@@ -17,28 +17,28 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         id: message.id.0.into_owned(),
         model: message.model.0.into_owned(),
         created_s: 0,
-        blocks: content.into_iter().filter_map(block).collect(),
+        blocks: content.into_iter().filter_map(decode_block).collect(),
         stop: Stop {
-            reason: message.stop_reason.map_or(StopReason::EndTurn, |word| stop_reason(&word)),
-            sequence: said(message.stop_sequence),
+            reason: message.stop_reason.map_or(StopReason::EndTurn, |name| stop_reason(&name)),
+            sequence: non_empty(message.stop_sequence),
         },
         usage: message.usage.as_ref().map(Usage::from),
-        chosen: Vec::new(),
+        logprobs: Vec::new(),
     })
 }
 
 /// Returns `None` for block types that a translated request cannot produce.
-fn block(read: BlockRead<'_>) -> Option<Block> {
+fn decode_block(read: BlockRead<'_>) -> Option<Block> {
     match &*read.r#type {
-        "text" => said(read.text).map(Block::Text),
+        "text" => non_empty(read.text).map(Block::Text),
         "thinking" => Some(Block::Thinking {
-            text: said(read.thinking).unwrap_or_default(),
-            signature: said(read.signature),
+            text: non_empty(read.thinking).unwrap_or_default(),
+            signature: non_empty(read.signature),
         }),
-        "redacted_thinking" => said(read.data).map(|data| Block::RedactedThinking { data }),
+        "redacted_thinking" => non_empty(read.data).map(|data| Block::RedactedThinking { data }),
         "tool_use" => Some(Block::ToolCall {
-            id: said(read.id).unwrap_or_default(),
-            name: said(read.name).unwrap_or_default(),
+            id: non_empty(read.id).unwrap_or_default(),
+            name: non_empty(read.name).unwrap_or_default(),
             arguments: read.input.map_or("{}", serde_json::value::RawValue::get).to_owned(),
         }),
         _ => None,
@@ -51,15 +51,15 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
         r#type: "message",
         role: "assistant",
         model: &reply.model,
-        content: reply.blocks.iter().map(written).collect(),
-        stop_reason: Some(stop_word(reply.stop.reason)),
+        content: reply.blocks.iter().map(encode_block).collect(),
+        stop_reason: Some(stop_reason_name(reply.stop.reason)),
         stop_sequence: reply.stop.sequence.as_deref(),
         usage: UsageWritten::from(reply.usage.unwrap_or_default()),
     };
-    writer::written(&message)
+    writer::to_json(&message)
 }
 
-fn written(block: &Block) -> BlockWritten<'_> {
+fn encode_block(block: &Block) -> BlockWritten<'_> {
     match block {
         Block::Text(text) => BlockWritten::Text { text },
         // `ContentBlock` in Anthropic's SDK has no image.
@@ -69,7 +69,7 @@ fn written(block: &Block) -> BlockWritten<'_> {
         }
         Block::RedactedThinking { data } => BlockWritten::RedactedThinking { data },
         Block::ToolCall { id, name, arguments } => {
-            BlockWritten::ToolUse { id, name, input: Input::of(arguments) }
+            BlockWritten::ToolUse { id, name, input: ToolInput::of(arguments) }
         }
     }
 }

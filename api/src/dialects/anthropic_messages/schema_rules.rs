@@ -19,14 +19,14 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::canonical::{Content, Json, OutputFormat, Part, Place, Request, Role, Turn};
+use crate::canonical::{Content, Json, JsonPath, OutputFormat, Part, Request, Role, Turn};
 use crate::error::Untranslatable;
 
 /// Limits recursion to protect the stack. Real schemas are not this deep.
-const MOST_DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// Unsupported keywords that are moved to the description.
-const BOUNDS: [&str; 14] = [
+const UNSUPPORTED_CONSTRAINTS: [&str; 14] = [
     "minimum",
     "maximum",
     "exclusiveMinimum",
@@ -43,55 +43,55 @@ const BOUNDS: [&str; 14] = [
     "contentEncoding",
 ];
 
-const FORMATS: [&str; 10] =
+const SUPPORTED_FORMATS: [&str; 10] =
     ["date-time", "time", "date", "duration", "email", "hostname", "uri", "ipv4", "ipv6", "uuid"];
 
 /// Regular expression syntax that Claude does not support.
-const UNKNOWN_IN_PATTERNS: [&str; 8] = ["(?=", "(?!", "(?<", "\\b", "\\B", "\\1", "\\2", "\\p"];
+const UNSUPPORTED_REGEX_SYNTAX: [&str; 8] = ["(?=", "(?!", "(?<", "\\b", "\\B", "\\1", "\\2", "\\p"];
 
 /// The reason that Claude cannot enforce a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum Unfit {
+enum UnsupportedSchema {
     #[error("the schema is recursive.")]
     Recursive,
     #[error("the schema has an object that allows arbitrary property names.")]
-    OpenNames,
+    ArbitraryProperties,
     #[error("the schema has a `$ref` that does not point to one of its definitions.")]
-    Elsewhere,
+    ExternalReference,
     #[error("the schema uses `not` or a conditional keyword.")]
-    Excludes,
+    Conditional,
     #[error("the schema is invalid or nested too deeply.")]
-    Unreadable,
+    Invalid,
     #[error("the schema has too many optional properties or union types.")]
-    TooMany,
+    TooComplex,
 }
 
 /// Adapts the response schema and the schemas of strict tools. Fails if a strict response schema is unsupported.
-pub(crate) fn fit_schemas(request: &mut Request) -> Result<(), Untranslatable> {
-    let mut room = Room { tools: 20, optional: 24, unions: 16 };
-    if let Some(OutputFormat::JsonSchema(wish)) = &mut request.format {
-        match room.take(&wish.schema) {
-            Ok(schema) => wish.schema = schema,
-            Err(why) if wish.strict == Some(true) => {
-                let message = format!("`response_format` cannot be translated for this model: {why}");
+pub(crate) fn adapt_schemas(request: &mut Request) -> Result<(), Untranslatable> {
+    let mut capacity = StrictCapacity { tools: 20, optional_properties: 24, unions: 16 };
+    if let Some(OutputFormat::JsonSchema(response_schema)) = &mut request.format {
+        match capacity.take(&response_schema.schema) {
+            Ok(schema) => response_schema.schema = schema,
+            Err(reason) if response_schema.strict == Some(true) => {
+                let message = format!("`response_format` cannot be translated for this model: {reason}");
                 return Err(Untranslatable::at("response_format", message));
             }
             Err(_) => {
-                let words = "Answer with JSON that matches this schema, and nothing else:";
-                let text = format!("{words}\n{}", wish.schema.0.get());
-                let part = Part { content: Content::Text(text), cache: None, place: Place::default() };
+                let instruction = "Answer with JSON that matches this schema, and nothing else:";
+                let text = format!("{instruction}\n{}", response_schema.schema.0.get());
+                let part = Part { content: Content::Text(text), cache: None, path: JsonPath::default() };
                 request.turns.push(Turn { role: Role::System, parts: vec![part] });
                 request.format = None;
             }
         }
     }
     for tool in request.tools.iter_mut().filter(|tool| tool.strict == Some(true)) {
-        let fitted =
-            tool.schema.as_ref().filter(|_| room.tools > 0).and_then(|schema| room.take(schema).ok());
-        match fitted {
+        let adapted =
+            tool.schema.as_ref().filter(|_| capacity.tools > 0).and_then(|schema| capacity.take(schema).ok());
+        match adapted {
             Some(schema) => {
                 tool.schema = Some(schema);
-                room.tools -= 1;
+                capacity.tools -= 1;
             }
             None => tool.strict = None,
         }
@@ -100,54 +100,54 @@ pub(crate) fn fit_schemas(request: &mut Request) -> Result<(), Untranslatable> {
 }
 
 /// What remains of Claude's per-request limits on strict schemas.
-struct Room {
+struct StrictCapacity {
     tools: usize,
-    optional: usize,
+    optional_properties: usize,
     unions: usize,
 }
 
-impl Room {
-    fn take(&mut self, schema: &Json) -> Result<Json, Unfit> {
-        let Fitted { schema, optional, unions } = fit(schema)?;
-        let left = self.optional.checked_sub(optional).zip(self.unions.checked_sub(unions));
-        (self.optional, self.unions) = left.ok_or(Unfit::TooMany)?;
+impl StrictCapacity {
+    fn take(&mut self, schema: &Json) -> Result<Json, UnsupportedSchema> {
+        let AdaptedSchema { schema, optional_properties: optional, unions } = adapt(schema)?;
+        let remaining = self.optional_properties.checked_sub(optional).zip(self.unions.checked_sub(unions));
+        (self.optional_properties, self.unions) = remaining.ok_or(UnsupportedSchema::TooComplex)?;
         Ok(schema)
     }
 }
 
 /// An adapted schema, and how much of the per-request limits it uses.
 #[derive(Debug)]
-struct Fitted {
+struct AdaptedSchema {
     schema: Json,
     /// The number of optional properties.
-    optional: usize,
+    optional_properties: usize,
     /// The number of union types.
     unions: usize,
 }
 
 /// Adapts a schema. Property order is preserved, because the response follows it.
-fn fit(schema: &Json) -> Result<Fitted, Unfit> {
-    let mut fitter = Fitter::default();
-    let root: Members<'_> = serde_json::from_str(schema.0.get()).map_err(|_| Unfit::Unreadable)?;
+fn adapt(schema: &Json) -> Result<AdaptedSchema, UnsupportedSchema> {
+    let mut adapter = SchemaAdapter::default();
+    let root: Members<'_> = serde_json::from_str(schema.0.get()).map_err(|_| UnsupportedSchema::Invalid)?;
     for definitions in ["$defs", "definitions"] {
         if let Some(Members(named)) =
             root.get(definitions).and_then(|json| serde_json::from_str(json.get()).ok())
         {
             let at = |name: &str| format!("#/{definitions}/{name}");
-            fitter.definitions.extend(named.into_iter().map(|(name, schema)| (at(&name), schema)));
+            adapter.definitions.extend(named.into_iter().map(|(name, schema)| (at(&name), schema)));
         }
     }
-    if fitter.refers_to_itself() {
-        return Err(Unfit::Recursive);
+    if adapter.is_recursive() {
+        return Err(UnsupportedSchema::Recursive);
     }
-    let text = fitter.schema(schema.0.as_ref(), 0)?;
+    let text = adapter.schema(schema.0.as_ref(), 0)?;
     let value = |text: &str| serde_json::from_str::<Value>(text).ok();
     let schema = if value(&text) == value(schema.0.get()) {
         schema.clone()
     } else {
-        RawValue::from_string(text).map(Json).map_err(|_| Unfit::Unreadable)?
+        RawValue::from_string(text).map(Json).map_err(|_| UnsupportedSchema::Invalid)?
     };
-    Ok(Fitted { schema, optional: fitter.optional, unions: fitter.unions })
+    Ok(AdaptedSchema { schema, optional_properties: adapter.optional_properties, unions: adapter.unions })
 }
 
 /// The members of a JSON object, in order.
@@ -182,15 +182,15 @@ impl<'de> Deserialize<'de> for Members<'de> {
 }
 
 #[derive(Default)]
-struct Fitter<'a> {
+struct SchemaAdapter<'a> {
     definitions: BTreeMap<String, &'a RawValue>,
-    optional: usize,
+    optional_properties: usize,
     unions: usize,
 }
 
-impl<'a> Fitter<'a> {
+impl<'a> SchemaAdapter<'a> {
     /// Whether any definition refers to itself, directly or indirectly.
-    fn refers_to_itself(&self) -> bool {
+    fn is_recursive(&self) -> bool {
         let refers: BTreeMap<&str, Vec<String>> =
             self.definitions.iter().map(|(name, schema)| (name.as_str(), references(schema.get()))).collect();
         refers.keys().any(|start| {
@@ -208,118 +208,126 @@ impl<'a> Fitter<'a> {
         })
     }
 
-    fn schema(&mut self, schema: &'a RawValue, depth: usize) -> Result<String, Unfit> {
-        if depth > MOST_DEPTH {
-            return Err(Unfit::Unreadable);
+    fn schema(&mut self, schema: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
+        if depth > MAX_DEPTH {
+            return Err(UnsupportedSchema::Invalid);
         }
         if matches!(schema.get(), "true" | "false") {
             return Ok(schema.get().to_owned());
         }
-        let members: Members<'a> = serde_json::from_str(schema.get()).map_err(|_| Unfit::Unreadable)?;
+        let members: Members<'a> =
+            serde_json::from_str(schema.get()).map_err(|_| UnsupportedSchema::Invalid)?;
         let is_object = members.get("properties").is_some() || is_type(&members, "object");
         let is_closed = members.get("additionalProperties").is_some_and(|open| open.get() == "false");
         if is_object && !is_closed && members.get("properties").is_none() {
-            return Err(Unfit::OpenNames);
+            return Err(UnsupportedSchema::ArbitraryProperties);
         }
         let has_union = members.get("anyOf").or(members.get("oneOf")).is_some();
-        let mut written = Written::default();
+        let mut builder = SchemaBuilder::default();
         for (name, value) in &members.0 {
             match &**name {
                 // Claude does not allow a union next to `properties`.
-                "anyOf" | "oneOf" if members.get("properties").is_some() => written.bound(name, value),
+                "anyOf" | "oneOf" if members.get("properties").is_some() => {
+                    builder.describe_constraint(name, value)
+                }
                 "type" if has_union && !is_object => {}
                 "properties" | "$defs" | "definitions" => {
                     let named = self.named(value, depth)?;
-                    written.add(name, &named);
+                    builder.add(name, &named);
                 }
                 "items" | "anyOf" | "oneOf" | "allOf" | "prefixItems" => {
-                    let fitted = self.one_or_several(value, depth)?;
+                    let adapted = self.one_or_several(value, depth)?;
                     let name = if &**name == "oneOf" { "anyOf" } else { &**name };
                     self.unions += usize::from(name == "anyOf");
-                    written.add(name, &fitted);
+                    builder.add(name, &adapted);
                 }
                 "type" => {
                     self.unions += usize::from(value.get().starts_with('['));
-                    written.add(name, value.get());
+                    builder.add(name, value.get());
                 }
                 "$ref" => {
-                    let to: String = serde_json::from_str(value.get()).map_err(|_| Unfit::Unreadable)?;
-                    if to == "#" {
-                        return Err(Unfit::Recursive);
+                    let target: String =
+                        serde_json::from_str(value.get()).map_err(|_| UnsupportedSchema::Invalid)?;
+                    if target == "#" {
+                        return Err(UnsupportedSchema::Recursive);
                     }
-                    if !self.definitions.contains_key(&to) {
-                        return Err(Unfit::Elsewhere);
+                    if !self.definitions.contains_key(&target) {
+                        return Err(UnsupportedSchema::ExternalReference);
                     }
-                    written.add(name, value.get());
+                    builder.add(name, value.get());
                 }
                 "additionalProperties" if value.get() == "false" => {}
                 "additionalProperties" if members.get("properties").is_some() && value.get() == "true" => {}
                 "additionalProperties" | "patternProperties" | "propertyNames" => {
-                    return Err(Unfit::OpenNames);
+                    return Err(UnsupportedSchema::ArbitraryProperties);
                 }
-                "not" | "if" | "then" | "else" | "dependentSchemas" => return Err(Unfit::Excludes),
-                "minItems" if matches!(value.get(), "0" | "1") => written.add(name, value.get()),
-                "format" if FORMATS.iter().any(|known| value.get() == format!("\"{known}\"")) => {
-                    written.add(name, value.get());
+                "not" | "if" | "then" | "else" | "dependentSchemas" => {
+                    return Err(UnsupportedSchema::Conditional);
                 }
-                "pattern" if !UNKNOWN_IN_PATTERNS.iter().any(|part| text(value).contains(part)) => {
-                    written.add(name, value.get());
+                "minItems" if matches!(value.get(), "0" | "1") => builder.add(name, value.get()),
+                "format" if SUPPORTED_FORMATS.iter().any(|known| value.get() == format!("\"{known}\"")) => {
+                    builder.add(name, value.get());
                 }
-                "minItems" | "format" | "pattern" => written.bound(name, value),
-                bound if BOUNDS.contains(&bound) => written.bound(name, value),
-                "description" => written.description = text(value),
-                _ => written.add(name, value.get()),
+                "pattern" if !UNSUPPORTED_REGEX_SYNTAX.iter().any(|part| text(value).contains(part)) => {
+                    builder.add(name, value.get());
+                }
+                "minItems" | "format" | "pattern" => builder.describe_constraint(name, value),
+                keyword if UNSUPPORTED_CONSTRAINTS.contains(&keyword) => {
+                    builder.describe_constraint(name, value)
+                }
+                "description" => builder.description = text(value),
+                _ => builder.add(name, value.get()),
             }
         }
         if is_object {
-            written.add("additionalProperties", "false");
-            self.optional += optional(&members);
+            builder.add("additionalProperties", "false");
+            self.optional_properties += count_optional(&members);
         }
-        Ok(written.finish())
+        Ok(builder.finish())
     }
 
     /// Adapts a map of named schemas.
-    fn named(&mut self, value: &'a RawValue, depth: usize) -> Result<String, Unfit> {
-        let Members(named) = serde_json::from_str(value.get()).map_err(|_| Unfit::Unreadable)?;
-        let mut written = Written::default();
+    fn named(&mut self, value: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
+        let Members(named) = serde_json::from_str(value.get()).map_err(|_| UnsupportedSchema::Invalid)?;
+        let mut builder = SchemaBuilder::default();
         for (name, schema) in named {
-            let fitted = self.schema(schema, depth + 1)?;
-            written.add(&name, &fitted);
+            let adapted = self.schema(schema, depth + 1)?;
+            builder.add(&name, &adapted);
         }
-        Ok(written.finish())
+        Ok(builder.finish())
     }
 
-    fn one_or_several(&mut self, value: &'a RawValue, depth: usize) -> Result<String, Unfit> {
+    fn one_or_several(&mut self, value: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
         let Ok(schemas) = serde_json::from_str::<Vec<&'a RawValue>>(value.get()) else {
             return self.schema(value, depth + 1);
         };
-        let fitted: Result<Vec<String>, Unfit> =
+        let adapted: Result<Vec<String>, UnsupportedSchema> =
             schemas.into_iter().map(|schema| self.schema(schema, depth + 1)).collect();
-        Ok(format!("[{}]", fitted?.join(",")))
+        Ok(format!("[{}]", adapted?.join(",")))
     }
 }
 
 /// Builds the JSON text of an adapted schema.
 #[derive(Default)]
-struct Written {
+struct SchemaBuilder {
     members: Vec<String>,
     description: String,
-    bounds: Vec<String>,
+    constraints: Vec<String>,
 }
 
-impl Written {
+impl SchemaBuilder {
     fn add(&mut self, name: &str, json: &str) {
         self.members.push(format!("{}:{json}", quoted(name)));
     }
 
-    fn bound(&mut self, name: &str, value: &RawValue) {
-        self.bounds.push(format!("{name}: {}", text(value)));
+    fn describe_constraint(&mut self, name: &str, value: &RawValue) {
+        self.constraints.push(format!("{name}: {}", text(value)));
     }
 
     fn finish(mut self) -> String {
-        if !self.bounds.is_empty() {
+        if !self.constraints.is_empty() {
             let space = if self.description.is_empty() { "" } else { " " };
-            self.description = format!("{}{space}({})", self.description, self.bounds.join(", "));
+            self.description = format!("{}{space}({})", self.description, self.constraints.join(", "));
         }
         if !self.description.is_empty() {
             let description = quoted(&self.description);
@@ -343,7 +351,7 @@ fn is_type(members: &Members<'_>, kind: &str) -> bool {
 }
 
 /// Counts the properties that are not required.
-fn optional(members: &Members<'_>) -> usize {
+fn count_optional(members: &Members<'_>) -> usize {
     let list = |name: &str| members.get(name).map(RawValue::get);
     let required: Vec<String> =
         list("required").and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
@@ -357,7 +365,7 @@ fn references(schema: &str) -> Vec<String> {
     fn collect(value: &Value, found: &mut Vec<String>) {
         match value {
             Value::Object(members) => {
-                found.extend(members.get("$ref").and_then(|to| to.as_str()).map(str::to_owned));
+                found.extend(members.get("$ref").and_then(|target| target.as_str()).map(str::to_owned));
                 members.values().for_each(|value| collect(value, found));
             }
             Value::Array(values) => values.iter().for_each(|value| collect(value, found)),
@@ -373,9 +381,11 @@ fn references(schema: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn fitted(schema: &str) -> Result<(String, usize, usize), Unfit> {
+    fn fitted(schema: &str) -> Result<(String, usize, usize), UnsupportedSchema> {
         let schema = Json(RawValue::from_string(schema.to_owned()).unwrap());
-        fit(&schema).map(|Fitted { schema, optional, unions }| (schema.0.get().to_owned(), optional, unions))
+        adapt(&schema).map(|AdaptedSchema { schema, optional_properties: optional, unions }| {
+            (schema.0.get().to_owned(), optional, unions)
+        })
     }
 
     #[test]
@@ -394,8 +404,8 @@ mod tests {
              r##"{"properties":{"a":{"$ref":"#/$defs/x"}},"required":["a"],"$defs":{"x":{"type":"object","properties":{},"additionalProperties":false}},"additionalProperties":false}"##, 0, 0),
         ];
         for (schema, expected, optional, unions) in rows {
-            let fitted = fitted(schema).unwrap();
-            assert_eq!(fitted, (expected.to_owned(), optional, unions), "{schema}");
+            let adapted = fitted(schema).unwrap();
+            assert_eq!(adapted, (expected.to_owned(), optional, unions), "{schema}");
         }
     }
 
@@ -411,7 +421,7 @@ mod tests {
             let body =
                 format!(r#"{{"model":"m","messages":[],"response_format":{format},"tools":[{tools}]}}"#);
             let mut request = (crate::dialects::openai_chat::CODEC.decode_request)(body.as_bytes()).unwrap();
-            fit_schemas(&mut request).map(|()| request)
+            adapt_schemas(&mut request).map(|()| request)
         };
         let request = asked("false").unwrap();
         assert!(request.format.is_none() && format!("{:?}", request.turns).contains("additionalProperties"));
@@ -423,17 +433,17 @@ mod tests {
     fn what_cannot_be_said_is_told() {
         #[rustfmt::skip]
         let rows = [
-            (r##"{"properties":{"next":{"$ref":"#"}}}"##,                                                                          Unfit::Recursive),
-            (r##"{"$ref":"#/$defs/a","$defs":{"a":{"properties":{"b":{"$ref":"#/$defs/b"}}},"b":{"items":{"$ref":"#/$defs/a"}}}}"##, Unfit::Recursive),
-            (r#"{"type":"object","additionalProperties":{"type":"integer"}}"#,                                                     Unfit::OpenNames),
-            (r#"{"$ref":"https://example.com/a.json"}"#,                                                                           Unfit::Elsewhere),
-            (r#"{"not":{"type":"string"}}"#,                                                                                       Unfit::Excludes),
-            ("[]",                                                                                                                 Unfit::Unreadable),
+            (r##"{"properties":{"next":{"$ref":"#"}}}"##,                                                                          UnsupportedSchema::Recursive),
+            (r##"{"$ref":"#/$defs/a","$defs":{"a":{"properties":{"b":{"$ref":"#/$defs/b"}}},"b":{"items":{"$ref":"#/$defs/a"}}}}"##, UnsupportedSchema::Recursive),
+            (r#"{"type":"object","additionalProperties":{"type":"integer"}}"#,                                                     UnsupportedSchema::ArbitraryProperties),
+            (r#"{"$ref":"https://example.com/a.json"}"#,                                                                           UnsupportedSchema::ExternalReference),
+            (r#"{"not":{"type":"string"}}"#,                                                                                       UnsupportedSchema::Conditional),
+            ("[]",                                                                                                                 UnsupportedSchema::Invalid),
         ];
-        for (schema, why) in rows {
-            assert_eq!(fitted(schema).unwrap_err(), why, "{schema}");
+        for (schema, reason) in rows {
+            assert_eq!(fitted(schema).unwrap_err(), reason, "{schema}");
         }
         let deep = format!("{}{{}}{}", r#"{"items":"#.repeat(100), "}".repeat(100));
-        assert_eq!(fitted(&deep).unwrap_err(), Unfit::Unreadable);
+        assert_eq!(fitted(&deep).unwrap_err(), UnsupportedSchema::Invalid);
     }
 }

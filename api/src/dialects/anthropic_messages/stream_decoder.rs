@@ -10,7 +10,7 @@ use super::wire::{BlockRead, MessageRead, UsageRead};
 use super::{failure, stop_reason};
 use crate::borrowed::{Count, Text};
 use crate::canonical::{Event, Stop, Usage};
-use crate::dialects::{EventDecoder, said};
+use crate::dialects::{EventDecoder, non_empty};
 use crate::error::Malformed;
 
 #[derive(Default)]
@@ -27,11 +27,11 @@ struct OpenTool {
     index: usize,
     /// Emitted if no delta follows. Some compatible servers put the complete input in the start event.
     input: String,
-    argued: bool,
+    has_arguments: bool,
 }
 
 #[derive(Deserialize)]
-struct Read<'a> {
+struct EventRead<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
     #[serde(default)]
@@ -65,7 +65,7 @@ struct Delta<'a> {
 
 impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
-        let read: Read<'_> = serde_json::from_slice(data)
+        let read: EventRead<'_> = serde_json::from_slice(data)
             .map_err(|error| Malformed::new(format!("Invalid Anthropic Messages stream event: {error}.")))?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
         let block = read.index.0.unwrap_or(0);
@@ -74,7 +74,7 @@ impl EventDecoder for Decoder {
             "content_block_start" => self.open(block, read.content_block, out),
             "content_block_delta" => self.delta(block, read.delta, out),
             "content_block_stop" => self.close(block, out),
-            "message_delta" => self.settle(read.delta, read.usage.as_ref(), out),
+            "message_delta" => self.message_delta(read.delta, read.usage.as_ref(), out),
             "message_stop" => out.push(Event::Ended),
             "error" => out.push(failure::read(read.error.map_or("{}", RawValue::get))),
             _ => {}
@@ -103,23 +103,23 @@ impl Decoder {
     fn open(&mut self, block: u64, read: Option<BlockRead<'_>>, out: &mut Vec<Event>) {
         let Some(read) = read else { return };
         match &*read.r#type {
-            "text" => out.extend(said(read.text).map(Event::Text)),
+            "text" => out.extend(non_empty(read.text).map(Event::Text)),
             "thinking" => {
-                out.extend(said(read.thinking).map(Event::Thinking));
-                out.extend(said(read.signature).map(Event::Signature));
+                out.extend(non_empty(read.thinking).map(Event::Thinking));
+                out.extend(non_empty(read.signature).map(Event::Signature));
             }
             "redacted_thinking" => {
-                out.extend(said(read.data).map(|data| Event::RedactedThinking { data }));
+                out.extend(non_empty(read.data).map(|data| Event::RedactedThinking { data }));
             }
             "tool_use" => {
                 let index = self.tools_started;
                 self.tools_started += 1;
                 let input = read.input.map_or("{}", RawValue::get).to_owned();
-                self.open_tool = Some(OpenTool { block, index, input, argued: false });
+                self.open_tool = Some(OpenTool { block, index, input, has_arguments: false });
                 out.push(Event::ToolCallStarted {
                     index,
-                    id: said(read.id).unwrap_or_default(),
-                    name: said(read.name).unwrap_or_default(),
+                    id: non_empty(read.id).unwrap_or_default(),
+                    name: non_empty(read.name).unwrap_or_default(),
                 });
             }
             _ => {}
@@ -128,14 +128,14 @@ impl Decoder {
 
     fn delta(&mut self, block: u64, delta: Option<Delta<'_>>, out: &mut Vec<Event>) {
         let Some(delta) = delta else { return };
-        out.extend(said(delta.text).map(Event::Text));
-        out.extend(said(delta.thinking).map(Event::Thinking));
-        out.extend(said(delta.signature).map(Event::Signature));
+        out.extend(non_empty(delta.text).map(Event::Text));
+        out.extend(non_empty(delta.thinking).map(Event::Thinking));
+        out.extend(non_empty(delta.signature).map(Event::Signature));
         // Other block types also stream JSON, which is ignored.
         if let Some(tool) = self.open_tool.as_mut().filter(|tool| tool.block == block)
-            && let Some(text) = said(delta.partial_json)
+            && let Some(text) = non_empty(delta.partial_json)
         {
-            tool.argued = true;
+            tool.has_arguments = true;
             out.push(Event::ToolCallArguments { index: tool.index, text });
         }
     }
@@ -143,21 +143,21 @@ impl Decoder {
     /// Ends a block. Chat clients expect JSON arguments even for a call that has none.
     fn close(&mut self, block: u64, out: &mut Vec<Event>) {
         if let Some(tool) = self.open_tool.take_if(|tool| tool.block == block)
-            && !tool.argued
+            && !tool.has_arguments
         {
             out.push(Event::ToolCallArguments { index: tool.index, text: tool.input });
         }
     }
 
-    fn settle(&mut self, delta: Option<Delta<'_>>, usage: Option<&UsageRead>, out: &mut Vec<Event>) {
+    fn message_delta(&mut self, delta: Option<Delta<'_>>, usage: Option<&UsageRead>, out: &mut Vec<Event>) {
         if let Some(usage) = usage {
             self.usage.update(usage);
             out.push(Event::Usage(Usage::from(&self.usage)));
         }
         let Some(delta) = delta else { return };
-        if let Some(word) = said(delta.stop_reason) {
-            let sequence = said(delta.stop_sequence);
-            out.push(Event::Stopped(Stop { reason: stop_reason(&word), sequence }));
+        if let Some(name) = non_empty(delta.stop_reason) {
+            let sequence = non_empty(delta.stop_sequence);
+            out.push(Event::Stopped(Stop { reason: stop_reason(&name), sequence }));
         }
     }
 }

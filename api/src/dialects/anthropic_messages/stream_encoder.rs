@@ -11,11 +11,11 @@
 
 use serde::Serialize;
 
-use super::wire::{BlockWritten, Input, MessageWritten, UsageWritten};
-use super::{failure, stop_word};
-use crate::canonical::{Event, Stop, ToolsAsked, Usage};
+use super::wire::{BlockWritten, MessageWritten, ToolInput, UsageWritten};
+use super::{failure, stop_reason_name};
+use crate::canonical::{Event, Stop, ToolsCalled, Usage};
 use crate::dialects::EventEncoder;
-use crate::dialects::in_turn::InTurn;
+use crate::dialects::call_sequencer::CallSequencer;
 use crate::dialects::writer::write_event;
 
 #[derive(Default)]
@@ -23,15 +23,15 @@ pub(super) struct Encoder {
     started: bool,
     /// The index of the open block, or of the next one.
     index: u32,
-    open: Open,
-    tools: ToolsAsked,
-    in_turn: InTurn,
+    open: OpenBlock,
+    tools: ToolsCalled,
+    sequencer: CallSequencer,
     stop: Option<Stop>,
     usage: Usage,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Open {
+enum OpenBlock {
     #[default]
     Nothing,
     Text,
@@ -41,17 +41,17 @@ enum Open {
 
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
-enum Written<'a> {
+enum EventWritten<'a> {
     MessageStart { message: MessageWritten<'a> },
     ContentBlockStart { index: u32, content_block: BlockWritten<'a> },
     ContentBlockDelta { index: u32, delta: Delta<'a> },
     ContentBlockStop { index: u32 },
-    MessageDelta { delta: Stopped<'a>, usage: UsageWritten },
+    MessageDelta { delta: StopDelta<'a>, usage: UsageWritten },
     MessageStop {},
-    Error { error: failure::Written<'a> },
+    Error { error: failure::ErrorWritten<'a> },
 }
 
-impl Written<'_> {
+impl EventWritten<'_> {
     const fn name(&self) -> &'static str {
         match self {
             Self::MessageStart { .. } => "message_start",
@@ -79,7 +79,7 @@ enum Delta<'a> {
 }
 
 #[derive(Serialize)]
-struct Stopped<'a> {
+struct StopDelta<'a> {
     stop_reason: &'static str,
     stop_sequence: Option<&'a str>,
 }
@@ -99,12 +99,12 @@ impl EventEncoder for Encoder {
             | Event::ToolCallStarted { .. }
             | Event::ToolCallArguments { .. } => {
                 self.start("", "", out);
-                let mut in_turn = std::mem::take(&mut self.in_turn);
-                in_turn.take(event, &mut |event| self.content(event, out));
-                self.in_turn = in_turn;
+                let mut sequencer = std::mem::take(&mut self.sequencer);
+                sequencer.push(event, &mut |event| self.content(event, out));
+                self.sequencer = sequencer;
             }
             // The Messages API has no logprobs.
-            Event::Chosen(_) => {}
+            Event::Logprobs(_) => {}
             Event::Usage(usage) => self.usage = *usage,
             Event::Stopped(stop) => {
                 self.start("", "", out);
@@ -113,8 +113,8 @@ impl EventEncoder for Encoder {
             }
             Event::Ended => self.end(out),
             Event::Failed { message, kind } => {
-                let error = failure::Written::new(message, *kind);
-                write(&Written::Error { error }, out);
+                let error = failure::ErrorWritten::new(message, *kind);
+                write(&EventWritten::Error { error }, out);
             }
         }
     }
@@ -136,15 +136,15 @@ impl Encoder {
             stop_sequence: None,
             usage: UsageWritten::from(self.usage),
         };
-        write(&Written::MessageStart { message }, out);
+        write(&EventWritten::MessageStart { message }, out);
     }
 
     /// Appends content to the open block, or closes that block and opens another.
     fn content(&mut self, event: &Event, out: &mut Vec<u8>) {
         match event {
             Event::Text(text) => {
-                if self.open != Open::Text {
-                    self.open(Open::Text, BlockWritten::Text { text: "" }, out);
+                if self.open != OpenBlock::Text {
+                    self.open(OpenBlock::Text, BlockWritten::Text { text: "" }, out);
                 }
                 self.delta(Delta::Text { text }, out);
             }
@@ -159,19 +159,23 @@ impl Encoder {
                 self.close(out);
             }
             Event::RedactedThinking { data } => {
-                self.open(Open::Text, BlockWritten::RedactedThinking { data }, out);
+                self.open(OpenBlock::Text, BlockWritten::RedactedThinking { data }, out);
                 self.close(out);
             }
             Event::ToolCallStarted { index: _, id, name } => {
-                self.tools = ToolsAsked::Some;
-                self.open(Open::Call, BlockWritten::ToolUse { id, name, input: Input::Empty {} }, out);
+                self.tools = ToolsCalled::Some;
+                self.open(
+                    OpenBlock::Call,
+                    BlockWritten::ToolUse { id, name, input: ToolInput::Empty {} },
+                    out,
+                );
             }
             Event::ToolCallArguments { index: _, text } => {
                 self.delta(Delta::InputJson { partial_json: text }, out);
             }
             Event::Started { .. }
             | Event::Usage(_)
-            | Event::Chosen(_)
+            | Event::Logprobs(_)
             | Event::Stopped(_)
             | Event::Ended
             | Event::Failed { .. } => {}
@@ -179,25 +183,25 @@ impl Encoder {
     }
 
     fn open_thinking(&mut self, out: &mut Vec<u8>) {
-        if self.open != Open::Thinking {
-            self.open(Open::Thinking, BlockWritten::Thinking { thinking: "", signature: "" }, out);
+        if self.open != OpenBlock::Thinking {
+            self.open(OpenBlock::Thinking, BlockWritten::Thinking { thinking: "", signature: "" }, out);
         }
     }
 
-    fn open(&mut self, open: Open, content_block: BlockWritten<'_>, out: &mut Vec<u8>) {
+    fn open(&mut self, open: OpenBlock, content_block: BlockWritten<'_>, out: &mut Vec<u8>) {
         self.close(out);
         self.open = open;
-        write(&Written::ContentBlockStart { index: self.index, content_block }, out);
+        write(&EventWritten::ContentBlockStart { index: self.index, content_block }, out);
     }
 
     fn delta(&self, delta: Delta<'_>, out: &mut Vec<u8>) {
-        write(&Written::ContentBlockDelta { index: self.index, delta }, out);
+        write(&EventWritten::ContentBlockDelta { index: self.index, delta }, out);
     }
 
     fn close(&mut self, out: &mut Vec<u8>) {
-        if self.open != Open::Nothing {
-            self.open = Open::Nothing;
-            write(&Written::ContentBlockStop { index: self.index }, out);
+        if self.open != OpenBlock::Nothing {
+            self.open = OpenBlock::Nothing;
+            write(&EventWritten::ContentBlockStop { index: self.index }, out);
             self.index += 1;
         }
     }
@@ -205,16 +209,16 @@ impl Encoder {
     /// Ends the message with the stop reason and usage.
     fn end(&mut self, out: &mut Vec<u8>) {
         self.start("", "", out);
-        std::mem::take(&mut self.in_turn).finish(&mut |event| self.content(event, out));
+        std::mem::take(&mut self.sequencer).finish(&mut |event| self.content(event, out));
         self.close(out);
         let Stop { reason, sequence } = self.stop.take().unwrap_or_default();
-        let stop_reason = stop_word(reason.or_tool_use(self.tools));
-        let delta = Stopped { stop_reason, stop_sequence: sequence.as_deref() };
-        write(&Written::MessageDelta { delta, usage: UsageWritten::from(self.usage) }, out);
-        write(&Written::MessageStop {}, out);
+        let stop_reason = stop_reason_name(reason.or_tool_use(self.tools));
+        let delta = StopDelta { stop_reason, stop_sequence: sequence.as_deref() };
+        write(&EventWritten::MessageDelta { delta, usage: UsageWritten::from(self.usage) }, out);
+        write(&EventWritten::MessageStop {}, out);
     }
 }
 
-fn write(written: &Written<'_>, out: &mut Vec<u8>) {
-    write_event(written.name(), written, out);
+fn write(event: &EventWritten<'_>, out: &mut Vec<u8>) {
+    write_event(event.name(), event, out);
 }

@@ -198,14 +198,14 @@ pub(super) enum BlockWritten<'a> {
     ToolUse {
         id: &'a str,
         name: &'a str,
-        input: Input<'a>,
+        input: ToolInput<'a>,
     },
 }
 
 /// A tool's input, which must be an object.
 #[derive(Serialize)]
 #[serde(untagged)]
-pub(super) enum Input<'a> {
+pub(super) enum ToolInput<'a> {
     Given(&'a RawValue),
     Empty {},
     /// Model output that is not a JSON object, from a truncated response or a weak model. It is wrapped so that it is
@@ -215,7 +215,7 @@ pub(super) enum Input<'a> {
     },
 }
 
-impl<'a> Input<'a> {
+impl<'a> ToolInput<'a> {
     pub(super) fn of(arguments: &'a str) -> Self {
         let arguments = arguments.trim();
         if arguments.is_empty() {

@@ -28,40 +28,40 @@ pub(super) fn parts(blocks: Objects<'_>) -> Result<Vec<Part>, Untranslatable> {
     let mut parts: Vec<Part> = Vec::new();
     for block in blocks {
         let mut block = block?;
-        if let Some(mark) = cache_mark(&mut block)? {
+        if let Some(marker) = cache_marker(&mut block)? {
             block.finish()?;
             if let Some(last) = parts.last_mut() {
-                last.cache = Some(mark);
+                last.cache = Some(marker);
             }
             continue;
         }
-        let place = block.place();
+        let path = block.path();
         let content = content(&mut block)?;
         block.finish()?;
-        parts.push(Part { content, cache: None, place });
+        parts.push(Part { content, cache: None, path });
     }
     Ok(parts)
 }
 
 /// Converts a cache point to Anthropic's `cache_control`.
-pub(super) fn cache_mark(block: &mut Fields<'_>) -> Result<Option<Json>, Untranslatable> {
+pub(super) fn cache_marker(block: &mut Fields<'_>) -> Result<Option<Json>, Untranslatable> {
     let Some(mut point) = block.object("cachePoint")? else {
         return Ok(None);
     };
     point.ignore(&["type"]);
     let ttl: Option<String> = point.optional("ttl")?;
     point.finish()?;
-    let mark = match ttl.as_deref() {
+    let marker = match ttl.as_deref() {
         Some("1h") => r#"{"type":"ephemeral","ttl":"1h"}"#,
         Some(_) | None => r#"{"type":"ephemeral"}"#,
     };
-    Ok(Some(Json(RawValue::from_string(mark.to_owned()).expect("both markers are valid JSON"))))
+    Ok(Some(Json(RawValue::from_string(marker.to_owned()).expect("both markers are valid JSON"))))
 }
 
 fn content(block: &mut Fields<'_>) -> Result<Content, Untranslatable> {
-    if let Some(mut thought) = block.object("reasoningContent")? {
-        let content = thinking(&mut thought)?;
-        thought.finish()?;
+    if let Some(mut reasoning) = block.object("reasoningContent")? {
+        let content = thinking(&mut reasoning)?;
+        reasoning.finish()?;
         return Ok(content);
     }
     if let Some(mut call) = block.object("toolUse")? {
@@ -75,21 +75,21 @@ fn content(block: &mut Fields<'_>) -> Result<Content, Untranslatable> {
         let call_id = result.required("toolUseId")?;
         let blocks = result.objects("content")?;
         result.finish()?;
-        let parts = blocks.map(|block| plain_part(block?)).collect::<Result<_, _>>()?;
+        let parts = blocks.map(|block| leaf_part(block?)).collect::<Result<_, _>>()?;
         return Ok(Content::ToolResult { call_id, parts, is_error: status.as_deref() == Some("error") });
     }
-    plain(block)
+    leaf_block(block)
 }
 
 /// Decodes a block inside a tool result. These blocks never nest, which bounds the recursion depth.
-fn plain_part(mut block: Fields<'_>) -> Result<Part, Untranslatable> {
-    let place = block.place();
-    let content = plain(&mut block)?;
+fn leaf_part(mut block: Fields<'_>) -> Result<Part, Untranslatable> {
+    let path = block.path();
+    let content = leaf_block(&mut block)?;
     block.finish()?;
-    Ok(Part { content, cache: None, place })
+    Ok(Part { content, cache: None, path })
 }
 
-fn plain(block: &mut Fields<'_>) -> Result<Content, Untranslatable> {
+fn leaf_block(block: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     if let Some(mut image) = block.object("image")? {
         let format: String = image.required("format")?;
         let Some(media_type) = files::image_type(&format) else {
@@ -131,9 +131,9 @@ fn bytes(file: &mut Fields<'_>) -> Result<String, Untranslatable> {
     Ok(data)
 }
 
-fn thinking(thought: &mut Fields<'_>) -> Result<Content, Untranslatable> {
-    let Some(mut text) = thought.object("reasoningText")? else {
-        return Ok(Content::RedactedThinking { data: thought.required("redactedContent")? });
+fn thinking(reasoning: &mut Fields<'_>) -> Result<Content, Untranslatable> {
+    let Some(mut text) = reasoning.object("reasoningText")? else {
+        return Ok(Content::RedactedThinking { data: reasoning.required("redactedContent")? });
     };
     let content = Content::Thinking { text: text.required("text")?, signature: text.optional("signature")? };
     text.finish()?;

@@ -22,7 +22,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         tools(config, &mut request)?;
     }
     if let Some(additional) = fields.object("additionalModelRequestFields")? {
-        anthropics(additional, &mut request)?;
+        anthropic_fields(additional, &mut request)?;
     }
     if let Some(config) = fields.object("outputConfig")? {
         output(config, &mut request)?;
@@ -62,9 +62,9 @@ fn inference(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untran
 fn tools(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
     for entry in config.objects("tools")? {
         let mut entry = entry?;
-        if let Some(mark) = decode_message::cache_mark(&mut entry)? {
+        if let Some(marker) = decode_message::cache_marker(&mut entry)? {
             if let Some(last) = request.tools.last_mut() {
-                last.cache = Some(mark);
+                last.cache = Some(marker);
             }
         } else if let Some(spec) = entry.object("toolSpec")? {
             request.tools.push(tool(spec)?);
@@ -102,9 +102,10 @@ fn tool(mut spec: Fields<'_>) -> Result<Tool, Untranslatable> {
 }
 
 /// Decodes the Anthropic fields in `additionalModelRequestFields`.
-fn anthropics(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
+fn anthropic_fields(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
     request.sampling.top_k = fields.optional("top_k")?;
-    request.reasoning = fields.object("thinking")?.map_or(Ok(Reasoning::default()), thinking::wish)?;
+    request.reasoning =
+        fields.object("thinking")?.map_or(Ok(Reasoning::default()), thinking::decode_settings)?;
     if let (Some(choice), parallel) = anthropic_messages::tool_choice(&mut fields)? {
         request.tool_choice = Some(choice);
         request.parallel_tool_calls = parallel;
@@ -113,13 +114,13 @@ fn anthropics(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untra
 }
 
 fn output(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
-    if let Some(word) = config.optional::<String>("effort")? {
-        let effort = Effort::named(&word);
+    if let Some(name) = config.optional::<String>("effort")? {
+        let effort = Effort::from_name(&name);
         request.reasoning.effort =
-            Some(effort.ok_or_else(|| config.refuse("effort", &format!("`{word}` is not a known effort.")))?);
+            Some(effort.ok_or_else(|| config.refuse("effort", &format!("`{name}` is not a known effort.")))?);
     }
     if let Some(mut format) = config.object("textFormat")? {
-        format.only("type", &[r#""json_schema""#], "only `json_schema` is supported.")?;
+        format.allow_only("type", &[r#""json_schema""#], "only `json_schema` is supported.")?;
         let structure = format.object("structure")?;
         let schema = structure.map(|mut structure| structure.object("jsonSchema")).transpose()?.flatten();
         let schema = schema.ok_or_else(|| format.refuse("structure", "it has no `jsonSchema`."))?;

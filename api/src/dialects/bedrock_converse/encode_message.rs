@@ -8,10 +8,10 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::files::{self, Names};
+use super::files::{self, DocumentNames};
 use crate::canonical::{Content, Document, Json, Part, Role, Source, Turn};
 use crate::dialects::refuse;
-use crate::dialects::sealed::is_anthropics;
+use crate::dialects::signature_envelope::is_anthropic_signature;
 use crate::dialects::writer::long;
 use crate::error::Untranslatable;
 
@@ -40,7 +40,7 @@ pub(super) enum Block<'a> {
         name: String,
         source: Bytes<'a>,
     },
-    ReasoningContent(Thought<'a>),
+    ReasoningContent(ReasoningBlock<'a>),
     ToolUse {
         tool_use_id: &'a str,
         name: &'a str,
@@ -63,7 +63,7 @@ pub(super) struct Bytes<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum Thought<'a> {
+pub(super) enum ReasoningBlock<'a> {
     ReasoningText {
         #[serde(serialize_with = "long")]
         text: &'a str,
@@ -81,15 +81,18 @@ pub(super) struct CachePoint {
 
 impl CachePoint {
     /// Converts Anthropic's `cache_control`. The shorter of its two TTLs is the default.
-    pub(super) fn of(mark: &Json) -> Self {
-        let mark: serde_json::Value = serde_json::from_str(mark.0.get()).unwrap_or_default();
-        let ttl = (mark["ttl"] == "1h").then_some("1h");
+    pub(super) fn of(marker: &Json) -> Self {
+        let marker: serde_json::Value = serde_json::from_str(marker.0.get()).unwrap_or_default();
+        let ttl = (marker["ttl"] == "1h").then_some("1h");
         Self { r#type: "default", ttl }
     }
 }
 
 /// Moves all system turns to the system prompt and merges consecutive turns of the same role.
-pub(super) fn conversation(turns: &[Turn], caches: Caches) -> Result<Conversation<'_>, Untranslatable> {
+pub(super) fn conversation(
+    turns: &[Turn],
+    cache_points: CachePoints,
+) -> Result<Conversation<'_>, Untranslatable> {
     let mut system = Vec::new();
     let mut messages: Vec<(&'static str, Vec<&Part>)> = Vec::with_capacity(turns.len());
     for turn in turns {
@@ -109,33 +112,33 @@ pub(super) fn conversation(turns: &[Turn], caches: Caches) -> Result<Conversatio
     if let Some(part) = system.iter().find(|part| !matches!(part.content, Content::Text(_))) {
         return Err(refuse(part, "a system prompt must be text only."));
     }
-    let mut writer = Writer { caches, names: Names::default() };
-    let mut written = Vec::new();
+    let mut encoder = BlockEncoder { cache_points, names: DocumentNames::default() };
+    let mut encoded = Vec::new();
     for (role, mut parts) in messages {
         // Tool results must come first in a user message. The sort is stable.
         parts.sort_by_key(|part| !matches!(part.content, Content::ToolResult { .. }));
-        let content = writer.blocks(parts)?;
+        let content = encoder.blocks(parts)?;
         // Bedrock rejects an empty message.
         if !content.is_empty() {
-            written.push(Message { role, content });
+            encoded.push(Message { role, content });
         }
     }
-    Ok(Conversation { system: writer.blocks(system)?, messages: written })
+    Ok(Conversation { system: encoder.blocks(system)?, messages: encoded })
 }
 
 /// Whether cache markers become cache points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Caches {
-    Yes,
-    No,
+pub(super) enum CachePoints {
+    Supported,
+    Unsupported,
 }
 
-struct Writer {
-    caches: Caches,
-    names: Names,
+struct BlockEncoder {
+    cache_points: CachePoints,
+    names: DocumentNames,
 }
 
-impl Writer {
+impl BlockEncoder {
     fn blocks<'a>(&mut self, parts: Vec<&'a Part>) -> Result<Vec<Block<'a>>, Untranslatable> {
         let mut blocks = Vec::with_capacity(parts.len());
         for part in parts {
@@ -143,8 +146,8 @@ impl Writer {
                 continue;
             };
             blocks.push(block);
-            let mark = mark(part).filter(|_| self.caches == Caches::Yes);
-            blocks.extend(mark.map(|mark| Block::CachePoint(CachePoint::of(mark))));
+            let marker = cache_marker(part).filter(|_| self.cache_points == CachePoints::Supported);
+            blocks.extend(marker.map(|marker| Block::CachePoint(CachePoint::of(marker))));
         }
         Ok(blocks)
     }
@@ -157,17 +160,21 @@ impl Writer {
             Content::Text(text) => Block::Text(text),
             Content::Image(source) => image(part, source)?,
             Content::Document(document) => self.document(part, document)?,
-            Content::Sound(_) => return Err(refuse(part, "audio input is not supported.")),
+            Content::Audio(_) => return Err(refuse(part, "audio input is not supported.")),
             Content::Thinking { signature: None, .. } => return Ok(None),
-            Content::Thinking { signature: Some(by), .. } if !is_anthropics(by) => return Ok(None),
-            Content::Thinking { text, signature: Some(signature) } => {
-                Block::ReasoningContent(Thought::ReasoningText { text, signature })
+            Content::Thinking { signature: Some(signature), .. } if !is_anthropic_signature(signature) => {
+                return Ok(None);
             }
-            Content::RedactedThinking { data } => Block::ReasoningContent(Thought::RedactedContent(data)),
+            Content::Thinking { text, signature: Some(signature) } => {
+                Block::ReasoningContent(ReasoningBlock::ReasoningText { text, signature })
+            }
+            Content::RedactedThinking { data } => {
+                Block::ReasoningContent(ReasoningBlock::RedactedContent(data))
+            }
             Content::ToolCall { id, name, arguments } => {
                 let input = serde_json::from_str(arguments).map_err(|error| {
                     let message = format!("The arguments of tool call `{id}` are not JSON: {error}.");
-                    Untranslatable::at(part.place.to_string(), message)
+                    Untranslatable::at(part.path.to_string(), message)
                 })?;
                 Block::ToolUse { tool_use_id: id, name, input }
             }
@@ -192,7 +199,7 @@ impl Writer {
             Source::Text(text) => ("txt", Cow::Owned(BASE64_STANDARD.encode(text))),
             Source::Url(_) => return Err(refuse(part, "document URLs are not supported; send the data.")),
         };
-        let name = self.names.name(document.title.as_deref());
+        let name = self.names.unique_name(document.title.as_deref());
         Ok(Block::Document { format, name, source: Bytes { bytes } })
     }
 }
@@ -210,13 +217,13 @@ fn image<'a>(part: &Part, source: &'a Source) -> Result<Block<'a>, Untranslatabl
 
 /// The part's cache marker. A marker inside a tool result moves to the result itself, because a result cannot contain a
 /// cache point.
-fn mark(part: &Part) -> Option<&Json> {
+fn cache_marker(part: &Part) -> Option<&Json> {
     let inside = match &part.content {
         Content::ToolResult { parts, .. } => parts.iter().rev().find_map(|part| part.cache.as_ref()),
         Content::Text(_)
         | Content::Image(_)
         | Content::Document(_)
-        | Content::Sound(_)
+        | Content::Audio(_)
         | Content::Thinking { .. }
         | Content::RedactedThinking { .. }
         | Content::ToolCall { .. } => None,

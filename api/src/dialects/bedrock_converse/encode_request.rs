@@ -6,15 +6,15 @@ use std::borrow::Cow;
 
 use serde::Serialize;
 
-use super::encode_message::{self, Block, CachePoint, Caches, Message};
+use super::encode_message::{self, Block, CachePoint, CachePoints, Message};
 use super::family::Family;
 use crate::canonical::{
     Effort, Json, JsonSchema, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tool, ToolChoice,
 };
 use crate::dialects::anthropic_messages::{
-    self, Bounds, Budget, ONE_JSON_OBJECT, Samplers, WireChoice, WireThinking,
+    self, Budget, JSON_OBJECT_INSTRUCTION, OutputLimits, SamplingSupport, WireChoice, WireThinking,
 };
-use crate::dialects::{EncodeTarget, image_output, likelihoods, schema, written};
+use crate::dialects::{EncodeTarget, image_output, logprobs, schema, to_json};
 use crate::error::Untranslatable;
 
 #[derive(Serialize)]
@@ -58,7 +58,7 @@ impl InferenceConfig<'_> {
 struct ToolConfig<'a> {
     tools: Vec<WireTool<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    tool_choice: Option<Choice<'a>>,
+    tool_choice: Option<WireToolChoice<'a>>,
 }
 
 #[derive(Serialize)]
@@ -82,7 +82,7 @@ struct InputSchema<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-enum Choice<'a> {
+enum WireToolChoice<'a> {
     Auto {},
     Any {},
     Tool { name: &'a str },
@@ -170,20 +170,21 @@ struct NovaInference {
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
     image_output::refuse(request)?;
-    likelihoods::refuse(request)?;
+    logprobs::refuse(request)?;
     let family = Family::of(target.model);
-    let caches = if family.caches() { Caches::Yes } else { Caches::No };
-    let conversation = encode_message::conversation(&request.turns, caches)?;
-    let (budget, sampling) = wishes(request, target, family)?;
-    let (tool_config, tool_choice) = tools(request, (family, caches))?;
+    let cache_points =
+        if family.accepts_cache_points() { CachePoints::Supported } else { CachePoints::Unsupported };
+    let conversation = encode_message::conversation(&request.turns, cache_points)?;
+    let (budget, sampling) = budget_and_sampling(request, target, family)?;
+    let (tool_config, tool_choice) = tools(request, (family, cache_points))?;
     // `maxTokens` is optional in Converse, but a thinking budget requires a larger `maxTokens`.
-    let bounded = request.max_output.is_some() || target.output_cap.is_some();
-    let budgeted = matches!(budget.mode, Some(ReasoningMode::Budget(_)));
+    let has_limit = request.max_output.is_some() || target.output_cap.is_some();
+    let has_thinking_budget = matches!(budget.mode, Some(ReasoningMode::Budget(_)));
     let body = Body {
         messages: conversation.messages,
         system: system(conversation.system, request.format.as_ref()),
         inference_config: InferenceConfig {
-            max_tokens: Some(budget.max_tokens).filter(|_| bounded || budgeted),
+            max_tokens: Some(budget.max_tokens).filter(|_| has_limit || has_thinking_budget),
             temperature: sampling.temperature,
             top_p: sampling.top_p,
             stop_sequences: &request.stop,
@@ -191,7 +192,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         tool_config,
         output_config: OutputConfig {
             text_format: request.format.as_ref().and_then(format),
-            effort: budget.effort.map(anthropic_messages::effort_word),
+            effort: budget.effort.map(anthropic_messages::effort_name),
         },
         additional_model_request_fields: Additional {
             thinking: anthropic_messages::thinking_written(&budget, &request.reasoning),
@@ -199,24 +200,24 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             ..additional(request, sampling.top_k, family)
         },
     };
-    Ok(written(&body))
+    Ok(to_json(&body))
 }
 
 /// The token budget and sampling parameters. Claude models follow Anthropic's per-model rules; other models get the
 /// generic ones.
-fn wishes(
+fn budget_and_sampling(
     request: &Request,
     target: &EncodeTarget<'_>,
     family: Family,
 ) -> Result<(Budget, Sampling), Untranslatable> {
     if family == Family::Claude {
-        return anthropic_messages::wishes(request, target);
+        return anthropic_messages::budget_and_sampling(request, target);
     }
-    let own = request.reasoning.mode.filter(|mode| *mode != ReasoningMode::Off);
-    let mode = own.filter(|_| family.takes_anthropics());
-    let bounds = Bounds { model: target.model, max_output: request.max_output, cap: target.output_cap };
-    let budget = anthropic_messages::fit(&Reasoning { mode, ..Reasoning::default() }, bounds);
-    let sampling = anthropic_messages::sampling(&request.sampling, &budget, Samplers::All);
+    let requested = request.reasoning.mode.filter(|mode| *mode != ReasoningMode::Off);
+    let mode = requested.filter(|_| family.accepts_anthropic_fields());
+    let limits = OutputLimits { model: target.model, max_output: request.max_output, cap: target.output_cap };
+    let budget = anthropic_messages::fit(&Reasoning { mode, ..Reasoning::default() }, limits);
+    let sampling = anthropic_messages::sampling(&request.sampling, &budget, SamplingSupport::All);
     Ok((budget, sampling))
 }
 
@@ -224,32 +225,33 @@ fn wishes(
 /// Anthropic's `tool_choice` for these.
 fn tools(
     request: &Request,
-    (family, caches): (Family, Caches),
+    (family, cache_points): (Family, CachePoints),
 ) -> Result<(Option<ToolConfig<'_>>, Option<WireChoice<'_>>), Untranslatable> {
     if request.tools.is_empty() {
         return Ok((None, None));
     }
-    let tools = request.tools.iter().flat_map(|tool| tool_blocks(tool, caches)).collect();
-    let unsaid = request.parallel_tool_calls == Some(false) || request.tool_choice == Some(ToolChoice::None);
-    if unsaid && family.takes_anthropics() {
+    let tools = request.tools.iter().flat_map(|tool| tool_blocks(tool, cache_points)).collect();
+    let needs_vendor_choice =
+        request.parallel_tool_calls == Some(false) || request.tool_choice == Some(ToolChoice::None);
+    if needs_vendor_choice && family.accepts_anthropic_fields() {
         let choice = anthropic_messages::tool_choice_written(request);
         return Ok((Some(ToolConfig { tools, tool_choice: None }), choice));
     }
     if request.parallel_tool_calls == Some(false) {
-        let why = "parallel tool calls cannot be disabled.";
-        return Err(refuse("parallel_tool_calls", why));
+        let reason = "parallel tool calls cannot be disabled.";
+        return Err(refuse("parallel_tool_calls", reason));
     }
     let choice = match &request.tool_choice {
         Some(ToolChoice::None) => return Ok((None, None)),
         None => None,
-        Some(ToolChoice::Auto) => Some(Choice::Auto {}),
-        Some(ToolChoice::Required) => Some(Choice::Any {}),
-        Some(ToolChoice::Named(name)) => Some(Choice::Tool { name }),
+        Some(ToolChoice::Auto) => Some(WireToolChoice::Auto {}),
+        Some(ToolChoice::Required) => Some(WireToolChoice::Any {}),
+        Some(ToolChoice::Named(name)) => Some(WireToolChoice::Tool { name }),
     };
     Ok((Some(ToolConfig { tools, tool_choice: choice }), None))
 }
 
-fn tool_blocks(tool: &Tool, caches: Caches) -> impl Iterator<Item = WireTool<'_>> {
+fn tool_blocks(tool: &Tool, cache_points: CachePoints) -> impl Iterator<Item = WireTool<'_>> {
     let Tool { name, description, schema: _, strict, cache } = tool;
     let spec = WireTool::ToolSpec {
         name,
@@ -257,8 +259,8 @@ fn tool_blocks(tool: &Tool, caches: Caches) -> impl Iterator<Item = WireTool<'_>
         input_schema: InputSchema { json: schema::of_tool(tool) },
         strict: *strict,
     };
-    let mark = cache.as_ref().filter(|_| caches == Caches::Yes);
-    std::iter::once(spec).chain(mark.map(|mark| WireTool::CachePoint(CachePoint::of(mark))))
+    let marker = cache.as_ref().filter(|_| cache_points == CachePoints::Supported);
+    std::iter::once(spec).chain(marker.map(|marker| WireTool::CachePoint(CachePoint::of(marker))))
 }
 
 /// The vendor-specific fields for reasoning effort and `top_k`. Both are hints, so they are dropped if the model has no
@@ -266,7 +268,7 @@ fn tool_blocks(tool: &Tool, caches: Caches) -> impl Iterator<Item = WireTool<'_>
 fn additional(request: &Request, top_k: Option<u64>, family: Family) -> Additional<'static> {
     let effort = effort(&request.reasoning);
     match family {
-        Family::Claude | Family::Untold => Additional { top_k, ..Additional::default() },
+        Family::Claude | Family::Unknown => Additional { top_k, ..Additional::default() },
         Family::Nova | Family::Nova2 => Additional {
             reasoning_config: effort.filter(|_| family == Family::Nova2).and_then(reasoning_config),
             inference_config: top_k.map(|top_k| NovaInference { top_k }),
@@ -285,22 +287,22 @@ fn additional(request: &Request, top_k: Option<u64>, family: Family) -> Addition
 }
 
 fn effort(reasoning: &Reasoning) -> Option<Effort> {
-    let meant = match reasoning.mode {
+    let implied = match reasoning.mode {
         Some(ReasoningMode::Off) => Some(Effort::None),
-        Some(ReasoningMode::Budget(tokens)) => Some(Effort::of_budget(tokens)),
+        Some(ReasoningMode::Budget(tokens)) => Some(Effort::from_budget(tokens)),
         Some(ReasoningMode::Adaptive) | None => None,
     };
-    reasoning.effort.or(meant)
+    reasoning.effort.or(implied)
 }
 
 /// Nova's reasoning settings, capped at `medium`. With `high`, Nova rejects the output limit that budgets need.
 fn reasoning_config(effort: Effort) -> Option<ReasoningConfig> {
-    let most = match effort {
+    let max_effort = match effort {
         Effort::None => return None,
         Effort::Minimal | Effort::Low => "low",
         Effort::Medium | Effort::High | Effort::Xhigh | Effort::Max => "medium",
     };
-    Some(ReasoningConfig { r#type: "enabled", max_reasoning_effort: most })
+    Some(ReasoningConfig { r#type: "enabled", max_reasoning_effort: max_effort })
 }
 
 fn format(format: &OutputFormat) -> Option<TextFormat<'_>> {
@@ -315,11 +317,11 @@ fn format(format: &OutputFormat) -> Option<TextFormat<'_>> {
 /// The system prompt, plus an instruction if the request asks for JSON without a schema.
 fn system<'a>(mut system: Vec<Block<'a>>, format: Option<&OutputFormat>) -> Vec<Block<'a>> {
     if matches!(format, Some(OutputFormat::JsonObject)) {
-        system.push(Block::Text(ONE_JSON_OBJECT));
+        system.push(Block::Text(JSON_OBJECT_INSTRUCTION));
     }
     system
 }
 
-fn refuse(field: &str, why: &str) -> Untranslatable {
-    Untranslatable::at(field, format!("`{field}` cannot be translated for this model: {why}"))
+fn refuse(field: &str, reason: &str) -> Untranslatable {
+    Untranslatable::at(field, format!("`{field}` cannot be translated for this model: {reason}"))
 }

@@ -16,7 +16,7 @@ pub(super) enum Family {
     Other,
     /// An application inference profile or an imported model, whose ID does not name the vendor. Anthropic fields are
     /// passed on, because only a client that knows the model would send them.
-    Untold,
+    Unknown,
 }
 
 impl Family {
@@ -34,22 +34,22 @@ impl Family {
         } else if model.contains('.') {
             Self::Other
         } else {
-            Self::Untold
+            Self::Unknown
         }
     }
 
     /// Whether the models accept Anthropic fields in addition to the Converse fields.
-    pub(super) const fn takes_anthropics(self) -> bool {
+    pub(super) const fn accepts_anthropic_fields(self) -> bool {
         match self {
-            Self::Claude | Self::Untold => true,
+            Self::Claude | Self::Unknown => true,
             Self::Nova2 | Self::Nova | Self::GptOss | Self::Other => false,
         }
     }
 
     /// Whether the models accept cache points. Other models reject them.
-    pub(super) const fn caches(self) -> bool {
+    pub(super) const fn accepts_cache_points(self) -> bool {
         match self {
-            Self::Claude | Self::Nova2 | Self::Nova | Self::Untold => true,
+            Self::Claude | Self::Nova2 | Self::Nova | Self::Unknown => true,
             Self::GptOss | Self::Other => false,
         }
     }
@@ -57,7 +57,7 @@ impl Family {
 
 #[cfg(test)]
 mod tests {
-    use super::Family::{self, Claude, GptOss, Nova, Nova2, Other, Untold};
+    use super::Family::{self, Claude, GptOss, Nova, Nova2, Other, Unknown};
 
     #[test]
     fn vendors_are_told_apart() {
@@ -70,8 +70,8 @@ mod tests {
             ("global.amazon.nova-2-lite-v1:0",                                                          Nova2),
             ("openai.gpt-oss-120b-1:0",                                                                 GptOss),
             ("meta.llama3-3-70b-instruct-v1:0",                                                         Other),
-            ("arn:aws:bedrock:us-east-1:1:application-inference-profile/a1b2c3",                        Untold),
-            ("arn:aws:bedrock:us-east-1:1:imported-model/a1b2c3",                                       Untold),
+            ("arn:aws:bedrock:us-east-1:1:application-inference-profile/a1b2c3",                        Unknown),
+            ("arn:aws:bedrock:us-east-1:1:imported-model/a1b2c3",                                       Unknown),
         ];
         for (model, family) in cases {
             assert_eq!(Family::of(model), family, "{model}");

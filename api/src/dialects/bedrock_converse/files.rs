@@ -24,10 +24,10 @@ const DOCUMENTS: [(&str, &str); 9] = [
 ];
 
 /// The default document name. Bedrock recommends a neutral name.
-const UNNAMED: &str = "document";
+const DEFAULT_NAME: &str = "document";
 
 /// Bedrock's limit on name length, minus space for a numeric suffix.
-const NAME_CHARS: usize = 190;
+const MAX_NAME_CHARS: usize = 190;
 
 pub(super) fn image_format(media_type: &str) -> Option<&'static str> {
     format(&IMAGES, media_type)
@@ -55,14 +55,14 @@ fn media_type(known: &[(&'static str, &str)], format: &str) -> Option<&'static s
 
 /// The document names used in one request. Bedrock requires them to be unique.
 #[derive(Default)]
-pub(super) struct Names(BTreeSet<String>);
+pub(super) struct DocumentNames(BTreeSet<String>);
 
-impl Names {
+impl DocumentNames {
     /// Returns a valid, unique name based on `title`.
-    pub(super) fn name(&mut self, title: Option<&str>) -> String {
-        let plain = plain(title.unwrap_or_default());
-        let numbered = (2_u64..).map(|number| format!("{plain} ({number})"));
-        let mut names = std::iter::once(plain.clone()).chain(numbered);
+    pub(super) fn unique_name(&mut self, title: Option<&str>) -> String {
+        let base = sanitize(title.unwrap_or_default());
+        let numbered = (2_u64..).map(|number| format!("{base} ({number})"));
+        let mut names = std::iter::once(base.clone()).chain(numbered);
         let name = names.find(|name| !self.0.contains(name)).expect("the sequence of suffixes is unbounded");
         self.0.insert(name.clone());
         name
@@ -70,28 +70,28 @@ impl Names {
 }
 
 /// Keeps what Bedrock allows: letters, digits, single spaces, hyphens, parentheses and square brackets.
-fn plain(title: &str) -> String {
-    let known = |letter: char| letter.is_ascii_alphanumeric() || "-()[]".contains(letter);
+fn sanitize(title: &str) -> String {
+    let is_allowed = |character: char| character.is_ascii_alphanumeric() || "-()[]".contains(character);
     let replaced: String = title
         .chars()
-        .map(|letter| match letter {
-            letter if known(letter) => letter,
-            letter if letter.is_whitespace() => ' ',
+        .map(|character| match character {
+            character if is_allowed(character) => character,
+            character if character.is_whitespace() => ' ',
             _ => '-',
         })
         .collect();
     let words: Vec<&str> = replaced.split_whitespace().collect();
-    let name: String = words.join(" ").chars().take(NAME_CHARS).collect();
-    if name.is_empty() { UNNAMED.to_owned() } else { name }
+    let name: String = words.join(" ").chars().take(MAX_NAME_CHARS).collect();
+    if name.is_empty() { DEFAULT_NAME.to_owned() } else { name }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Names;
+    use super::DocumentNames;
 
     #[test]
     fn names_are_plain_and_differ() {
-        let mut names = Names::default();
+        let mut names = DocumentNames::default();
         #[rustfmt::skip]
         let cases = [
             // title                    name               why
@@ -104,8 +104,8 @@ mod tests {
             (Some(""),                  "document (2)"),
         ];
         for (title, name) in cases {
-            assert_eq!(names.name(title), name, "{title:?}");
+            assert_eq!(names.unique_name(title), name, "{title:?}");
         }
-        assert!(names.name(Some(&"x".repeat(1000))).len() <= 200, "Bedrock's bound");
+        assert!(names.unique_name(Some(&"x".repeat(1000))).len() <= 200, "Bedrock's bound");
     }
 }

@@ -20,8 +20,8 @@ use super::Codec;
 use crate::canonical::StopReason;
 
 /// Whether the model accepts a tool choice of `none`, which Converse itself cannot express.
-pub(crate) fn can_say_none(model: &str) -> bool {
-    family::Family::of(model).takes_anthropics()
+pub(crate) fn accepts_tool_choice_none(model: &str) -> bool {
+    family::Family::of(model).accepts_anthropic_fields()
 }
 
 /// The Bedrock Converse codec.
@@ -35,7 +35,7 @@ pub(crate) const CODEC: Codec = Codec {
 };
 
 /// Encodes `stopReason`. Bedrock has no value for a pause.
-const fn stop_word(reason: StopReason) -> &'static str {
+const fn stop_reason_name(reason: StopReason) -> &'static str {
     match reason {
         StopReason::EndTurn | StopReason::Pause => "end_turn",
         StopReason::StopSequence => "stop_sequence",
@@ -48,12 +48,12 @@ const fn stop_word(reason: StopReason) -> &'static str {
 
 /// Whether the stop reason (`StopReason` in the API reference) means that generation failed. It is reported as an error
 /// so that the client retries.
-fn is_failure(word: &str) -> bool {
-    matches!(word, "malformed_model_output" | "malformed_tool_use")
+fn is_failure(name: &str) -> bool {
+    matches!(name, "malformed_model_output" | "malformed_tool_use")
 }
 
-fn stop_reason(word: &str) -> StopReason {
-    match word {
+fn stop_reason(name: &str) -> StopReason {
+    match name {
         "stop_sequence" => StopReason::StopSequence,
         "max_tokens" => StopReason::MaxTokens,
         "model_context_window_exceeded" => StopReason::ContextWindow,

@@ -3,16 +3,16 @@
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::wire::{BlockRead, Metrics, ThoughtRead, ToolUseRead, UsageRead, UsageWritten};
-use super::{is_failure, stop_reason, stop_word};
+use super::wire::{BlockRead, Metrics, ReasoningRead, ToolUseRead, UsageRead, UsageWritten};
+use super::{is_failure, stop_reason, stop_reason_name};
 use crate::borrowed::Text;
 use crate::canonical::{Block, Reply, Stop, StopReason, Usage};
-use crate::dialects::{said, writer};
+use crate::dialects::{non_empty, writer};
 use crate::error::Malformed;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer<'a> {
+struct ResponseRead<'a> {
     #[serde(borrow)]
     output: Option<Output<'a>>,
     #[serde(borrow)]
@@ -33,35 +33,35 @@ struct Message<'a> {
 }
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let answer: Answer<'_> = serde_json::from_slice(body)
+    let response: ResponseRead<'_> = serde_json::from_slice(body)
         .map_err(|error| Malformed::new(format!("Invalid Bedrock Converse response: {error}.")))?;
-    let Some(message) = answer.output.and_then(|output| output.message) else {
+    let Some(message) = response.output.and_then(|output| output.message) else {
         let message = "Invalid Bedrock Converse response: `output.message` is missing.";
         return Err(Malformed::at("output.message", message));
     };
-    if let Some(word) = answer.stop_reason.as_ref().filter(|word| is_failure(word)) {
-        return Err(Malformed::new(format!("the model failed: {}", &**word)));
+    if let Some(name) = response.stop_reason.as_ref().filter(|name| is_failure(name)) {
+        return Err(Malformed::new(format!("the model failed: {}", &**name)));
     }
     Ok(Reply {
         // A Converse response has no ID, model name or timestamp.
         id: String::new(),
         model: String::new(),
         created_s: 0,
-        blocks: message.content.into_iter().filter_map(block).collect(),
+        blocks: message.content.into_iter().filter_map(decode_block).collect(),
         stop: Stop {
-            reason: answer.stop_reason.map_or(StopReason::EndTurn, |word| stop_reason(&word)),
+            reason: response.stop_reason.map_or(StopReason::EndTurn, |name| stop_reason(&name)),
             sequence: None,
         },
-        usage: answer.usage.as_ref().map(Usage::from),
-        chosen: Vec::new(),
+        usage: response.usage.as_ref().map(Usage::from),
+        logprobs: Vec::new(),
     })
 }
 
 /// Returns `None` for block types that a translated request cannot produce.
-fn block(read: BlockRead<'_>) -> Option<Block> {
+fn decode_block(read: BlockRead<'_>) -> Option<Block> {
     let BlockRead { text, reasoning_content, tool_use } = read;
-    if let Some(thought) = reasoning_content {
-        return thinking(thought);
+    if let Some(reasoning) = reasoning_content {
+        return thinking(reasoning);
     }
     if let Some(ToolUseRead { tool_use_id, name, input }) = tool_use {
         let arguments = input.map_or("{}", RawValue::get).to_owned();
@@ -71,20 +71,20 @@ fn block(read: BlockRead<'_>) -> Option<Block> {
             arguments,
         });
     }
-    said(text).map(Block::Text)
+    non_empty(text).map(Block::Text)
 }
 
-fn thinking(read: ThoughtRead<'_>) -> Option<Block> {
-    if let Some(thought) = read.reasoning_text {
-        let (text, signature) = (thought.text.0.into_owned(), said(thought.signature));
+fn thinking(read: ReasoningRead<'_>) -> Option<Block> {
+    if let Some(reasoning) = read.reasoning_text {
+        let (text, signature) = (reasoning.text.0.into_owned(), non_empty(reasoning.signature));
         return Some(Block::Thinking { text, signature });
     }
-    said(read.redacted_content).map(|data| Block::RedactedThinking { data })
+    non_empty(read.redacted_content).map(|data| Block::RedactedThinking { data })
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Written<'a> {
+struct ResponseWritten<'a> {
     output: OutputWritten<'a>,
     stop_reason: &'static str,
     usage: UsageWritten,
@@ -108,17 +108,17 @@ enum BlockWritten<'a> {
     #[serde(rename = "text")]
     MarkdownImage(String),
     Text(&'a str),
-    ReasoningContent(ThoughtWritten<'a>),
+    ReasoningContent(ReasoningWritten<'a>),
     ToolUse {
         tool_use_id: &'a str,
         name: &'a str,
-        input: Input<'a>,
+        input: ToolInput<'a>,
     },
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-enum ThoughtWritten<'a> {
+enum ReasoningWritten<'a> {
     ReasoningText {
         text: &'a str,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -130,35 +130,36 @@ enum ThoughtWritten<'a> {
 /// A tool's input. Invalid JSON is kept as a JSON string.
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Input<'a> {
+enum ToolInput<'a> {
     Given(&'a RawValue),
     Broken(&'a str),
 }
 
 pub(super) fn encode(reply: &Reply) -> Vec<u8> {
-    let content = reply.blocks.iter().map(written).collect();
-    let answer = Written {
+    let content = reply.blocks.iter().map(encode_block).collect();
+    let response = ResponseWritten {
         output: OutputWritten { message: MessageWritten { role: "assistant", content } },
-        stop_reason: stop_word(reply.stop.reason),
+        stop_reason: stop_reason_name(reply.stop.reason),
         usage: UsageWritten::from(reply.usage.unwrap_or_default()),
         metrics: Metrics::UNKNOWN,
     };
-    writer::written(&answer)
+    writer::to_json(&response)
 }
 
-fn written(block: &Block) -> BlockWritten<'_> {
+fn encode_block(block: &Block) -> BlockWritten<'_> {
     match block {
         Block::Text(text) => BlockWritten::Text(text),
         Block::Image(image) => BlockWritten::MarkdownImage(image.markdown()),
         Block::Thinking { text, signature } => {
             let signature = signature.as_deref();
-            BlockWritten::ReasoningContent(ThoughtWritten::ReasoningText { text, signature })
+            BlockWritten::ReasoningContent(ReasoningWritten::ReasoningText { text, signature })
         }
         Block::RedactedThinking { data } => {
-            BlockWritten::ReasoningContent(ThoughtWritten::RedactedContent(data))
+            BlockWritten::ReasoningContent(ReasoningWritten::RedactedContent(data))
         }
         Block::ToolCall { id, name, arguments } => {
-            let input = serde_json::from_str(arguments).map_or(Input::Broken(arguments), Input::Given);
+            let input =
+                serde_json::from_str(arguments).map_or(ToolInput::Broken(arguments), ToolInput::Given);
             BlockWritten::ToolUse { tool_use_id: id, name, input }
         }
     }

@@ -4,12 +4,12 @@
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::wire::{BlockRead, ThoughtRead, ToolUseRead, UsageRead};
+use super::wire::{BlockRead, ReasoningRead, ToolUseRead, UsageRead};
 use super::{is_failure, stop_reason};
 use crate::borrowed::{Count, Text};
 use crate::canonical::{Event, Stop, Usage};
 use crate::dialects::open_calls::OpenCalls;
-use crate::dialects::{EventDecoder, said};
+use crate::dialects::{EventDecoder, non_empty};
 use crate::error::{ApiError, ErrorKind, Malformed};
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub(super) struct Decoder {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Read<'a> {
+struct EventRead<'a> {
     #[serde(default)]
     content_block_index: Count,
     #[serde(borrow)]
@@ -37,7 +37,7 @@ struct Read<'a> {
 impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
         let name = event.unwrap_or_default();
-        let read: Read<'_> = serde_json::from_slice(data)
+        let read: EventRead<'_> = serde_json::from_slice(data)
             .map_err(|error| Malformed::new(format!("Invalid Bedrock Converse stream event: {error}.")))?;
         let block = read.content_block_index.0.unwrap_or(0);
         match name {
@@ -45,17 +45,17 @@ impl EventDecoder for Decoder {
             "contentBlockStart" => {
                 let call = read.start.and_then(|start| start.tool_use);
                 out.extend(call.map(|ToolUseRead { tool_use_id, name, input: _ }| {
-                    self.calls.begin(block, tool_use_id.0.into_owned(), name.0.into_owned())
+                    self.calls.start(block, tool_use_id.0.into_owned(), name.0.into_owned())
                 }));
             }
             "contentBlockDelta" => self.delta(block, read.delta, out),
             "contentBlockStop" => out.extend(self.calls.end(block)),
             "messageStop" => {
-                let word = read.stop_reason.unwrap_or_default();
-                if is_failure(&word) {
-                    self.failure = Some(format!("the model failed: {}", &*word));
+                let reason = read.stop_reason.unwrap_or_default();
+                if is_failure(&reason) {
+                    self.failure = Some(format!("the model failed: {}", &*reason));
                 } else {
-                    out.push(Event::Stopped(Stop { reason: stop_reason(&word), sequence: None }));
+                    out.push(Event::Stopped(Stop { reason: stop_reason(&reason), sequence: None }));
                 }
             }
             "metadata" => {
@@ -64,7 +64,7 @@ impl EventDecoder for Decoder {
                 out.push(self.failure.take().map_or(Event::Ended, failed));
             }
             "error" => {
-                let ApiError { message, kind, .. } = ApiError::of_event(data);
+                let ApiError { message, kind, .. } = ApiError::from_event(data);
                 out.push(Event::Failed { message, kind });
             }
             _ => {}
@@ -85,19 +85,20 @@ impl Decoder {
         let Some(BlockRead { text, reasoning_content, tool_use }) = delta else {
             return;
         };
-        out.extend(said(text).map(Event::Text));
-        if let Some(ThoughtRead { reasoning_text: _, redacted_content, text, signature }) = reasoning_content
+        out.extend(non_empty(text).map(Event::Text));
+        if let Some(ReasoningRead { reasoning_text: _, redacted_content, text, signature }) =
+            reasoning_content
         {
-            out.extend(said(text).map(Event::Thinking));
-            out.extend(said(signature).map(Event::Signature));
-            out.extend(said(redacted_content).map(|data| Event::RedactedThinking { data }));
+            out.extend(non_empty(text).map(Event::Thinking));
+            out.extend(non_empty(signature).map(Event::Signature));
+            out.extend(non_empty(redacted_content).map(|data| Event::RedactedThinking { data }));
         }
-        out.extend(self.calls.argue(block, tool_use.as_ref().and_then(fragment)));
+        out.extend(self.calls.append_arguments(block, tool_use.as_ref().and_then(fragment)));
     }
 }
 
 /// A fragment of the tool arguments, which arrives as a JSON string.
 fn fragment(tool: &ToolUseRead<'_>) -> Option<String> {
     let text: Text<'_> = serde_json::from_str(tool.input.map(RawValue::get)?).ok()?;
-    said(Some(text))
+    non_empty(Some(text))
 }

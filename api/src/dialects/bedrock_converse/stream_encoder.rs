@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::json;
 
-use super::stop_word;
+use super::stop_reason_name;
 use super::wire::{Metrics, UsageWritten};
-use crate::canonical::{Event, Stop, ToolsAsked, Usage};
+use crate::canonical::{Event, Stop, ToolsCalled, Usage};
 use crate::dialects::EventEncoder;
 use crate::dialects::writer::write_event;
 use crate::error::anthropic_type;
@@ -16,7 +16,7 @@ use crate::error::anthropic_type;
 pub(super) struct Encoder {
     started: bool,
     /// The open text or thinking block and its index. `next` is the index of the next block.
-    open: Option<(Kind, u64)>,
+    open: Option<(BlockKind, u64)>,
     next: u64,
     calls: BTreeMap<usize, u64>,
     stop: Option<Stop>,
@@ -24,13 +24,13 @@ pub(super) struct Encoder {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum BlockKind {
     Text,
     Thinking,
 }
 
 #[derive(Serialize)]
-struct Ended {
+struct MetadataEvent {
     usage: UsageWritten,
     metrics: Metrics,
 }
@@ -42,18 +42,18 @@ impl EventEncoder for Encoder {
                 self.usage = usage.unwrap_or_default();
                 self.start(out);
             }
-            Event::Text(text) => self.delta(Kind::Text, &json!({"text": text}), out),
+            Event::Text(text) => self.delta(BlockKind::Text, &json!({"text": text}), out),
             Event::Thinking(text) => {
-                self.delta(Kind::Thinking, &json!({"reasoningContent": {"text": text}}), out);
+                self.delta(BlockKind::Thinking, &json!({"reasoningContent": {"text": text}}), out);
             }
             Event::Image(image) => self.encode(&Event::Text(image.markdown()), out),
             Event::Signature(signature) => {
-                self.delta(Kind::Thinking, &json!({"reasoningContent": {"signature": signature}}), out);
+                self.delta(BlockKind::Thinking, &json!({"reasoningContent": {"signature": signature}}), out);
                 self.close(out);
             }
             Event::RedactedThinking { data } => {
                 self.close(out);
-                self.delta(Kind::Thinking, &json!({"reasoningContent": {"redactedContent": data}}), out);
+                self.delta(BlockKind::Thinking, &json!({"reasoningContent": {"redactedContent": data}}), out);
                 self.close(out);
             }
             Event::ToolCallStarted { index, id, name } => self.call(*index, &[id, name], out),
@@ -68,7 +68,7 @@ impl EventEncoder for Encoder {
                 }
             }
             // Converse has no logprobs.
-            Event::Chosen(_) => {}
+            Event::Logprobs(_) => {}
             Event::Usage(usage) => self.usage = *usage,
             Event::Stopped(stop) => self.stop = Some(stop.clone()),
             Event::Ended => self.end(out),
@@ -87,7 +87,7 @@ impl Encoder {
         }
     }
 
-    fn delta(&mut self, kind: Kind, delta: &serde_json::Value, out: &mut Vec<u8>) {
+    fn delta(&mut self, kind: BlockKind, delta: &serde_json::Value, out: &mut Vec<u8>) {
         self.start(out);
         if self.open.is_some_and(|(open, _)| open != kind) {
             self.close(out);
@@ -122,10 +122,10 @@ impl Encoder {
         for block in self.calls.values() {
             write_event("contentBlockStop", &json!({"contentBlockIndex": block}), out);
         }
-        let asked = if self.calls.is_empty() { ToolsAsked::None } else { ToolsAsked::Some };
-        let reason = self.stop.take().unwrap_or_default().reason.or_tool_use(asked);
-        write_event("messageStop", &json!({"stopReason": stop_word(reason)}), out);
-        let ended = Ended { usage: UsageWritten::from(self.usage), metrics: Metrics::UNKNOWN };
-        write_event("metadata", &ended, out);
+        let tool_use = if self.calls.is_empty() { ToolsCalled::None } else { ToolsCalled::Some };
+        let reason = self.stop.take().unwrap_or_default().reason.or_tool_use(tool_use);
+        write_event("messageStop", &json!({"stopReason": stop_reason_name(reason)}), out);
+        let metadata = MetadataEvent { usage: UsageWritten::from(self.usage), metrics: Metrics::UNKNOWN };
+        write_event("metadata", &metadata, out);
     }
 }

@@ -13,7 +13,7 @@ pub(super) struct BlockRead<'a> {
     #[serde(borrow)]
     pub(super) text: Option<Text<'a>>,
     #[serde(borrow)]
-    pub(super) reasoning_content: Option<ThoughtRead<'a>>,
+    pub(super) reasoning_content: Option<ReasoningRead<'a>>,
     #[serde(borrow)]
     pub(super) tool_use: Option<ToolUseRead<'a>>,
 }
@@ -21,7 +21,7 @@ pub(super) struct BlockRead<'a> {
 /// Reasoning content. A complete block has `reasoningText`; a stream delta has `text` and `signature` directly.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ThoughtRead<'a> {
+pub(super) struct ReasoningRead<'a> {
     #[serde(borrow)]
     pub(super) reasoning_text: Option<ReasoningText<'a>>,
     #[serde(borrow)]
@@ -79,7 +79,7 @@ struct CacheDetailWritten {
 }
 
 /// The longer of the two cache TTLs.
-const HOUR: &str = "1h";
+const ONE_HOUR_TTL: &str = "1h";
 
 impl From<&UsageRead> for Usage {
     /// `inputTokens` excludes cache reads and cache writes.
@@ -92,7 +92,7 @@ impl From<&UsageRead> for Usage {
         let output = count(read.output_tokens);
         // Bedrock's total includes cache tokens only for some models. The canonical total always does.
         let total = count(read.total_tokens).max(input.saturating_add(output));
-        let details = read.cache_details.iter().flatten().filter(|detail| detail.ttl == HOUR);
+        let details = read.cache_details.iter().flatten().filter(|detail| detail.ttl == ONE_HOUR_TTL);
         let hour_cache_input =
             details.fold(0, |sum: u64, detail| sum.saturating_add(count(detail.input_tokens)));
         Self { input, cached_input, cache_creation_input, hour_cache_input, output, reasoning: 0, total }
@@ -130,7 +130,7 @@ impl From<Usage> for UsageWritten {
             cache_read_input_tokens: cached_input,
             cache_write_input_tokens: cache_creation_input,
             cache_details: (hour_cache_input > 0)
-                .then_some([CacheDetailWritten { ttl: HOUR, input_tokens: hour_cache_input }]),
+                .then_some([CacheDetailWritten { ttl: ONE_HOUR_TTL, input_tokens: hour_cache_input }]),
         }
     }
 }

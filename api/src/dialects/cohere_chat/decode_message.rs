@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::canonical::{Content, Document, Part, Role, Source, Turn};
 use crate::dialects::fields::{Fields, Objects, TextOrObject};
-use crate::dialects::openai_chat::{self, content, plain};
+use crate::dialects::openai_chat::{self, content, plain_part};
 use crate::error::Untranslatable;
 
 pub(super) fn turns(messages: Objects<'_>) -> Result<Vec<Turn>, Untranslatable> {
@@ -21,7 +21,7 @@ fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
             let call_id = message.required("tool_call_id")?;
             let result =
                 Content::ToolResult { call_id, parts: content(&mut message, part)?, is_error: false };
-            (Role::User, vec![plain(result, message.place())])
+            (Role::User, vec![plain_part(result, message.path())])
         }
         _ => return Err(message.refuse("role", &format!("`{role}` is not a supported role."))),
     };
@@ -35,7 +35,7 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     message.ignore(&["citations"]);
     let plan: Option<String> = message.optional("tool_plan")?;
     let plan = plan.filter(|text| !text.is_empty()).map(|text| Content::Thinking { text, signature: None });
-    let mut parts: Vec<Part> = plan.map(|plan| plain(plan, message.place())).into_iter().collect();
+    let mut parts: Vec<Part> = plan.map(|plan| plain_part(plan, message.path())).into_iter().collect();
     parts.extend(content(message, part)?);
     for call in message.objects("tool_calls")? {
         parts.push(openai_chat::earlier_call(call?)?);
@@ -51,13 +51,15 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
         "image_url" => Content::Image(openai_chat::image(&mut fields)?),
         "document" => {
             let document = fields.object("document")?;
-            Content::Text(data(document.ok_or_else(|| fields.refuse("document", "it is missing."))?)?.text)
+            Content::Text(
+                document_data(document.ok_or_else(|| fields.refuse("document", "it is missing."))?)?.text,
+            )
         }
         _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported."))),
     };
-    let place = fields.place();
+    let path = fields.path();
     fields.finish()?;
-    Ok(plain(content, place))
+    Ok(plain_part(content, path))
 }
 
 /// Inserts `documents` at the start of the last user message. Documents change with each query, so a late position
@@ -65,47 +67,47 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
 pub(super) fn documents(fields: &mut Fields<'_>, turns: &mut Vec<Turn>) -> Result<(), Untranslatable> {
     let mut documents = Vec::new();
     for (number, document) in (1_u64..).zip(fields.texts_or_objects("documents")?) {
-        let (Data { text, title }, place) = match document? {
-            TextOrObject::Text(text, place) => (Data { text, title: None }, place),
+        let (DocumentData { text, title }, path) = match document? {
+            TextOrObject::Text(text, path) => (DocumentData { text, title: None }, path),
             TextOrObject::Object(fields) => {
-                let place = fields.place();
-                (data(fields)?, place)
+                let path = fields.path();
+                (document_data(fields)?, path)
             }
         };
         let title = title.or_else(|| Some(format!("Document {number}")));
-        documents.push(plain(Content::Document(Document { source: Source::Text(text), title }), place));
+        documents.push(plain_part(Content::Document(Document { source: Source::Text(text), title }), path));
     }
     if documents.is_empty() {
         return Ok(());
     }
-    let asks = |turn: &&mut Turn| {
+    let is_query = |turn: &&mut Turn| {
         let is_result = |part: &Part| matches!(part.content, Content::ToolResult { .. });
         turn.role == Role::User && !turn.parts.iter().all(is_result)
     };
-    match turns.iter_mut().rev().find(asks) {
-        Some(question) => drop(question.parts.splice(..0, documents)),
+    match turns.iter_mut().rev().find(is_query) {
+        Some(query) => drop(query.parts.splice(..0, documents)),
         None => turns.push(Turn { role: Role::User, parts: documents }),
     }
     Ok(())
 }
 
-struct Data {
+struct DocumentData {
     text: String,
     title: Option<String>,
 }
 
 /// Decodes a document's `data`. The model sees both keys and values. The ID is only for citations and is dropped.
-fn data(mut document: Fields<'_>) -> Result<Data, Untranslatable> {
+fn document_data(mut document: Fields<'_>) -> Result<DocumentData, Untranslatable> {
     document.ignore(&["id"]);
-    let json = document.look("data").ok_or_else(|| document.missing("data"))?;
-    let read = if json.starts_with('"') {
-        Data { text: document.required("data")?, title: None }
+    let json = document.peek("data").ok_or_else(|| document.missing("data"))?;
+    let decoded = if json.starts_with('"') {
+        DocumentData { text: document.required("data")?, title: None }
     } else {
         let mut members = document.object("data")?.ok_or_else(|| document.missing("data"))?;
-        let title = members.look("title").filter(|title| title.starts_with('"'));
+        let title = members.peek("title").filter(|title| title.starts_with('"'));
         let title = title.is_some().then(|| members.required("title")).transpose()?;
-        Data { text: json.to_owned(), title }
+        DocumentData { text: json.to_owned(), title }
     };
     document.finish()?;
-    Ok(read)
+    Ok(decoded)
 }

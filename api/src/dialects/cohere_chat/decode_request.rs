@@ -4,24 +4,24 @@ use std::borrow::Cow;
 
 use super::decode_message;
 use crate::canonical::{
-    Content, Echo, Effort, JsonSchema, Likelihoods, OutputFormat, Reasoning, ReasoningMode, Request, Role,
-    Sampling, Tool, ToolChoice, Turn,
+    Content, Echo, Effort, JsonSchema, LogprobsRequest, OutputFormat, Reasoning, ReasoningMode, Request,
+    Role, Sampling, Tool, ToolChoice, Turn,
 };
 use crate::dialects::fields::Fields;
 use crate::dialects::{openai_chat, schema};
 use crate::error::Untranslatable;
 
 /// Settings for Cohere's request queue and safety preamble.
-const HARMLESS: &[&str] = &["priority", "safety_mode"];
+const IGNORED_FIELDS: &[&str] = &["priority", "safety_mode"];
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
     let mut turns = decode_message::turns(fields.objects("messages")?)?;
     let tool_choice = tool_choice(&mut fields)?;
-    let reasoning = reasoning(&mut fields, may_insist(&turns, tool_choice.as_ref()))?;
+    let reasoning = reasoning(&mut fields, allows_thinking_budget(&turns, tool_choice.as_ref()))?;
     decode_message::documents(&mut fields, &mut turns)?;
-    citations(&mut fields)?;
-    let place = fields.path_of("logprobs");
+    refuse_citations(&mut fields)?;
+    let path = fields.path_of("logprobs");
     let request = Request {
         model: fields.required("model")?,
         stream: fields.optional("stream")?.unwrap_or(false),
@@ -44,15 +44,15 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         format: format(&mut fields)?,
         user: None,
         tier: None,
-        likelihoods: fields
+        logprobs: fields
             .optional("logprobs")?
-            .filter(|wished| *wished)
-            .map(|_| Likelihoods { others: 0, place }),
-        own: Vec::new(),
+            .filter(|enabled| *enabled)
+            .map(|_| LogprobsRequest { top_count: 0, path }),
+        extensions: Vec::new(),
         image_output: None,
         echo: Echo::default(),
     };
-    fields.ignore(HARMLESS);
+    fields.ignore(IGNORED_FIELDS);
     fields.finish()?;
     Ok(request)
 }
@@ -62,7 +62,7 @@ fn tools(fields: &mut Fields<'_>) -> Result<Vec<Tool>, Untranslatable> {
     let strict = fields.optional("strict_tools")?.filter(|strict| *strict);
     let tool = |tool: Result<Fields<'_>, Untranslatable>| {
         let mut tool = tool?;
-        tool.only("type", &[r#""function""#], "only tools of type `function` are supported.")?;
+        tool.allow_only("type", &[r#""function""#], "only tools of type `function` are supported.")?;
         Ok(Tool { strict, ..openai_chat::function(tool)? })
     };
     fields.objects("tools")?.map(tool).collect()
@@ -73,32 +73,35 @@ fn tool_choice(fields: &mut Fields<'_>) -> Result<Option<ToolChoice>, Untranslat
         None => Ok(None),
         Some("REQUIRED") => Ok(Some(ToolChoice::Required)),
         Some("NONE") => Ok(Some(ToolChoice::None)),
-        Some(word) => {
-            Err(fields.refuse("tool_choice", &format!("it must be REQUIRED or NONE, not `{word}`.")))
+        Some(other) => {
+            Err(fields.refuse("tool_choice", &format!("it must be REQUIRED or NONE, not `{other}`.")))
         }
     }
 }
 
 /// Whether Claude would accept a thinking budget. It does not with a forced tool, or after a tool call without its
 /// signed thinking, which Cohere's format cannot hold. An effort is safe there, because the encoder drops it.
-fn may_insist(turns: &[Turn], choice: Option<&ToolChoice>) -> bool {
-    let calls = |turn: &Turn| turn.parts.iter().any(|part| matches!(part.content, Content::ToolCall { .. }));
+fn allows_thinking_budget(turns: &[Turn], choice: Option<&ToolChoice>) -> bool {
+    let has_call =
+        |turn: &Turn| turn.parts.iter().any(|part| matches!(part.content, Content::ToolCall { .. }));
     let last = turns.iter().rfind(|turn| turn.role == Role::Assistant);
-    choice != Some(&ToolChoice::Required) && !last.is_some_and(calls)
+    choice != Some(&ToolChoice::Required) && !last.is_some_and(has_call)
 }
 
 /// Decodes `thinking`. Cohere's examples omit `type` when they set a budget.
-fn reasoning(fields: &mut Fields<'_>, may_insist: bool) -> Result<Reasoning, Untranslatable> {
+fn reasoning(fields: &mut Fields<'_>, allows_budget: bool) -> Result<Reasoning, Untranslatable> {
     let Some(mut thinking) = fields.object("thinking")? else { return Ok(Reasoning::default()) };
     let kind: Option<Cow<'_, str>> = thinking.optional("type")?;
     let budget: Option<u64> = thinking.optional("token_budget")?;
     let (mode, effort) = match (kind.as_deref(), budget) {
         (Some("disabled"), _) => (Some(ReasoningMode::Off), None),
-        (Some("enabled") | None, Some(tokens)) if may_insist => (Some(ReasoningMode::Budget(tokens)), None),
-        (Some("enabled") | None, Some(tokens)) => (None, Some(Effort::of_budget(tokens))),
+        (Some("enabled") | None, Some(tokens)) if allows_budget => {
+            (Some(ReasoningMode::Budget(tokens)), None)
+        }
+        (Some("enabled") | None, Some(tokens)) => (None, Some(Effort::from_budget(tokens))),
         (Some("enabled") | None, None) => (None, Some(Effort::High)),
-        (Some(word), _) => {
-            return Err(thinking.refuse("type", &format!("thinking of type `{word}` is not supported.")));
+        (Some(other), _) => {
+            return Err(thinking.refuse("type", &format!("thinking of type `{other}` is not supported.")));
         }
     };
     thinking.finish()?;
@@ -106,9 +109,9 @@ fn reasoning(fields: &mut Fields<'_>, may_insist: bool) -> Result<Reasoning, Unt
 }
 
 /// Refuses an explicit request for citations. Without one, other providers simply return none.
-fn citations(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
+fn refuse_citations(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
     let Some(mut options) = fields.object("citation_options")? else { return Ok(()) };
-    options.only("mode", &[r#""OFF""#, r#""DISABLED""#], "only Cohere models support citations.")?;
+    options.allow_only("mode", &[r#""OFF""#, r#""DISABLED""#], "only Cohere models support citations.")?;
     options.finish()
 }
 
@@ -117,7 +120,7 @@ fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
     let Some(mut format) = fields.object("response_format")? else { return Ok(None) };
     let kind: Cow<'_, str> = format.required("type")?;
     let schema = format.json("json_schema")?.or(format.json("schema")?);
-    let read = match (&*kind, schema) {
+    let decoded = match (&*kind, schema) {
         ("text", _) => None,
         ("json_object", None) => Some(OutputFormat::JsonObject),
         ("json_object", Some(schema)) => {
@@ -128,5 +131,5 @@ fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
         _ => return Err(format.refuse("type", &format!("`{kind}` is not a supported format."))),
     };
     format.finish()?;
-    Ok(read)
+    Ok(decoded)
 }

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use serde::Serialize;
 
 use crate::canonical::{Content, Document, Part, Role, Source, Turn};
-use crate::dialects::openai_chat::{self, Body, CallWritten, Thoughts};
+use crate::dialects::openai_chat::{self, CallWritten, MessageContent, ReasoningReplay};
 use crate::dialects::refuse;
 use crate::dialects::writer::long_if_any;
 use crate::error::Untranslatable;
@@ -17,7 +17,7 @@ pub(super) enum Message<'a> {
     Assistant {
         role: &'static str,
         #[serde(skip_serializing_if = "Option::is_none")]
-        content: Option<Body<'a>>,
+        content: Option<MessageContent<'a>>,
         #[serde(skip_serializing_if = "Option::is_none", serialize_with = "long_if_any")]
         tool_plan: Option<Cow<'a, str>>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -28,9 +28,9 @@ pub(super) enum Message<'a> {
 
 pub(super) fn messages(turns: &[Turn]) -> Result<Vec<Message<'_>>, Untranslatable> {
     for turn in turns {
-        can_be_read(turn.role, &turn.parts)?;
+        check_supported(turn.role, &turn.parts)?;
     }
-    let messages = openai_chat::messages(turns, Thoughts::Known)?;
+    let messages = openai_chat::messages(turns, ReasoningReplay::IfPresent)?;
     Ok(messages.into_iter().map(message).collect())
 }
 
@@ -47,7 +47,7 @@ fn message(message: openai_chat::Message<'_>) -> Message<'_> {
 }
 
 /// Refuses parts that Cohere does not accept. It accepts text, and images in user messages.
-fn can_be_read(role: Role, parts: &[Part]) -> Result<(), Untranslatable> {
+fn check_supported(role: Role, parts: &[Part]) -> Result<(), Untranslatable> {
     for part in parts {
         match &part.content {
             Content::Image(_) if role == Role::System => {
@@ -56,8 +56,8 @@ fn can_be_read(role: Role, parts: &[Part]) -> Result<(), Untranslatable> {
             Content::Document(Document { source: Source::Base64 { .. } | Source::Url(_), .. }) => {
                 return Err(refuse(part, "files are not supported; send the text."));
             }
-            Content::Sound(_) => return Err(refuse(part, "audio input is not supported.")),
-            Content::ToolResult { parts, .. } => can_be_read(role, parts)?,
+            Content::Audio(_) => return Err(refuse(part, "audio input is not supported.")),
+            Content::ToolResult { parts, .. } => check_supported(role, parts)?,
             Content::Text(_)
             | Content::Image(_)
             | Content::Document(_)

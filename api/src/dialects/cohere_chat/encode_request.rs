@@ -8,9 +8,9 @@ use super::encode_message::{self, Message};
 use crate::canonical::{
     Effort, Json, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tool, ToolChoice,
 };
-use crate::dialects::anthropic_messages::budget_of_effort;
+use crate::dialects::anthropic_messages::budget_for_effort;
 use crate::dialects::openai_chat::max_output;
-use crate::dialects::{EncodeTarget, image_output, schema, written};
+use crate::dialects::{EncodeTarget, image_output, schema, to_json};
 use crate::error::Untranslatable;
 
 /// Cohere's ranges for sampling parameters. The parameters are hints, so values outside a range are clamped.
@@ -20,7 +20,7 @@ const MIN_P: f64 = 0.01;
 const MAX_P: f64 = 0.99;
 
 /// Name prefixes of models that do not accept `thinking`: <https://docs.cohere.com/docs/models>.
-const NEVER_THINK: [&str; 7] = [
+const NON_THINKING_MODELS: [&str; 7] = [
     "command-r",
     "command-a-03-2025",
     "command-a-translate",
@@ -96,13 +96,13 @@ struct Format<'a> {
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
     image_output::refuse(request)?;
-    if let Some(wish) = request.likelihoods.as_ref().filter(|wish| wish.others > 0) {
-        let place = &wish.place;
-        let why = "log probabilities are available only for the chosen tokens.";
-        let message = format!("`{place}` cannot be translated for this model: {why}");
-        return Err(Untranslatable::at(place.to_string(), message));
+    if let Some(logprobs) = request.logprobs.as_ref().filter(|logprobs| logprobs.top_count > 0) {
+        let path = &logprobs.path;
+        let reason = "log probabilities are available only for the chosen tokens.";
+        let message = format!("`{path}` cannot be translated for this model: {reason}");
+        return Err(Untranslatable::at(path.to_string(), message));
     }
-    let bound = max_output(request.max_output, target.output_cap);
+    let limit = max_output(request.max_output, target.output_cap);
     let Sampling { temperature, top_p, top_k, frequency_penalty, presence_penalty, seed } = request.sampling;
     let penalty = |penalty: f64| penalty.clamp(0.0, 1.0);
     let (tools, tool_choice) = tools(request);
@@ -110,7 +110,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         model: target.model,
         messages: encode_message::messages(&request.turns)?,
         stream: request.stream,
-        max_tokens: bound,
+        max_tokens: limit,
         temperature: temperature.map(|temperature| temperature.min(MAX_TEMPERATURE)),
         p: top_p.map(|top_p| top_p.clamp(MIN_P, MAX_P)),
         k: top_k.map(|top_k| top_k.min(MAX_K)),
@@ -122,11 +122,11 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         strict_tools: !tools.is_empty() && tools.iter().all(|tool| tool.strict == Some(true)),
         tools: tools.into_iter().map(tool).collect(),
         tool_choice,
-        thinking: thinking(&request.reasoning, bound).filter(|_| can_think(target.model)),
+        thinking: thinking(&request.reasoning, limit).filter(|_| supports_thinking(target.model)),
         response_format: request.format.as_ref().map(format),
-        logprobs: request.likelihoods.is_some(),
+        logprobs: request.logprobs.is_some(),
     };
-    Ok(written(&body))
+    Ok(to_json(&body))
 }
 
 /// The tools to send and the tool choice. Cohere cannot force a tool by name, so a forced tool is sent as the only
@@ -154,21 +154,22 @@ fn tool(tool: &Tool) -> WireTool<'_> {
     WireTool { r#type: "function", function }
 }
 
-fn can_think(model: &str) -> bool {
-    !matches!(model, "command" | "command-a") && !NEVER_THINK.iter().any(|name| model.starts_with(name))
+fn supports_thinking(model: &str) -> bool {
+    !matches!(model, "command" | "command-a")
+        && !NON_THINKING_MODELS.iter().any(|name| model.starts_with(name))
 }
 
 /// Encodes `thinking`, which is unlimited by default. Thinking counts towards the output limit and gets at most half of
 /// it, unless the client set a budget.
-fn thinking(reasoning: &Reasoning, bound: Option<u64>) -> Option<Thinking> {
-    let most = bound.unwrap_or(u64::MAX);
+fn thinking(reasoning: &Reasoning, limit: Option<u64>) -> Option<Thinking> {
+    let max_tokens = limit.unwrap_or(u64::MAX);
     let token_budget = match (reasoning.mode, reasoning.effort) {
         (None, None) => return None,
         (Some(ReasoningMode::Off), _) | (None, Some(Effort::None)) => {
             return Some(Thinking { r#type: "disabled", token_budget: None });
         }
-        (Some(ReasoningMode::Budget(tokens)), _) => Some(tokens.min(most.saturating_sub(1))),
-        (_, Some(effort)) if effort < Effort::High => Some(budget_of_effort(effort).min(most / 2)),
+        (Some(ReasoningMode::Budget(tokens)), _) => Some(tokens.min(max_tokens.saturating_sub(1))),
+        (_, Some(effort)) if effort < Effort::High => Some(budget_for_effort(effort).min(max_tokens / 2)),
         (Some(ReasoningMode::Adaptive) | None, _) => None,
     };
     // The budget must be positive.

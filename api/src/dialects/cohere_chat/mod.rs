@@ -20,7 +20,7 @@ mod stream_decoder;
 mod stream_encoder;
 mod wire;
 
-pub(crate) use wire::{End, EndWritten, UsageRead};
+pub(crate) use wire::{MessageEndRead, MessageEndWritten, UsageRead};
 
 use super::Codec;
 use crate::canonical::StopReason;

@@ -5,14 +5,14 @@ use serde::{Deserialize, Serialize};
 use super::wire::{LogprobsRead, LogprobsWritten, UsageRead, UsageWritten};
 use super::{failure, finish_reason, stop_reason};
 use crate::borrowed::Text;
-use crate::canonical::{Block, Chosen, Reply, Stop, ToolsAsked, Usage};
+use crate::canonical::{Block, ChosenToken, Reply, Stop, ToolsCalled, Usage};
 use crate::dialects::call_ids::CallIds;
-use crate::dialects::openai_chat::{self, CallRead, CallWritten, Spoken};
-use crate::dialects::{said, writer};
+use crate::dialects::openai_chat::{self, CallRead, CallWritten, ContentRead};
+use crate::dialects::{non_empty, writer};
 use crate::error::Malformed;
 
 #[derive(Deserialize)]
-struct Answer<'a> {
+struct ResponseRead<'a> {
     #[serde(borrow, default)]
     id: Text<'a>,
     #[serde(borrow, default)]
@@ -29,48 +29,49 @@ struct Message<'a> {
     #[serde(borrow)]
     tool_plan: Option<Text<'a>>,
     #[serde(borrow)]
-    content: Option<Spoken<'a>>,
+    content: Option<ContentRead<'a>>,
     #[serde(borrow)]
     tool_calls: Option<Vec<CallRead<'a>>>,
 }
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let answer: Answer<'_> = serde_json::from_slice(body)
+    let response: ResponseRead<'_> = serde_json::from_slice(body)
         .map_err(|error| Malformed::new(format!("Invalid Cohere chat response: {error}.")))?;
-    let Some(message) = answer.message else {
+    let Some(message) = response.message else {
         let message = "Invalid Cohere chat response: `message` is missing.";
         return Err(Malformed::at("message", message));
     };
-    if failure(&answer.finish_reason).is_some() {
-        let message = format!("The model failed to generate a response: {}.", &*answer.finish_reason);
+    if failure(&response.finish_reason).is_some() {
+        let message = format!("The model failed to generate a response: {}.", &*response.finish_reason);
         return Err(Malformed::at("finish_reason", message));
     }
-    let blocks = blocks(message, &mut CallIds::of(&answer.id, 0));
-    let asked = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
-    let asked = if asked { ToolsAsked::Some } else { ToolsAsked::None };
+    let blocks = blocks(message, &mut CallIds::of(&response.id, 0));
+    let tool_use = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
+    let tool_use = if tool_use { ToolsCalled::Some } else { ToolsCalled::None };
     Ok(Reply {
-        id: answer.id.0.into_owned(),
+        id: response.id.0.into_owned(),
         // A Cohere response has no model name or timestamp.
         model: String::new(),
         created_s: 0,
         blocks,
-        stop: Stop { reason: stop_reason(&answer.finish_reason).or_tool_use(asked), sequence: None },
-        usage: answer.usage.map(Usage::from),
-        chosen: answer.logprobs.into_iter().flatten().map(Chosen::from).collect(),
+        stop: Stop { reason: stop_reason(&response.finish_reason).or_tool_use(tool_use), sequence: None },
+        usage: response.usage.map(Usage::from),
+        logprobs: response.logprobs.into_iter().flatten().map(ChosenToken::from).collect(),
     })
 }
 
 fn blocks(message: Message<'_>, ids: &mut CallIds) -> Vec<Block> {
-    let Spoken { text, thought } = message.content.unwrap_or_default();
-    let thoughts = [said(Some(thought)), said(message.tool_plan)].into_iter().flatten();
-    let mut blocks: Vec<Block> = thoughts.map(|text| Block::Thinking { text, signature: None }).collect();
-    blocks.extend(said(Some(text)).map(Block::Text));
+    let ContentRead { text, thinking } = message.content.unwrap_or_default();
+    let thinking_texts = [non_empty(Some(thinking)), non_empty(message.tool_plan)].into_iter().flatten();
+    let mut blocks: Vec<Block> =
+        thinking_texts.map(|text| Block::Thinking { text, signature: None }).collect();
+    blocks.extend(non_empty(Some(text)).map(Block::Text));
     blocks.extend(message.tool_calls.into_iter().flatten().map(|call| openai_chat::call(call, ids)));
     blocks
 }
 
 #[derive(Serialize)]
-struct Written<'a> {
+struct ResponseWritten<'a> {
     id: &'a str,
     finish_reason: &'static str,
     message: MessageWritten<'a>,
@@ -107,21 +108,21 @@ enum PartWritten<'a> {
 }
 
 pub(super) fn encode(reply: &Reply) -> Vec<u8> {
-    let answer = Written {
+    let response = ResponseWritten {
         id: &reply.id,
         finish_reason: finish_reason(reply.stop.reason),
         message: message(&reply.blocks),
         usage: reply.usage.map(UsageWritten::from),
-        logprobs: reply.chosen.iter().map(LogprobsWritten::from).collect(),
+        logprobs: reply.logprobs.iter().map(LogprobsWritten::from).collect(),
     };
-    writer::written(&answer)
+    writer::to_json(&response)
 }
 
 /// Thinking before tool calls becomes `tool_plan`, the only thinking that clients send back. The format has no field
 /// for signatures.
 fn message(blocks: &[Block]) -> MessageWritten<'_> {
     let mut message = MessageWritten { role: "assistant", ..MessageWritten::default() };
-    let calls = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
+    let has_calls = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
     for block in blocks {
         match block {
             Block::Text(text) => message.content.push(PartWritten::Text { text }),
@@ -129,7 +130,9 @@ fn message(blocks: &[Block]) -> MessageWritten<'_> {
                 message.content.push(PartWritten::MarkdownImage { text: image.markdown() });
             }
             Block::Thinking { text, .. } if text.is_empty() => {}
-            Block::Thinking { text, .. } if calls => message.tool_plan.get_or_insert_default().push_str(text),
+            Block::Thinking { text, .. } if has_calls => {
+                message.tool_plan.get_or_insert_default().push_str(text)
+            }
             Block::Thinking { text, .. } => message.content.push(PartWritten::Thinking { thinking: text }),
             Block::RedactedThinking { .. } => {}
             Block::ToolCall { id, name, arguments } => {

@@ -4,13 +4,13 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::stop_reason;
-use super::wire::{End, LogprobsRead};
+use super::wire::{LogprobsRead, MessageEndRead};
 use crate::borrowed::{Count, Text};
-use crate::canonical::{Chosen, Event, Stop, Usage};
+use crate::canonical::{ChosenToken, Event, Stop, Usage};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::open_calls::OpenCalls;
 use crate::dialects::openai_chat::CallRead;
-use crate::dialects::{EventDecoder, said};
+use crate::dialects::{EventDecoder, non_empty};
 use crate::error::Malformed;
 
 #[derive(Default)]
@@ -21,7 +21,7 @@ pub(super) struct Decoder {
 }
 
 #[derive(Deserialize)]
-struct Read<'a> {
+struct EventRead<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
     #[serde(borrow, default)]
@@ -40,14 +40,14 @@ struct Read<'a> {
 #[serde(default)]
 struct Delta<'a> {
     #[serde(borrow)]
-    message: Said<'a>,
+    message: MessageDelta<'a>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Said<'a> {
+struct MessageDelta<'a> {
     #[serde(borrow)]
-    content: Option<Piece<'a>>,
+    content: Option<ContentDelta<'a>>,
     #[serde(borrow)]
     tool_plan: Option<Text<'a>>,
     #[serde(borrow)]
@@ -56,7 +56,7 @@ struct Said<'a> {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Piece<'a> {
+struct ContentDelta<'a> {
     #[serde(borrow)]
     text: Option<Text<'a>>,
     #[serde(borrow)]
@@ -69,24 +69,24 @@ impl EventDecoder for Decoder {
         if data.trim_ascii() == b"[DONE]" {
             return Ok(());
         }
-        let read: Read<'_> = serde_json::from_slice(data).map_err(|error| malformed(&error))?;
+        let read: EventRead<'_> = serde_json::from_slice(data).map_err(|error| malformed(&error))?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
-        let number = read.index.0.unwrap_or(0);
+        let block = read.index.0.unwrap_or(0);
         match kind {
             "message-start" => self.start(read.id, out),
             "content-start" | "content-delta" | "tool-plan-delta" => {
-                let Said { content, tool_plan, .. } = delta::<Delta<'_>>(read.delta)?.message;
-                let Piece { text, thinking } = content.unwrap_or_default();
-                out.extend(said(thinking).or(said(tool_plan)).map(Event::Thinking));
-                out.extend(said(text).map(Event::Text));
-                out.extend(read.logprobs.map(|logprobs| Event::Chosen(vec![Chosen::from(logprobs)])));
+                let MessageDelta { content, tool_plan, .. } = delta::<Delta<'_>>(read.delta)?.message;
+                let ContentDelta { text, thinking } = content.unwrap_or_default();
+                out.extend(non_empty(thinking).or(non_empty(tool_plan)).map(Event::Thinking));
+                out.extend(non_empty(text).map(Event::Text));
+                out.extend(read.logprobs.map(|logprobs| Event::Logprobs(vec![ChosenToken::from(logprobs)])));
             }
             "tool-call-start" | "tool-call-delta" => {
                 if let Some(call) = delta::<Delta<'_>>(read.delta)?.message.tool_calls {
-                    self.call(number, call, kind == "tool-call-start", out);
+                    self.call(block, call, kind == "tool-call-start", out);
                 }
             }
-            "tool-call-end" => out.extend(self.calls.end(number)),
+            "tool-call-end" => out.extend(self.calls.end(block)),
             "message-end" => self.end(&delta(read.delta)?, out),
             _ => {}
         }
@@ -103,24 +103,24 @@ impl Decoder {
         }
     }
 
-    fn call(&mut self, number: u64, call: CallRead<'_>, begins: bool, out: &mut Vec<Event>) {
+    fn call(&mut self, block: u64, call: CallRead<'_>, is_start: bool, out: &mut Vec<Event>) {
         let (name, arguments) =
             call.function.map(|function| (function.name, function.arguments)).unwrap_or_default();
-        if begins {
-            let id = self.ids.next(said(call.id));
-            out.push(self.calls.begin(number, id, said(name).unwrap_or_default()));
+        if is_start {
+            let id = self.ids.next(non_empty(call.id));
+            out.push(self.calls.start(block, id, non_empty(name).unwrap_or_default()));
         }
-        out.extend(self.calls.argue(number, said(arguments)));
+        out.extend(self.calls.append_arguments(block, non_empty(arguments)));
     }
 
-    fn end(&mut self, end: &End<'_>, out: &mut Vec<Event>) {
+    fn end(&mut self, end: &MessageEndRead<'_>, out: &mut Vec<Event>) {
         let usage = end.usage.map(|usage| Event::Usage(Usage::from(usage)));
         if let Some((kind, message)) = end.failure() {
             out.extend(usage);
             out.push(Event::Failed { message: message.to_owned(), kind });
             return;
         }
-        let reason = stop_reason(end.finish_reason()).or_tool_use(self.calls.asked());
+        let reason = stop_reason(end.finish_reason()).or_tool_use(self.calls.tool_use());
         out.push(Event::Stopped(Stop { reason, sequence: None }));
         out.extend(usage);
         out.push(Event::Ended);

@@ -4,34 +4,34 @@
 use serde::Serialize;
 use serde_json::json;
 
-use super::wire::{EndWritten, LogprobsWritten};
-use crate::canonical::{Event, Stop, ToolsAsked, Usage};
+use super::wire::{LogprobsWritten, MessageEndWritten};
+use crate::canonical::{Event, Stop, ToolsCalled, Usage};
 use crate::dialects::EventEncoder;
-use crate::dialects::in_turn::InTurn;
+use crate::dialects::call_sequencer::CallSequencer;
 use crate::dialects::writer::write_event;
 
 #[derive(Default)]
 pub(super) struct Encoder {
     started: bool,
-    open: Option<(Kind, usize)>,
+    open: Option<(BlockKind, usize)>,
     /// The index of the next content block. Tool calls are indexed separately.
     next: usize,
-    in_turn: InTurn,
-    tools: ToolsAsked,
+    sequencer: CallSequencer,
+    tools: ToolsCalled,
     stop: Option<Stop>,
     usage: Usage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum BlockKind {
     Text,
     Thinking,
     Call,
 }
 
-impl Kind {
+impl BlockKind {
     /// The names of the events that start and end a block of this kind.
-    const fn borders(self) -> [&'static str; 2] {
+    const fn start_and_end_events(self) -> [&'static str; 2] {
         match self {
             Self::Text | Self::Thinking => ["content-start", "content-end"],
             Self::Call => ["tool-call-start", "tool-call-end"],
@@ -41,7 +41,7 @@ impl Kind {
 
 /// Any event except `message-end`.
 #[derive(Serialize)]
-struct Written<'a> {
+struct EventWritten<'a> {
     r#type: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<&'a str>,
@@ -70,19 +70,19 @@ impl EventEncoder for Encoder {
             | Event::Thinking(_)
             | Event::Signature(_)
             | Event::RedactedThinking { .. }
-            | Event::Chosen(_)
+            | Event::Logprobs(_)
             | Event::ToolCallStarted { .. }
             | Event::ToolCallArguments { .. } => {
                 self.start("", out);
-                let mut in_turn = std::mem::take(&mut self.in_turn);
-                in_turn.take(event, &mut |event| self.content(event, out));
-                self.in_turn = in_turn;
+                let mut sequencer = std::mem::take(&mut self.sequencer);
+                sequencer.push(event, &mut |event| self.content(event, out));
+                self.sequencer = sequencer;
             }
             Event::Usage(usage) => self.usage = *usage,
             Event::Stopped(stop) => drop(self.stop.get_or_insert_with(|| stop.clone())),
             Event::Ended => self.end(out),
             Event::Failed { message, kind } => {
-                write_event(EndWritten::NAME, &EndWritten::failed(message, *kind), out);
+                write_event(MessageEndWritten::NAME, &MessageEndWritten::failed(message, *kind), out);
             }
         }
     }
@@ -92,34 +92,34 @@ impl Encoder {
     fn start(&mut self, id: &str, out: &mut Vec<u8>) {
         if !std::mem::replace(&mut self.started, true) {
             let message = json!({"role": "assistant", "content": [], "tool_plan": "", "tool_calls": [], "citations": []});
-            let event = Written { id: Some(id), ..event("message-start", None, Some(message)) };
+            let event = EventWritten { id: Some(id), ..event("message-start", None, Some(message)) };
             write_event(event.r#type, &event, out);
         }
     }
 
     fn content(&mut self, event: &Event, out: &mut Vec<u8>) {
         match event {
-            Event::Text(text) => self.piece(Kind::Text, text, None, out),
+            Event::Text(text) => self.content_delta(BlockKind::Text, text, None, out),
             Event::Image(image) => self.content(&Event::Text(image.markdown()), out),
-            Event::Thinking(text) => self.piece(Kind::Thinking, text, None, out),
+            Event::Thinking(text) => self.content_delta(BlockKind::Thinking, text, None, out),
             // These logprobs belong to text that was already sent.
-            Event::Chosen(chosen) => {
+            Event::Logprobs(chosen) => {
                 for chosen in chosen {
-                    self.piece(Kind::Text, "", Some(chosen.into()), out);
+                    self.content_delta(BlockKind::Text, "", Some(chosen.into()), out);
                 }
             }
             // A signature ends the thinking block.
-            Event::Signature(_) if self.open.is_some_and(|(kind, _)| kind == Kind::Thinking) => {
+            Event::Signature(_) if self.open.is_some_and(|(kind, _)| kind == BlockKind::Thinking) => {
                 self.close(out);
             }
             Event::ToolCallStarted { index, id, name } => {
-                self.tools = ToolsAsked::Some;
+                self.tools = ToolsCalled::Some;
                 let call = json!({"id": id, "type": "function", "function": {"name": name, "arguments": ""}});
-                self.open(Kind::Call, *index, json!({"tool_calls": call}), out);
+                self.open(BlockKind::Call, *index, json!({"tool_calls": call}), out);
             }
             Event::ToolCallArguments { index, text } => {
                 let message = json!({"tool_calls": {"function": {"arguments": text}}});
-                say("tool-call-delta", Some(*index), Some(message), out);
+                emit("tool-call-delta", Some(*index), Some(message), out);
             }
             Event::Signature(_)
             | Event::RedactedThinking { .. }
@@ -131,8 +131,14 @@ impl Encoder {
         }
     }
 
-    fn piece(&mut self, kind: Kind, text: &str, logprobs: Option<LogprobsWritten<'_>>, out: &mut Vec<u8>) {
-        let name = if kind == Kind::Thinking { "thinking" } else { "text" };
+    fn content_delta(
+        &mut self,
+        kind: BlockKind,
+        text: &str,
+        logprobs: Option<LogprobsWritten<'_>>,
+        out: &mut Vec<u8>,
+    ) {
+        let name = if kind == BlockKind::Thinking { "thinking" } else { "text" };
         if self.open.is_none_or(|(open, _)| open != kind) {
             let index = self.next;
             self.next += 1;
@@ -140,36 +146,40 @@ impl Encoder {
         }
         let index = self.open.map(|(_, index)| index);
         let event = event("content-delta", index, Some(json!({"content": {name: text}})));
-        write_event(event.r#type, &Written { logprobs, ..event }, out);
+        write_event(event.r#type, &EventWritten { logprobs, ..event }, out);
     }
 
-    fn open(&mut self, kind: Kind, index: usize, message: serde_json::Value, out: &mut Vec<u8>) {
+    fn open(&mut self, kind: BlockKind, index: usize, message: serde_json::Value, out: &mut Vec<u8>) {
         self.close(out);
         self.open = Some((kind, index));
-        let [begin, _] = kind.borders();
-        say(begin, Some(index), Some(message), out);
+        let [start, _] = kind.start_and_end_events();
+        emit(start, Some(index), Some(message), out);
     }
 
     fn close(&mut self, out: &mut Vec<u8>) {
         if let Some((kind, index)) = self.open.take() {
-            let [_, end] = kind.borders();
-            say(end, Some(index), None, out);
+            let [_, end] = kind.start_and_end_events();
+            emit(end, Some(index), None, out);
         }
     }
 
     fn end(&mut self, out: &mut Vec<u8>) {
         self.start("", out);
-        std::mem::take(&mut self.in_turn).finish(&mut |event| self.content(event, out));
+        std::mem::take(&mut self.sequencer).finish(&mut |event| self.content(event, out));
         self.close(out);
         let reason = self.stop.take().unwrap_or_default().reason.or_tool_use(self.tools);
-        write_event(EndWritten::NAME, &EndWritten::new(reason, self.usage), out);
+        write_event(MessageEndWritten::NAME, &MessageEndWritten::new(reason, self.usage), out);
     }
 }
 
-fn event<'a>(r#type: &'static str, index: Option<usize>, message: Option<serde_json::Value>) -> Written<'a> {
-    Written { r#type, id: None, index, delta: message.map(|message| Delta { message }), logprobs: None }
+fn event<'a>(
+    r#type: &'static str,
+    index: Option<usize>,
+    message: Option<serde_json::Value>,
+) -> EventWritten<'a> {
+    EventWritten { r#type, id: None, index, delta: message.map(|message| Delta { message }), logprobs: None }
 }
 
-fn say(name: &'static str, index: Option<usize>, message: Option<serde_json::Value>, out: &mut Vec<u8>) {
+fn emit(name: &'static str, index: Option<usize>, message: Option<serde_json::Value>, out: &mut Vec<u8>) {
     write_event(name, &event(name, index, message), out);
 }

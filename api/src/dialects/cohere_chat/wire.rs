@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{failure, finish_reason};
 use crate::borrowed::{Count, Text};
-use crate::canonical::{Chosen, Likely, StopReason, Usage};
+use crate::canonical::{ChosenToken, StopReason, TokenLogprob, Usage};
 use crate::error::ErrorKind;
 
 /// The tokens that the model processed, and the tokens that are billed.
@@ -69,10 +69,10 @@ pub(super) struct LogprobsRead<'a> {
     logprobs: Option<Vec<f64>>,
 }
 
-impl From<LogprobsRead<'_>> for Chosen {
+impl From<LogprobsRead<'_>> for ChosenToken {
     fn from(read: LogprobsRead<'_>) -> Self {
         let logprob = read.logprobs.iter().flatten().sum();
-        Self { token: Likely { text: read.text.0.into_owned(), logprob }, others: Vec::new() }
+        Self { token: TokenLogprob { text: read.text.0.into_owned(), logprob }, alternatives: Vec::new() }
     }
 }
 
@@ -84,15 +84,15 @@ pub(super) struct LogprobsWritten<'a> {
     logprobs: [f64; 1],
 }
 
-impl<'a> From<&'a Chosen> for LogprobsWritten<'a> {
-    fn from(chosen: &'a Chosen) -> Self {
+impl<'a> From<&'a ChosenToken> for LogprobsWritten<'a> {
+    fn from(chosen: &'a ChosenToken) -> Self {
         Self { text: &chosen.token.text, token_ids: [], logprobs: [chosen.token.logprob] }
     }
 }
 
 /// The last event of a stream, with the finish reason and usage.
 #[derive(Serialize)]
-pub(crate) struct EndWritten<'a> {
+pub(crate) struct MessageEndWritten<'a> {
     r#type: &'static str,
     delta: EndDelta<'a>,
 }
@@ -106,7 +106,7 @@ struct EndDelta<'a> {
     usage: Option<UsageWritten>,
 }
 
-impl<'a> EndWritten<'a> {
+impl<'a> MessageEndWritten<'a> {
     pub(crate) const NAME: &'static str = "message-end";
 
     pub(crate) fn new(reason: StopReason, usage: Usage) -> Self {
@@ -127,7 +127,7 @@ impl<'a> EndWritten<'a> {
 
 /// The `delta` of an upstream's `message-end` event.
 #[derive(Default, Deserialize)]
-pub(crate) struct End<'a> {
+pub(crate) struct MessageEndRead<'a> {
     #[serde(borrow)]
     error: Option<Text<'a>>,
     #[serde(borrow)]
@@ -135,15 +135,15 @@ pub(crate) struct End<'a> {
     pub(crate) usage: Option<UsageRead>,
 }
 
-impl End<'_> {
+impl MessageEndRead<'_> {
     pub(super) fn finish_reason(&self) -> &str {
         self.finish_reason.as_deref().unwrap_or_default()
     }
 
     /// The error kind and message, if generation failed.
     pub(crate) fn failure(&self) -> Option<(ErrorKind, &str)> {
-        let said = self.error.as_deref().filter(|error| !error.is_empty());
-        let kind = failure(self.finish_reason()).or(said.map(|_| ErrorKind::Upstream))?;
-        Some((kind, said.unwrap_or("the model failed to generate a response")))
+        let reported = self.error.as_deref().filter(|error| !error.is_empty());
+        let kind = failure(self.finish_reason()).or(reported.map(|_| ErrorKind::Upstream))?;
+        Some((kind, reported.unwrap_or("the model failed to generate a response")))
     }
 }

@@ -6,12 +6,12 @@ use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use super::{Batch, Codec, Reply, Request, Target, cohere};
+use super::{BatchLimit, Codec, Reply, Request, Target, cohere};
 use crate::borrowed::Count;
 use crate::edit::Draft;
 use crate::error::{Malformed, Untranslatable};
 
-pub(crate) const CODEC: Codec = Codec { encode_request, decode_reply, takes };
+pub(crate) const CODEC: Codec = Codec { encode_request, decode_reply, max_batch };
 
 /// The vendor whose request format a model uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,10 +33,10 @@ impl Vendor {
     }
 }
 
-fn takes(target: &Target<'_>) -> Batch {
+fn max_batch(target: &Target<'_>) -> BatchLimit {
     match Vendor::of(target.model) {
-        Some(Vendor::Cohere) => cohere::TAKES,
-        Some(Vendor::Titan) | None => Batch::of(1),
+        Some(Vendor::Cohere) => cohere::MAX_BATCH,
+        Some(Vendor::Titan) | None => BatchLimit::of(1),
     }
 }
 
@@ -66,18 +66,18 @@ fn titan(request: &Request, model: &str) -> Result<Vec<u8>, Untranslatable> {
     let mut body = json!({"inputText": text});
     match request.dimensions {
         None => {}
-        Some(length) if model.contains("titan-embed-text-v2") => body["dimensions"] = length.into(),
-        Some(length) if model.contains("titan-embed-image") => {
-            body["embeddingConfig"] = json!({"outputEmbeddingLength": length});
+        Some(dimensions) if model.contains("titan-embed-text-v2") => body["dimensions"] = dimensions.into(),
+        Some(dimensions) if model.contains("titan-embed-image") => {
+            body["embeddingConfig"] = json!({"outputEmbeddingLength": dimensions});
         }
-        Some(_) => return Err(cohere::no_dimensions(model)),
+        Some(_) => return Err(cohere::fixed_dimensions_error(model)),
     }
     Ok(body.to_string().into_bytes())
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct OfTitan<'a> {
+struct TitanResponse<'a> {
     #[serde(borrow)]
     embedding: Option<&'a RawValue>,
     #[serde(default)]
@@ -85,11 +85,13 @@ struct OfTitan<'a> {
 }
 
 fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
-    let answer: OfTitan<'_> = serde_json::from_slice(body).map_err(|error| super::unread(&error))?;
-    match answer.embedding {
-        Some(vector) => {
-            Ok(Reply { vectors: vec![Cow::Borrowed(vector)], input_tokens: answer.input_text_token_count.0 })
-        }
+    let response: TitanResponse<'_> =
+        serde_json::from_slice(body).map_err(|error| super::invalid_response(&error))?;
+    match response.embedding {
+        Some(vector) => Ok(Reply {
+            vectors: vec![Cow::Borrowed(vector)],
+            input_tokens: response.input_text_token_count.0,
+        }),
         None => cohere::decode_reply(body),
     }
 }

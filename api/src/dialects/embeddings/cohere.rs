@@ -6,39 +6,39 @@ use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use super::{Batch, Codec, Reply, Request, Target};
+use super::{BatchLimit, Codec, Reply, Request, Target};
 use crate::borrowed::Count;
 use crate::error::{Malformed, Untranslatable};
 
-pub(crate) const CODEC: Codec = Codec { encode_request, decode_reply, takes: |_| TAKES };
+pub(crate) const CODEC: Codec = Codec { encode_request, decode_reply, max_batch: |_| MAX_BATCH };
 
 /// The same limit applies at Cohere and on Amazon Bedrock.
-pub(super) const TAKES: Batch = Batch::of(96);
+pub(super) const MAX_BATCH: BatchLimit = BatchLimit::of(96);
 
 /// Cohere requires `input_type`, which OpenAI's API lacks. Documents are embedded more often than queries.
-const USUAL_PURPOSE: &str = "search_document";
+const DEFAULT_INPUT_TYPE: &str = "search_document";
 
 /// Model versions whose vectors have a fixed number of dimensions.
-const OF_ONE_LENGTH: [&str; 2] = ["-v2", "-v3"];
+const FIXED_DIMENSION_VERSIONS: [&str; 2] = ["-v2", "-v3"];
 
 pub(super) fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Untranslatable> {
-    let word = request.purpose.as_deref().unwrap_or(USUAL_PURPOSE);
-    let (purpose, _) = super::purpose(word).ok_or_else(|| {
+    let requested = request.input_type.as_deref().unwrap_or(DEFAULT_INPUT_TYPE);
+    let (input_type, _) = super::input_type_names(requested).ok_or_else(|| {
         let message = format!(
             "`input_type` must be search_document, search_query, classification or clustering for this model, not \
-             `{word}`."
+             `{requested}`."
         );
         Untranslatable::at("input_type", message)
     })?;
     let mut body = json!({
         "model": target.model,
         "texts": request.texts,
-        "input_type": purpose,
+        "input_type": input_type,
         "embedding_types": ["float"],
     });
     if let Some(dimensions) = request.dimensions {
-        if OF_ONE_LENGTH.iter().any(|version| target.model.contains(version)) {
-            return Err(no_dimensions(target.model));
+        if FIXED_DIMENSION_VERSIONS.iter().any(|version| target.model.contains(version)) {
+            return Err(fixed_dimensions_error(target.model));
         }
         body["output_dimension"] = dimensions.into();
     }
@@ -46,13 +46,13 @@ pub(super) fn encode_request(request: &Request, target: &Target<'_>) -> Result<V
 }
 
 /// The error for setting `dimensions` on a model with fixed dimensions.
-pub(super) fn no_dimensions(model: &str) -> Untranslatable {
+pub(super) fn fixed_dimensions_error(model: &str) -> Untranslatable {
     let message = format!("`dimensions` is not supported: the model {model} has a fixed vector size.");
     Untranslatable::at("dimensions", message)
 }
 
 #[derive(Deserialize)]
-struct Answer<'a> {
+struct ResponseRead<'a> {
     #[serde(borrow)]
     embeddings: &'a RawValue,
     meta: Option<Meta>,
@@ -76,15 +76,20 @@ struct BilledUnits {
 }
 
 pub(super) fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
-    let answer: Answer<'_> = serde_json::from_slice(body).map_err(|error| super::unread(&error))?;
-    let vectors: Result<Vec<&RawValue>, _> = if answer.embeddings.get().starts_with('{') {
-        serde_json::from_str::<ByType<'_>>(answer.embeddings.get()).map(|by_type| by_type.float)
+    let response: ResponseRead<'_> =
+        serde_json::from_slice(body).map_err(|error| super::invalid_response(&error))?;
+    let vectors: Result<Vec<&RawValue>, _> = if response.embeddings.get().starts_with('{') {
+        serde_json::from_str::<ByType<'_>>(response.embeddings.get()).map(|by_type| by_type.float)
     } else {
-        serde_json::from_str(answer.embeddings.get())
+        serde_json::from_str(response.embeddings.get())
     };
-    let billed = answer.meta.and_then(|meta| meta.billed_units);
+    let billed = response.meta.and_then(|meta| meta.billed_units);
     Ok(Reply {
-        vectors: vectors.map_err(|error| super::unread(&error))?.into_iter().map(Cow::Borrowed).collect(),
+        vectors: vectors
+            .map_err(|error| super::invalid_response(&error))?
+            .into_iter()
+            .map(Cow::Borrowed)
+            .collect(),
         input_tokens: billed.and_then(|billed| billed.input_tokens.0),
     })
 }

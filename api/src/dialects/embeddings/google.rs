@@ -7,14 +7,14 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::{Batch, Codec, Reply, Request, Target};
+use super::{BatchLimit, Codec, Reply, Request, Target};
 use crate::borrowed::Count;
 use crate::error::{Malformed, Untranslatable};
 
-pub(crate) const CODEC: Codec = Codec { encode_request, decode_reply, takes };
+pub(crate) const CODEC: Codec = Codec { encode_request, decode_reply, max_batch };
 
 /// A vector whose norm is this close to 1 is already normalized, apart from rounding.
-const CLOSE_TO_ONE: f64 = 1e-3;
+const NORM_TOLERANCE: f64 = 1e-3;
 
 /// The Google API that serves the model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,13 +28,13 @@ pub(crate) enum Api {
 
 /// The API method that a model supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Call {
+pub(crate) enum EmbedMethod {
     Predict,
     EmbedContent,
     BatchEmbedContents,
 }
 
-impl Call {
+impl EmbedMethod {
     pub(crate) fn of(api: Api, model: &str) -> Self {
         let is_newer = model.starts_with("gemini-") && !model.starts_with("gemini-embedding-001");
         match api {
@@ -55,39 +55,45 @@ impl Call {
     }
 }
 
-fn takes(target: &Target<'_>) -> Batch {
-    match Call::of(target.google, target.model) {
-        Call::Predict if target.model.starts_with("gemini-") => Batch::of(1),
-        Call::Predict => Batch { texts: 250, tokens: 20_000 },
-        Call::EmbedContent => Batch::of(1),
-        Call::BatchEmbedContents => Batch::of(100),
+fn max_batch(target: &Target<'_>) -> BatchLimit {
+    match EmbedMethod::of(target.google, target.model) {
+        EmbedMethod::Predict if target.model.starts_with("gemini-") => BatchLimit::of(1),
+        EmbedMethod::Predict => BatchLimit { texts: 250, tokens: 20_000 },
+        EmbedMethod::EmbedContent => BatchLimit::of(1),
+        EmbedMethod::BatchEmbedContents => BatchLimit::of(100),
     }
 }
 
 fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Untranslatable> {
-    let word = request.purpose.as_deref();
-    let task = word.map(|word| super::purpose(word).map_or(word, |(_, of_google)| of_google));
+    let input_type = request.input_type.as_deref();
+    let task = input_type.map(|input_type| {
+        super::input_type_names(input_type).map_or(input_type, |(_, google_name)| google_name)
+    });
     let content = |text: &String| json!({"parts": [{"text": text}]});
-    let body = match Call::of(target.google, target.model) {
-        Call::Predict => {
+    let body = match EmbedMethod::of(target.google, target.model) {
+        EmbedMethod::Predict => {
             let instances =
-                request.texts.iter().map(|text| said(json!({"content": text}), "task_type", task));
+                request.texts.iter().map(|text| with_optional(json!({"content": text}), "task_type", task));
             let instances: Vec<Value> = instances.collect();
-            let parameters = said(json!({}), "outputDimensionality", request.dimensions);
+            let parameters = with_optional(json!({}), "outputDimensionality", request.dimensions);
             json!({"instances": instances, "parameters": parameters})
         }
-        Call::EmbedContent => {
+        EmbedMethod::EmbedContent => {
             let [text] = request.texts.as_slice() else {
                 return Err(Untranslatable::at("input", "`input` must be a single string for this model."));
             };
-            let config = said(json!({}), "taskType", task);
-            let config = said(config, "outputDimensionality", request.dimensions);
+            let config = with_optional(json!({}), "taskType", task);
+            let config = with_optional(config, "outputDimensionality", request.dimensions);
             json!({"content": content(text), "embedContentConfig": config})
         }
-        Call::BatchEmbedContents => {
+        EmbedMethod::BatchEmbedContents => {
             let one = |text| {
                 let one = json!({"model": format!("models/{}", target.model), "content": content(text)});
-                said(said(one, "taskType", task), "outputDimensionality", request.dimensions)
+                with_optional(
+                    with_optional(one, "taskType", task),
+                    "outputDimensionality",
+                    request.dimensions,
+                )
             };
             json!({"requests": request.texts.iter().map(one).collect::<Vec<_>>()})
         }
@@ -96,7 +102,7 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
 }
 
 /// Sets `member` on `object` if `value` is present.
-fn said(mut object: Value, member: &str, value: Option<impl Into<Value>>) -> Value {
+fn with_optional(mut object: Value, member: &str, value: Option<impl Into<Value>>) -> Value {
     if let Some(value) = value {
         object[member] = value.into();
     }
@@ -105,7 +111,7 @@ fn said(mut object: Value, member: &str, value: Option<impl Into<Value>>) -> Val
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer<'a> {
+struct ResponseRead<'a> {
     #[serde(borrow)]
     predictions: Option<Vec<Prediction<'a>>>,
     #[serde(borrow)]
@@ -142,28 +148,26 @@ struct UsageMetadata {
 }
 
 fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
-    let answer: Answer<'_> = serde_json::from_slice(body).map_err(|error| super::unread(&error))?;
-    let predicted = answer.predictions.into_iter().flatten().map(|prediction| prediction.embeddings);
+    let response: ResponseRead<'_> =
+        serde_json::from_slice(body).map_err(|error| super::invalid_response(&error))?;
+    let predicted = response.predictions.into_iter().flatten().map(|prediction| prediction.embeddings);
     let vectors: Vec<Vector<'_>> =
-        predicted.chain(answer.embedding).chain(answer.embeddings.into_iter().flatten()).collect();
+        predicted.chain(response.embedding).chain(response.embeddings.into_iter().flatten()).collect();
     let counts = vectors.iter().filter_map(|vector| vector.statistics.as_ref()?.token_count.0);
     let counted = counts.reduce(u64::saturating_add);
-    let input_tokens = answer.usage_metadata.and_then(|usage| usage.prompt_token_count.0).or(counted);
-    Ok(Reply {
-        vectors: vectors.into_iter().map(|vector| of_length_one(vector.values)).collect(),
-        input_tokens,
-    })
+    let input_tokens = response.usage_metadata.and_then(|usage| usage.prompt_token_count.0).or(counted);
+    Ok(Reply { vectors: vectors.into_iter().map(|vector| normalize(vector.values)).collect(), input_tokens })
 }
 
 /// Normalizes a vector to unit length, which dot-product similarity requires. `gemini-embedding-001` does not normalize
 /// vectors truncated below 3,072 dimensions (Google's embeddings guide).
-fn of_length_one(vector: &RawValue) -> Cow<'_, RawValue> {
+fn normalize(vector: &RawValue) -> Cow<'_, RawValue> {
     let numbers: Vec<f64> = serde_json::from_str(vector.get()).unwrap_or_default();
-    let length = numbers.iter().map(|number| number * number).sum::<f64>().sqrt();
-    if length <= 0.0 || (length - 1.0).abs() < CLOSE_TO_ONE {
+    let norm = numbers.iter().map(|number| number * number).sum::<f64>().sqrt();
+    if norm <= 0.0 || (norm - 1.0).abs() < NORM_TOLERANCE {
         return Cow::Borrowed(vector);
     }
     #[expect(clippy::cast_possible_truncation, reason = "embeddings have only f32 precision")]
-    let numbers: Vec<f32> = numbers.into_iter().map(|number| (number / length) as f32).collect();
+    let numbers: Vec<f32> = numbers.into_iter().map(|number| (number / norm) as f32).collect();
     serde_json::value::to_raw_value(&numbers).map_or(Cow::Borrowed(vector), Cow::Owned)
 }

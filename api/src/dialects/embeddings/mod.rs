@@ -36,18 +36,18 @@ pub(crate) struct Codec {
     pub(crate) encode_request: fn(&Request, &Target<'_>) -> Result<Vec<u8>, Untranslatable>,
     pub(crate) decode_reply: for<'a> fn(&'a [u8]) -> Result<Reply<'a>, Malformed>,
     /// The size limit of one upstream request.
-    pub(crate) takes: fn(&Target<'_>) -> Batch,
+    pub(crate) max_batch: fn(&Target<'_>) -> BatchLimit,
 }
 
 /// The size limit of one upstream request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Batch {
+pub(crate) struct BatchLimit {
     pub(crate) texts: usize,
     /// The total over all texts.
     pub(crate) tokens: usize,
 }
 
-impl Batch {
+impl BatchLimit {
     /// A limit on the number of texts only.
     const fn of(texts: usize) -> Self {
         Self { texts, tokens: usize::MAX }
@@ -69,7 +69,7 @@ pub(crate) struct Request {
     pub(crate) texts: Vec<String>,
     pub(crate) dimensions: Option<u64>,
     /// The intended use of the vectors, as the client named it.
-    pub(crate) purpose: Option<String>,
+    pub(crate) input_type: Option<String>,
     pub(crate) encoding: Encoding,
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct Reply<'a> {
 }
 
 /// The input types, as Cohere and Google name them.
-const PURPOSES: [(&str, &str); 4] = [
+const INPUT_TYPES: [(&str, &str); 4] = [
     ("search_document", "RETRIEVAL_DOCUMENT"),
     ("search_query", "RETRIEVAL_QUERY"),
     ("classification", "CLASSIFICATION"),
@@ -101,12 +101,12 @@ const PURPOSES: [(&str, &str); 4] = [
 ];
 
 /// Looks up an input type by either name and returns both.
-fn purpose(word: &str) -> Option<(&'static str, &'static str)> {
-    PURPOSES.into_iter().find(|(of_cohere, of_google)| {
-        word.eq_ignore_ascii_case(of_cohere) || word.eq_ignore_ascii_case(of_google)
+fn input_type_names(name: &str) -> Option<(&'static str, &'static str)> {
+    INPUT_TYPES.into_iter().find(|(cohere_name, google_name)| {
+        name.eq_ignore_ascii_case(cohere_name) || name.eq_ignore_ascii_case(google_name)
     })
 }
 
-fn unread(error: &serde_json::Error) -> Malformed {
+fn invalid_response(error: &serde_json::Error) -> Malformed {
     Malformed::new(format!("invalid embeddings response: {error}"))
 }

@@ -7,11 +7,11 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::value::RawValue;
 
 use super::super::fields::Fields;
-use super::{Batch, Encoding, Reply, Request};
+use super::{BatchLimit, Encoding, Reply, Request};
 use crate::error::{Malformed, Untranslatable};
 
 /// OpenAI's limit for one request.
-pub(crate) const TAKES: Batch = Batch { texts: 2_048, tokens: 300_000 };
+pub(crate) const MAX_BATCH: BatchLimit = BatchLimit { texts: 2_048, tokens: 300_000 };
 
 /// Decodes a client's request.
 pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
@@ -25,36 +25,36 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
         None | Some("float") => Encoding::Floats,
         Some("base64") => Encoding::Base64,
         Some(other) => {
-            let why = format!("it must be `float` or `base64`, not `{other}`.");
-            return Err(fields.refuse("encoding_format", &why));
+            let reason = format!("it must be `float` or `base64`, not `{other}`.");
+            return Err(fields.refuse("encoding_format", &reason));
         }
     };
     let dimensions = fields.optional("dimensions")?;
-    let purpose = fields.optional("input_type")?.or(fields.optional("task_type")?);
+    let input_type = fields.optional("input_type")?.or(fields.optional("task_type")?);
     fields.finish()?;
-    Ok(Request { texts, dimensions, purpose, encoding })
+    Ok(Request { texts, dimensions, input_type, encoding })
 }
 
 fn texts(input: &str) -> Result<Vec<String>, Untranslatable> {
     if !input.starts_with('[') {
         return Ok(vec![text(input, "input".to_owned())?]);
     }
-    let several: Vec<&RawValue> = serde_json::from_str(input)
+    let items: Vec<&RawValue> = serde_json::from_str(input)
         .map_err(|error| Untranslatable::at("input", format!("`input` is invalid: {error}.")))?;
-    match several.first() {
+    match items.first() {
         None => Err(Untranslatable::at("input", "`input` is empty: it must contain at least one string.")),
         // A list of numbers is a single tokenized text.
-        Some(first) if is_number(first) => Err(in_tokens("input")),
+        Some(first) if is_number(first) => Err(token_input_error("input")),
         Some(_) => {
-            let texts = several.into_iter().enumerate();
-            texts.map(|(index, one)| text(one.get(), format!("input[{index}]"))).collect()
+            let texts = items.into_iter().enumerate();
+            texts.map(|(index, item)| text(item.get(), format!("input[{index}]"))).collect()
         }
     }
 }
 
 fn text(value: &str, path: String) -> Result<String, Untranslatable> {
     if value.starts_with('[') {
-        return Err(in_tokens(&path));
+        return Err(token_input_error(&path));
     }
     let message = format!("`{path}` must be a string.");
     serde_json::from_str(value).map_err(|_| Untranslatable::at(path, message))
@@ -64,7 +64,7 @@ fn is_number(value: &RawValue) -> bool {
     value.get().starts_with(|first: char| first == '-' || first.is_ascii_digit())
 }
 
-fn in_tokens(path: &str) -> Untranslatable {
+fn token_input_error(path: &str) -> Untranslatable {
     let message =
         format!("`{path}` contains token IDs, which only OpenAI models accept; send text for this model.");
     Untranslatable::at(path, message)
@@ -81,7 +81,7 @@ pub(crate) fn encode_reply(reply: &Reply<'_>, encoding: Encoding, model: &str) -
         match encoding {
             // Google puts each number on its own line.
             Encoding::Floats => out.extend(vector.get().split_ascii_whitespace()),
-            Encoding::Base64 => push(&mut out, format_args!("\"{}\"", bytes(vector)?)),
+            Encoding::Base64 => push(&mut out, format_args!("\"{}\"", to_base64(vector)?)),
         }
         out.push('}');
     }
@@ -98,8 +98,9 @@ fn push(out: &mut String, text: std::fmt::Arguments<'_>) {
     out.write_fmt(text).expect("writing to a string cannot fail");
 }
 
-fn bytes(vector: &RawValue) -> Result<String, Malformed> {
-    let numbers: Vec<f32> = serde_json::from_str(vector.get()).map_err(|error| super::unread(&error))?;
+fn to_base64(vector: &RawValue) -> Result<String, Malformed> {
+    let numbers: Vec<f32> =
+        serde_json::from_str(vector.get()).map_err(|error| super::invalid_response(&error))?;
     let bytes: Vec<u8> = numbers.into_iter().flat_map(f32::to_le_bytes).collect();
     Ok(STANDARD.encode(bytes))
 }

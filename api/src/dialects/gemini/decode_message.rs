@@ -5,21 +5,21 @@
 
 use std::borrow::Cow;
 
+use super::field_names::{either_case, object, objects};
 use super::signature;
-use super::spelling::{camel, object, objects};
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
 
-use crate::canonical::{Content, Document, Part, Place, Role, Sound, Source, Turn};
+use crate::canonical::{Audio, Content, Document, JsonPath, Part, Role, Source, Turn};
 use crate::dialects::fields::Fields;
-use crate::dialects::sealed::Sealed;
+use crate::dialects::signature_envelope::SignatureData;
 use crate::error::Untranslatable;
 
 /// Hints, such as image resolution, that are safe to drop.
-const HARMLESS_IN_PART: &[&str] = &["mediaResolution", "partMetadata"];
+const IGNORED_PART_FIELDS: &[&str] = &["mediaResolution", "partMetadata"];
 
 /// A function call from an earlier turn.
-struct Call {
+struct PastCall {
     id: String,
     name: String,
     answered: bool,
@@ -27,20 +27,20 @@ struct Call {
 
 /// Decodes contents in order, matching function responses to calls.
 #[derive(Default)]
-pub(super) struct Reader {
-    calls: Vec<Call>,
+pub(super) struct ContentDecoder {
+    calls: Vec<PastCall>,
 }
 
-impl Reader {
+impl ContentDecoder {
     pub(super) fn turn(&mut self, content: Fields<'_>) -> Result<Turn, Untranslatable> {
-        let mut content = camel(content);
+        let mut content = either_case(content);
         let role: Option<Cow<'_, str>> = content.optional("role")?;
         let role = match role.as_deref() {
             Some("model") => Role::Assistant,
             Some("user" | "function" | "") | None => Role::User,
             Some(other) => return Err(content.refuse("role", &format!("`{other}` is not a known role."))),
         };
-        let mut parts = Parts::default();
+        let mut parts = PartsBuilder::default();
         for part in objects(&mut content, "parts")? {
             self.part(part?, &mut parts)?;
         }
@@ -48,29 +48,29 @@ impl Reader {
         Ok(Turn { role, parts: parts.finish() })
     }
 
-    fn part(&mut self, mut part: Fields<'_>, parts: &mut Parts) -> Result<(), Untranslatable> {
-        let place = part.place();
+    fn part(&mut self, mut part: Fields<'_>, parts: &mut PartsBuilder) -> Result<(), Untranslatable> {
+        let path = part.path();
         let text: Option<String> = part.optional("text")?;
         let is_thought = part.optional::<bool>("thought")?.unwrap_or(false);
         if let (true, Some(text)) = (is_thought, &text) {
-            parts.think(text, &place);
+            parts.push_thinking(text, &path);
         }
         if let Some(signature) = part.optional::<String>("thoughtSignature")? {
-            parts.sign(&signature, &place);
+            parts.push_signature(&signature, &path);
         } else if !is_thought {
-            parts.close();
+            parts.flush_thinking();
         }
         let content = match text.filter(|text| !is_thought && !text.is_empty()) {
             Some(text) => Some(Content::Text(text)),
-            None => self.other(&mut part)?,
+            None => self.non_text(&mut part)?,
         };
-        parts.push(content, place);
-        part.ignore(HARMLESS_IN_PART);
+        parts.push(content, path);
+        part.ignore(IGNORED_PART_FIELDS);
         part.finish()
     }
 
     /// Decodes a non-text part.
-    fn other(&mut self, part: &mut Fields<'_>) -> Result<Option<Content>, Untranslatable> {
+    fn non_text(&mut self, part: &mut Fields<'_>) -> Result<Option<Content>, Untranslatable> {
         if let Some(media) = media(part)? {
             return Ok(Some(media));
         }
@@ -89,7 +89,7 @@ impl Reader {
         let id: Option<String> = call.optional("id")?;
         let id = id.filter(|id| !id.is_empty()).unwrap_or_else(|| format!("call_{}", self.calls.len()));
         call.finish()?;
-        self.calls.push(Call { id: id.clone(), name: name.clone(), answered: false });
+        self.calls.push(PastCall { id: id.clone(), name: name.clone(), answered: false });
         Ok(Content::ToolCall { id, name, arguments })
     }
 
@@ -99,36 +99,37 @@ impl Reader {
         let mut parts = Vec::new();
         for part in objects(&mut response, "parts")? {
             let mut part = part?;
-            let place = part.place();
+            let path = part.path();
             // `FunctionResponsePart` in Google's SDK.
             let content = media(&mut part)?.ok_or_else(|| {
                 part.refuse("inlineData", "a function response part must contain inline or file data only.")
             })?;
-            part.ignore(HARMLESS_IN_PART);
+            part.ignore(IGNORED_PART_FIELDS);
             part.finish()?;
-            parts.push(Part { content, cache: None, place });
+            parts.push(Part { content, cache: None, path });
         }
         response.ignore(&["willContinue", "scheduling"]);
-        let (text, is_error) = outcome(&mut response)?;
-        let place = response.path_of("response");
+        let (text, is_error) = function_result(&mut response)?;
+        let path = response.path_of("response");
         let id = id.filter(|id| !id.is_empty());
         let call_id = self
-            .answer(id.as_deref(), &name)
+            .match_call(id.as_deref(), &name)
             .or(id)
             .ok_or_else(|| response.refuse("name", &format!("there is no unanswered call of `{name}`.")))?;
         response.finish()?;
         if !text.is_empty() {
-            parts.insert(0, Part { content: Content::Text(text), cache: None, place });
+            parts.insert(0, Part { content: Content::Text(text), cache: None, path });
         }
         Ok(Content::ToolResult { call_id, parts, is_error })
     }
 
     /// Matches a response to its call by ID, or else by name. A client can set an ID on the response to a call that had
     /// none.
-    fn answer(&mut self, id: Option<&str>, name: &str) -> Option<String> {
+    fn match_call(&mut self, id: Option<&str>, name: &str) -> Option<String> {
         let by_id = id.and_then(|id| self.calls.iter().rposition(|call| call.id == id));
-        let at = by_id.or_else(|| self.calls.iter().position(|call| call.name == name && !call.answered))?;
-        let call = &mut self.calls[at];
+        let index =
+            by_id.or_else(|| self.calls.iter().position(|call| call.name == name && !call.answered))?;
+        let call = &mut self.calls[index];
         call.answered = true;
         Some(call.id.clone())
     }
@@ -136,55 +137,58 @@ impl Reader {
 
 /// The parts of a turn being decoded. A signature ends the preceding thinking, or represents hidden thinking.
 #[derive(Default)]
-struct Parts {
+struct PartsBuilder {
     parts: Vec<Part>,
-    open: Option<(String, Place)>,
+    pending_thinking: Option<(String, JsonPath)>,
 }
 
-impl Parts {
-    fn think(&mut self, text: &str, place: &Place) {
-        self.open.get_or_insert_with(|| (String::new(), place.clone())).0.push_str(text);
+impl PartsBuilder {
+    fn push_thinking(&mut self, text: &str, path: &JsonPath) {
+        self.pending_thinking.get_or_insert_with(|| (String::new(), path.clone())).0.push_str(text);
     }
 
-    fn sign(&mut self, written: &str, place: &Place) {
-        match signature::read(written) {
-            Sealed::Signature(signature) => {
-                let (text, place) = self.open.take().unwrap_or_else(|| (String::new(), place.clone()));
-                self.push(Some(Content::Thinking { text, signature: Some(signature) }), place);
+    fn push_signature(&mut self, raw_signature: &str, path: &JsonPath) {
+        match signature::decode(raw_signature) {
+            SignatureData::Signature(signature) => {
+                let (text, path) =
+                    self.pending_thinking.take().unwrap_or_else(|| (String::new(), path.clone()));
+                self.push(Some(Content::Thinking { text, signature: Some(signature) }), path);
             }
-            Sealed::Redacted(data) => self.push(Some(Content::RedactedThinking { data }), place.clone()),
+            SignatureData::Redacted(data) => {
+                self.push(Some(Content::RedactedThinking { data }), path.clone())
+            }
         }
     }
 
-    fn close(&mut self) {
-        if let Some((text, place)) = self.open.take() {
-            self.push(Some(Content::Thinking { text, signature: None }), place);
+    fn flush_thinking(&mut self) {
+        if let Some((text, path)) = self.pending_thinking.take() {
+            self.push(Some(Content::Thinking { text, signature: None }), path);
         }
     }
 
-    fn push(&mut self, content: Option<Content>, place: Place) {
-        self.parts.extend(content.map(|content| Part { content, cache: None, place }));
+    fn push(&mut self, content: Option<Content>, path: JsonPath) {
+        self.parts.extend(content.map(|content| Part { content, cache: None, path }));
     }
 
     fn finish(mut self) -> Vec<Part> {
-        self.close();
+        self.flush_thinking();
         self.parts
     }
 }
 
 /// Returns the result text and whether it is an error. A sole `error` field is a failure and a sole `output` field is
 /// the result. Otherwise the result is the entire object.
-fn outcome(fields: &mut Fields<'_>) -> Result<(String, bool), Untranslatable> {
-    let Some(whole) = fields.raw("response") else {
+fn function_result(fields: &mut Fields<'_>) -> Result<(String, bool), Untranslatable> {
+    let Some(raw) = fields.raw("response") else {
         return Ok((String::new(), false));
     };
-    let json = whole.json;
-    let mut response = Fields::of(whole, || fields.path_of("response"))?;
+    let json = raw.json;
+    let mut response = Fields::of(raw, || fields.path_of("response"))?;
     let (output, error) = (response.raw("output"), response.raw("error"));
-    let alone = response.finish().is_ok();
+    let is_sole_field = response.finish().is_ok();
     Ok(match (output, error) {
-        (Some(output), None) if alone => (text_of(output.json), false),
-        (None, Some(error)) if alone => (text_of(error.json), true),
+        (Some(output), None) if is_sole_field => (text_of(output.json), false),
+        (None, Some(error)) if is_sole_field => (text_of(error.json), true),
         (_, _) => (json.to_owned(), false),
     })
 }
@@ -196,28 +200,28 @@ fn text_of(json: &str) -> String {
 
 fn media(part: &mut Fields<'_>) -> Result<Option<Content>, Untranslatable> {
     match object(part, "inlineData")? {
-        Some(data) => inline(data).map(Some),
-        None => object(part, "fileData")?.map(by_uri).transpose(),
+        Some(data) => inline_data(data).map(Some),
+        None => object(part, "fileData")?.map(file_data).transpose(),
     }
 }
 
-fn inline(mut data: Fields<'_>) -> Result<Content, Untranslatable> {
+fn inline_data(mut data: Fields<'_>) -> Result<Content, Untranslatable> {
     let media_type: String = data.required("mimeType")?;
     let bytes: String = data.required("data")?;
     let title: Option<String> = data.optional("displayName")?;
-    let content = match kind(&media_type) {
-        Kind::Image => Content::Image(Source::Base64 { media_type, data: standard(bytes) }),
-        Kind::Pdf => Content::Document(Document {
-            source: Source::Base64 { media_type, data: standard(bytes) },
+    let content = match media_kind(&media_type) {
+        MediaKind::Image => Content::Image(Source::Base64 { media_type, data: to_standard_base64(bytes) }),
+        MediaKind::Pdf => Content::Document(Document {
+            source: Source::Base64 { media_type, data: to_standard_base64(bytes) },
             title,
         }),
-        Kind::Text => {
-            let text = decoded(&bytes).and_then(|bytes| String::from_utf8(bytes).ok());
+        MediaKind::Text => {
+            let text = decode_base64(&bytes).and_then(|bytes| String::from_utf8(bytes).ok());
             let text = text.ok_or_else(|| data.refuse("data", "it must be base64-encoded UTF-8 text."))?;
             Content::Document(Document { source: Source::Text(text), title })
         }
-        Kind::Sound => Content::Sound(Sound { media_type, data: standard(bytes) }),
-        Kind::Other => {
+        MediaKind::Audio => Content::Audio(Audio { media_type, data: to_standard_base64(bytes) }),
+        MediaKind::Other => {
             return Err(data.refuse("mimeType", &format!("data of type `{media_type}` is not supported.")));
         }
     };
@@ -226,17 +230,17 @@ fn inline(mut data: Fields<'_>) -> Result<Content, Untranslatable> {
 }
 
 /// Decodes `fileData`. Only Google can read files stored at Google.
-fn by_uri(mut file: Fields<'_>) -> Result<Content, Untranslatable> {
+fn file_data(mut file: Fields<'_>) -> Result<Content, Untranslatable> {
     let uri: String = file.required("fileUri")?;
     let media_type: String = file.optional("mimeType")?.unwrap_or_default();
     let title: Option<String> = file.optional("displayName")?;
     if !uri.starts_with("https://") && !uri.starts_with("http://") {
         return Err(file.refuse("fileUri", "only http(s) URLs can be read by other providers."));
     }
-    let content = match kind(&media_type) {
-        Kind::Image => Content::Image(Source::Url(uri)),
-        Kind::Pdf => Content::Document(Document { source: Source::Url(uri), title }),
-        Kind::Text | Kind::Sound | Kind::Other => {
+    let content = match media_kind(&media_type) {
+        MediaKind::Image => Content::Image(Source::Url(uri)),
+        MediaKind::Pdf => Content::Document(Document { source: Source::Url(uri), title }),
+        MediaKind::Text | MediaKind::Audio | MediaKind::Other => {
             return Err(file.refuse("mimeType", &format!("files of type `{media_type}` are not supported.")));
         }
     };
@@ -244,29 +248,29 @@ fn by_uri(mut file: Fields<'_>) -> Result<Content, Untranslatable> {
     Ok(content)
 }
 
-enum Kind {
+enum MediaKind {
     Image,
     Pdf,
     Text,
-    Sound,
+    Audio,
     Other,
 }
 
-fn kind(media_type: &str) -> Kind {
+fn media_kind(media_type: &str) -> MediaKind {
     match media_type {
-        "application/pdf" => Kind::Pdf,
-        "text/plain" => Kind::Text,
-        _ if media_type.starts_with("image/") => Kind::Image,
-        _ if media_type.starts_with("audio/") => Kind::Sound,
-        _ => Kind::Other,
+        "application/pdf" => MediaKind::Pdf,
+        "text/plain" => MediaKind::Text,
+        _ if media_type.starts_with("image/") => MediaKind::Image,
+        _ if media_type.starts_with("audio/") => MediaKind::Audio,
+        _ => MediaKind::Other,
     }
 }
 
 /// Converts URL-safe base64, which Google's SDKs send, to the standard alphabet that other providers require.
-fn standard(data: String) -> String {
+fn to_standard_base64(data: String) -> String {
     if data.contains(['-', '_']) { data.replace('-', "+").replace('_', "/") } else { data }
 }
 
-fn decoded(data: &str) -> Option<Vec<u8>> {
+fn decode_base64(data: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(data).or_else(|_| BASE64_URL_SAFE.decode(data)).ok()
 }

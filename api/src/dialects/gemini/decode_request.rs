@@ -1,23 +1,23 @@
 //! Decodes a Gemini request into the canonical model. `decode_message` handles the contents.
 
-use super::decode_message::Reader;
-use super::spelling::{camel, object, objects};
+use super::decode_message::ContentDecoder;
+use super::field_names::{either_case, object, objects};
 use super::{openapi, thinking};
 use crate::canonical::{
-    JsonSchema, Likelihoods, OutputFormat, Request, Role, Sampling, Tool, ToolChoice, Turn,
+    JsonSchema, LogprobsRequest, OutputFormat, Request, Role, Sampling, Tool, ToolChoice, Turn,
 };
 use crate::dialects::fields::Fields;
 use crate::dialects::{image_output, schema};
 use crate::error::Untranslatable;
 
 /// Fields for Google's safety filters and billing.
-const HARMLESS: &[&str] = &["safetySettings", "labels", "model", "serviceTier"];
+const IGNORED_FIELDS: &[&str] = &["safetySettings", "labels", "model", "serviceTier"];
 
 /// Optional settings that only Google's models use.
-const HARMLESS_IN_CONFIG: &[&str] = &["mediaResolution", "audioTimestamp", "enableEnhancedCivicAnswers"];
+const IGNORED_CONFIG_FIELDS: &[&str] = &["mediaResolution", "audioTimestamp", "enableEnhancedCivicAnswers"];
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
-    let mut fields = camel(Fields::of_body(body)?);
+    let mut fields = either_case(Fields::of_body(body)?);
     let mut config = object(&mut fields, "generationConfig")?;
     let (turns, mut tools) = (turns(&mut fields)?, tools(&mut fields)?);
     let choice = object(&mut fields, "toolConfig")?.map_or(Ok((None, Vec::new())), tool_choice)?;
@@ -29,45 +29,45 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     if let Some(config) = config.take() {
         read_config(config, &mut request)?;
     }
-    fields.only("cachedContent", &[r#""""#], "cached content is available only at Google.")?;
-    fields.ignore(HARMLESS);
+    fields.allow_only("cachedContent", &[r#""""#], "cached content is available only at Google.")?;
+    fields.ignore(IGNORED_FIELDS);
     fields.finish()?;
     Ok(request)
 }
 
 /// Decodes `systemInstruction`, then the contents.
 fn turns(fields: &mut Fields<'_>) -> Result<Vec<Turn>, Untranslatable> {
-    let mut reader = Reader::default();
+    let mut decoder = ContentDecoder::default();
     let mut turns = Vec::new();
     if let Some(system) = object(fields, "systemInstruction")? {
-        let parts = reader.turn(system)?.parts;
+        let parts = decoder.turn(system)?.parts;
         turns.push(Turn { role: Role::System, parts });
     }
     if !fields.has("contents") {
         return Err(fields.missing("contents"));
     }
     for content in objects(fields, "contents")? {
-        turns.push(reader.turn(content?)?);
+        turns.push(decoder.turn(content?)?);
     }
     Ok(turns)
 }
 
 fn tools(fields: &mut Fields<'_>) -> Result<Vec<Tool>, Untranslatable> {
     let mut tools = Vec::new();
-    for one in objects(fields, "tools")? {
-        let mut one = one?;
-        for function in objects(&mut one, "functionDeclarations")? {
+    for entry in objects(fields, "tools")? {
+        let mut entry = entry?;
+        for function in objects(&mut entry, "functionDeclarations")? {
             tools.push(tool(function?)?);
         }
         // Refuses server-side tools, such as search and code execution.
-        one.finish()?;
+        entry.finish()?;
     }
     Ok(tools)
 }
 
 fn tool(mut function: Fields<'_>) -> Result<Tool, Untranslatable> {
     let openapi = function.json_as("parameters", openapi::json_schema)?;
-    function.only("behavior", &[r#""BLOCKING""#], "only blocking function calls are supported.")?;
+    function.allow_only("behavior", &[r#""BLOCKING""#], "only blocking function calls are supported.")?;
     let tool = Tool {
         name: function.required("name")?,
         description: function.optional("description")?,
@@ -99,8 +99,8 @@ fn tool_choice(mut config: Fields<'_>) -> Result<(Option<ToolChoice>, Vec<String
         (Some("ANY"), 1) => allowed.pop().map(ToolChoice::Named),
         (Some("ANY"), _) => Some(ToolChoice::Required),
         (None | Some("MODE_UNSPECIFIED"), _) => {
-            let why = "it requires the mode ANY or VALIDATED.";
-            return Err(calling.refuse("allowedFunctionNames", why));
+            let reason = "it requires the mode ANY or VALIDATED.";
+            return Err(calling.refuse("allowedFunctionNames", reason));
         }
         (Some(other), _) => return Err(calling.refuse("mode", &format!("`{other}` is not a known mode."))),
     };
@@ -109,11 +109,11 @@ fn tool_choice(mut config: Fields<'_>) -> Result<(Option<ToolChoice>, Vec<String
 }
 
 fn read_config(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
-    config.only("candidateCount", &["1"], "only one candidate is supported.")?;
-    let place = config.path_of("responseLogprobs");
-    let wished = config.optional("responseLogprobs")?.unwrap_or(false);
-    let others = config.optional("logprobs")?.unwrap_or(0);
-    request.likelihoods = Some(Likelihoods { others, place }).filter(|_| wished);
+    config.allow_only("candidateCount", &["1"], "only one candidate is supported.")?;
+    let path = config.path_of("responseLogprobs");
+    let enabled = config.optional("responseLogprobs")?.unwrap_or(false);
+    let top_count = config.optional("logprobs")?.unwrap_or(0);
+    request.logprobs = Some(LogprobsRequest { top_count, path }).filter(|_| enabled);
     request.image_output = image_output::from_modalities(&mut config, "responseModalities")?;
     request.max_output = config.optional("maxOutputTokens")?;
     request.sampling = Sampling {
@@ -127,9 +127,9 @@ fn read_config(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untr
     request.stop = config.optional("stopSequences")?.unwrap_or_default();
     request.format = format(&mut config)?;
     if let Some(thinking) = object(&mut config, "thinkingConfig")? {
-        request.reasoning = thinking::read(thinking)?;
+        request.reasoning = thinking::decode(thinking)?;
     }
-    config.ignore(HARMLESS_IN_CONFIG);
+    config.ignore(IGNORED_CONFIG_FIELDS);
     config.finish()
 }
 
@@ -162,8 +162,9 @@ fn format(config: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
         }
         (other, _) => {
             let other = other.unwrap_or_default();
-            let why = format!("it must be application/json or, without a schema, text/plain, not `{other}`.");
-            Err(config.refuse("responseMimeType", &why))
+            let reason =
+                format!("it must be application/json or, without a schema, text/plain, not `{other}`.");
+            Err(config.refuse("responseMimeType", &reason))
         }
     }
 }

@@ -10,18 +10,20 @@
 
 use std::collections::HashMap;
 
-use super::models::Signatures;
+use super::models::SignaturePolicy;
 use super::signature;
-use super::wire::{ContentWritten, FileData, InlineData, Outcome, PartWritten, ResponseWritten};
-use crate::canonical::{Content, Document, Part, Role, Sound, Source, Turn};
+use super::wire::{
+    ContentWritten, FileData, FunctionResponseWritten, FunctionResult, InlineData, PartWritten,
+};
+use crate::canonical::{Audio, Content, Document, Part, Role, Source, Turn};
 use crate::dialects::refuse;
 use crate::error::Untranslatable;
 
 /// Google's placeholder that skips validation, used when a signature is missing.
-const UNSIGNED: &str = "skip_thought_signature_validator";
+const SKIP_SIGNATURE_VALIDATION: &str = "skip_thought_signature_validator";
 
 /// The function response for a result that has no text.
-const SEE_NEXT: &str = "The result is attached to the next message.";
+const SEE_NEXT_MESSAGE: &str = "The result is attached to the next message.";
 
 pub(super) struct Conversation<'a> {
     pub(super) system: Vec<PartWritten<'a>>,
@@ -30,10 +32,13 @@ pub(super) struct Conversation<'a> {
 
 pub(super) fn conversation(
     turns: &[Turn],
-    signatures: Signatures,
+    signatures: SignaturePolicy,
 ) -> Result<Conversation<'_>, Untranslatable> {
-    let mut made =
-        Made { names: names(turns), contents: Vec::with_capacity(turns.len()), after_results: false };
+    let mut builder = ContentsBuilder {
+        function_names: function_names(turns),
+        contents: Vec::with_capacity(turns.len()),
+        after_results: false,
+    };
     let mut system = Vec::new();
     for turn in turns {
         match turn.role {
@@ -42,27 +47,27 @@ pub(super) fn conversation(
                     system.extend(system_text(part)?);
                 }
             }
-            Role::User => made.user(&turn.parts)?,
+            Role::User => builder.user(&turn.parts)?,
             Role::Assistant => {
                 let parts = assistant(&turn.parts, signatures)?;
-                made.push("model", parts);
+                builder.push("model", parts);
                 // Some models reuse IDs in every turn, so a result belongs to the latest call with its ID.
-                made.names.extend(names(std::slice::from_ref(turn)));
+                builder.function_names.extend(function_names(std::slice::from_ref(turn)));
             }
         }
     }
-    Ok(Conversation { system, contents: made.contents })
+    Ok(Conversation { system, contents: builder.contents })
 }
 
 /// Maps call IDs to function names.
-fn names(turns: &[Turn]) -> HashMap<&str, &str> {
+fn function_names(turns: &[Turn]) -> HashMap<&str, &str> {
     let parts = turns.iter().flat_map(|turn| &turn.parts);
     let calls = parts.filter_map(|part| match &part.content {
         Content::ToolCall { id, name, .. } => Some((id.as_str(), name.as_str())),
         Content::Text(_)
         | Content::Image(_)
         | Content::Document(_)
-        | Content::Sound(_)
+        | Content::Audio(_)
         | Content::Thinking { .. }
         | Content::RedactedThinking { .. }
         | Content::ToolResult { .. } => None,
@@ -75,7 +80,7 @@ fn system_text(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
         Content::Text(text) => Ok((!text.is_empty()).then(|| PartWritten::text(text))),
         Content::Image(_)
         | Content::Document(_)
-        | Content::Sound(_)
+        | Content::Audio(_)
         | Content::Thinking { .. }
         | Content::RedactedThinking { .. }
         | Content::ToolCall { .. }
@@ -83,45 +88,49 @@ fn system_text(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
     }
 }
 
-struct Made<'a> {
-    names: HashMap<&'a str, &'a str>,
+struct ContentsBuilder<'a> {
+    function_names: HashMap<&'a str, &'a str>,
     contents: Vec<ContentWritten<'a>>,
     /// Whether the last content has only function responses, so that more can be appended.
     after_results: bool,
 }
 
-impl<'a> Made<'a> {
+impl<'a> ContentsBuilder<'a> {
     fn user(&mut self, parts: &'a [Part]) -> Result<(), Untranslatable> {
         let mut rest = Vec::new();
         for part in parts {
             match &part.content {
                 Content::ToolResult { call_id, parts, is_error } => {
-                    let name = self.names.get(call_id.as_str()).copied().ok_or_else(|| {
-                        let why = format!(
+                    let name = self.function_names.get(call_id.as_str()).copied().ok_or_else(|| {
+                        let reason = format!(
                             "no message contains the tool call `{call_id}`, so its function name is unknown."
                         );
-                        refuse(part, &why)
+                        refuse(part, &reason)
                     })?;
-                    let text = result(parts);
-                    let response = if *is_error { Outcome::Error(text) } else { Outcome::Output(text) };
-                    let response = ResponseWritten { id: call_id, name, response };
-                    self.respond(PartWritten { function_response: Some(response), ..PartWritten::default() });
+                    let text = result_text(parts);
+                    let response =
+                        if *is_error { FunctionResult::Error(text) } else { FunctionResult::Output(text) };
+                    let response = FunctionResponseWritten { id: call_id, name, response };
+                    self.push_response(PartWritten {
+                        function_response: Some(response),
+                        ..PartWritten::default()
+                    });
                     rest.extend(files(call_id, parts)?);
                 }
                 Content::Text(_)
                 | Content::Image(_)
                 | Content::Document(_)
-                | Content::Sound(_)
+                | Content::Audio(_)
                 | Content::Thinking { .. }
                 | Content::RedactedThinking { .. }
-                | Content::ToolCall { .. } => rest.extend(said(part)?),
+                | Content::ToolCall { .. } => rest.extend(encode_part(part)?),
             }
         }
         self.push("user", rest);
         Ok(())
     }
 
-    fn respond(&mut self, response: PartWritten<'a>) {
+    fn push_response(&mut self, response: PartWritten<'a>) {
         match self.contents.last_mut() {
             Some(last) if self.after_results => last.parts.push(response),
             Some(_) | None => {
@@ -141,7 +150,7 @@ impl<'a> Made<'a> {
 }
 
 /// The text of a tool result.
-fn result(parts: &[Part]) -> String {
+fn result_text(parts: &[Part]) -> String {
     let mut text = String::new();
     for part in parts {
         match &part.content {
@@ -150,7 +159,7 @@ fn result(parts: &[Part]) -> String {
             }
             Content::Image(_)
             | Content::Document(_)
-            | Content::Sound(_)
+            | Content::Audio(_)
             | Content::Thinking { .. }
             | Content::RedactedThinking { .. }
             | Content::ToolCall { .. }
@@ -158,7 +167,7 @@ fn result(parts: &[Part]) -> String {
         }
     }
     if text.is_empty() && parts.iter().any(is_file) {
-        SEE_NEXT.clone_into(&mut text);
+        SEE_NEXT_MESSAGE.clone_into(&mut text);
     }
     text
 }
@@ -166,7 +175,7 @@ fn result(parts: &[Part]) -> String {
 /// Whether a part of a tool result is a file, which a function response cannot contain.
 fn is_file(part: &Part) -> bool {
     match &part.content {
-        Content::Image(_) | Content::Sound(_) => true,
+        Content::Image(_) | Content::Audio(_) => true,
         Content::Document(document) => !matches!(document.source, Source::Text(_)),
         Content::Text(_)
         | Content::Thinking { .. }
@@ -179,7 +188,7 @@ fn is_file(part: &Part) -> bool {
 fn files<'a>(call_id: &str, parts: &'a [Part]) -> Result<Vec<PartWritten<'a>>, Untranslatable> {
     let mut files = Vec::new();
     for part in parts.iter().filter(|part| is_file(part)) {
-        files.extend(said(part)?);
+        files.extend(encode_part(part)?);
     }
     if !files.is_empty() {
         files.insert(0, PartWritten::text(format!("Result of tool call {call_id}:")));
@@ -190,47 +199,47 @@ fn files<'a>(call_id: &str, parts: &'a [Part]) -> Result<Vec<PartWritten<'a>>, U
 /// Encodes an assistant turn. A signature goes on the part after its thinking, or on an empty part if none follows. A
 /// signature without visible thinking goes on the next call, if there is one, because chat clients move all thinking
 /// before the text.
-fn assistant(parts: &[Part], signatures: Signatures) -> Result<Vec<PartWritten<'_>>, Untranslatable> {
-    let mut made: Vec<PartWritten<'_>> = Vec::new();
-    let mut signed_by: Option<&str> = None;
-    let mut shown = false;
-    for (at, part) in parts.iter().enumerate() {
+fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWritten<'_>>, Untranslatable> {
+    let mut encoded: Vec<PartWritten<'_>> = Vec::new();
+    let mut pending_signature: Option<&str> = None;
+    let mut is_visible = false;
+    for (index, part) in parts.iter().enumerate() {
         if let Content::Thinking { text, signature } = &part.content {
             // Google would reject another vendor's thinking, or treat it as the model's own.
-            if let Some(signature) = signature.as_deref().and_then(signature::of_google) {
-                made.extend(signed_by.replace(signature).map(PartWritten::signature));
-                shown = !text.is_empty();
-                if shown {
-                    made.push(PartWritten::thought(text));
+            if let Some(signature) = signature.as_deref().and_then(signature::as_google) {
+                encoded.extend(pending_signature.replace(signature).map(PartWritten::signature));
+                is_visible = !text.is_empty();
+                if is_visible {
+                    encoded.push(PartWritten::thought(text));
                 }
             }
-        } else if let Some(mut written) = said(part)? {
-            if shown
-                || written.function_call.is_some()
-                || written.inline_data.is_some()
-                || !call_follows(&parts[at + 1..])
+        } else if let Some(mut next_part) = encode_part(part)? {
+            if is_visible
+                || next_part.function_call.is_some()
+                || next_part.inline_data.is_some()
+                || !call_follows(&parts[index + 1..])
             {
-                written.thought_signature = signed_by.take().map(Into::into);
+                next_part.thought_signature = pending_signature.take().map(Into::into);
             }
-            made.push(written);
+            encoded.push(next_part);
         }
     }
-    made.extend(signed_by.map(PartWritten::signature));
-    if signatures == Signatures::RequiredOnImages {
-        for (at, part) in made.iter_mut().filter(|part| !part.thought).enumerate() {
-            if at == 0 || part.inline_data.is_some() {
-                part.thought_signature.get_or_insert(UNSIGNED.into());
+    encoded.extend(pending_signature.map(PartWritten::signature));
+    if signatures == SignaturePolicy::RequiredOnImages {
+        for (index, part) in encoded.iter_mut().filter(|part| !part.thought).enumerate() {
+            if index == 0 || part.inline_data.is_some() {
+                part.thought_signature.get_or_insert(SKIP_SIGNATURE_VALIDATION.into());
             }
         }
     }
-    if signatures != Signatures::Optional {
+    if signatures != SignaturePolicy::Optional {
         // Only the first of several parallel calls is signed.
-        let first = made.iter_mut().find(|part| part.function_call.is_some());
+        let first = encoded.iter_mut().find(|part| part.function_call.is_some());
         if let Some(call) = first {
-            call.thought_signature.get_or_insert(UNSIGNED.into());
+            call.thought_signature.get_or_insert(SKIP_SIGNATURE_VALIDATION.into());
         }
     }
-    Ok(made)
+    Ok(encoded)
 }
 
 /// Whether a tool call comes before the next thinking part.
@@ -240,7 +249,7 @@ fn call_follows(parts: &[Part]) -> bool {
 }
 
 /// Returns `None` for empty text and for parts that are encoded elsewhere.
-fn said(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
+fn encode_part(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
     Ok(Some(match &part.content {
         Content::Text(text) if text.is_empty() => return Ok(None),
         Content::Text(text) => PartWritten::text(text),
@@ -252,7 +261,7 @@ fn said(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
             }
         }
         Content::Document(Document { source, .. }) => file(part, source, "application/pdf")?,
-        Content::Sound(Sound { media_type, data }) => {
+        Content::Audio(Audio { media_type, data }) => {
             let inline_data = Some(InlineData { mime_type: media_type, data });
             PartWritten { inline_data, ..PartWritten::default() }
         }
@@ -266,7 +275,7 @@ fn said(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
 fn file<'a>(part: &Part, source: &'a Source, kind: &str) -> Result<PartWritten<'a>, Untranslatable> {
     Ok(match source {
         Source::Base64 { media_type, data } => {
-            let mime_type = registered(media_type);
+            let mime_type = normalize_media_type(media_type);
             PartWritten { inline_data: Some(InlineData { mime_type, data }), ..PartWritten::default() }
         }
         Source::Url(file_uri) => {
@@ -281,15 +290,15 @@ fn file<'a>(part: &Part, source: &'a Source, kind: &str) -> Result<PartWritten<'
 }
 
 /// Corrects the common misspelling `image/jpg`. Google accepts only the registered media type.
-fn registered(media_type: &str) -> &str {
+fn normalize_media_type(media_type: &str) -> &str {
     if media_type.eq_ignore_ascii_case("image/jpg") { "image/jpeg" } else { media_type }
 }
 
 /// Infers the media type from the file extension in the URL.
 fn media_type(url: &str) -> Option<&'static str> {
     let path = url.split(['?', '#']).next()?;
-    let (_, ending) = path.rsplit('/').next()?.rsplit_once('.')?;
-    Some(match ending.to_ascii_lowercase().as_str() {
+    let (_, extension) = path.rsplit('/').next()?.rsplit_once('.')?;
+    Some(match extension.to_ascii_lowercase().as_str() {
         "png" => "image/png",
         "jpg" | "jpeg" => "image/jpeg",
         "webp" => "image/webp",

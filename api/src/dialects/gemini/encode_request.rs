@@ -5,10 +5,10 @@ use serde::Serialize;
 
 use super::encode_message;
 use super::models;
-use super::thinking::{self, Config};
+use super::thinking::{self, ThinkingConfig};
 use super::wire::{ContentWritten, PartWritten};
 use crate::canonical::{Json, OutputFormat, Request, Tool, ToolChoice};
-use crate::dialects::{EncodeTarget, image_output, written};
+use crate::dialects::{EncodeTarget, image_output, to_json};
 use crate::error::Untranslatable;
 
 #[derive(Serialize)]
@@ -49,12 +49,12 @@ struct Function<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ToolConfig<'a> {
-    function_calling_config: Calling<'a>,
+    function_calling_config: FunctionCallingConfig<'a>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Calling<'a> {
+struct FunctionCallingConfig<'a> {
     mode: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     allowed_function_names: Option<[&'a str; 1]>,
@@ -84,7 +84,7 @@ struct GenerationConfig<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     response_json_schema: Option<&'a Json>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    thinking_config: Option<Config>,
+    thinking_config: Option<ThinkingConfig>,
     #[serde(skip_serializing_if = "Option::is_none")]
     response_logprobs: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -105,7 +105,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     if !models::generates_images(target.model) {
         image_output::refuse(request)?;
     }
-    let conversation = encode_message::conversation(&request.turns, models::signatures(target.model))?;
+    let conversation = encode_message::conversation(&request.turns, models::signature_policy(target.model))?;
     let has_tools = !request.tools.is_empty();
     let functions = || request.tools.iter().map(function).collect();
     let body = Body {
@@ -116,7 +116,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         tool_config: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_config),
         generation_config: generation_config(request, target),
     };
-    Ok(written(&body))
+    Ok(to_json(&body))
 }
 
 fn function(tool: &Tool) -> Function<'_> {
@@ -131,14 +131,14 @@ fn tool_config(choice: &ToolChoice) -> ToolConfig<'_> {
         ToolChoice::Required => ("ANY", None),
         ToolChoice::Named(name) => ("ANY", Some([name.as_str()])),
     };
-    ToolConfig { function_calling_config: Calling { mode, allowed_function_names } }
+    ToolConfig { function_calling_config: FunctionCallingConfig { mode, allowed_function_names } }
 }
 
 fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> GenerationConfig<'a> {
-    let (sampling, takes_penalties) = (&request.sampling, models::takes_penalties(target.model));
+    let (sampling, accepts_penalties) = (&request.sampling, models::accepts_penalties(target.model));
     let max_output_tokens = match (request.max_output, target.output_cap) {
-        (Some(own), Some(cap)) => Some(own.min(cap)),
-        (own, cap) => own.or(cap),
+        (Some(requested), Some(cap)) => Some(requested.min(cap)),
+        (requested, cap) => requested.or(cap),
     };
     GenerationConfig {
         temperature: sampling.temperature,
@@ -147,16 +147,20 @@ fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> Gen
         max_output_tokens,
         stop_sequences: &request.stop,
         seed: sampling.seed.map(seed),
-        frequency_penalty: sampling.frequency_penalty.filter(|_| takes_penalties),
-        presence_penalty: sampling.presence_penalty.filter(|_| takes_penalties),
+        frequency_penalty: sampling.frequency_penalty.filter(|_| accepts_penalties),
+        presence_penalty: sampling.presence_penalty.filter(|_| accepts_penalties),
         response_mime_type: request.format.as_ref().map(|_| "application/json"),
         response_json_schema: match &request.format {
             Some(OutputFormat::JsonSchema(schema)) => Some(&schema.schema),
             Some(OutputFormat::JsonObject) | None => None,
         },
         thinking_config: thinking::config(&request.reasoning, target.model, max_output_tokens),
-        response_logprobs: request.likelihoods.as_ref().map(|_| true),
-        logprobs: request.likelihoods.as_ref().map(|wish| wish.others).filter(|others| *others > 0),
+        response_logprobs: request.logprobs.as_ref().map(|_| true),
+        logprobs: request
+            .logprobs
+            .as_ref()
+            .map(|logprobs| logprobs.top_count)
+            .filter(|top_count| *top_count > 0),
         response_modalities: request.image_output.as_ref().map(|_| ["TEXT", "IMAGE"]),
         image_config: request
             .image_output

@@ -3,26 +3,26 @@
 use serde::{Deserialize, Serialize};
 
 use crate::borrowed::Text;
-use crate::canonical::{Chosen, Likely};
+use crate::canonical::{ChosenToken, TokenLogprob};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct LogprobsRead<'a> {
     #[serde(borrow)]
-    chosen_candidates: Option<Vec<LikelyRead<'a>>>,
+    chosen_candidates: Option<Vec<LogprobRead<'a>>>,
     #[serde(borrow)]
-    top_candidates: Option<Vec<Top<'a>>>,
+    top_candidates: Option<Vec<TopCandidatesRead<'a>>>,
 }
 
 #[derive(Default, Deserialize)]
-struct Top<'a> {
+struct TopCandidatesRead<'a> {
     #[serde(borrow)]
-    candidates: Option<Vec<LikelyRead<'a>>>,
+    candidates: Option<Vec<LogprobRead<'a>>>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct LikelyRead<'a> {
+struct LogprobRead<'a> {
     #[serde(borrow, default)]
     token: Text<'a>,
     /// Omitted when it is 0, which means a probability of 1.
@@ -30,18 +30,18 @@ struct LikelyRead<'a> {
     log_probability: f64,
 }
 
-impl From<LikelyRead<'_>> for Likely {
-    fn from(read: LikelyRead<'_>) -> Self {
+impl From<LogprobRead<'_>> for TokenLogprob {
+    fn from(read: LogprobRead<'_>) -> Self {
         Self { text: read.token.0.into_owned(), logprob: read.log_probability }
     }
 }
 
 impl LogprobsRead<'_> {
-    pub(super) fn chosen(self) -> Vec<Chosen> {
+    pub(super) fn into_tokens(self) -> Vec<ChosenToken> {
         let mut top = self.top_candidates.unwrap_or_default().into_iter();
         let chosen = self.chosen_candidates.into_iter().flatten().map(|token| {
-            let others = top.next().unwrap_or_default().candidates.into_iter().flatten();
-            Chosen { token: token.into(), others: others.map(Likely::from).collect() }
+            let alternatives = top.next().unwrap_or_default().candidates.into_iter().flatten();
+            ChosenToken { token: token.into(), alternatives: alternatives.map(TokenLogprob::from).collect() }
         });
         chosen.collect()
     }
@@ -50,29 +50,32 @@ impl LogprobsRead<'_> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct LogprobsWritten<'a> {
-    chosen_candidates: Vec<LikelyWritten<'a>>,
-    top_candidates: Vec<TopWritten<'a>>,
+    chosen_candidates: Vec<LogprobWritten<'a>>,
+    top_candidates: Vec<TopCandidatesWritten<'a>>,
 }
 
 #[derive(Serialize)]
-struct TopWritten<'a> {
-    candidates: Vec<LikelyWritten<'a>>,
+struct TopCandidatesWritten<'a> {
+    candidates: Vec<LogprobWritten<'a>>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct LikelyWritten<'a> {
+struct LogprobWritten<'a> {
     token: &'a str,
     log_probability: f64,
 }
 
 impl<'a> LogprobsWritten<'a> {
     /// Returns `None` if there are no logprobs.
-    pub(super) fn of(chosen: &'a [Chosen]) -> Option<Self> {
-        let likely = |one: &'a Likely| LikelyWritten { token: &one.text, log_probability: one.logprob };
-        let top = |one: &'a Chosen| TopWritten { candidates: one.others.iter().map(likely).collect() };
+    pub(super) fn of(chosen: &'a [ChosenToken]) -> Option<Self> {
+        let to_logprob =
+            |entry: &'a TokenLogprob| LogprobWritten { token: &entry.text, log_probability: entry.logprob };
+        let top = |entry: &'a ChosenToken| TopCandidatesWritten {
+            candidates: entry.alternatives.iter().map(to_logprob).collect(),
+        };
         (!chosen.is_empty()).then(|| Self {
-            chosen_candidates: chosen.iter().map(|one| likely(&one.token)).collect(),
+            chosen_candidates: chosen.iter().map(|entry| to_logprob(&entry.token)).collect(),
             top_candidates: chosen.iter().map(top).collect(),
         })
     }

@@ -7,22 +7,22 @@ mod decode_message;
 mod decode_request;
 mod encode_message;
 mod encode_request;
+mod field_names;
 mod logprobs;
 mod models;
 mod openapi;
 mod reply;
 mod signature;
-mod spelling;
 mod stream_decoder;
 mod stream_encoder;
 mod thinking;
 mod usage;
 mod wire;
 
-pub(crate) use models::searches_by_request;
-pub(super) use spelling::camel_name;
+pub(super) use field_names::camel_name;
+pub(crate) use models::bills_searches_per_request;
 pub(crate) use usage::{UsageRead, UsageWritten};
-pub(crate) use wire::{AnswerWritten, CandidateWritten};
+pub(crate) use wire::{CandidateWritten, ResponseWritten};
 
 use super::Codec;
 use crate::canonical::StopReason;
@@ -47,8 +47,8 @@ const fn finish_reason(reason: StopReason) -> &'static str {
 }
 
 /// Decodes `finishReason`. All content filters map to a refusal. An unknown value is treated as a normal end.
-fn stop_reason(word: &str) -> StopReason {
-    match word {
+fn stop_reason(name: &str) -> StopReason {
+    match name {
         "MAX_TOKENS" | "CONTINUATION" => StopReason::MaxTokens,
         "SAFETY"
         | "RECITATION"
@@ -68,9 +68,9 @@ fn stop_reason(word: &str) -> StopReason {
 
 /// Whether the finish reason means that generation failed (Vertex AI's discovery document). It is reported as an error
 /// so that the client retries instead of continuing with an empty response.
-fn is_failure(word: &str) -> bool {
+fn is_failure(name: &str) -> bool {
     matches!(
-        word,
+        name,
         "MALFORMED_FUNCTION_CALL"
             | "UNEXPECTED_TOOL_CALL"
             | "TOO_MANY_TOOL_CALLS"

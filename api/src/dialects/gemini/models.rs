@@ -5,13 +5,13 @@
 
 /// The thinking settings that a model accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Thinking {
+pub(super) enum ThinkingSupport {
     /// The model does not think and rejects thinking settings.
     Never,
     /// A token budget within a range.
-    Budget(Bounds),
+    Budget(BudgetRange),
     /// A level. Some models lack `MEDIUM`.
-    Level { medium: Medium },
+    Level { medium: MediumLevel },
     /// `MINIMAL` or `HIGH`: Flash image models (Google's image generation guide).
     MinimalOrHigh,
     /// The model thinks but has no setting for it: other image models.
@@ -22,23 +22,23 @@ pub(super) enum Thinking {
 
 /// The range of thinking budgets that a model accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Bounds {
-    pub(super) least: u64,
-    pub(super) most: u64,
+pub(super) struct BudgetRange {
+    pub(super) min: u64,
+    pub(super) max: u64,
     /// The budget that is closest to disabling thinking.
     pub(super) off: u64,
 }
 
 /// Whether a model supports the `MEDIUM` level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Medium {
-    Known,
-    Unknown,
+pub(super) enum MediumLevel {
+    Supported,
+    Unsupported,
 }
 
 /// Whether a model requires signatures on function calls from earlier turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Signatures {
+pub(super) enum SignaturePolicy {
     Required,
     /// Also required on the first part after the thinking and on each image (Gemini 3 developer guide): "Image part is
     /// missing a thought_signature".
@@ -46,24 +46,24 @@ pub(super) enum Signatures {
     Optional,
 }
 
-pub(super) fn thinking(model: &str) -> Thinking {
-    let Some((version, variant)) = gemini(model) else {
-        return Thinking::Any;
+pub(super) fn thinking_support(model: &str) -> ThinkingSupport {
+    let Some((version, variant)) = parse_model_id(model) else {
+        return ThinkingSupport::Any;
     };
     match version {
-        (0 | 1, _) | (2, 0..=4) => Thinking::Never,
-        (2, _) if generates_images(model) => Thinking::Never,
-        _ if generates_images(model) && variant.starts_with("flash") => Thinking::MinimalOrHigh,
-        _ if generates_images(model) => Thinking::Fixed,
+        (0 | 1, _) | (2, 0..=4) => ThinkingSupport::Never,
+        (2, _) if generates_images(model) => ThinkingSupport::Never,
+        _ if generates_images(model) && variant.starts_with("flash") => ThinkingSupport::MinimalOrHigh,
+        _ if generates_images(model) => ThinkingSupport::Fixed,
         (2, _) if variant.starts_with("pro") => {
-            Thinking::Budget(Bounds { least: 128, most: 32_768, off: 128 })
+            ThinkingSupport::Budget(BudgetRange { min: 128, max: 32_768, off: 128 })
         }
         (2, _) if variant.starts_with("flash-lite") => {
-            Thinking::Budget(Bounds { least: 512, most: 24_576, off: 0 })
+            ThinkingSupport::Budget(BudgetRange { min: 512, max: 24_576, off: 0 })
         }
-        (2, _) => Thinking::Budget(Bounds { least: 1, most: 24_576, off: 0 }),
-        (3, 0) if variant.starts_with("pro") => Thinking::Level { medium: Medium::Unknown },
-        (_, _) => Thinking::Level { medium: Medium::Known },
+        (2, _) => ThinkingSupport::Budget(BudgetRange { min: 1, max: 24_576, off: 0 }),
+        (3, 0) if variant.starts_with("pro") => ThinkingSupport::Level { medium: MediumLevel::Unsupported },
+        (_, _) => ThinkingSupport::Level { medium: MediumLevel::Supported },
     }
 }
 
@@ -72,28 +72,28 @@ pub(super) fn generates_images(model: &str) -> bool {
     model.contains("-image") || model.contains("nano-banana")
 }
 
-pub(super) fn signatures(model: &str) -> Signatures {
-    match gemini(model) {
-        Some(((3.., _), _)) if generates_images(model) => Signatures::RequiredOnImages,
-        Some(((version, _), _)) if version >= 3 => Signatures::Required,
-        Some(_) | None => Signatures::Optional,
+pub(super) fn signature_policy(model: &str) -> SignaturePolicy {
+    match parse_model_id(model) {
+        Some(((3.., _), _)) if generates_images(model) => SignaturePolicy::RequiredOnImages,
+        Some(((version, _), _)) if version >= 3 => SignaturePolicy::Required,
+        Some(_) | None => SignaturePolicy::Optional,
     }
 }
 
 /// Whether `model` accepts frequency and presence penalties. Gemini 2.5 and later return "Penalty is not enabled for
 /// this model".
-pub(super) fn takes_penalties(model: &str) -> bool {
-    gemini(model).is_none_or(|(version, _)| version < (2, 5))
+pub(super) fn accepts_penalties(model: &str) -> bool {
+    parse_model_id(model).is_none_or(|(version, _)| version < (2, 5))
 }
 
 /// Whether all searches in a request are billed as one, which is the case up to Gemini 2.5.
-pub(crate) fn searches_by_request(model: &str) -> bool {
-    gemini(model).is_some_and(|((version, _), _)| version <= 2)
+pub(crate) fn bills_searches_per_request(model: &str) -> bool {
+    parse_model_id(model).is_some_and(|((version, _), _)| version <= 2)
 }
 
 /// Parses the version and variant from an ID such as `gemini-2.5-flash-001`. An ID without a version
 /// (`gemini-flash-latest`) means the newest.
-fn gemini(model: &str) -> Option<((u32, u32), &str)> {
+fn parse_model_id(model: &str) -> Option<((u32, u32), &str)> {
     const NEWEST: (u32, u32) = (u32::MAX, 0);
     let rest = model.rsplit('/').next()?.strip_prefix("gemini-")?;
     let (version, variant) = rest.split_once('-').unwrap_or((rest, ""));
@@ -110,28 +110,28 @@ mod tests {
 
     #[test]
     fn names_tell() {
-        use Signatures::{Optional, Required};
-        let budget = |least, most, off| Thinking::Budget(Bounds { least, most, off });
-        let level = |medium| Thinking::Level { medium };
+        use SignaturePolicy::{Optional, Required};
+        let budget = |least, most, off| ThinkingSupport::Budget(BudgetRange { min: least, max: most, off });
+        let level = |medium| ThinkingSupport::Level { medium };
         #[rustfmt::skip]
         let cases = [
             // model                           thinking                  signatures
-            ("gemini-1.5-pro-002",             Thinking::Never,          Optional),
-            ("gemini-2.0-flash",               Thinking::Never,          Optional),
+            ("gemini-1.5-pro-002",             ThinkingSupport::Never,          Optional),
+            ("gemini-2.0-flash",               ThinkingSupport::Never,          Optional),
             ("gemini-2.5-pro",                 budget(128, 32_768, 128), Optional),
             ("gemini-2.5-flash-lite",          budget(512, 24_576, 0),   Optional),
             ("gemini-2.5-flash-preview-09-25", budget(1, 24_576, 0),     Optional),
-            ("gemini-3-pro-preview",           level(Medium::Unknown),   Required), // low and high only
-            ("gemini-3.1-pro-preview",         level(Medium::Known),     Required),
-            ("gemini-3-flash-preview",         level(Medium::Known),     Required),
-            ("gemini-4-argon",                 level(Medium::Known),     Required),
-            ("gemini-flash-latest",            level(Medium::Known),     Required), // whatever is newest
+            ("gemini-3-pro-preview",           level(MediumLevel::Unsupported),   Required), // low and high only
+            ("gemini-3.1-pro-preview",         level(MediumLevel::Supported),     Required),
+            ("gemini-3-flash-preview",         level(MediumLevel::Supported),     Required),
+            ("gemini-4-argon",                 level(MediumLevel::Supported),     Required),
+            ("gemini-flash-latest",            level(MediumLevel::Supported),     Required), // whatever is newest
             ("google/gemini-2.5-pro",          budget(128, 32_768, 128), Optional),
-            ("gemma-4-31b",                    Thinking::Any,            Optional),
-            ("1234567890",                     Thinking::Any,            Optional), // a tuned one
+            ("gemma-4-31b",                    ThinkingSupport::Any,            Optional),
+            ("1234567890",                     ThinkingSupport::Any,            Optional), // a tuned one
         ];
         for (model, expected, signs) in cases {
-            assert_eq!((thinking(model), signatures(model)), (expected, signs), "{model}");
+            assert_eq!((thinking_support(model), signature_policy(model)), (expected, signs), "{model}");
         }
     }
 }

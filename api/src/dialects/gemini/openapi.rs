@@ -1,15 +1,15 @@
 //! Converts Gemini's schemas, a subset of OpenAPI 3.0, to the JSON Schema that other providers use.
 
-use super::spelling::camel_name;
+use super::field_names::camel_name;
 use crate::slice::Slice;
 
 /// Deeper schemas are truncated. No API accepts them.
-const DEEPEST: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// Converts a schema to JSON Schema. A value that is not an object is left for the upstream to validate.
 pub(super) fn json_schema(schema: Slice<'_>) -> String {
     let mut text = String::with_capacity(schema.json.len());
-    write(schema, DEEPEST, &mut text);
+    write(schema, MAX_DEPTH, &mut text);
     text
 }
 
@@ -38,7 +38,7 @@ fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
             ("type", Some(_)) => out.push_str(&value.json.to_ascii_lowercase()),
             ("properties" | "defs" | "$defs", _) => write_named(value, depth - 1, out),
             ("items" | "additionalProperties", _) => write(value, depth - 1, out),
-            ("anyOf", _) => write_several(value, depth - 1, out),
+            ("anyOf", _) => write_list(value, depth - 1, out),
             // Google encodes 64-bit integers as strings.
             (
                 "minItems" | "maxItems" | "minLength" | "maxLength" | "minProperties" | "maxProperties",
@@ -64,7 +64,7 @@ fn write_named(schemas: Slice<'_>, depth: usize, out: &mut String) {
     out.push('}');
 }
 
-fn write_several(schemas: Slice<'_>, depth: usize, out: &mut String) {
+fn write_list(schemas: Slice<'_>, depth: usize, out: &mut String) {
     let json = schemas.json;
     let Some(schemas) = schemas.elements() else {
         return out.push_str(json);
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn what_is_too_deep_is_cut_off() {
         let schema = [r#"{"items":"#.repeat(1_000), "1".to_owned(), "}".repeat(1_000)].concat();
-        let cut = [r#"{"items":"#.repeat(DEEPEST), "{}".to_owned(), "}".repeat(DEEPEST)].concat();
+        let cut = [r#"{"items":"#.repeat(MAX_DEPTH), "{}".to_owned(), "}".repeat(MAX_DEPTH)].concat();
         assert_eq!(json_schema(Slice::of(&schema).unwrap()), cut);
     }
 

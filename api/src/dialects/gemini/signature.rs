@@ -2,26 +2,27 @@
 
 use std::borrow::Cow;
 
-use crate::dialects::sealed::{self, Sealed};
+use crate::dialects::signature_envelope::{self, SignatureData};
 
 /// The prefix of Google's signatures in the canonical model.
-const GOOGLE: &str = "google:";
+const GOOGLE_PREFIX: &str = "google:";
 
 /// Decodes a `thoughtSignature`.
-pub(super) fn read(written: &str) -> Sealed {
-    sealed::open(written).unwrap_or_else(|| Sealed::Signature(format!("{GOOGLE}{written}")))
+pub(super) fn decode(raw: &str) -> SignatureData {
+    signature_envelope::decode(raw)
+        .unwrap_or_else(|| SignatureData::Signature(format!("{GOOGLE_PREFIX}{raw}")))
 }
 
 /// Google's original signature, or `None` if another vendor signed.
-pub(super) fn of_google(signature: &str) -> Option<&str> {
-    signature.strip_prefix(GOOGLE)
+pub(super) fn as_google(signature: &str) -> Option<&str> {
+    signature.strip_prefix(GOOGLE_PREFIX)
 }
 
 /// Encodes a signature for a Gemini client.
-pub(super) fn written(signature: &str) -> Cow<'_, str> {
-    match of_google(signature) {
+pub(super) fn encode(signature: &str) -> Cow<'_, str> {
+    match as_google(signature) {
         Some(google) => Cow::Borrowed(google),
-        None => Cow::Owned(sealed::signature(signature)),
+        None => Cow::Owned(signature_envelope::wrap_signature(signature)),
     }
 }
 
@@ -32,18 +33,25 @@ mod tests {
     #[test]
     fn signatures_come_back_to_whom_they_belong() {
         let claudes = "EqQBCgIYAhIM1gbcDa9GJwZA2b3hGgxB/+djrw==";
-        let to_client = written(claudes);
-        assert_eq!(read(&to_client), Sealed::Signature(claudes.to_owned()));
+        let to_client = encode(claudes);
+        assert_eq!(decode(&to_client), SignatureData::Signature(claudes.to_owned()));
         let other_alphabet = to_client.replace('+', "-").replace('/', "_");
-        assert_eq!(read(&other_alphabet), Sealed::Signature(claudes.to_owned()), "an SDK's spelling");
-        assert_eq!(of_google(claudes), None);
-        assert!(sealed::is_anthropics(claudes));
+        assert_eq!(
+            decode(&other_alphabet),
+            SignatureData::Signature(claudes.to_owned()),
+            "an SDK's spelling"
+        );
+        assert_eq!(as_google(claudes), None);
+        assert!(signature_envelope::is_anthropic_signature(claudes));
 
         for googles in ["CsUB/2Yp+w==", "skip_thought_signature_validator", "not base64!"] {
-            let Sealed::Signature(held) = read(googles) else { panic!("{googles}") };
-            assert_eq!((of_google(&held), &*written(&held)), (Some(googles), googles));
-            assert!(!sealed::is_anthropics(&held));
+            let SignatureData::Signature(held) = decode(googles) else { panic!("{googles}") };
+            assert_eq!((as_google(&held), &*encode(&held)), (Some(googles), googles));
+            assert!(!signature_envelope::is_anthropic_signature(&held));
         }
-        assert_eq!(read(&sealed::redacted("d+/=")), Sealed::Redacted("d+/=".to_owned()));
+        assert_eq!(
+            decode(&signature_envelope::wrap_redacted("d+/=")),
+            SignatureData::Redacted("d+/=".to_owned())
+        );
     }
 }

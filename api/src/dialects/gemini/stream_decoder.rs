@@ -4,12 +4,12 @@
 use serde_json::value::RawValue;
 
 use super::logprobs::LogprobsRead;
-use super::wire::{Answer, Candidate, Part};
+use super::wire::{Candidate, Part, ResponseRead};
 use super::{is_failure, signature, stop_reason};
-use crate::canonical::{Event, Stop, StopReason, ToolsAsked};
+use crate::canonical::{Event, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
-use crate::dialects::sealed::Sealed;
-use crate::dialects::{EventDecoder, said};
+use crate::dialects::signature_envelope::SignatureData;
+use crate::dialects::{EventDecoder, non_empty};
 use crate::error::{ApiError, ErrorKind, Malformed};
 
 #[derive(Default)]
@@ -22,27 +22,28 @@ pub(super) struct Decoder {
 
 impl EventDecoder for Decoder {
     fn decode(&mut self, _event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
-        let answer: Answer<'_> = serde_json::from_slice(data)
+        let response: ResponseRead<'_> = serde_json::from_slice(data)
             .map_err(|error| Malformed::new(format!("Invalid Gemini stream event: {error}.")))?;
-        if answer.error.is_some() {
-            let ApiError { message, kind, .. } = ApiError::of_event(data);
+        if response.error.is_some() {
+            let ApiError { message, kind, .. } = ApiError::from_event(data);
             out.push(Event::Failed { message, kind });
             return Ok(());
         }
-        let usage = answer.usage_metadata.and_then(|usage| usage.usage());
+        let usage = response.usage_metadata.and_then(|usage| usage.usage());
         if !self.started {
             self.started = true;
-            self.ids = CallIds::of(&answer.response_id, 0);
+            self.ids = CallIds::of(&response.response_id, 0);
             out.push(Event::Started {
-                id: answer.response_id.0.into_owned(),
-                model: answer.model_version.0.into_owned(),
+                id: response.response_id.0.into_owned(),
+                model: response.model_version.0.into_owned(),
                 created_s: 0,
                 usage,
             });
         }
-        let candidates = answer.candidates.unwrap_or_default();
-        let declined = answer.prompt_feedback.is_some_and(|feedback| said(feedback.block_reason).is_some());
-        if declined && candidates.is_empty() {
+        let candidates = response.candidates.unwrap_or_default();
+        let is_blocked =
+            response.prompt_feedback.is_some_and(|feedback| non_empty(feedback.block_reason).is_some());
+        if is_blocked && candidates.is_empty() {
             self.stop(StopReason::Refusal, out);
         }
         for candidate in candidates {
@@ -61,15 +62,16 @@ impl Decoder {
         for part in candidate.content.and_then(|content| content.parts).unwrap_or_default() {
             self.part(part, out);
         }
-        let chosen = candidate.logprobs_result.map(LogprobsRead::chosen).filter(|chosen| !chosen.is_empty());
-        out.extend(chosen.map(Event::Chosen));
-        if let Some(word) = said(candidate.finish_reason) {
-            if is_failure(&word) {
-                let message = format!("the model failed: {word}");
+        let chosen =
+            candidate.logprobs_result.map(LogprobsRead::into_tokens).filter(|chosen| !chosen.is_empty());
+        out.extend(chosen.map(Event::Logprobs));
+        if let Some(name) = non_empty(candidate.finish_reason) {
+            if is_failure(&name) {
+                let message = format!("the model failed: {name}");
                 return out.push(Event::Failed { message, kind: ErrorKind::Upstream });
             }
-            let asked = if self.calls > 0 { ToolsAsked::Some } else { ToolsAsked::None };
-            self.stop(stop_reason(&word).or_tool_use(asked), out);
+            let tool_use = if self.calls > 0 { ToolsCalled::Some } else { ToolsCalled::None };
+            self.stop(stop_reason(&name).or_tool_use(tool_use), out);
         }
     }
 
@@ -83,20 +85,20 @@ impl Decoder {
     fn part(&mut self, mut part: Part<'_>, out: &mut Vec<Event>) {
         let is_thought = part.thought == Some(true);
         let image = part.take_image();
-        let text = said(part.text);
+        let text = non_empty(part.text);
         if is_thought {
             out.extend(text.clone().map(Event::Thinking));
         }
-        out.extend(said(part.thought_signature).map(|signature| match signature::read(&signature) {
-            Sealed::Signature(signature) => Event::Signature(signature),
-            Sealed::Redacted(data) => Event::RedactedThinking { data },
+        out.extend(non_empty(part.thought_signature).map(|signature| match signature::decode(&signature) {
+            SignatureData::Signature(signature) => Event::Signature(signature),
+            SignatureData::Redacted(data) => Event::RedactedThinking { data },
         }));
         out.extend(text.filter(|_| !is_thought).map(Event::Text));
         out.extend(image.map(Event::Image));
         if let Some(call) = part.function_call {
             let index = self.calls;
             self.calls += 1;
-            let id = self.ids.next(said(call.id));
+            let id = self.ids.next(non_empty(call.id));
             out.push(Event::ToolCallStarted { index, id, name: call.name.0.into_owned() });
             let text = call.args.map_or("{}", RawValue::get).to_owned();
             out.push(Event::ToolCallArguments { index, text });

@@ -3,10 +3,10 @@
 
 use super::logprobs::LogprobsWritten;
 use super::usage::UsageWritten;
-use super::wire::{AnswerWritten, CandidateWritten, PartWritten};
+use super::wire::{CandidateWritten, PartWritten, ResponseWritten};
 use super::{finish_reason, signature};
 use crate::canonical::{Event, Stop, Usage};
-use crate::dialects::{EventEncoder, sealed, writer};
+use crate::dialects::{EventEncoder, signature_envelope, writer};
 use crate::endpoint::Dialect;
 use crate::error::ApiError;
 
@@ -17,10 +17,10 @@ pub(super) struct Encoder {
     usage: Option<Usage>,
     stop: Stop,
     /// Tool calls that are buffered until the end, because more arguments can arrive.
-    calls: Vec<Call>,
+    calls: Vec<PendingCall>,
 }
 
-struct Call {
+struct PendingCall {
     index: usize,
     id: String,
     name: String,
@@ -38,20 +38,22 @@ impl EventEncoder for Encoder {
             Event::Text(text) => self.part(PartWritten::text(text), out),
             Event::Image(image) => self.part(PartWritten::image(image), out),
             Event::Thinking(text) => self.part(PartWritten::thought(text), out),
-            Event::Signature(by) => self.part(PartWritten::signature(signature::written(by)), out),
+            Event::Signature(signature_text) => {
+                self.part(PartWritten::signature(signature::encode(signature_text)), out)
+            }
             Event::RedactedThinking { data } => {
-                self.part(PartWritten::signature(sealed::redacted(data)), out);
+                self.part(PartWritten::signature(signature_envelope::wrap_redacted(data)), out);
             }
             Event::ToolCallStarted { index, id, name } => {
                 let (id, name) = (id.clone(), name.clone());
-                self.calls.push(Call { index: *index, id, name, arguments: String::new() });
+                self.calls.push(PendingCall { index: *index, id, name, arguments: String::new() });
             }
             Event::ToolCallArguments { index, text } => {
                 if let Some(call) = self.calls.iter_mut().rfind(|call| call.index == *index) {
                     call.arguments.push_str(text);
                 }
             }
-            Event::Chosen(chosen) => {
+            Event::Logprobs(chosen) => {
                 let logprobs_result = LogprobsWritten::of(chosen);
                 self.chunk(
                     CandidateWritten { logprobs_result, ..CandidateWritten::of(Vec::new()) },
@@ -63,7 +65,7 @@ impl EventEncoder for Encoder {
             Event::Stopped(stop) => self.stop = stop.clone(),
             Event::Ended => self.end(out),
             Event::Failed { message, kind } => {
-                let error = ApiError::of_kind(*kind, message.clone());
+                let error = ApiError::from_kind(*kind, message.clone());
                 // Error bodies in this dialect have no request ID.
                 write(|out| out.extend_from_slice(&error.render(Dialect::Gemini, "")), out);
             }
@@ -91,7 +93,7 @@ impl Encoder {
         usage_metadata: Option<UsageWritten>,
         out: &mut Vec<u8>,
     ) {
-        let chunk = AnswerWritten {
+        let chunk = ResponseWritten {
             candidates: vec![candidate],
             usage_metadata,
             model_version: &self.model,

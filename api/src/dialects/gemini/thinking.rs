@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::models::{self, Bounds, Medium, Thinking};
+use super::models::{self, BudgetRange, MediumLevel, ThinkingSupport};
 use crate::canonical::{Effort, Reasoning, ReasoningMode};
 use crate::dialects::fields::Fields;
 use crate::error::Untranslatable;
@@ -15,7 +15,7 @@ const OMITTED: &str = "omitted";
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Config {
+pub(super) struct ThinkingConfig {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     include_thoughts: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -26,71 +26,73 @@ pub(super) struct Config {
 
 /// The `thinkingConfig` for `model`, or `None` if the request has no reasoning settings or the model does not think.
 /// Thinking counts towards `max_output` and gets at most half of it, unless the client set a budget.
-pub(super) fn config(reasoning: &Reasoning, model: &str, max_output: Option<u64>) -> Option<Config> {
+pub(super) fn config(reasoning: &Reasoning, model: &str, max_output: Option<u64>) -> Option<ThinkingConfig> {
     let Reasoning { mode, effort, display } = reasoning;
     if mode.is_none() && effort.is_none() {
         return None;
     }
-    let (thinking_budget, thinking_level) = match models::thinking(model) {
-        Thinking::Never => return None,
-        Thinking::Budget(bounds) => (Some(budget(*mode, *effort, (bounds, max_output))), None),
-        Thinking::Level { medium } => (None, level(*mode, *effort, medium)),
-        Thinking::MinimalOrHigh => {
+    let (thinking_budget, thinking_level) = match models::thinking_support(model) {
+        ThinkingSupport::Never => return None,
+        ThinkingSupport::Budget(range) => (Some(budget(*mode, *effort, (range, max_output))), None),
+        ThinkingSupport::Level { medium } => (None, level(*mode, *effort, medium)),
+        ThinkingSupport::MinimalOrHigh => {
             let level = |effort| if effort < Effort::Medium { "MINIMAL" } else { "HIGH" };
-            (None, reasoning.in_efforts().map(level))
+            (None, reasoning.effort_level().map(level))
         }
-        Thinking::Fixed => (None, None),
-        Thinking::Any => match (mode, effort) {
+        ThinkingSupport::Fixed => (None, None),
+        ThinkingSupport::Any => match (mode, effort) {
             (Some(ReasoningMode::Off), _) => (Some(0), None),
-            (Some(ReasoningMode::Budget(tokens)), _) => (Some(signed(*tokens)), None),
-            (_, Some(effort)) => (None, Some(word(*effort, Medium::Known))),
+            (Some(ReasoningMode::Budget(tokens)), _) => (Some(to_i64(*tokens)), None),
+            (_, Some(effort)) => (None, Some(level_name(*effort, MediumLevel::Supported))),
             (Some(ReasoningMode::Adaptive) | None, None) => (Some(DYNAMIC), None),
         },
     };
     let thinks = *mode != Some(ReasoningMode::Off);
     let include_thoughts = thinks && display.as_deref() != Some(OMITTED);
-    Some(Config { include_thoughts, thinking_budget, thinking_level })
+    Some(ThinkingConfig { include_thoughts, thinking_budget, thinking_level })
 }
 
 fn budget(
     mode: Option<ReasoningMode>,
     effort: Option<Effort>,
-    (bounds, max_output): (Bounds, Option<u64>),
+    (range, max_output): (BudgetRange, Option<u64>),
 ) -> i64 {
     let tokens = match (mode, effort) {
-        (Some(ReasoningMode::Off), _) | (None, Some(Effort::None)) => return signed(bounds.off),
+        (Some(ReasoningMode::Off), _) | (None, Some(Effort::None)) => return to_i64(range.off),
         (Some(ReasoningMode::Budget(tokens)), _) => tokens,
         (Some(ReasoningMode::Adaptive) | None, Some(effort)) => {
-            let half = max_output.map_or(u64::MAX, |most| most / 2);
-            budget_of_effort(effort).min(half)
+            let half = max_output.map_or(u64::MAX, |limit| limit / 2);
+            budget_for_effort(effort).min(half)
         }
         (Some(ReasoningMode::Adaptive) | None, None) => return DYNAMIC,
     };
-    signed(tokens.clamp(bounds.least, bounds.most))
+    to_i64(tokens.clamp(range.min, range.max))
 }
 
 /// Returns `None` to use the model's default level.
-fn level(mode: Option<ReasoningMode>, effort: Option<Effort>, medium: Medium) -> Option<&'static str> {
+fn level(mode: Option<ReasoningMode>, effort: Option<Effort>, medium: MediumLevel) -> Option<&'static str> {
     match (mode, effort) {
         // Models with levels cannot disable thinking.
-        (Some(ReasoningMode::Off), _) => Some(word(Effort::Low, medium)),
-        (_, Some(effort)) => Some(word(effort, medium)),
-        (Some(ReasoningMode::Budget(tokens)), None) => Some(word(Effort::of_budget(tokens), medium)),
+        (Some(ReasoningMode::Off), _) => Some(level_name(Effort::Low, medium)),
+        (_, Some(effort)) => Some(level_name(effort, medium)),
+        (Some(ReasoningMode::Budget(tokens)), None) => Some(level_name(Effort::from_budget(tokens), medium)),
         (Some(ReasoningMode::Adaptive) | None, None) => None,
     }
 }
 
 /// The `thinkingLevel` for an effort. `MINIMAL` is not used, because newer models reject it.
-const fn word(effort: Effort, medium: Medium) -> &'static str {
+const fn level_name(effort: Effort, medium: MediumLevel) -> &'static str {
     match (effort, medium) {
         (Effort::None | Effort::Minimal | Effort::Low, _) => "LOW",
-        (Effort::Medium, Medium::Known) => "MEDIUM",
-        (Effort::Medium, Medium::Unknown) | (Effort::High | Effort::Xhigh | Effort::Max, _) => "HIGH",
+        (Effort::Medium, MediumLevel::Supported) => "MEDIUM",
+        (Effort::Medium, MediumLevel::Unsupported) | (Effort::High | Effort::Xhigh | Effort::Max, _) => {
+            "HIGH"
+        }
     }
 }
 
 /// Uses the same mapping as Google's OpenAI-compatible endpoint.
-const fn budget_of_effort(effort: Effort) -> u64 {
+const fn budget_for_effort(effort: Effort) -> u64 {
     match effort {
         Effort::None => 0,
         Effort::Minimal | Effort::Low => 1024,
@@ -99,13 +101,13 @@ const fn budget_of_effort(effort: Effort) -> u64 {
     }
 }
 
-fn signed(tokens: u64) -> i64 {
+fn to_i64(tokens: u64) -> i64 {
     i64::try_from(tokens).unwrap_or(i64::MAX)
 }
 
 /// Decodes a client's `thinkingConfig`. `includeThoughts` does not affect the amount of thinking and is ignored.
-pub(super) fn read(mut config: Fields<'_>) -> Result<Reasoning, Untranslatable> {
-    let _shown: Option<bool> = config.optional("includeThoughts")?;
+pub(super) fn decode(mut config: Fields<'_>) -> Result<Reasoning, Untranslatable> {
+    let _include_thoughts: Option<bool> = config.optional("includeThoughts")?;
     let mode = match config.optional::<i64>("thinkingBudget")? {
         None => None,
         Some(0) => Some(ReasoningMode::Off),
@@ -116,7 +118,7 @@ pub(super) fn read(mut config: Fields<'_>) -> Result<Reasoning, Untranslatable> 
             None => None,
             Some(level) if level == "THINKING_LEVEL_UNSPECIFIED" => None,
             Some(level) => {
-                let effort = Effort::named(&level.to_ascii_lowercase());
+                let effort = Effort::from_name(&level.to_ascii_lowercase());
                 Some(effort.ok_or_else(|| {
                     config.refuse("thinkingLevel", &format!("`{level}` is not a known level."))
                 })?)
@@ -167,7 +169,7 @@ mod tests {
         ];
         for (model, mode, effort, max_output, (thinking_budget, thinking_level), include_thoughts) in cases {
             let reasoning = Reasoning { mode, effort, display: None };
-            let expected = Config { include_thoughts, thinking_budget, thinking_level };
+            let expected = ThinkingConfig { include_thoughts, thinking_budget, thinking_level };
             assert_eq!(config(&reasoning, model, max_output), Some(expected), "{model} {reasoning:?}");
         }
         let wish = Reasoning { effort: Some(High), ..Reasoning::default() };

@@ -25,10 +25,11 @@ impl UsageRead {
         let count = |count: Count| count.0.unwrap_or(0);
         let reasoning = count(self.thoughts_token_count);
         let output = count(self.candidates_token_count).saturating_add(reasoning);
-        let rest = || Some(self.total_token_count.0?.saturating_sub(output));
-        let of_tools = count(self.tool_use_prompt_token_count);
-        let asked = self.prompt_token_count.0.map(|prompt| prompt.saturating_add(of_tools)).or_else(rest);
-        let input = asked.or((output > 0).then_some(0))?;
+        let from_total = || Some(self.total_token_count.0?.saturating_sub(output));
+        let tool_input = count(self.tool_use_prompt_token_count);
+        let reported_input =
+            self.prompt_token_count.0.map(|prompt| prompt.saturating_add(tool_input)).or_else(from_total);
+        let input = reported_input.or((output > 0).then_some(0))?;
         Some(Usage {
             input,
             cached_input: count(self.cached_content_token_count),

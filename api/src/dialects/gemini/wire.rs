@@ -14,7 +14,7 @@ use crate::dialects::writer::{long, long_if_any};
 /// A response or a stream chunk.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Answer<'a> {
+pub(super) struct ResponseRead<'a> {
     #[serde(borrow, default)]
     pub(super) response_id: Text<'a>,
     #[serde(borrow, default)]
@@ -22,7 +22,7 @@ pub(super) struct Answer<'a> {
     #[serde(borrow)]
     pub(super) candidates: Option<Vec<Candidate<'a>>>,
     #[serde(borrow)]
-    pub(super) prompt_feedback: Option<Feedback<'a>>,
+    pub(super) prompt_feedback: Option<PromptFeedback<'a>>,
     pub(super) usage_metadata: Option<UsageRead>,
     /// Sent instead of a chunk when a stream fails.
     #[serde(borrow)]
@@ -94,7 +94,7 @@ pub(super) struct Call<'a> {
 /// Reports that the prompt was blocked. The response then has no candidates.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Feedback<'a> {
+pub(super) struct PromptFeedback<'a> {
     #[serde(borrow)]
     pub(super) block_reason: Option<Text<'a>>,
 }
@@ -102,7 +102,7 @@ pub(super) struct Feedback<'a> {
 /// A response or a stream chunk for a client.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct AnswerWritten<'a> {
+pub(crate) struct ResponseWritten<'a> {
     pub(crate) candidates: Vec<CandidateWritten<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) usage_metadata: Option<UsageWritten>,
@@ -156,7 +156,7 @@ pub(crate) struct PartWritten<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) function_call: Option<CallWritten<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) function_response: Option<ResponseWritten<'a>>,
+    pub(super) function_response: Option<FunctionResponseWritten<'a>>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) thought: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -210,16 +210,16 @@ pub(super) struct CallWritten<'a> {
 }
 
 #[derive(Serialize)]
-pub(super) struct ResponseWritten<'a> {
+pub(super) struct FunctionResponseWritten<'a> {
     pub(super) id: &'a str,
     pub(super) name: &'a str,
-    pub(super) response: Outcome,
+    pub(super) response: FunctionResult,
 }
 
 /// A function's result or error, under the keys that Google's API expects.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Outcome {
+pub(super) enum FunctionResult {
     Output(#[serde(serialize_with = "long")] String),
     Error(String),
 }

@@ -2,9 +2,9 @@
 
 use memchr::memmem;
 
-use super::models::{base_name, can_answer_at_once, generation, has_max_effort, reasons_or_calls};
+use super::models::{base_name, can_disable_reasoning, generation, has_max_effort, tools_exclude_reasoning};
 use crate::canonical::Effort;
-use crate::tokenizer::is_openais;
+use crate::tokenizer::is_openai_model;
 use crate::wire::Wire;
 
 /// Models for which chat completions returns "This model is only supported in v1/responses", by prefix and by variant.
@@ -19,8 +19,8 @@ const INDUSTRY_VARIANTS: [&str; 2] = ["law", "healthcare"];
 pub(crate) fn needs_responses(model: &str, client: Wire, body: &[u8]) -> bool {
     let responses_only = is_responses_only(model);
     // `modalities` or `responseModalities`. Only the Responses API has the image generation tool.
-    let may_want_images = || is_openais(model) && memmem::find(body, b"odalities\"").is_some();
-    if !responses_only && !reasons_or_calls(model) && !may_want_images() {
+    let may_want_images = || is_openai_model(model) && memmem::find(body, b"odalities\"").is_some();
+    if !responses_only && !tools_exclude_reasoning(model) && !may_want_images() {
         return false;
     }
     let Some(Ok(request)) = client.codec().map(|codec| (codec.decode_request)(body)) else { return false };
@@ -31,18 +31,18 @@ pub(crate) fn needs_responses(model: &str, client: Wire, body: &[u8]) -> bool {
     if responses_only || request.image_output.is_some() {
         return true;
     }
-    if !reasons_or_calls(model) {
+    if !tools_exclude_reasoning(model) {
         return false;
     }
-    let (effort, has_tools) = (request.reasoning.in_efforts(), !request.tools.is_empty());
+    let (effort, has_tools) = (request.reasoning.effort_level(), !request.tools.is_empty());
     let wants_max = effort == Some(Effort::Max) && has_max_effort(model);
-    if !can_answer_at_once(model) {
+    if !can_disable_reasoning(model) {
         return has_tools || wants_max;
     }
     // A chat request that sets no effort passes through.
-    let passes = client == Wire::ChatCompletions && request.reasoning.effort.is_none();
-    let reasons = !passes && effort != Some(Effort::None);
-    reasons && (has_tools || wants_max) && request.likelihoods.is_none()
+    let is_passthrough = client == Wire::ChatCompletions && request.reasoning.effort.is_none();
+    let reasons = !is_passthrough && effort != Some(Effort::None);
+    reasons && (has_tools || wants_max) && request.logprobs.is_none()
 }
 
 /// The model that an Azure deployment is named after, such as `gpt-5-codex` for `EU-GPT-5-Codex`.
@@ -54,7 +54,7 @@ pub(crate) fn deployed_model(deployment: &str) -> String {
 fn is_responses_only(model: &str) -> bool {
     let model = base_name(model);
     let has = |variants: &[&str]| model.split('-').any(|word| variants.contains(&word));
-    let is_o_series = model.starts_with('o') && is_openais(model);
+    let is_o_series = model.starts_with('o') && is_openai_model(model);
     RESPONSES_ONLY_PREFIXES.iter().any(|prefix| model.starts_with(prefix))
         || ((is_o_series || generation(model) >= (5, 0)) && has(&RESPONSES_ONLY_VARIANTS))
         || (generation(model) >= (6, 0) && has(&INDUSTRY_VARIANTS))

@@ -3,18 +3,18 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::{SOUNDS, images};
-use crate::canonical::{Content, Document, Part, Place, Role, Sound, Source, Turn};
+use super::{AUDIO_FORMATS, images};
+use crate::canonical::{Audio, Content, Document, JsonPath, Part, Role, Source, Turn};
 use crate::dialects::fields::{Fields, Objects, TextOrParts};
 use crate::dialects::thinking;
 use crate::error::Untranslatable;
 
 /// Fields that clients copy from earlier responses, and the optional participant name.
-const HARMLESS_IN_MESSAGE: &[&str] =
+const IGNORED_MESSAGE_FIELDS: &[&str] =
     &["annotations", "name", "provider_specific_fields", "reasoning", "reasoning_details"];
 
 /// Optional hints inside content parts.
-const HARMLESS_IN_PART: &[&str] = &["annotations", "prompt_cache_breakpoint"];
+const IGNORED_PART_FIELDS: &[&str] = &["annotations", "prompt_cache_breakpoint"];
 
 pub(super) fn turns(messages: Objects<'_>) -> Result<Vec<Turn>, Untranslatable> {
     messages.map(|message| turn(message?)).collect()
@@ -32,7 +32,7 @@ fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
             return Err(message.refuse("role", &format!("`{role}` is not a supported role.")));
         }
     };
-    message.ignore(HARMLESS_IN_MESSAGE);
+    message.ignore(IGNORED_MESSAGE_FIELDS);
     message.finish()?;
     // A cache marker on a message applies to its last part.
     if let (Some(cache), Some(last)) = (cache, parts.last_mut()) {
@@ -43,8 +43,8 @@ fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
 
 /// Decodes an assistant message. Thinking goes first, where the model produced it and where Anthropic requires it.
 fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
-    message.only("audio", &[], "audio responses are not supported.")?;
-    message.only("function_call", &[], "it is deprecated; use `tool_calls`.")?;
+    message.allow_only("audio", &[], "audio responses are not supported.")?;
+    message.allow_only("function_call", &[], "it is deprecated; use `tool_calls`.")?;
     let mut parts = thinking(message)?;
     parts.extend(content(message, part)?);
     let generated = message.objects("images")?.map(|image| {
@@ -54,7 +54,7 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     });
     images::append(&mut parts, generated.collect::<Result<_, _>>()?);
     let refusal: Option<String> = message.optional("refusal")?;
-    parts.extend(refusal.map(|text| plain(Content::Text(text), message.place())));
+    parts.extend(refusal.map(|text| plain_part(Content::Text(text), message.path())));
     for call in message.objects("tool_calls")? {
         parts.push(tool_call(call?)?);
     }
@@ -68,7 +68,7 @@ fn thinking(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     if blocks.peek().is_none() {
         let text = text.filter(|text| !text.is_empty());
         let content = text.map(|text| Content::Thinking { text, signature: None });
-        return Ok(content.map(|content| plain(content, message.place())).into_iter().collect());
+        return Ok(content.map(|content| plain_part(content, message.path())).into_iter().collect());
     }
     blocks.map(|block| thinking::block(block?)).collect()
 }
@@ -78,11 +78,11 @@ pub(in crate::dialects) fn content(
     message: &mut Fields<'_>,
     part: fn(Fields<'_>) -> Result<Part, Untranslatable>,
 ) -> Result<Vec<Part>, Untranslatable> {
-    let place = message.path_of("content");
+    let path = message.path_of("content");
     match message.text_or_parts("content")? {
         None => Ok(Vec::new()),
         Some(TextOrParts::Text(text)) if text.is_empty() => Ok(Vec::new()),
-        Some(TextOrParts::Text(text)) => Ok(vec![plain(Content::Text(text), place)]),
+        Some(TextOrParts::Text(text)) => Ok(vec![plain_part(Content::Text(text), path)]),
         Some(TextOrParts::Parts(parts)) => parts.map(|fields| part(fields?)).collect(),
     }
 }
@@ -94,13 +94,13 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
         "refusal" => Content::Text(fields.required("refusal")?),
         "image_url" => Content::Image(image(&mut fields)?),
         "file" => Content::Document(file(&mut fields)?),
-        "input_audio" => Content::Sound(sound(&mut fields)?),
+        "input_audio" => Content::Audio(audio(&mut fields)?),
         _ => {
             return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported.")));
         }
     };
-    let part = Part { content, cache: fields.json("cache_control")?, place: fields.place() };
-    fields.ignore(HARMLESS_IN_PART);
+    let part = Part { content, cache: fields.json("cache_control")?, path: fields.path() };
+    fields.ignore(IGNORED_PART_FIELDS);
     fields.finish()?;
     Ok(part)
 }
@@ -119,20 +119,25 @@ pub(in crate::dialects) fn image(part: &mut Fields<'_>) -> Result<Source, Untran
     Ok(source)
 }
 
-fn sound(part: &mut Fields<'_>) -> Result<Sound, Untranslatable> {
-    let mut sound =
+fn audio(part: &mut Fields<'_>) -> Result<Audio, Untranslatable> {
+    let mut input_audio =
         part.object("input_audio")?.ok_or_else(|| part.refuse("input_audio", "it is missing."))?;
-    let (data, format): (_, String) = (sound.required("data")?, sound.required("format")?);
-    let media_type = SOUNDS.iter().find(|(known, _)| *known == format).map(|(_, media_type)| *media_type);
-    let media_type = media_type.ok_or_else(|| sound.refuse("format", "it must be wav or mp3."))?;
-    sound.finish()?;
-    Ok(Sound { media_type: media_type.to_owned(), data })
+    let (data, format): (_, String) = (input_audio.required("data")?, input_audio.required("format")?);
+    let media_type =
+        AUDIO_FORMATS.iter().find(|(known, _)| *known == format).map(|(_, media_type)| *media_type);
+    let media_type = media_type.ok_or_else(|| input_audio.refuse("format", "it must be wav or mp3."))?;
+    input_audio.finish()?;
+    Ok(Audio { media_type: media_type.to_owned(), data })
 }
 
 /// Decodes `file`. A file ID refers to the client's OpenAI account, which other providers cannot read.
 fn file(part: &mut Fields<'_>) -> Result<Document, Untranslatable> {
     let mut file = part.object("file")?.ok_or_else(|| part.refuse("file", "it is missing."))?;
-    file.only("file_id", &[], "a file stored at one provider cannot be read by another; send `file_data`.")?;
+    file.allow_only(
+        "file_id",
+        &[],
+        "a file stored at one provider cannot be read by another; send `file_data`.",
+    )?;
     let data: String = file.required("file_data")?;
     let title = file.optional("filename")?;
     match data_url(&data) {
@@ -150,14 +155,14 @@ pub(in crate::dialects) fn is_pdf(source: &Source) -> bool {
 
 /// Parses `data:<media type>;base64,<data>` (RFC 2397), ignoring media type parameters.
 pub(in crate::dialects) fn data_url(url: &str) -> Option<Source> {
-    let (head, data) = url.strip_prefix("data:")?.split_once(',')?;
-    let head = head.strip_suffix(";base64")?;
-    let media_type = head.split(';').next().filter(|media_type| !media_type.is_empty())?;
+    let (header, data) = url.strip_prefix("data:")?.split_once(',')?;
+    let header = header.strip_suffix(";base64")?;
+    let media_type = header.split(';').next().filter(|media_type| !media_type.is_empty())?;
     Some(Source::Base64 { media_type: media_type.to_owned(), data: data.to_owned() })
 }
 
 pub(in crate::dialects) fn tool_call(mut call: Fields<'_>) -> Result<Part, Untranslatable> {
-    let place = call.place();
+    let path = call.path();
     let id = call.required("id")?;
     let kind: Option<Cow<'_, str>> = call.optional("type")?;
     if let Some(kind) = kind.filter(|kind| kind != "function") {
@@ -170,13 +175,13 @@ pub(in crate::dialects) fn tool_call(mut call: Fields<'_>) -> Result<Part, Untra
     call.finish()?;
     let name = function.required("name")?;
     let arguments: String = function.required("arguments")?;
-    let arguments = object(arguments);
+    let arguments = arguments_object(arguments);
     function.finish()?;
-    Ok(Part { content: Content::ToolCall { id, name, arguments }, cache, place })
+    Ok(Part { content: Content::ToolCall { id, name, arguments }, cache, path })
 }
 
 /// Wraps arguments that are not a JSON object, as in responses. Refusing them would end the conversation.
-pub(in crate::dialects) fn object(arguments: String) -> String {
+pub(in crate::dialects) fn arguments_object(arguments: String) -> String {
     if arguments.trim().is_empty() {
         return "{}".to_owned();
     }
@@ -197,10 +202,10 @@ fn tool_result(message: &mut Fields<'_>) -> Result<Part, Untranslatable> {
         parts: content(message, part)?,
         is_error: message.optional("is_error")?.unwrap_or(false),
     };
-    Ok(plain(content, message.place()))
+    Ok(plain_part(content, message.path()))
 }
 
 /// A part without a cache marker.
-pub(in crate::dialects) fn plain(content: Content, place: Place) -> Part {
-    Part { content, cache: None, place }
+pub(in crate::dialects) fn plain_part(content: Content, path: JsonPath) -> Part {
+    Part { content, cache: None, path }
 }

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 
 use super::decode_message;
 use crate::canonical::{
-    Echo, Effort, JsonSchema, Likelihoods, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tier,
-    Tool, ToolChoice,
+    Echo, Effort, JsonSchema, LogprobsRequest, OutputFormat, Reasoning, ReasoningMode, Request, Sampling,
+    Tier, Tool, ToolChoice,
 };
 use crate::dialects::fields::Fields;
-use crate::dialects::{image_output, own};
+use crate::dialects::{extensions, image_output};
 use crate::error::Untranslatable;
 
 /// Provider hints, and fields that the gateway handles itself. Dropping them does not change the response.
-const HARMLESS: &[&str] = &[
+const IGNORED_FIELDS: &[&str] = &[
     "metadata",
     "prediction",
     "prompt_cache_key",
@@ -26,12 +26,12 @@ const HARMLESS: &[&str] = &[
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
-    refuse_what_nobody_carries(&mut fields)?;
+    refuse_unsupported(&mut fields)?;
     let user = match fields.optional("user")? {
         Some(user) => Some(user),
         None => fields.optional("safety_identifier")?,
     };
-    let own = own::take(&mut fields)?;
+    let extensions = extensions::take(&mut fields)?;
     let mut request = Request {
         model: fields.required("model")?,
         stream: fields.optional("stream")?.unwrap_or(false),
@@ -46,33 +46,33 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         format: format(&mut fields)?,
         user,
         tier: tier(&mut fields)?,
-        likelihoods: likelihoods(&mut fields)?,
+        logprobs: decode_logprobs(&mut fields)?,
         image_output: image_output::from_modalities(&mut fields, "modalities")?,
-        own,
+        extensions,
         echo: Echo::default(),
     };
-    for one in fields.objects("tools")? {
-        tool(one?, &mut request)?;
+    for entry in fields.objects("tools")? {
+        tool(entry?, &mut request)?;
     }
-    fields.ignore(HARMLESS);
+    fields.ignore(IGNORED_FIELDS);
     fields.finish()?;
     Ok(request)
 }
 
 /// Refuses fields that no other format supports, unless they have their default value.
-fn refuse_what_nobody_carries(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
-    fields.only("n", &["1"], "only one choice is supported.")?;
-    fields.only("logit_bias", &["{}"], "logit bias is not supported.")?;
-    fields.only("functions", &["[]"], "it is deprecated; use `tools`.")?;
-    fields.only("function_call", &[], "it is deprecated; use `tool_choice`.")
+fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
+    fields.allow_only("n", &["1"], "only one choice is supported.")?;
+    fields.allow_only("logit_bias", &["{}"], "logit bias is not supported.")?;
+    fields.allow_only("functions", &["[]"], "it is deprecated; use `tools`.")?;
+    fields.allow_only("function_call", &[], "it is deprecated; use `tool_choice`.")
 }
 
 /// `top_logprobs` has no effect without `logprobs`.
-fn likelihoods(fields: &mut Fields<'_>) -> Result<Option<Likelihoods>, Untranslatable> {
-    let place = fields.path_of("logprobs");
-    let wished = fields.optional("logprobs")?.unwrap_or(false);
-    let others = fields.optional("top_logprobs")?.unwrap_or(0);
-    Ok(Some(Likelihoods { others, place }).filter(|_| wished))
+fn decode_logprobs(fields: &mut Fields<'_>) -> Result<Option<LogprobsRequest>, Untranslatable> {
+    let path = fields.path_of("logprobs");
+    let enabled = fields.optional("logprobs")?.unwrap_or(false);
+    let top_count = fields.optional("top_logprobs")?.unwrap_or(0);
+    Ok(Some(LogprobsRequest { top_count, path }).filter(|_| enabled))
 }
 
 /// The larger of the two fields applies, as it does at admission.
@@ -107,8 +107,8 @@ fn stop(fields: &mut Fields<'_>) -> Result<Vec<String>, Untranslatable> {
 
 fn tool(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
     let kind: Option<Cow<'_, str>> = fields.optional("type")?;
-    if let Some(own) = own::tool(kind.as_deref(), &mut fields)? {
-        request.own.push(own);
+    if let Some(extension) = extensions::tool(kind.as_deref(), &mut fields)? {
+        request.extensions.push(extension);
         return fields.finish();
     }
     let kind = kind.ok_or_else(|| fields.missing("type"))?;
@@ -127,7 +127,7 @@ fn tool(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslata
 pub(in crate::dialects) fn function(mut tool: Fields<'_>) -> Result<Tool, Untranslatable> {
     let mut function = tool.object("function")?.ok_or_else(|| tool.refuse("function", "it is missing."))?;
     tool.finish()?;
-    let read = Tool {
+    let decoded = Tool {
         name: function.required("name")?,
         description: function.optional("description")?,
         schema: function.json("parameters")?,
@@ -135,7 +135,7 @@ pub(in crate::dialects) fn function(mut tool: Fields<'_>) -> Result<Tool, Untran
         cache: function.json("cache_control")?,
     };
     function.finish()?;
-    Ok(read)
+    Ok(decoded)
 }
 
 /// Decodes `tool_choice`. `named` decodes the object form.
@@ -150,9 +150,9 @@ pub(in crate::dialects) fn tool_choice(
         r#""auto""# => ToolChoice::Auto,
         r#""none""# => ToolChoice::None,
         r#""required""# => ToolChoice::Required,
-        word if word.starts_with('"') => {
-            let why = format!("it must be auto, none, required or a function, not {word}.");
-            return Err(fields.refuse("tool_choice", &why));
+        name if name.starts_with('"') => {
+            let reason = format!("it must be auto, none, required or a function, not {name}.");
+            return Err(fields.refuse("tool_choice", &reason));
         }
         _ => named(Fields::of(raw, || fields.path_of("tool_choice"))?)?,
     };
@@ -177,12 +177,12 @@ fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
     let effort =
         match fields.optional::<String>("reasoning_effort")? {
             None => None,
-            Some(word) => Some(Effort::named(&word).ok_or_else(|| {
-                fields.refuse("reasoning_effort", &format!("`{word}` is not a known effort."))
+            Some(name) => Some(Effort::from_name(&name).ok_or_else(|| {
+                fields.refuse("reasoning_effort", &format!("`{name}` is not a known effort."))
             })?),
         };
     let mut reasoning = match fields.object("thinking")? {
-        Some(thinking) => crate::dialects::thinking::wish(thinking)?,
+        Some(thinking) => crate::dialects::thinking::decode_settings(thinking)?,
         None => Reasoning::default(),
     };
     if effort == Some(Effort::None) {
@@ -198,28 +198,28 @@ fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
         return Ok(None);
     };
     let kind: Cow<'_, str> = format.required("type")?;
-    let read = match &*kind {
+    let decoded = match &*kind {
         "text" => None,
         "json_object" => Some(OutputFormat::JsonObject),
         "json_schema" => {
             let mut schema = format
                 .object("json_schema")?
                 .ok_or_else(|| format.refuse("json_schema", "it is missing."))?;
-            let read = JsonSchema {
+            let decoded = JsonSchema {
                 name: schema.optional("name")?,
                 description: schema.optional("description")?,
                 schema: schema.json("schema")?.ok_or_else(|| schema.refuse("schema", "it is missing."))?,
                 strict: schema.optional("strict")?,
             };
             schema.finish()?;
-            Some(OutputFormat::JsonSchema(read))
+            Some(OutputFormat::JsonSchema(decoded))
         }
         _ => {
             return Err(format.refuse("type", &format!("`{kind}` is not a supported format.")));
         }
     };
     format.finish()?;
-    Ok(read)
+    Ok(decoded)
 }
 
 pub(in crate::dialects) fn tier(fields: &mut Fields<'_>) -> Result<Option<Tier>, Untranslatable> {
@@ -228,8 +228,9 @@ pub(in crate::dialects) fn tier(fields: &mut Fields<'_>) -> Result<Option<Tier>,
         Some("auto") => Ok(Some(Tier::Auto)),
         Some("default") => Ok(Some(Tier::Standard)),
         Some(other) => {
-            let why = format!("the tier `{other}` has its own pricing and no equivalent at this provider.");
-            Err(fields.refuse("service_tier", &why))
+            let reason =
+                format!("the tier `{other}` has its own pricing and no equivalent at this provider.");
+            Err(fields.refuse("service_tier", &reason))
         }
     }
 }

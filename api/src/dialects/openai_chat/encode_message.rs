@@ -14,8 +14,8 @@ use std::borrow::Cow;
 use serde::{Serialize, Serializer};
 
 use super::wire::CallWritten;
-use super::{SOUNDS, Thoughts};
-use crate::canonical::{Content, Document, Part, Role, Sound, Source, Turn};
+use super::{AUDIO_FORMATS, ReasoningReplay};
+use crate::canonical::{Audio, Content, Document, Part, Role, Source, Turn};
 use crate::dialects::refuse;
 use crate::dialects::writer::{long, long_if_any};
 use crate::error::Untranslatable;
@@ -30,13 +30,13 @@ const SEE_NEXT_MESSAGE: &str = "The result is attached to the next user message.
 #[serde(tag = "role", rename_all = "snake_case")]
 pub(in crate::dialects) enum Message<'a> {
     System {
-        content: Body<'a>,
+        content: MessageContent<'a>,
     },
     User {
-        content: Body<'a>,
+        content: MessageContent<'a>,
     },
     Assistant {
-        content: Option<Body<'a>>,
+        content: Option<MessageContent<'a>>,
         #[serde(skip_serializing_if = "Option::is_none", serialize_with = "long_if_any")]
         reasoning_content: Option<Cow<'a, str>>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -44,22 +44,22 @@ pub(in crate::dialects) enum Message<'a> {
     },
     Tool {
         tool_call_id: &'a str,
-        content: Body<'a>,
+        content: MessageContent<'a>,
     },
 }
 
 /// Message content. A single text part is sent as a string, which every compatible server accepts.
 #[derive(Serialize)]
 #[serde(untagged)]
-pub(in crate::dialects) enum Body<'a> {
-    Text(Said<'a>),
+pub(in crate::dialects) enum MessageContent<'a> {
+    Text(WireText<'a>),
     Parts(Vec<WirePart<'a>>),
 }
 
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(in crate::dialects) enum WirePart<'a> {
-    Text { text: Said<'a> },
+    Text { text: WireText<'a> },
     ImageUrl { image_url: ImageUrl<'a> },
     File { file: File<'a> },
     InputAudio { input_audio: InputAudio<'a> },
@@ -84,7 +84,7 @@ pub(in crate::dialects) struct File<'a> {
 
 /// The client's text, or text that the gateway adds about a tool result.
 #[derive(Clone, Copy)]
-pub(in crate::dialects) enum Said<'a> {
+pub(in crate::dialects) enum WireText<'a> {
     Text(&'a str),
     /// The API has no error flag for tool results, so the text gets an `Error:` prefix.
     Failure(&'a str),
@@ -96,7 +96,7 @@ pub(in crate::dialects) enum Said<'a> {
     },
 }
 
-impl Serialize for Said<'_> {
+impl Serialize for WireText<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Text(text) => long(text, serializer),
@@ -126,16 +126,17 @@ impl Serialize for Url<'_> {
 
 pub(in crate::dialects) fn messages(
     turns: &[Turn],
-    thoughts: Thoughts,
+    replay: ReasoningReplay,
 ) -> Result<Vec<Message<'_>>, Untranslatable> {
     let mut messages = Vec::with_capacity(turns.len());
     for turn in turns {
         match turn.role {
             Role::System => {
-                messages.extend(body(parts(&turn.parts)?).map(|content| Message::System { content }));
+                messages
+                    .extend(message_content(parts(&turn.parts)?).map(|content| Message::System { content }));
             }
             Role::User => user(&turn.parts, &mut messages)?,
-            Role::Assistant => messages.extend(assistant(&turn.parts, thoughts)?),
+            Role::Assistant => messages.extend(assistant(&turn.parts, replay)?),
         }
     }
     Ok(messages)
@@ -148,68 +149,68 @@ fn user<'a>(turn: &'a [Part], messages: &mut Vec<Message<'a>>) -> Result<(), Unt
             let (mut texts, files): (Vec<_>, Vec<_>) =
                 parts(result)?.into_iter().partition(|part| matches!(part, WirePart::Text { .. }));
             if !files.is_empty() {
-                rest.push(WirePart::Text { text: Said::ResultOf(call_id) });
+                rest.push(WirePart::Text { text: WireText::ResultOf(call_id) });
                 rest.extend(files);
                 if texts.is_empty() {
-                    texts.push(WirePart::Text { text: Said::Text(SEE_NEXT_MESSAGE) });
+                    texts.push(WirePart::Text { text: WireText::Text(SEE_NEXT_MESSAGE) });
                 }
             }
             if *is_error {
-                say_it_failed(&mut texts);
+                mark_as_error(&mut texts);
             }
-            let content = body(texts).unwrap_or(Body::Text(Said::Text("")));
+            let content = message_content(texts).unwrap_or(MessageContent::Text(WireText::Text("")));
             messages.push(Message::Tool { tool_call_id: call_id, content });
         } else {
             rest.extend(wire_part(part)?);
         }
     }
-    messages.extend(body(rest).map(|content| Message::User { content }));
+    messages.extend(message_content(rest).map(|content| Message::User { content }));
     Ok(())
 }
 
-fn say_it_failed(texts: &mut Vec<WirePart<'_>>) {
+fn mark_as_error(texts: &mut Vec<WirePart<'_>>) {
     if let Some(WirePart::Text { text }) = texts.first_mut()
-        && let Said::Text(said) = *text
+        && let WireText::Text(original) = *text
     {
-        *text = Said::Failure(said);
+        *text = WireText::Failure(original);
     } else {
-        let why = if texts.is_empty() { "the tool gave no reason." } else { "see below." };
-        texts.insert(0, WirePart::Text { text: Said::Failure(why) });
+        let reason = if texts.is_empty() { "the tool gave no reason." } else { "see below." };
+        texts.insert(0, WirePart::Text { text: WireText::Failure(reason) });
     }
 }
 
-fn assistant(turn: &[Part], thoughts: Thoughts) -> Result<Option<Message<'_>>, Untranslatable> {
+fn assistant(turn: &[Part], replay: ReasoningReplay) -> Result<Option<Message<'_>>, Untranslatable> {
     let mut tool_calls = Vec::new();
     for part in turn {
         if let Content::ToolCall { id, name, arguments } = &part.content {
             tool_calls.push(CallWritten::new(id, name, arguments));
         }
     }
-    let said = parts(turn)?;
+    let content_parts = parts(turn)?;
     if let Some(part) = turn.iter().find(|part| is_file(part)) {
         return Err(refuse(part, "an assistant message must be text only."));
     }
-    let content = body(said);
-    let silent = content.is_none() && tool_calls.is_empty();
-    let reasoning_content = thought(turn, thoughts);
-    Ok((!silent).then_some(Message::Assistant { content, reasoning_content, tool_calls }))
+    let content = message_content(content_parts);
+    let is_empty = content.is_none() && tool_calls.is_empty();
+    let reasoning_content = reasoning_text(turn, replay);
+    Ok((!is_empty).then_some(Message::Assistant { content, reasoning_content, tool_calls }))
 }
 
 /// The turn's thinking as plain text, which works regardless of the vendor that produced it.
-fn thought(turn: &[Part], wanted: Thoughts) -> Option<Cow<'_, str>> {
-    if wanted == Thoughts::Never {
+fn reasoning_text(turn: &[Part], replay: ReasoningReplay) -> Option<Cow<'_, str>> {
+    if replay == ReasoningReplay::Never {
         return None;
     }
     let texts = turn.iter().filter_map(|part| {
         let Content::Thinking { text, .. } = &part.content else { return None };
         Some(text.as_str()).filter(|text| !text.is_empty())
     });
-    let thought = texts.map(Cow::Borrowed).reduce(|before, text| Cow::Owned(format!("{before}\n\n{text}")));
-    thought.or((wanted == Thoughts::Always).then_some(Cow::Borrowed("")))
+    let joined = texts.map(Cow::Borrowed).reduce(|before, text| Cow::Owned(format!("{before}\n\n{text}")));
+    joined.or((replay == ReasoningReplay::Always).then_some(Cow::Borrowed("")))
 }
 
 fn is_file(part: &Part) -> bool {
-    matches!(part.content, Content::Image(_) | Content::Document(_) | Content::Sound(_))
+    matches!(part.content, Content::Image(_) | Content::Document(_) | Content::Audio(_))
 }
 
 /// Encodes the parts that belong in `content`. Tool calls and results are encoded separately.
@@ -220,13 +221,14 @@ fn parts(parts: &[Part]) -> Result<Vec<WirePart<'_>>, Untranslatable> {
 fn wire_part(part: &Part) -> Result<Option<WirePart<'_>>, Untranslatable> {
     Ok(Some(match &part.content {
         Content::Text(text) if text.is_empty() => return Ok(None),
-        Content::Text(text) => WirePart::Text { text: Said::Text(text) },
+        Content::Text(text) => WirePart::Text { text: WireText::Text(text) },
         Content::Image(image) => WirePart::ImageUrl { image_url: ImageUrl { url: url(image) } },
         Content::Document(document) => wire_document(document, part)?,
-        Content::Sound(Sound { media_type, data }) => {
-            let format = SOUNDS.iter().find(|(_, known)| known == media_type).map(|(format, _)| *format);
-            let why = || refuse(part, &format!("audio of type `{media_type}` is not supported."));
-            WirePart::InputAudio { input_audio: InputAudio { data, format: format.ok_or_else(why)? } }
+        Content::Audio(Audio { media_type, data }) => {
+            let format =
+                AUDIO_FORMATS.iter().find(|(_, known)| known == media_type).map(|(format, _)| *format);
+            let unsupported = || refuse(part, &format!("audio of type `{media_type}` is not supported."));
+            WirePart::InputAudio { input_audio: InputAudio { data, format: format.ok_or_else(unsupported)? } }
         }
         Content::Thinking { .. }
         | Content::RedactedThinking { .. }
@@ -241,8 +243,8 @@ fn wire_document<'a>(document: &'a Document, part: &Part) -> Result<WirePart<'a>
         Source::Url(_) => Err(refuse(part, "files must be sent with their data, not by URL.")),
         Source::Text(text) => Ok(WirePart::Text {
             text: match title {
-                Some(title) => Said::Titled { title, text },
-                None => Said::Text(text),
+                Some(title) => WireText::Titled { title, text },
+                None => WireText::Text(text),
             },
         }),
         Source::Base64 { .. } => Ok(WirePart::File {
@@ -258,10 +260,10 @@ pub(in crate::dialects) fn url(source: &Source) -> Url<'_> {
     }
 }
 
-fn body(mut parts: Vec<WirePart<'_>>) -> Option<Body<'_>> {
+fn message_content(mut parts: Vec<WirePart<'_>>) -> Option<MessageContent<'_>> {
     match parts.as_mut_slice() {
         [] => None,
-        [WirePart::Text { text }] => Some(Body::Text(*text)),
-        _ => Some(Body::Parts(parts)),
+        [WirePart::Text { text }] => Some(MessageContent::Text(*text)),
+        _ => Some(MessageContent::Parts(parts)),
     }
 }

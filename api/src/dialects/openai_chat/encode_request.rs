@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use serde::Serialize;
 
 use super::encode_message::{self, Message};
-use super::{CapField, models};
+use super::{MaxTokensField, models};
 use crate::canonical::{Effort, Json, OutputFormat, Request, Sampling, Tier, Tool, ToolChoice};
-use crate::dialects::{EncodeTarget, image_output, schema, written};
+use crate::dialects::{EncodeTarget, image_output, schema, to_json};
 use crate::error::Untranslatable;
 
 /// OpenAI rejects a longer `user`. The field is a hint, so a longer value is dropped.
@@ -98,11 +98,11 @@ struct Named<'a> {
 #[serde(tag = "type", rename_all = "snake_case")]
 enum Format<'a> {
     JsonObject,
-    JsonSchema { json_schema: Described<'a> },
+    JsonSchema { json_schema: NamedSchema<'a> },
 }
 
 #[derive(Serialize)]
-struct Described<'a> {
+struct NamedSchema<'a> {
     name: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     description: Option<&'a str>,
@@ -115,23 +115,24 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     image_output::refuse(request)?;
     let has_tools = !request.tools.is_empty();
     let effort = effort(request, target.model);
-    let reasons = models::reasons(target.model, effort);
-    if reasons && !request.stop.is_empty() {
-        let why =
+    let is_reasoning = models::is_reasoning(target.model, effort);
+    if is_reasoning && !request.stop.is_empty() {
+        let message =
             "`stop` cannot be translated for this model: stop sequences are not supported with reasoning.";
-        return Err(Untranslatable::at("stop", why));
+        return Err(Untranslatable::at("stop", message));
     }
     // A model that is reasoning also rejects sampling parameters.
-    let sampling = if reasons { &Sampling::default() } else { &request.sampling };
-    let bound = max_output(request.max_output, target.output_cap);
+    let sampling = if is_reasoning { &Sampling::default() } else { &request.sampling };
+    let limit = max_output(request.max_output, target.output_cap);
     let body = Body {
         model: target.model,
-        messages: encode_message::messages(&request.turns, target.fields.thoughts)?,
-        max_completion_tokens: bound.filter(|_| target.fields.cap == Some(CapField::Newer)),
-        max_tokens: bound.filter(|_| target.fields.cap == Some(CapField::Older)),
+        messages: encode_message::messages(&request.turns, target.fields.reasoning_replay)?,
+        max_completion_tokens: limit
+            .filter(|_| target.fields.max_tokens_field == Some(MaxTokensField::MaxCompletionTokens)),
+        max_tokens: limit.filter(|_| target.fields.max_tokens_field == Some(MaxTokensField::MaxTokens)),
         stream: request.stream.then_some(true),
         // The gateway needs usage for billing. The stream encoder decides whether the client sees it.
-        stream_options: (request.stream && target.fields.usage_option)
+        stream_options: (request.stream && target.fields.include_usage)
             .then_some(StreamOptions { include_usage: true }),
         // `top_k` is dropped: the API has no such field, and it is only a sampling hint.
         temperature: sampling.temperature,
@@ -144,36 +145,44 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         // OpenAI rejects both fields without tools.
         tool_choice: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_choice),
         parallel_tool_calls: request.parallel_tool_calls.filter(|_| has_tools),
-        reasoning_effort: effort.map(Effort::word),
+        reasoning_effort: effort.map(Effort::name),
         response_format: request.format.as_ref().map(format),
         user: request.user.as_deref().filter(|user| user.len() <= MAX_USER_BYTES),
         service_tier: request.tier.map(|tier| match tier {
             Tier::Auto => "auto",
             Tier::Standard => "default",
         }),
-        logprobs: request.likelihoods.as_ref().map(|_| true),
-        top_logprobs: request.likelihoods.as_ref().map(|wish| wish.others).filter(|others| *others > 0),
+        logprobs: request.logprobs.as_ref().map(|_| true),
+        top_logprobs: request
+            .logprobs
+            .as_ref()
+            .map(|logprobs| logprobs.top_count)
+            .filter(|top_count| *top_count > 0),
     };
-    Ok(written(&body))
+    Ok(to_json(&body))
 }
 
 /// The reasoning effort to send. Reasoning is disabled if the model would otherwise reject the tools or stop sequences.
 fn effort(request: &Request, model: &str) -> Option<Effort> {
-    if !request.tools.is_empty() && models::reasons_or_calls(model) && models::can_answer_at_once(model) {
+    if !request.tools.is_empty()
+        && models::tools_exclude_reasoning(model)
+        && models::can_disable_reasoning(model)
+    {
         return Some(Effort::None);
     }
-    let effort = models::effort(model, request.reasoning.in_efforts());
+    let effort = models::closest_effort(model, request.reasoning.effort_level());
     if effort == Some(Effort::Max) && models::has_max_effort(model) {
         return Some(Effort::Xhigh);
     }
-    let unless_told = !request.stop.is_empty() && effort.is_none() && models::can_answer_at_once(model);
-    if unless_told { Some(Effort::None) } else { effort }
+    let disable_for_stop =
+        !request.stop.is_empty() && effort.is_none() && models::can_disable_reasoning(model);
+    if disable_for_stop { Some(Effort::None) } else { effort }
 }
 
-pub(in crate::dialects) fn max_output(own: Option<u64>, cap: Option<u64>) -> Option<u64> {
-    match (own, cap) {
-        (Some(own), Some(cap)) => Some(own.min(cap)),
-        (own, cap) => own.or(cap),
+pub(in crate::dialects) fn max_output(requested: Option<u64>, cap: Option<u64>) -> Option<u64> {
+    match (requested, cap) {
+        (Some(requested), Some(cap)) => Some(requested.min(cap)),
+        (requested, cap) => requested.or(cap),
     }
 }
 
@@ -203,7 +212,7 @@ fn format(format: &OutputFormat) -> Format<'_> {
     match format {
         OutputFormat::JsonObject => Format::JsonObject,
         OutputFormat::JsonSchema(schema) => Format::JsonSchema {
-            json_schema: Described {
+            json_schema: NamedSchema {
                 name: schema.name.as_deref().unwrap_or(DEFAULT_SCHEMA_NAME),
                 description: schema.description.as_deref(),
                 schema: &schema.schema,

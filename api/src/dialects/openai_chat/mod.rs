@@ -26,34 +26,36 @@ mod stream_encoder;
 mod wire;
 
 pub(crate) use api_choice::{deployed_model, needs_responses};
-pub(super) use decode_message::{content, data_url, image, is_pdf, object, plain, tool_call as earlier_call};
+pub(super) use decode_message::{
+    arguments_object, content, data_url, image, is_pdf, plain_part, tool_call as earlier_call,
+};
 pub(super) use decode_request::{function, tier, tool_choice};
-pub(super) use encode_message::{Body, Message, Said, Url, messages, url};
+pub(super) use encode_message::{Message, MessageContent, Url, WireText, messages, url};
 pub(super) use encode_request::{DEFAULT_SCHEMA_NAME, MAX_USER_BYTES, max_output};
-pub(super) use models::{effort, never_reasons, reasons};
+pub(super) use models::{closest_effort, is_reasoning, never_reasons};
 pub(super) use reply::tool_call as call;
-pub(super) use wire::{CallRead, CallWritten, Spoken};
+pub(super) use wire::{CallRead, CallWritten, ContentRead};
 
 use super::Codec;
 use crate::canonical::StopReason;
 
 /// OpenAI's audio format names and their media types.
-const SOUNDS: [(&str, &str); 3] = [("wav", "audio/wav"), ("mp3", "audio/mp3"), ("mp3", "audio/mpeg")];
+const AUDIO_FORMATS: [(&str, &str); 3] = [("wav", "audio/wav"), ("mp3", "audio/mp3"), ("mp3", "audio/mpeg")];
 
 /// The request field that limits output tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CapField {
+pub(crate) enum MaxTokensField {
     /// `max_completion_tokens`, which includes reasoning tokens.
-    Newer,
+    MaxCompletionTokens,
     /// `max_tokens`, which all other servers support.
-    Older,
+    MaxTokens,
 }
 
-impl CapField {
+impl MaxTokensField {
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Newer => "max_completion_tokens",
-            Self::Older => "max_tokens",
+            Self::MaxCompletionTokens => "max_completion_tokens",
+            Self::MaxTokens => "max_tokens",
         }
     }
 }
@@ -62,25 +64,25 @@ impl CapField {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChatFields {
     /// The field for the output limit. `None` omits the limit.
-    pub(crate) cap: Option<CapField>,
+    pub(crate) max_tokens_field: Option<MaxTokensField>,
     /// Whether a streaming request sets `stream_options.include_usage`.
-    pub(crate) usage_option: bool,
+    pub(crate) include_usage: bool,
     /// Whether thinking from earlier turns is sent.
-    pub(crate) thoughts: Thoughts,
+    pub(crate) reasoning_replay: ReasoningReplay,
 }
 
 /// Whether a model expects its earlier thinking in the `reasoning_content` of assistant messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Thoughts {
+pub(crate) enum ReasoningReplay {
     /// OpenAI, Groq and Mistral reject the field.
     Never,
     /// Sent if the turn has thinking.
-    Known,
+    IfPresent,
     /// Sent in every assistant message, even if empty. The model rejects the request otherwise.
     Always,
 }
 
-impl Thoughts {
+impl ReasoningReplay {
     /// Derived from the model name. DeepSeek's thinking mode guide and Kimi's API require the field. The chat templates
     /// of the other listed models use it.
     pub(crate) fn of(model: &str) -> Self {
@@ -89,7 +91,7 @@ impl Thoughts {
         if is(&["deepseek", "kimi"]) {
             Self::Always
         } else if is(&["glm-", "qwen", "minimax", "mimo"]) {
-            Self::Known
+            Self::IfPresent
         } else {
             Self::Never
         }
@@ -99,8 +101,11 @@ impl Thoughts {
 #[cfg(test)]
 impl ChatFields {
     /// The fields that OpenAI supports.
-    pub(crate) const OPENAIS: Self =
-        Self { cap: Some(CapField::Newer), usage_option: true, thoughts: Thoughts::Never };
+    pub(crate) const OPENAI: Self = Self {
+        max_tokens_field: Some(MaxTokensField::MaxCompletionTokens),
+        include_usage: true,
+        reasoning_replay: ReasoningReplay::Never,
+    };
 }
 
 /// The OpenAI Chat Completions codec.

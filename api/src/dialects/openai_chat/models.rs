@@ -20,36 +20,37 @@
 
 use crate::canonical::Effort::{self, High, Low, Max, Medium, Minimal, None as Off, Xhigh};
 
-use crate::tokenizer::is_openais;
+use crate::tokenizer::is_openai_model;
 
 /// From this version, reasoning is on by default and chat completions accepts functions only with an effort of `none`.
 /// Using both requires the Responses API.
-const FUNCTIONS_OR_REASONING: (u32, u32) = (5, 4);
+const TOOLS_EXCLUDE_REASONING_SINCE: (u32, u32) = (5, 4);
 
 /// Whether the model accepts functions only with reasoning disabled. False for other vendors' IDs, including those of
 /// another gateway (`openai/gpt-…`).
-pub(super) fn reasons_or_calls(model: &str) -> bool {
-    generation(model) >= FUNCTIONS_OR_REASONING
+pub(super) fn tools_exclude_reasoning(model: &str) -> bool {
+    generation(model) >= TOOLS_EXCLUDE_REASONING_SINCE
 }
 
 /// The closest effort that the model supports, or `None` if the model rejects the field.
-pub(in crate::dialects) fn effort(model: &str, wish: Option<Effort>) -> Option<Effort> {
-    let (wish, Some(efforts)) = (wish?, efforts(model).or_else(|| other_vendors_efforts(model))) else {
-        return wish;
+pub(in crate::dialects) fn closest_effort(model: &str, requested: Option<Effort>) -> Option<Effort> {
+    let (requested, Some(efforts)) = (requested?, efforts(model).or_else(|| other_vendors_efforts(model)))
+    else {
+        return requested;
     };
-    efforts.iter().find(|effort| **effort >= wish).or(efforts.last()).copied()
+    efforts.iter().find(|effort| **effort >= requested).or(efforts.last()).copied()
 }
 
 /// Whether the model reasons at this effort. It then rejects sampling parameters and stop sequences.
-pub(in crate::dialects) fn reasons(model: &str, effort: Option<Effort>) -> bool {
+pub(in crate::dialects) fn is_reasoning(model: &str, effort: Option<Effort>) -> bool {
     match (efforts(model), effort) {
         (None | Some([]), _) | (Some(_), Some(Off)) => false,
         (Some(_), Some(_)) => true,
-        (Some(efforts), None) => !efforts.contains(&Off) || reasons_or_calls(model),
+        (Some(efforts), None) => !efforts.contains(&Off) || tools_exclude_reasoning(model),
     }
 }
 
-pub(super) fn can_answer_at_once(model: &str) -> bool {
+pub(super) fn can_disable_reasoning(model: &str) -> bool {
     efforts(model).is_some_and(|efforts| efforts.contains(&Off))
 }
 
@@ -68,7 +69,7 @@ pub(in crate::dialects) fn never_reasons(model: &str) -> bool {
 /// The efforts that an OpenAI model supports, lowest first. `None` if the name is unknown.
 fn efforts(model: &str) -> Option<&'static [Effort]> {
     let (model, generation) = (base_name(model), generation(model));
-    if !is_openais(model) && generation < (7, 0) {
+    if !is_openai_model(model) && generation < (7, 0) {
         return None;
     }
     let is = |variant: &str| model.contains(variant);
@@ -160,9 +161,9 @@ mod tests {
             ("gpt-4o",               Some(High),     None,           false),
             ("deepseek-v4",          Some(Max),      Some(Max),      false), // whose rules are not these
         ];
-        for (model, wish, asked, thinks) in rows {
-            let said = effort(model, wish);
-            assert_eq!((said, reasons(model, said)), (asked, thinks), "{model} {wish:?}");
+        for (model, requested, asked, thinks) in rows {
+            let said = closest_effort(model, requested);
+            assert_eq!((said, is_reasoning(model, said)), (asked, thinks), "{model} {requested:?}");
         }
     }
 }

@@ -4,69 +4,71 @@ use serde::Serialize;
 
 use super::images::{self, ImageWritten};
 use super::wire::{
-    Answer, CallRead, CallWritten, LogprobsRead, LogprobsWritten, Said, Spoken, ThinkingRead,
-    ThinkingWritten, UsageWritten,
+    CallRead, CallWritten, ContentRead, LogprobsRead, LogprobsWritten, MessageRead, ResponseRead,
+    ThinkingRead, ThinkingWritten, UsageWritten,
 };
 use super::{finish_reason, stop_reason};
-use crate::canonical::{Block, Reply, Stop, StopReason, ToolsAsked};
+use crate::canonical::{Block, Reply, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
-use crate::dialects::{said, writer};
+use crate::dialects::{non_empty, writer};
 use crate::error::Malformed;
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let answer: Answer<'_> = serde_json::from_slice(body)
+    let response: ResponseRead<'_> = serde_json::from_slice(body)
         .map_err(|error| Malformed::new(format!("Invalid Chat Completions response: {error}.")))?;
-    let mut choice = answer.choices.into_iter().flatten().next();
+    let mut choice = response.choices.into_iter().flatten().next();
     let logprobs = choice.as_mut().and_then(|choice| choice.logprobs.take());
     let Some((message, finish)) = choice.and_then(|c| c.message.map(|m| (m, c.finish_reason))) else {
         let message = "Invalid Chat Completions response: no choice has a message.";
         return Err(Malformed::at("choices", message));
     };
     let refused = message.refusal.as_ref().is_some_and(|refusal| !refusal.is_empty());
-    let mut ids = CallIds::of(&answer.id, answer.created.0.unwrap_or(0));
+    let mut ids = CallIds::of(&response.id, response.created.0.unwrap_or(0));
     let blocks = blocks(message, &mut ids);
     let reason = finish.map_or(StopReason::EndTurn, |finish| stop_reason(&finish));
     Ok(Reply {
-        id: answer.id.0.into_owned(),
-        model: answer.model.0.into_owned(),
-        created_s: answer.created.0.unwrap_or(0),
-        stop: Stop { reason: settled(reason, refused, &blocks), sequence: None },
+        id: response.id.0.into_owned(),
+        model: response.model.0.into_owned(),
+        created_s: response.created.0.unwrap_or(0),
+        stop: Stop { reason: effective_stop_reason(reason, refused, &blocks), sequence: None },
         blocks,
-        usage: answer.usage.map(|usage| usage.usage()),
-        chosen: logprobs.map(LogprobsRead::chosen).unwrap_or_default(),
+        usage: response.usage.map(|usage| usage.usage()),
+        logprobs: logprobs.map(LogprobsRead::into_tokens).unwrap_or_default(),
     })
 }
 
 /// Corrects the stop reason. OpenAI reports `stop` for a refusal, and for a call of a tool that was forced by name.
-fn settled(reason: StopReason, refused: bool, blocks: &[Block]) -> StopReason {
+fn effective_stop_reason(reason: StopReason, refused: bool, blocks: &[Block]) -> StopReason {
     if refused && reason == StopReason::EndTurn {
         return StopReason::Refusal;
     }
-    let asked = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
-    reason.or_tool_use(if asked { ToolsAsked::Some } else { ToolsAsked::None })
+    let has_calls = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
+    reason.or_tool_use(if has_calls { ToolsCalled::Some } else { ToolsCalled::None })
 }
 
-fn blocks(message: Said<'_>, ids: &mut CallIds) -> Vec<Block> {
-    let Spoken { text, thought } = message.content.unwrap_or_default();
-    let bare = said(message.reasoning_content).or(said(message.reasoning)).or(said(Some(thought)));
+fn blocks(message: MessageRead<'_>, ids: &mut CallIds) -> Vec<Block> {
+    let ContentRead { text, thinking: inline_thinking } = message.content.unwrap_or_default();
+    let unsigned = non_empty(message.reasoning_content)
+        .or(non_empty(message.reasoning))
+        .or(non_empty(Some(inline_thinking)));
     let signed = message.thinking_blocks.into_iter().flatten().filter_map(thinking);
     let mut blocks: Vec<Block> = signed.collect();
     // The blocks contain the same thinking, so the plain text is used only if no block is readable.
     if !blocks.iter().any(|block| matches!(block, Block::Thinking { .. })) {
-        blocks.extend(bare.map(|text| Block::Thinking { text, signature: None }));
+        blocks.extend(unsigned.map(|text| Block::Thinking { text, signature: None }));
     }
-    blocks.extend(said(Some(text)).map(Block::Text));
+    blocks.extend(non_empty(Some(text)).map(Block::Text));
     blocks.extend(images::read(&message.images).map(Block::Image));
-    blocks.extend(said(message.refusal).map(Block::Text));
+    blocks.extend(non_empty(message.refusal).map(Block::Text));
     blocks.extend(message.tool_calls.into_iter().flatten().map(|call| tool_call(call, ids)));
     blocks
 }
 
 fn thinking(block: ThinkingRead<'_>) -> Option<Block> {
-    if let Some(data) = said(block.data) {
+    if let Some(data) = non_empty(block.data) {
         return Some(Block::RedactedThinking { data });
     }
-    let signature = said(block.signature);
+    let signature = non_empty(block.signature);
     let text = block.thinking.map(|text| text.0.into_owned()).unwrap_or_default();
     (!text.is_empty() || signature.is_some()).then_some(Block::Thinking { text, signature })
 }
@@ -75,14 +77,14 @@ pub(in crate::dialects) fn tool_call(call: CallRead<'_>, ids: &mut CallIds) -> B
     let (name, arguments) =
         call.function.map(|function| (function.name, function.arguments)).unwrap_or_default();
     Block::ToolCall {
-        id: ids.next(said(call.id)),
-        name: said(name).unwrap_or_default(),
-        arguments: said(arguments).unwrap_or_else(|| "{}".to_owned()),
+        id: ids.next(non_empty(call.id)),
+        name: non_empty(name).unwrap_or_default(),
+        arguments: non_empty(arguments).unwrap_or_else(|| "{}".to_owned()),
     }
 }
 
 #[derive(Serialize)]
-struct Completion<'a> {
+struct ResponseWritten<'a> {
     id: &'a str,
     object: &'static str,
     created: u64,
@@ -95,13 +97,13 @@ struct Completion<'a> {
 #[derive(Serialize)]
 struct ChoiceWritten<'a> {
     index: u32,
-    message: Message<'a>,
+    message: MessageWritten<'a>,
     logprobs: Option<LogprobsWritten<'a>>,
     finish_reason: &'static str,
 }
 
 #[derive(Serialize)]
-struct Message<'a> {
+struct MessageWritten<'a> {
     role: &'static str,
     content: Option<String>,
     refusal: Option<()>,
@@ -116,7 +118,7 @@ struct Message<'a> {
 }
 
 pub(super) fn encode(reply: &Reply) -> Vec<u8> {
-    let completion = Completion {
+    let completion = ResponseWritten {
         id: &reply.id,
         object: "chat.completion",
         created: reply.created_s,
@@ -124,16 +126,16 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
         choices: [ChoiceWritten {
             index: 0,
             message: message(&reply.blocks),
-            logprobs: LogprobsWritten::of(&reply.chosen),
+            logprobs: LogprobsWritten::of(&reply.logprobs),
             finish_reason: finish_reason(reply.stop.reason),
         }],
         usage: reply.usage.map(UsageWritten::from),
     };
-    writer::written(&completion)
+    writer::to_json(&completion)
 }
 
-fn message(blocks: &[Block]) -> Message<'_> {
-    let mut message = Message {
+fn message(blocks: &[Block]) -> MessageWritten<'_> {
+    let mut message = MessageWritten {
         role: "assistant",
         content: None,
         refusal: None,
@@ -149,8 +151,8 @@ fn message(blocks: &[Block]) -> Message<'_> {
             Block::Thinking { text, signature } => {
                 message.reasoning_content.get_or_insert_default().push_str(text);
                 if let Some(signature) = signature {
-                    let written = ThinkingWritten::Thinking { index: None, thinking: text, signature };
-                    message.thinking_blocks.push(written);
+                    let signed_block = ThinkingWritten::Thinking { index: None, thinking: text, signature };
+                    message.thinking_blocks.push(signed_block);
                 }
             }
             Block::RedactedThinking { data } => {

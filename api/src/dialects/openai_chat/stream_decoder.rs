@@ -5,13 +5,13 @@
 
 use serde::Deserialize;
 
-use super::wire::{Answer, CallRead, Choice, LogprobsRead, Said, Spoken, ThinkingRead};
+use super::wire::{CallRead, Choice, ContentRead, LogprobsRead, MessageRead, ResponseRead, ThinkingRead};
 use super::{images, stop_reason};
 use crate::borrowed::Text;
-use crate::canonical::{Event, Stop, StopReason, ToolsAsked};
-use crate::dialects::balance::Balance;
+use crate::canonical::{Event, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
-use crate::dialects::{EventDecoder, said};
+use crate::dialects::json_depth::JsonDepth;
+use crate::dialects::{EventDecoder, non_empty};
 use crate::error::{ErrorKind, Malformed};
 
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub(super) struct Decoder {
     phase: Phase,
     /// Whether unsigned thinking has arrived as plain text since the last signature.
     thinking: bool,
-    calls: Vec<Call>,
+    calls: Vec<StartedCall>,
     ids: CallIds,
 }
 
@@ -27,34 +27,34 @@ pub(super) struct Decoder {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
-    Awaited,
-    Begun,
+    NotStarted,
+    Started,
     /// The model sent refusal text.
     Refused,
     Stopped,
 }
 
 /// A tool call that has started.
-struct Call {
+struct StartedCall {
     upstream_index: u64,
     upstream_id: Option<String>,
     name: String,
-    arguments: Balance,
+    arguments: JsonDepth,
 }
 
-impl Call {
+impl StartedCall {
     /// Whether a delta with this call's index starts a new call. A call cannot change its name or get arguments after
     /// they are complete.
-    fn is_over(&self, id: Option<&String>, name: &str, arguments: &str) -> bool {
+    fn is_superseded_by(&self, id: Option<&String>, name: &str, arguments: &str) -> bool {
         let renamed = !name.is_empty() && !self.name.is_empty() && *name != self.name;
         let named_again =
-            !name.is_empty() && id.is_none() && self.arguments.is_whole() && !arguments.is_empty();
+            !name.is_empty() && id.is_none() && self.arguments.is_complete() && !arguments.is_empty();
         renamed || named_again
     }
 }
 
 #[derive(Deserialize)]
-struct Failure<'a> {
+struct ErrorRead<'a> {
     #[serde(borrow, default)]
     message: Text<'a>,
     #[serde(borrow, default)]
@@ -70,16 +70,16 @@ impl EventDecoder for Decoder {
             out.push(Event::Ended);
             return Ok(());
         }
-        let chunk: Answer<'_> = serde_json::from_slice(data)
+        let chunk: ResponseRead<'_> = serde_json::from_slice(data)
             .map_err(|error| Malformed::new(format!("Invalid Chat Completions stream event: {error}.")))?;
         if let Some(error) = chunk.error {
             out.push(failure(error.get()));
             return Ok(());
         }
         let choices = chunk.choices.unwrap_or_default();
-        let says_something = !choices.is_empty() || !chunk.id.is_empty();
-        if self.phase == Phase::Awaited && says_something {
-            self.phase = Phase::Begun;
+        let has_content = !choices.is_empty() || !chunk.id.is_empty();
+        if self.phase == Phase::NotStarted && has_content {
+            self.phase = Phase::Started;
             self.ids = CallIds::of(&chunk.id, chunk.created.0.unwrap_or(0));
             out.push(Event::Started {
                 id: chunk.id.0.into_owned(),
@@ -105,38 +105,41 @@ impl Decoder {
         if let Some(delta) = choice.delta.or(choice.message) {
             self.delta(delta, out);
         }
-        let chosen = choice.logprobs.map(LogprobsRead::chosen).filter(|chosen| !chosen.is_empty());
-        out.extend(chosen.map(Event::Chosen));
-        if let Some(finish) = said(choice.finish_reason)
+        let chosen = choice.logprobs.map(LogprobsRead::into_tokens).filter(|chosen| !chosen.is_empty());
+        out.extend(chosen.map(Event::Logprobs));
+        if let Some(finish) = non_empty(choice.finish_reason)
             && self.phase != Phase::Stopped
         {
             let mut reason = stop_reason(&finish);
             if reason == StopReason::EndTurn && self.phase == Phase::Refused {
                 reason = StopReason::Refusal;
             } else if !self.calls.is_empty() {
-                reason = reason.or_tool_use(ToolsAsked::Some);
+                reason = reason.or_tool_use(ToolsCalled::Some);
             }
             self.phase = Phase::Stopped;
             out.push(Event::Stopped(Stop { reason, sequence: None }));
         }
     }
 
-    fn delta(&mut self, delta: Said<'_>, out: &mut Vec<Event>) {
-        let Spoken { text, thought } = delta.content.unwrap_or_default();
-        if let Some(text) = said(delta.reasoning_content).or(said(delta.reasoning)).or(said(Some(thought))) {
+    fn delta(&mut self, delta: MessageRead<'_>, out: &mut Vec<Event>) {
+        let ContentRead { text, thinking: inline_thinking } = delta.content.unwrap_or_default();
+        if let Some(text) = non_empty(delta.reasoning_content)
+            .or(non_empty(delta.reasoning))
+            .or(non_empty(Some(inline_thinking)))
+        {
             self.thinking = true;
             out.push(Event::Thinking(text));
         }
         for block in delta.thinking_blocks.into_iter().flatten() {
             self.thinking_block(block, out);
         }
-        if let Some(text) = said(Some(text)) {
+        if let Some(text) = non_empty(Some(text)) {
             // Once text starts, the preceding thinking will not get a signature.
             self.thinking = false;
             out.push(Event::Text(text));
         }
         out.extend(images::read(&delta.images).map(Event::Image));
-        if let Some(refusal) = said(delta.refusal) {
+        if let Some(refusal) = non_empty(delta.refusal) {
             self.phase = Phase::Refused;
             out.push(Event::Text(refusal));
         }
@@ -147,11 +150,11 @@ impl Decoder {
 
     /// If the block repeats text that already arrived as `reasoning_content`, only its signature is emitted.
     fn thinking_block(&mut self, block: ThinkingRead<'_>, out: &mut Vec<Event>) {
-        out.extend(said(block.data).map(|data| Event::RedactedThinking { data }));
+        out.extend(non_empty(block.data).map(|data| Event::RedactedThinking { data }));
         if !self.thinking {
-            out.extend(said(block.thinking).map(Event::Thinking));
+            out.extend(non_empty(block.thinking).map(Event::Thinking));
         }
-        if let Some(signature) = said(block.signature) {
+        if let Some(signature) = non_empty(block.signature) {
             self.thinking = false;
             out.push(Event::Signature(signature));
         }
@@ -159,19 +162,26 @@ impl Decoder {
 
     fn call(&mut self, read: CallRead<'_>, out: &mut Vec<Event>) {
         let upstream_index = read.index.0.unwrap_or(0);
-        let id = said(read.id);
-        let (name, text) =
-            read.function.map(|function| (said(function.name), said(function.arguments))).unwrap_or_default();
+        let id = non_empty(read.id);
+        let (name, text) = read
+            .function
+            .map(|function| (non_empty(function.name), non_empty(function.arguments)))
+            .unwrap_or_default();
         let (name, text) = (name.unwrap_or_default(), text.unwrap_or_default());
         let known = self.calls.iter().rposition(|call| {
             let same = id.is_none() || id == call.upstream_id;
             call.upstream_index == upstream_index && same
         });
-        let known = known.filter(|index| !self.calls[*index].is_over(id.as_ref(), &name, &text));
+        let known = known.filter(|index| !self.calls[*index].is_superseded_by(id.as_ref(), &name, &text));
         let index = known.unwrap_or(self.calls.len());
         if known.is_none() {
             out.push(Event::ToolCallStarted { index, id: self.ids.next(id.clone()), name: name.clone() });
-            self.calls.push(Call { upstream_index, upstream_id: id, name, arguments: Balance::default() });
+            self.calls.push(StartedCall {
+                upstream_index,
+                upstream_id: id,
+                name,
+                arguments: JsonDepth::default(),
+            });
         }
         if !text.is_empty() {
             self.calls[index].arguments.feed(&text);
@@ -181,7 +191,7 @@ impl Decoder {
 }
 
 fn failure(error: &str) -> Event {
-    let Ok(failure) = serde_json::from_str::<Failure<'_>>(error) else {
+    let Ok(failure) = serde_json::from_str::<ErrorRead<'_>>(error) else {
         return Event::Failed { message: error.to_owned(), kind: ErrorKind::Upstream };
     };
     let kind = match (&*failure.r#type, &*failure.code) {
@@ -240,7 +250,7 @@ mod tests {
             (json!({"choices": [], "usage": {"prompt_tokens": 7, "completion_tokens": 2, "prompt_cache_hit_tokens": 5}}), "[Usage(7, 2) with a cache]"), // DeepSeek
         ];
         for (chunk, want) in rows {
-            let mut decoder = Decoder { phase: Phase::Begun, ..Decoder::default() };
+            let mut decoder = Decoder { phase: Phase::Started, ..Decoder::default() };
             let mut events = Vec::new();
             decoder.decode(None, chunk.to_string().as_bytes(), &mut events).unwrap();
             let shown = events.iter().map(|event| {

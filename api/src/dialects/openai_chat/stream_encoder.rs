@@ -105,7 +105,7 @@ struct Function<'a> {
 }
 
 impl<'a> Call<'a> {
-    const fn begun(index: usize, id: &'a str, name: &'a str) -> Self {
+    const fn started(index: usize, id: &'a str, name: &'a str) -> Self {
         let function = Function { name: Some(name), arguments: "" };
         Self { index, id: Some(id), r#type: Some("function"), function }
     }
@@ -160,23 +160,23 @@ impl EventEncoder for Encoder {
                 self.thinking.push_str(text);
                 self.delta(Delta::reasoning(text), out);
             }
-            Event::Signature(signature) => self.sign(signature, out),
+            Event::Signature(signature) => self.signed_block(signature, out),
             Event::RedactedThinking { data } => {
                 let index = Some(self.next_block());
                 let block = ThinkingWritten::RedactedThinking { index, data };
                 self.delta(Delta::block(block), out);
             }
             Event::ToolCallStarted { index, id, name } => {
-                self.delta(Delta::call(Call::begun(*index, id, name)), out);
+                self.delta(Delta::call(Call::started(*index, id, name)), out);
             }
             Event::ToolCallArguments { index, text } => {
                 self.delta(Delta::call(Call::continued(*index, text)), out);
             }
-            Event::Chosen(chosen) => {
+            Event::Logprobs(chosen) => {
                 let logprobs = LogprobsWritten::of(chosen);
                 let choice = Choice { index: 0, delta: Delta::default(), finish_reason: None, logprobs };
                 self.start(out);
-                self.chunk(&[choice], self.not_yet(), out);
+                self.chunk(&[choice], self.interim_usage(), out);
             }
             Event::Usage(usage) => self.usage = Some(*usage),
             Event::Stopped(stop) => self.stop(stop, out),
@@ -216,7 +216,7 @@ impl Encoder {
         self.blocks - 1
     }
 
-    fn sign(&mut self, signature: &str, out: &mut Vec<u8>) {
+    fn signed_block(&mut self, signature: &str, out: &mut Vec<u8>) {
         let thinking = std::mem::take(&mut self.thinking);
         let block =
             ThinkingWritten::Thinking { index: Some(self.next_block()), thinking: &thinking, signature };
@@ -226,7 +226,7 @@ impl Encoder {
     fn delta(&mut self, delta: Delta<'_>, out: &mut Vec<u8>) {
         self.start(out);
         let choices = [Choice { index: 0, delta, finish_reason: None, logprobs: None }];
-        self.chunk(&choices, self.not_yet(), out);
+        self.chunk(&choices, self.interim_usage(), out);
     }
 
     fn stop(&mut self, stop: &Stop, out: &mut Vec<u8>) {
@@ -237,7 +237,7 @@ impl Encoder {
         self.stopped = true;
         let finish_reason = Some(finish_reason(stop.reason));
         let choices = [Choice { index: 0, delta: Delta::default(), finish_reason, logprobs: None }];
-        self.chunk(&choices, self.not_yet(), out);
+        self.chunk(&choices, self.interim_usage(), out);
     }
 
     fn end(&mut self, out: &mut Vec<u8>) {
@@ -250,7 +250,7 @@ impl Encoder {
         out.extend_from_slice(b"data: [DONE]\n\n");
     }
 
-    const fn not_yet(&self) -> ShownUsage {
+    const fn interim_usage(&self) -> ShownUsage {
         if self.show_usage { ShownUsage::NotYet } else { ShownUsage::Hidden }
     }
 

@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::borrowed::{Count, Text};
-use crate::canonical::{Chosen, Usage};
-use crate::dialects::likelihoods::{TokenRead, TokenWritten};
+use crate::canonical::{ChosenToken, Usage};
+use crate::dialects::logprobs::{TokenRead, TokenWritten};
 use crate::dialects::writer::long;
-use crate::passthrough::{Groqs, OpenAiTokens};
+use crate::passthrough::{GroqMetadata, OpenAiTokens};
 
 /// A response or a stream chunk. A chunk has `delta` where a response has `message`.
 #[derive(Deserialize)]
-pub(super) struct Answer<'a> {
+pub(super) struct ResponseRead<'a> {
     #[serde(borrow, default)]
     pub(super) id: Text<'a>,
     #[serde(borrow, default)]
@@ -25,7 +25,7 @@ pub(super) struct Answer<'a> {
     #[serde(borrow)]
     pub(super) choices: Option<Vec<Choice<'a>>>,
     pub(super) usage: Option<OpenAiTokens>,
-    pub(super) x_groq: Option<Groqs>,
+    pub(super) x_groq: Option<GroqMetadata>,
     /// Some upstreams send an error instead of a chunk.
     #[serde(borrow)]
     pub(super) error: Option<&'a RawValue>,
@@ -36,9 +36,9 @@ pub(super) struct Choice<'a> {
     #[serde(default)]
     pub(super) index: Count,
     #[serde(borrow)]
-    pub(super) delta: Option<Said<'a>>,
+    pub(super) delta: Option<MessageRead<'a>>,
     #[serde(borrow)]
-    pub(super) message: Option<Said<'a>>,
+    pub(super) message: Option<MessageRead<'a>>,
     #[serde(borrow)]
     pub(super) finish_reason: Option<Text<'a>>,
     #[serde(borrow)]
@@ -53,8 +53,8 @@ pub(super) struct LogprobsRead<'a> {
 }
 
 impl LogprobsRead<'_> {
-    pub(super) fn chosen(self) -> Vec<Chosen> {
-        self.content.into_iter().flatten().map(Chosen::from).collect()
+    pub(super) fn into_tokens(self) -> Vec<ChosenToken> {
+        self.content.into_iter().flatten().map(ChosenToken::from).collect()
     }
 }
 
@@ -66,7 +66,7 @@ pub(super) struct LogprobsWritten<'a> {
 
 impl<'a> LogprobsWritten<'a> {
     /// Returns `None` if there are no logprobs.
-    pub(super) fn of(chosen: &'a [Chosen]) -> Option<Self> {
+    pub(super) fn of(chosen: &'a [ChosenToken]) -> Option<Self> {
         let content = chosen.iter().map(TokenWritten::from).collect();
         (!chosen.is_empty()).then_some(Self { content, refusal: None })
     }
@@ -74,9 +74,9 @@ impl<'a> LogprobsWritten<'a> {
 
 /// An assistant message or a delta of one.
 #[derive(Deserialize)]
-pub(super) struct Said<'a> {
+pub(super) struct MessageRead<'a> {
     #[serde(borrow)]
-    pub(super) content: Option<Spoken<'a>>,
+    pub(super) content: Option<ContentRead<'a>>,
     #[serde(borrow)]
     pub(super) refusal: Option<Text<'a>>,
     #[serde(borrow)]
@@ -94,38 +94,38 @@ pub(super) struct Said<'a> {
 /// Message content: a string, or a list of parts. Mistral's reasoning models send `text` parts and `thinking` parts,
 /// which contain a nested list.
 #[derive(Default)]
-pub(in crate::dialects) struct Spoken<'a> {
+pub(in crate::dialects) struct ContentRead<'a> {
     pub(in crate::dialects) text: Text<'a>,
-    pub(in crate::dialects) thought: Text<'a>,
+    pub(in crate::dialects) thinking: Text<'a>,
 }
 
-impl<'de: 'a, 'a> Deserialize<'de> for Spoken<'a> {
+impl<'de: 'a, 'a> Deserialize<'de> for ContentRead<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct TextOrParts;
 
         impl<'de> Visitor<'de> for TextOrParts {
-            type Value = Spoken<'de>;
+            type Value = ContentRead<'de>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("text or a list of parts")
             }
 
             fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Self::Value, E> {
-                Ok(Spoken { text: Text(Cow::Borrowed(text)), ..Spoken::default() })
+                Ok(ContentRead { text: Text(Cow::Borrowed(text)), ..ContentRead::default() })
             }
 
             fn visit_str<E>(self, text: &str) -> Result<Self::Value, E> {
-                Ok(Spoken { text: Text(Cow::Owned(text.to_owned())), ..Spoken::default() })
+                Ok(ContentRead { text: Text(Cow::Owned(text.to_owned())), ..ContentRead::default() })
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Self::Value, A::Error> {
-                let mut whole = Spoken::default();
+                let mut content = ContentRead::default();
                 while let Some(part) = parts.next_element::<PartRead<'de>>()? {
-                    whole.text.0.to_mut().push_str(&part.text);
-                    let thought = part.thinking.unwrap_or_default();
-                    whole.thought.0.to_mut().push_str(&thought.text);
+                    content.text.0.to_mut().push_str(&part.text);
+                    let thinking = part.thinking.unwrap_or_default();
+                    content.thinking.0.to_mut().push_str(&thinking.text);
                 }
-                Ok(whole)
+                Ok(content)
             }
         }
 
@@ -138,7 +138,7 @@ struct PartRead<'a> {
     #[serde(borrow, default)]
     text: Text<'a>,
     #[serde(borrow)]
-    thinking: Option<Box<Spoken<'a>>>,
+    thinking: Option<Box<ContentRead<'a>>>,
 }
 
 #[derive(Deserialize)]

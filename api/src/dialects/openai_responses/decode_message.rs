@@ -4,30 +4,30 @@ use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 
-use super::tools::{self, SEARCH, Toolbox};
+use super::tools::{self, SEARCH, ToolSet};
 use super::{images, signature};
-use crate::canonical::{Content, Document, Part, Place, Role, Source, Turn};
+use crate::canonical::{Content, Document, JsonPath, Part, Role, Source, Turn};
 use crate::dialects::fields::{Fields, Objects, TextOrParts};
-use crate::dialects::openai_chat::{data_url, is_pdf, object};
-use crate::dialects::sealed::Sealed;
+use crate::dialects::openai_chat::{arguments_object, data_url, is_pdf};
+use crate::dialects::signature_envelope::SignatureData;
 use crate::error::Untranslatable;
 
 /// Fields that clients copy from earlier responses, and participant metadata.
-const HARMLESS_IN_ITEM: &[&str] =
+const IGNORED_ITEM_FIELDS: &[&str] =
     &["id", "status", "phase", "caller", "created_by", "execution", "name", "namespace", "role"];
 
 /// Hints inside parts, and annotations copied from earlier responses.
-const HARMLESS_IN_PART: &[&str] = &["annotations", "detail", "logprobs", "prompt_cache_breakpoint"];
+const IGNORED_PART_FIELDS: &[&str] = &["annotations", "detail", "logprobs", "prompt_cache_breakpoint"];
 
 /// Items from server-side tools. They are dropped, because the response text has the outcome.
-const RAN_AT_OPENAI: [&str; 5] =
+const SERVER_TOOL_ITEMS: [&str; 5] =
     ["web_search_call", "file_search_call", "code_interpreter_call", "mcp_call", "mcp_list_tools"];
 
 /// Decodes `items` in order. Tools defined in the items are added to `tools`.
-pub(super) fn turns(items: Objects<'_>, tools: &mut Toolbox) -> Result<Vec<Turn>, Untranslatable> {
+pub(super) fn turns(items: Objects<'_>, tools: &mut ToolSet) -> Result<Vec<Turn>, Untranslatable> {
     let mut turns: Vec<Turn> = Vec::new();
     for item in items {
-        let (role, mut parts) = read(item?, tools)?;
+        let (role, mut parts) = decode_item(item?, tools)?;
         match turns.last_mut() {
             Some(last) if role == Role::Assistant && last.role == role => last.parts.append(&mut parts),
             Some(_) | None if parts.is_empty() => {}
@@ -37,23 +37,24 @@ pub(super) fn turns(items: Objects<'_>, tools: &mut Toolbox) -> Result<Vec<Turn>
     Ok(turns)
 }
 
-fn read(mut item: Fields<'_>, tools: &mut Toolbox) -> Result<(Role, Vec<Part>), Untranslatable> {
+fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<Part>), Untranslatable> {
     let kind: Option<Cow<'_, str>> = item.optional("type")?;
-    if kind.as_deref().is_some_and(|kind| RAN_AT_OPENAI.contains(&kind)) {
+    if kind.as_deref().is_some_and(|kind| SERVER_TOOL_ITEMS.contains(&kind)) {
         return Ok((Role::Assistant, Vec::new()));
     }
-    let read = match kind.as_deref() {
+    let decoded = match kind.as_deref() {
         None | Some("message") => message(&mut item)?,
         Some("reasoning") => (Role::Assistant, reasoning(&mut item)?),
         // The item's other fields only describe how the image was generated.
         Some("image_generation_call") => {
             let format: Option<String> = item.optional("output_format")?;
             let data = item.optional::<String>("result")?.filter(|data| !data.is_empty());
-            let image = data.map(|data| plain(images::read(data, format.as_deref()).into(), item.place()));
+            let image =
+                data.map(|data| plain_part(images::read(data, format.as_deref()).into(), item.path()));
             return Ok((Role::Assistant, image.into_iter().collect()));
         }
         Some("function_call") => {
-            let arguments = object(item.required("arguments")?);
+            let arguments = arguments_object(item.required("arguments")?);
             (Role::Assistant, vec![call(&mut item, tools, arguments)?])
         }
         Some("custom_tool_call") => {
@@ -74,11 +75,11 @@ fn read(mut item: Fields<'_>, tools: &mut Toolbox) -> Result<(Role, Vec<Part>), 
             let content = Content::ToolCall {
                 id: item.required("call_id")?,
                 name: SEARCH.to_owned(),
-                arguments: object(arguments.get().to_owned()),
+                arguments: arguments_object(arguments.get().to_owned()),
             };
-            (Role::Assistant, vec![plain(content, item.place())])
+            (Role::Assistant, vec![plain_part(content, item.path())])
         }
-        Some("tool_search_output") => (Role::User, vec![found(&mut item, tools)?]),
+        Some("tool_search_output") => (Role::User, vec![search_result(&mut item, tools)?]),
         Some("additional_tools") => {
             tools.add(item.objects("tools")?)?;
             (Role::System, Vec::new())
@@ -90,15 +91,15 @@ fn read(mut item: Fields<'_>, tools: &mut Toolbox) -> Result<(Role, Vec<Part>), 
             return Err(item.refuse("type", &format!("items of type `{kind}` are not supported.")));
         }
     };
-    item.ignore(HARMLESS_IN_ITEM);
+    item.ignore(IGNORED_ITEM_FIELDS);
     item.finish()?;
-    Ok(read)
+    Ok(decoded)
 }
 
 /// Whether OpenAI ran this tool search within one assistant turn (`ResponseToolSearchCall` in its SDK). Other models
 /// get only the tools that it found, not the call.
 fn is_hosted(item: &Fields<'_>) -> bool {
-    !item.has("call_id") || item.look("execution") == Some(r#""server""#)
+    !item.has("call_id") || item.peek("execution") == Some(r#""server""#)
 }
 
 fn message(item: &mut Fields<'_>) -> Result<(Role, Vec<Part>), Untranslatable> {
@@ -113,11 +114,11 @@ fn message(item: &mut Fields<'_>) -> Result<(Role, Vec<Part>), Untranslatable> {
 }
 
 fn content(item: &mut Fields<'_>, field: &str) -> Result<Vec<Part>, Untranslatable> {
-    let place = item.path_of(field);
+    let path = item.path_of(field);
     match item.text_or_parts(field)? {
         None => Ok(Vec::new()),
         Some(TextOrParts::Text(text)) if text.is_empty() => Ok(Vec::new()),
-        Some(TextOrParts::Text(text)) => Ok(vec![plain(Content::Text(text), place)]),
+        Some(TextOrParts::Text(text)) => Ok(vec![plain_part(Content::Text(text), path)]),
         Some(TextOrParts::Parts(parts)) => parts.map(|fields| part(fields?)).collect(),
     }
 }
@@ -131,27 +132,27 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
         "input_file" => Content::Document(file(&mut fields)?),
         _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported."))),
     };
-    let part = Part { content, cache: fields.json("cache_control")?, place: fields.place() };
-    fields.ignore(HARMLESS_IN_PART);
+    let part = Part { content, cache: fields.json("cache_control")?, path: fields.path() };
+    fields.ignore(IGNORED_PART_FIELDS);
     fields.finish()?;
     Ok(part)
 }
 
 fn image(part: &mut Fields<'_>) -> Result<Source, Untranslatable> {
-    by_id(part, "send `image_url`.")?;
+    refuse_file_id(part, "send `image_url`.")?;
     let url: String = part.required("image_url")?;
     match data_url(&url) {
         Some(source) => Ok(source),
-        None if is_web(&url) => Ok(Source::Url(url)),
+        None if is_http_url(&url) => Ok(Source::Url(url)),
         None => Err(part.refuse("image_url", "it must be an http(s) URL or a base64 data URL.")),
     }
 }
 
 fn file(part: &mut Fields<'_>) -> Result<Document, Untranslatable> {
-    by_id(part, "send `file_data`.")?;
+    refuse_file_id(part, "send `file_data`.")?;
     let title = part.optional("filename")?;
     if let Some(url) = part.optional::<String>("file_url")? {
-        return if is_web(&url) {
+        return if is_http_url(&url) {
             Ok(Document { source: Source::Url(url), title })
         } else {
             Err(part.refuse("file_url", "it must be an http(s) URL."))
@@ -167,31 +168,31 @@ fn file(part: &mut Fields<'_>) -> Result<Document, Untranslatable> {
 }
 
 /// Refuses `file_id`. It refers to the client's OpenAI account, which other providers cannot read.
-fn by_id(part: &mut Fields<'_>, instead: &str) -> Result<(), Untranslatable> {
-    let why = format!("a file stored at one provider cannot be read by another; {instead}");
-    part.only("file_id", &[], &why)
+fn refuse_file_id(part: &mut Fields<'_>, advice: &str) -> Result<(), Untranslatable> {
+    let reason = format!("a file stored at one provider cannot be read by another; {advice}");
+    part.allow_only("file_id", &[], &reason)
 }
 
-fn is_web(url: &str) -> bool {
+fn is_http_url(url: &str) -> bool {
     url.starts_with("https://") || url.starts_with("http://")
 }
 
-fn call(item: &mut Fields<'_>, toolbox: &Toolbox, arguments: String) -> Result<Part, Untranslatable> {
+fn call(item: &mut Fields<'_>, toolbox: &ToolSet, arguments: String) -> Result<Part, Untranslatable> {
     let namespace: Option<String> = item.optional("namespace")?;
     let name: String = item.required("name")?;
     let name = toolbox.called_name(namespace.as_deref(), name);
     item.ignore(&["async"]);
     let content = Content::ToolCall { id: item.required("call_id")?, name, arguments };
-    Ok(plain(content, item.place()))
+    Ok(plain_part(content, item.path()))
 }
 
 fn result(item: &mut Fields<'_>, parts: Vec<Part>) -> Result<Part, Untranslatable> {
     let content = Content::ToolResult { call_id: item.required("call_id")?, parts, is_error: false };
-    Ok(plain(content, item.place()))
+    Ok(plain_part(content, item.path()))
 }
 
 /// Adds the tools that a search found to the request, and returns a tool result that lists their names.
-fn found(item: &mut Fields<'_>, tools: &mut Toolbox) -> Result<Part, Untranslatable> {
+fn search_result(item: &mut Fields<'_>, tools: &mut ToolSet) -> Result<Part, Untranslatable> {
     let before = tools.tools.len();
     tools.add(item.objects("tools")?)?;
     let names: Vec<&str> = tools.tools[before..].iter().map(|tool| tool.name.as_str()).collect();
@@ -200,23 +201,23 @@ fn found(item: &mut Fields<'_>, tools: &mut Toolbox) -> Result<Part, Untranslata
     } else {
         format!("Found, and ready to be called: {}", names.join(", "))
     };
-    let text = plain(Content::Text(text), item.place());
+    let text = plain_part(Content::Text(text), item.path());
     result(item, vec![text])
 }
 
 /// Decodes a reasoning item: its summary, or else its full thinking, and the vendor's signature.
 fn reasoning(item: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     let id: String = item.optional("id")?.unwrap_or_default();
-    let (summary, said) = (texts(item, "summary")?, texts(item, "content")?);
-    let text = if summary.is_empty() { said } else { summary };
+    let (summary, full_text) = (texts(item, "summary")?, texts(item, "content")?);
+    let text = if summary.is_empty() { full_text } else { summary };
     let encrypted: Option<String> = item.optional("encrypted_content")?;
-    let content = match encrypted.map(|encrypted| signature::read(&id, &encrypted)) {
-        Some(Sealed::Redacted(data)) => Content::RedactedThinking { data },
-        Some(Sealed::Signature(signature)) => Content::Thinking { text, signature: Some(signature) },
+    let content = match encrypted.map(|encrypted| signature::decode(&id, &encrypted)) {
+        Some(SignatureData::Redacted(data)) => Content::RedactedThinking { data },
+        Some(SignatureData::Signature(signature)) => Content::Thinking { text, signature: Some(signature) },
         None if text.is_empty() => return Ok(Vec::new()),
         None => Content::Thinking { text, signature: None },
     };
-    Ok(vec![plain(content, item.place())])
+    Ok(vec![plain_part(content, item.path())])
 }
 
 fn texts(item: &mut Fields<'_>, field: &str) -> Result<String, Untranslatable> {
@@ -225,9 +226,9 @@ fn texts(item: &mut Fields<'_>, field: &str) -> Result<String, Untranslatable> {
         let mut part = part?;
         texts.push(part.required("text")?);
     }
-    Ok(texts.join(super::BETWEEN_SUMMARIES))
+    Ok(texts.join(super::SUMMARY_SEPARATOR))
 }
 
-fn plain(content: Content, place: Place) -> Part {
-    Part { content, cache: None, place }
+fn plain_part(content: Content, path: JsonPath) -> Part {
+    Part { content, cache: None, path }
 }

@@ -4,18 +4,18 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::decode_message;
-use super::tools::{Toolbox, known_as};
+use super::tools::{ToolSet, function_name};
 use crate::canonical::{
-    Content, Echo, Effort, Json, JsonSchema, Likelihoods, OutputFormat, Part, Place, Reasoning,
+    Content, Echo, Effort, Json, JsonPath, JsonSchema, LogprobsRequest, OutputFormat, Part, Reasoning,
     ReasoningMode, Request, Role, Sampling, ToolChoice, Turn,
 };
+use crate::dialects::extensions;
 use crate::dialects::fields::{Fields, TextOrParts};
 use crate::dialects::openai_chat::{tier, tool_choice};
-use crate::dialects::own;
 use crate::error::Untranslatable;
 
 /// Provider hints, limits on server-side tools, and settings for state stored at OpenAI.
-const HARMLESS: &[&str] = &[
+const IGNORED_FIELDS: &[&str] = &[
     "client_metadata",
     "context_management",
     "max_tool_calls",
@@ -30,7 +30,7 @@ const HARMLESS: &[&str] = &[
 ];
 
 /// The request fields that a response echoes.
-const REPEATED: [&str; 15] = [
+const ECHOED_FIELDS: [&str; 15] = [
     "instructions",
     "max_output_tokens",
     "max_tool_calls",
@@ -50,25 +50,25 @@ const REPEATED: [&str; 15] = [
 
 /// Longer fields are not echoed. They would stay in memory until the response ends, and be sent three times in a
 /// stream.
-const MAX_REPEATED_BYTES: usize = 64 * 1024;
+const MAX_ECHOED_BYTES: usize = 64 * 1024;
 
 /// The `include` value that requests logprobs.
 pub(super) const LOGPROBS: &str = "message.output_text.logprobs";
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
-    let members = repeated(&fields)?;
-    refuse_what_nobody_carries(&mut fields)?;
+    let members = echoed_fields(&fields)?;
+    refuse_unsupported(&mut fields)?;
     let user = match fields.optional("user")? {
         Some(user) => Some(user),
         None => fields.optional("safety_identifier")?,
     };
-    let mut tools = Toolbox::default();
+    let mut tools = ToolSet::default();
     tools.add(fields.objects("tools")?)?;
-    let mut own = own::take(&mut fields)?;
-    own.append(&mut tools.elsewhere);
+    let mut extensions = extensions::take(&mut fields)?;
+    extensions.append(&mut tools.server_tools);
     let (reasoning, format) = (reasoning(&mut fields)?, format(&mut fields)?);
-    let likelihoods = likelihoods(&mut fields)?;
+    let logprobs = decode_logprobs(&mut fields)?;
     let request = Request {
         model: fields.required("model")?,
         stream: fields.optional("stream")?.unwrap_or(false),
@@ -88,63 +88,63 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         format,
         user,
         tier: tier(&mut fields)?,
-        likelihoods,
-        own,
-        echo: Echo { members, tools: tools.own, ..Echo::default() },
+        logprobs,
+        extensions,
+        echo: Echo { members, tools: tools.client_tools, ..Echo::default() },
     };
-    fields.ignore(HARMLESS);
+    fields.ignore(IGNORED_FIELDS);
     fields.finish()?;
     Ok(request)
 }
 
-fn repeated(fields: &Fields<'_>) -> Result<BTreeMap<&'static str, Json>, Untranslatable> {
-    let mut short = BTreeMap::new();
-    for name in REPEATED {
-        let Some(value) = fields.look(name).filter(|value| value.len() <= MAX_REPEATED_BYTES) else {
+fn echoed_fields(fields: &Fields<'_>) -> Result<BTreeMap<&'static str, Json>, Untranslatable> {
+    let mut echoed = BTreeMap::new();
+    for name in ECHOED_FIELDS {
+        let Some(value) = fields.peek(name).filter(|value| value.len() <= MAX_ECHOED_BYTES) else {
             continue;
         };
         // A line break would end an SSE `data` line. JSON strings cannot contain raw line breaks, so replacing them is
         // safe.
-        short.insert(name, fields.checked(name, value.replace(['\n', '\r'], " "))?);
+        echoed.insert(name, fields.validate_json(name, value.replace(['\n', '\r'], " "))?);
     }
-    Ok(short)
+    Ok(echoed)
 }
 
 /// Refuses fields that no other format supports, unless they have their default value.
-fn refuse_what_nobody_carries(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
+fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
     const NOT_STORED: &str = "responses are not stored; send the whole conversation as `input`.";
-    fields.only("previous_response_id", &[], NOT_STORED)?;
-    fields.only("conversation", &[], NOT_STORED)?;
-    fields.only("background", &["false"], "background mode is not supported.")?;
-    fields.only("prompt", &[], "prompts stored at OpenAI cannot be read.")
+    fields.allow_only("previous_response_id", &[], NOT_STORED)?;
+    fields.allow_only("conversation", &[], NOT_STORED)?;
+    fields.allow_only("background", &["false"], "background mode is not supported.")?;
+    fields.allow_only("prompt", &[], "prompts stored at OpenAI cannot be read.")
 }
 
 /// `top_logprobs` has no effect unless `include` requests logprobs. Other `include` values concern server-side tools or
 /// data that is always returned.
-fn likelihoods(fields: &mut Fields<'_>) -> Result<Option<Likelihoods>, Untranslatable> {
-    let place = fields.path_of("include");
-    let others = fields.optional("top_logprobs")?.unwrap_or(0);
+fn decode_logprobs(fields: &mut Fields<'_>) -> Result<Option<LogprobsRequest>, Untranslatable> {
+    let path = fields.path_of("include");
+    let top_count = fields.optional("top_logprobs")?.unwrap_or(0);
     let include: Vec<String> = fields.optional("include")?.unwrap_or_default();
-    Ok(include.iter().any(|wish| wish == LOGPROBS).then_some(Likelihoods { others, place }))
+    Ok(include.iter().any(|value| value == LOGPROBS).then_some(LogprobsRequest { top_count, path }))
 }
 
 /// Decodes `instructions`, then the input.
-fn turns(fields: &mut Fields<'_>, tools: &mut Toolbox) -> Result<Vec<Turn>, Untranslatable> {
+fn turns(fields: &mut Fields<'_>, tools: &mut ToolSet) -> Result<Vec<Turn>, Untranslatable> {
     let mut turns = Vec::new();
     if let Some(text) = fields.optional::<String>("instructions")?.filter(|text| !text.is_empty()) {
-        turns.push(said(Role::System, text, "instructions"));
+        turns.push(text_turn(Role::System, text, "instructions"));
     }
     match fields.text_or_parts("input")? {
         None => {}
-        Some(TextOrParts::Text(text)) => turns.push(said(Role::User, text, "input")),
+        Some(TextOrParts::Text(text)) => turns.push(text_turn(Role::User, text, "input")),
         Some(TextOrParts::Parts(items)) => turns.extend(decode_message::turns(items, tools)?),
     }
     Ok(turns)
 }
 
-fn said(role: Role, text: String, field: &str) -> Turn {
-    let place = Place::default().member(field);
-    Turn { role, parts: vec![Part { content: Content::Text(text), cache: None, place }] }
+fn text_turn(role: Role, text: String, field: &str) -> Turn {
+    let path = JsonPath::default().member(field);
+    Turn { role, parts: vec![Part { content: Content::Text(text), cache: None, path }] }
 }
 
 fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
@@ -159,27 +159,27 @@ fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
     let namespace: Option<String> = choice.optional("namespace")?;
     let name: String = choice.required("name")?;
     choice.finish()?;
-    Ok(ToolChoice::Named(known_as(namespace.as_deref(), &name)))
+    Ok(ToolChoice::Named(function_name(namespace.as_deref(), &name)))
 }
 
 /// Decodes `reasoning`. Requesting a summary makes the thinking visible.
 fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
-    let Some(mut wish) = fields.object("reasoning")? else {
+    let Some(mut config) = fields.object("reasoning")? else {
         return Ok(Reasoning::default());
     };
-    let effort = match wish.optional::<String>("effort")? {
+    let effort = match config.optional::<String>("effort")? {
         None => None,
-        Some(word) => Some(
-            Effort::named(&word)
-                .ok_or_else(|| wish.refuse("effort", &format!("`{word}` is not a known effort.")))?,
+        Some(name) => Some(
+            Effort::from_name(&name)
+                .ok_or_else(|| config.refuse("effort", &format!("`{name}` is not a known effort.")))?,
         ),
     };
-    let old: Option<String> = wish.optional("generate_summary")?;
-    let summary = wish.optional::<String>("summary")?.or(old);
-    wish.only("mode", &[r#""standard""#], "only the standard reasoning mode is supported.")?;
+    let old: Option<String> = config.optional("generate_summary")?;
+    let summary = config.optional::<String>("summary")?.or(old);
+    config.allow_only("mode", &[r#""standard""#], "only the standard reasoning mode is supported.")?;
     // Each provider has its own rule for reusing earlier thinking.
-    wish.ignore(&["context"]);
-    wish.finish()?;
+    config.ignore(&["context"]);
+    config.finish()?;
     let display = summary.map(|_| "summarized".to_owned());
     Ok(match effort {
         Some(Effort::None) => Reasoning { mode: Some(ReasoningMode::Off), ..Reasoning::default() },
@@ -199,7 +199,7 @@ fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
         return Ok(None);
     };
     let kind: Cow<'_, str> = format.required("type")?;
-    let read = match &*kind {
+    let decoded = match &*kind {
         "text" => None,
         "json_object" => Some(OutputFormat::JsonObject),
         "json_schema" => Some(OutputFormat::JsonSchema(JsonSchema {
@@ -213,5 +213,5 @@ fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
         }
     };
     format.finish()?;
-    Ok(read)
+    Ok(decoded)
 }

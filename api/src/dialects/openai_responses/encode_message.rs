@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use super::signature;
 use super::wire::SummaryWritten;
 use crate::canonical::{Content, Document, Part, Role, Source, Turn};
-use crate::dialects::openai_chat::{Said, Url, url};
+use crate::dialects::openai_chat::{Url, WireText, url};
 use crate::dialects::refuse;
 use crate::dialects::writer::long;
 use crate::error::Untranslatable;
@@ -42,8 +42,8 @@ pub(super) enum Item<'a> {
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum WirePart<'a> {
-    InputText { text: Said<'a> },
-    OutputText { text: Said<'a> },
+    InputText { text: WireText<'a> },
+    OutputText { text: WireText<'a> },
     InputImage { image_url: Url<'a>, detail: &'static str },
     InputFile(File<'a>),
 }
@@ -88,8 +88,8 @@ pub(super) fn items(turns: &[Turn]) -> Result<Vec<Item<'_>>, Untranslatable> {
 fn push<'a>(role: &'static str, part: &'a Part, items: &mut Vec<Item<'a>>) -> Result<(), Untranslatable> {
     let item = match &part.content {
         Content::Text(text) if text.is_empty() => return Ok(()),
-        Content::Text(_) | Content::Image(_) | Content::Document(_) | Content::Sound(_) => {
-            let part = said(role, part)?;
+        Content::Text(_) | Content::Image(_) | Content::Document(_) | Content::Audio(_) => {
+            let part = wire_part(role, part)?;
             // Consecutive parts of the same role form one message.
             if let Some(Item::Message { role: last, content }) = items.last_mut()
                 && *last == role
@@ -100,7 +100,7 @@ fn push<'a>(role: &'static str, part: &'a Part, items: &mut Vec<Item<'a>>) -> Re
             Item::Message { role, content: vec![part] }
         }
         Content::Thinking { text, signature } => {
-            let Some((id, encrypted_content)) = signature.as_deref().and_then(signature::of_openai) else {
+            let Some((id, encrypted_content)) = signature.as_deref().and_then(signature::as_openai) else {
                 return Ok(());
             };
             Item::Reasoning { id, summary: SummaryWritten::of(text), encrypted_content }
@@ -108,10 +108,10 @@ fn push<'a>(role: &'static str, part: &'a Part, items: &mut Vec<Item<'a>>) -> Re
         Content::RedactedThinking { .. } => return Ok(()),
         Content::ToolCall { id, name, arguments } => Item::FunctionCall { call_id: id, name, arguments },
         Content::ToolResult { call_id, parts, is_error } => {
-            let parts = parts.iter().map(|part| said("user", part)).collect::<Result<Vec<_>, _>>()?;
+            let parts = parts.iter().map(|part| wire_part("user", part)).collect::<Result<Vec<_>, _>>()?;
             Item::FunctionCallOutput {
                 call_id,
-                output: Output { parts: if *is_error { failed(parts) } else { parts } },
+                output: Output { parts: if *is_error { mark_as_error(parts) } else { parts } },
             }
         }
     };
@@ -120,22 +120,22 @@ fn push<'a>(role: &'static str, part: &'a Part, items: &mut Vec<Item<'a>>) -> Re
 }
 
 /// The API has no error flag for tool results, so the text gets an `Error:` prefix.
-fn failed(mut parts: Vec<WirePart<'_>>) -> Vec<WirePart<'_>> {
+fn mark_as_error(mut parts: Vec<WirePart<'_>>) -> Vec<WirePart<'_>> {
     if let Some(WirePart::InputText { text }) = parts.first_mut()
-        && let Said::Text(said) = *text
+        && let WireText::Text(original) = *text
     {
-        *text = Said::Failure(said);
+        *text = WireText::Failure(original);
     } else {
-        parts.insert(0, WirePart::InputText { text: Said::Failure("the tool gave no reason.") });
+        parts.insert(0, WirePart::InputText { text: WireText::Failure("the tool gave no reason.") });
     }
     parts
 }
 
-fn said<'a>(role: &str, part: &'a Part) -> Result<WirePart<'a>, Untranslatable> {
+fn wire_part<'a>(role: &str, part: &'a Part) -> Result<WirePart<'a>, Untranslatable> {
     match &part.content {
-        Content::Text(text) if role == "assistant" => Ok(WirePart::OutputText { text: Said::Text(text) }),
-        Content::Text(text) => Ok(WirePart::InputText { text: Said::Text(text) }),
-        Content::Sound(_) => Err(refuse(part, "audio input is not supported.")),
+        Content::Text(text) if role == "assistant" => Ok(WirePart::OutputText { text: WireText::Text(text) }),
+        Content::Text(text) => Ok(WirePart::InputText { text: WireText::Text(text) }),
+        Content::Audio(_) => Err(refuse(part, "audio input is not supported.")),
         Content::Image(_) | Content::Document(_) if role != "user" => {
             Err(refuse(part, "only user messages can contain images and files."))
         }
@@ -154,8 +154,8 @@ fn file(document: &Document) -> WirePart<'_> {
         Source::Url(file_url) => WirePart::InputFile(File::Linked { file_url }),
         Source::Text(text) => WirePart::InputText {
             text: match title {
-                Some(title) => Said::Titled { title, text },
-                None => Said::Text(text),
+                Some(title) => WireText::Titled { title, text },
+                None => WireText::Text(text),
             },
         },
         Source::Base64 { .. } => {

@@ -8,11 +8,11 @@ use super::decode_request::LOGPROBS;
 use super::encode_message::{self, Item};
 use crate::canonical::{Effort, Json, OutputFormat, Reasoning, Request, Tier, Tool, ToolChoice};
 use crate::dialects::openai_chat::{self, DEFAULT_SCHEMA_NAME, MAX_USER_BYTES, max_output};
-use crate::dialects::{EncodeTarget, schema, written};
+use crate::dialects::{EncodeTarget, schema, to_json};
 use crate::error::Untranslatable;
 
 /// Requests encrypted reasoning. The next turn needs it, because nothing is stored.
-const ENCRYPTED: &str = "reasoning.encrypted_content";
+const ENCRYPTED_REASONING: &str = "reasoning.encrypted_content";
 
 #[derive(Serialize)]
 struct Body<'a> {
@@ -104,36 +104,36 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         let message = "`stop` cannot be translated for this model: its API has no stop sequences.";
         return Err(Untranslatable::at("stop", message));
     }
-    let effort = openai_chat::effort(target.model, request.reasoning.in_efforts());
-    let takes_samplers = !openai_chat::reasons(target.model, effort);
-    let (has_tools, likelihoods) = (!request.tools.is_empty(), request.likelihoods.as_ref());
+    let effort = openai_chat::closest_effort(target.model, request.reasoning.effort_level());
+    let accepts_sampling = !openai_chat::is_reasoning(target.model, effort);
+    let (has_tools, logprobs) = (!request.tools.is_empty(), request.logprobs.as_ref());
     // Non-reasoning models return "Encrypted content is not supported with this model".
-    let encrypted = (!openai_chat::never_reasons(target.model)).then_some(ENCRYPTED);
+    let encrypted = (!openai_chat::never_reasons(target.model)).then_some(ENCRYPTED_REASONING);
     let body = Body {
         model: target.model,
         input: encode_message::items(&request.turns)?,
         max_output_tokens: max_output(request.max_output, target.output_cap),
         stream: request.stream.then_some(true),
         store: false,
-        include: encrypted.into_iter().chain(likelihoods.map(|_| LOGPROBS)).collect(),
-        top_logprobs: likelihoods.map(|wish| wish.others).filter(|others| *others > 0),
+        include: encrypted.into_iter().chain(logprobs.map(|_| LOGPROBS)).collect(),
+        top_logprobs: logprobs.map(|requested| requested.top_count).filter(|top_count| *top_count > 0),
         // The other sampling parameters are dropped: the API has no such fields, and they are only hints.
-        temperature: request.sampling.temperature.filter(|_| takes_samplers),
-        top_p: request.sampling.top_p.filter(|_| takes_samplers),
+        temperature: request.sampling.temperature.filter(|_| accepts_sampling),
+        top_p: request.sampling.top_p.filter(|_| accepts_sampling),
         tools: tools(request, target.model),
         // Required by this model (OpenAI's computer use guide).
         truncation: target.model.starts_with("computer-use").then_some("auto"),
         tool_choice: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_choice),
         parallel_tool_calls: request.parallel_tool_calls.filter(|_| has_tools),
         reasoning: reasoning(&request.reasoning, effort),
-        text: request.format.as_ref().map(|wish| Text { format: format(wish) }),
+        text: request.format.as_ref().map(|requested| Text { format: format(requested) }),
         user: request.user.as_deref().filter(|user| user.len() <= MAX_USER_BYTES),
         service_tier: request.tier.map(|tier| match tier {
             Tier::Auto => "auto",
             Tier::Standard => "default",
         }),
     };
-    Ok(written(&body))
+    Ok(to_json(&body))
 }
 
 /// Deep research models reject a request without a data source (OpenAI's deep research guide), and no other dialect can
@@ -171,9 +171,9 @@ fn tool_choice(choice: &ToolChoice) -> WireChoice<'_> {
 }
 
 /// OpenAI offers summaries only to verified organizations, so they are requested only if the client asks for them.
-fn reasoning(wish: &Reasoning, effort: Option<Effort>) -> Option<WireReasoning> {
-    let effort = effort.map(Effort::word);
-    let summary = (wish.display.as_deref() == Some("summarized")).then_some("auto");
+fn reasoning(requested: &Reasoning, effort: Option<Effort>) -> Option<WireReasoning> {
+    let effort = effort.map(Effort::name);
+    let summary = (requested.display.as_deref() == Some("summarized")).then_some("auto");
     (effort.is_some() || summary.is_some()).then_some(WireReasoning { effort, summary })
 }
 

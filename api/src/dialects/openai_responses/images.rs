@@ -5,7 +5,7 @@ use crate::dialects::fields::Fields;
 use crate::error::Untranslatable;
 
 /// Settings for OpenAI's image models, which are dropped. The output item reports the actual format.
-const HINTS: &[&str] = &[
+const IGNORED_FIELDS: &[&str] = &[
     "action",
     "input_fidelity",
     "model",
@@ -25,11 +25,11 @@ pub(super) fn tool(mut tool: Fields<'_>) -> Result<ImageOutput, Untranslatable> 
         Some("1024x1536") => Some("2:3"),
         Some(_) => return Err(tool.refuse("size", "it must be auto, 1024x1024, 1536x1024 or 1024x1536.")),
     };
-    tool.only("background", &[r#""auto""#, r#""opaque""#], "transparency is not supported.")?;
-    tool.ignore(HINTS);
-    let place = tool.path_of("type");
+    tool.allow_only("background", &[r#""auto""#, r#""opaque""#], "transparency is not supported.")?;
+    tool.ignore(IGNORED_FIELDS);
+    let path = tool.path_of("type");
     tool.finish()?;
-    Ok(ImageOutput { aspect_ratio, place })
+    Ok(ImageOutput { aspect_ratio, path })
 }
 
 /// Decodes an item's `result`. If a client sends it back without `output_format`, the file's magic number determines

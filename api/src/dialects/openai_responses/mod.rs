@@ -23,7 +23,7 @@ mod wire;
 use super::Codec;
 
 /// The parts of a summary are joined as paragraphs.
-const BETWEEN_SUMMARIES: &str = "\n\n";
+const SUMMARY_SEPARATOR: &str = "\n\n";
 
 /// The OpenAI Responses codec.
 pub(crate) const CODEC: Codec = Codec {

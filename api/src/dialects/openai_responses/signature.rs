@@ -3,26 +3,27 @@
 
 use std::borrow::Cow;
 
-use crate::dialects::sealed::{self, Sealed};
+use crate::dialects::signature_envelope::{self, SignatureData};
 
 /// The prefix of OpenAI's signatures in the canonical model.
-const OPENAI: &str = "openai:";
+const OPENAI_PREFIX: &str = "openai:";
 
 /// Decodes `encrypted_content`. The item's `id` is kept with it, because OpenAI requires both in later requests.
-pub(super) fn read(id: &str, encrypted: &str) -> Sealed {
-    sealed::open(encrypted).unwrap_or_else(|| Sealed::Signature(format!("{OPENAI}{id}:{encrypted}")))
+pub(super) fn decode(id: &str, encrypted: &str) -> SignatureData {
+    signature_envelope::decode(encrypted)
+        .unwrap_or_else(|| SignatureData::Signature(format!("{OPENAI_PREFIX}{id}:{encrypted}")))
 }
 
 /// The ID and encrypted content of an OpenAI reasoning item, or `None` if another vendor signed.
-pub(super) fn of_openai(signature: &str) -> Option<(&str, &str)> {
-    signature.strip_prefix(OPENAI)?.split_once(':')
+pub(super) fn as_openai(signature: &str) -> Option<(&str, &str)> {
+    signature.strip_prefix(OPENAI_PREFIX)?.split_once(':')
 }
 
 /// Encodes a signature for a Responses client.
-pub(super) fn written(signature: &str) -> Cow<'_, str> {
-    match of_openai(signature) {
+pub(super) fn encode(signature: &str) -> Cow<'_, str> {
+    match as_openai(signature) {
         Some((_, encrypted)) => Cow::Borrowed(encrypted),
-        None => Cow::Owned(sealed::signature(signature)),
+        None => Cow::Owned(signature_envelope::wrap_signature(signature)),
     }
 }
 
@@ -33,12 +34,15 @@ mod tests {
     #[test]
     fn signatures_come_back_to_whom_they_belong() {
         for others in ["EqQBCgIYAhIM1gbcDa9GJwZA2b3hGgxB/+djrw==", "google:CsUB/2Yp+w=="] {
-            assert_eq!(read("rs_1", &written(others)), Sealed::Signature(others.to_owned()));
-            assert_eq!(of_openai(others), None);
+            assert_eq!(decode("rs_1", &encode(others)), SignatureData::Signature(others.to_owned()));
+            assert_eq!(as_openai(others), None);
         }
-        let Sealed::Signature(held) = read("rs_1", "gAAAAABo-_=") else { panic!("a signature") };
-        assert_eq!((of_openai(&held), &*written(&held)), (Some(("rs_1", "gAAAAABo-_=")), "gAAAAABo-_="));
-        assert!(!sealed::is_anthropics(&held));
-        assert_eq!(read("rs_1", &sealed::redacted("d+/=")), Sealed::Redacted("d+/=".to_owned()));
+        let SignatureData::Signature(held) = decode("rs_1", "gAAAAABo-_=") else { panic!("a signature") };
+        assert_eq!((as_openai(&held), &*encode(&held)), (Some(("rs_1", "gAAAAABo-_=")), "gAAAAABo-_="));
+        assert!(!signature_envelope::is_anthropic_signature(&held));
+        assert_eq!(
+            decode("rs_1", &signature_envelope::wrap_redacted("d+/=")),
+            SignatureData::Redacted("d+/=".to_owned())
+        );
     }
 }

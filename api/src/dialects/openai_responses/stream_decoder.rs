@@ -5,15 +5,15 @@
 
 use serde::Deserialize;
 
-use super::reply::settled;
+use super::reply::effective_stop_reason;
 use super::signature;
-use super::wire::{Answer, ItemRead};
+use super::wire::{ItemRead, ResponseRead};
 use crate::borrowed::{Count, Text};
-use crate::canonical::{Chosen, Event, Stop, ToolsAsked, Usage};
+use crate::canonical::{ChosenToken, Event, Stop, ToolsCalled, Usage};
 use crate::dialects::call_ids::CallIds;
-use crate::dialects::likelihoods::TokenRead;
-use crate::dialects::sealed::Sealed;
-use crate::dialects::{EventDecoder, said};
+use crate::dialects::logprobs::TokenRead;
+use crate::dialects::signature_envelope::SignatureData;
+use crate::dialects::{EventDecoder, non_empty};
 use crate::error::{ApiError, Malformed};
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub(super) struct Decoder {
     refused: bool,
     ids: CallIds,
     /// The output indexes of items that have received a delta.
-    begun: Vec<u64>,
+    streamed: Vec<u64>,
     /// The output index of each tool call.
     calls: Vec<u64>,
     /// How many images were delivered.
@@ -30,7 +30,7 @@ pub(super) struct Decoder {
 }
 
 #[derive(Deserialize)]
-struct Read<'a> {
+struct EventRead<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
     #[serde(default)]
@@ -44,7 +44,7 @@ struct Read<'a> {
     #[serde(borrow)]
     item: Option<ItemRead<'a>>,
     #[serde(borrow)]
-    response: Option<Answer<'a>>,
+    response: Option<ResponseRead<'a>>,
 }
 
 impl EventDecoder for Decoder {
@@ -53,37 +53,38 @@ impl EventDecoder for Decoder {
         if data.trim_ascii() == b"[DONE]" {
             return Ok(());
         }
-        let read: Read<'_> = serde_json::from_slice(data)
+        let read: EventRead<'_> = serde_json::from_slice(data)
             .map_err(|error| Malformed::new(format!("Invalid Responses API stream event: {error}.")))?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
-        let at = read.output_index.0.unwrap_or(0);
+        let output_index = read.output_index.0.unwrap_or(0);
         match kind {
             "response.output_text.delta" => {
-                out.extend(self.piece(at, read.delta).map(Event::Text));
-                let chosen: Vec<Chosen> = read.logprobs.into_iter().flatten().map(Chosen::from).collect();
-                out.extend((!chosen.is_empty()).then_some(Event::Chosen(chosen)));
+                out.extend(self.record_delta(output_index, read.delta).map(Event::Text));
+                let chosen: Vec<ChosenToken> =
+                    read.logprobs.into_iter().flatten().map(ChosenToken::from).collect();
+                out.extend((!chosen.is_empty()).then_some(Event::Logprobs(chosen)));
             }
             "response.refusal.delta" => {
                 self.refused = true;
-                out.extend(self.piece(at, read.delta).map(Event::Text));
+                out.extend(self.record_delta(output_index, read.delta).map(Event::Text));
             }
             "response.reasoning_summary_text.delta" | "response.reasoning_text.delta" => {
-                out.extend(self.piece(at, read.delta).map(Event::Thinking));
+                out.extend(self.record_delta(output_index, read.delta).map(Event::Thinking));
             }
             "response.reasoning_summary_part.added" if read.summary_index.0.unwrap_or(0) > 0 => {
-                out.push(Event::Thinking(super::BETWEEN_SUMMARIES.to_owned()));
+                out.push(Event::Thinking(super::SUMMARY_SEPARATOR.to_owned()));
             }
             "response.function_call_arguments.delta" => {
-                let index = self.calls.iter().position(|call| *call == at);
-                if let (Some(index), Some(text)) = (index, self.piece(at, read.delta)) {
+                let index = self.calls.iter().position(|call| *call == output_index);
+                if let (Some(index), Some(text)) = (index, self.record_delta(output_index, read.delta)) {
                     out.push(Event::ToolCallArguments { index, text });
                 }
             }
-            "response.output_item.added" => self.added(at, read.item, out),
-            "response.output_item.done" => self.done(at, read.item, out),
+            "response.output_item.added" => self.added(output_index, read.item, out),
+            "response.output_item.done" => self.done(output_index, read.item, out),
             "response.completed" | "response.incomplete" => self.end(read.response, out),
             "response.failed" | "error" => {
-                let ApiError { kind, message, .. } = ApiError::of_event(data);
+                let ApiError { kind, message, .. } = ApiError::from_event(data);
                 out.push(Event::Failed { message, kind });
             }
             _ => self.start(read.response.as_ref(), out),
@@ -93,7 +94,7 @@ impl EventDecoder for Decoder {
 }
 
 impl Decoder {
-    fn start(&mut self, response: Option<&Answer<'_>>, out: &mut Vec<Event>) {
+    fn start(&mut self, response: Option<&ResponseRead<'_>>, out: &mut Vec<Event>) {
         let Some(response) = response.filter(|_| !self.started) else { return };
         self.started = true;
         let created_s = response.created_at.0.unwrap_or(0);
@@ -102,35 +103,35 @@ impl Decoder {
         out.push(Event::Started { id, model, created_s, usage: None });
     }
 
-    fn piece(&mut self, at: u64, delta: Option<Text<'_>>) -> Option<String> {
-        let text = said(delta)?;
-        if !self.begun.contains(&at) {
-            self.begun.push(at);
+    fn record_delta(&mut self, output_index: u64, delta: Option<Text<'_>>) -> Option<String> {
+        let text = non_empty(delta)?;
+        if !self.streamed.contains(&output_index) {
+            self.streamed.push(output_index);
         }
         Some(text)
     }
 
-    fn added(&mut self, at: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
+    fn added(&mut self, output_index: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
         if let Some(item) = item.filter(|item| &*item.r#type == "function_call")
-            && !self.calls.contains(&at)
+            && !self.calls.contains(&output_index)
         {
-            let (index, id) = (self.calls.len(), self.ids.next(said(item.call_id)));
-            self.calls.push(at);
-            out.push(Event::ToolCallStarted { index, id, name: said(item.name).unwrap_or_default() });
+            let (index, id) = (self.calls.len(), self.ids.next(non_empty(item.call_id)));
+            self.calls.push(output_index);
+            out.push(Event::ToolCallStarted { index, id, name: non_empty(item.name).unwrap_or_default() });
         }
     }
 
-    fn done(&mut self, at: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
+    fn done(&mut self, output_index: u64, item: Option<ItemRead<'_>>, out: &mut Vec<Event>) {
         let Some(mut item) = item else { return };
-        let came = self.begun.contains(&at);
+        let was_streamed = self.streamed.contains(&output_index);
         match &*item.r#type {
-            "message" if !came => {
+            "message" if !was_streamed => {
                 for part in item.content.into_iter().flatten() {
                     self.refused |= !part.refusal.is_empty();
                     out.extend(
                         [part.text, part.refusal]
                             .into_iter()
-                            .filter_map(|text| said(Some(text)))
+                            .filter_map(|text| non_empty(Some(text)))
                             .map(Event::Text),
                     );
                 }
@@ -142,11 +143,11 @@ impl Decoder {
                 }
             }
             "reasoning" => {
-                let thinking = Some(item.thinking()).filter(|text| !came && !text.is_empty());
+                let thinking = Some(item.thinking()).filter(|text| !was_streamed && !text.is_empty());
                 let encrypted = item.encrypted_content.filter(|encrypted| !encrypted.is_empty());
-                match encrypted.map(|encrypted| signature::read(&item.id, &encrypted)) {
-                    Some(Sealed::Redacted(data)) => out.push(Event::RedactedThinking { data }),
-                    Some(Sealed::Signature(signature)) => {
+                match encrypted.map(|encrypted| signature::decode(&item.id, &encrypted)) {
+                    Some(SignatureData::Redacted(data)) => out.push(Event::RedactedThinking { data }),
+                    Some(SignatureData::Signature(signature)) => {
                         out.extend(thinking.map(Event::Thinking));
                         out.push(Event::Signature(signature));
                     }
@@ -154,10 +155,10 @@ impl Decoder {
                 }
             }
             "function_call" => {
-                let arguments = said(item.arguments.take()).unwrap_or_else(|| "{}".to_owned());
-                self.added(at, Some(item), out);
-                let index = self.calls.iter().position(|call| *call == at);
-                if let Some(index) = index.filter(|_| !came) {
+                let arguments = non_empty(item.arguments.take()).unwrap_or_else(|| "{}".to_owned());
+                self.added(output_index, Some(item), out);
+                let index = self.calls.iter().position(|call| *call == output_index);
+                if let Some(index) = index.filter(|_| !was_streamed) {
                     out.push(Event::ToolCallArguments { index, text: arguments });
                 }
             }
@@ -165,16 +166,19 @@ impl Decoder {
         }
     }
 
-    fn end(&mut self, mut response: Option<Answer<'_>>, out: &mut Vec<Event>) {
+    fn end(&mut self, mut response: Option<ResponseRead<'_>>, out: &mut Vec<Event>) {
         self.start(response.as_ref(), out);
         let output = response.as_mut().and_then(|response| response.output.take()).unwrap_or_default();
         out.extend(output.into_iter().filter_map(ItemRead::into_image).skip(self.images).map(Event::Image));
-        let asked = if self.calls.is_empty() { ToolsAsked::None } else { ToolsAsked::Some };
-        let reason = response.as_ref().map(Answer::stop_reason).unwrap_or_default();
+        let tool_use = if self.calls.is_empty() { ToolsCalled::None } else { ToolsCalled::Some };
+        let reason = response.as_ref().map(ResponseRead::stop_reason).unwrap_or_default();
         out.extend(
             response.and_then(|response| response.usage).map(|usage| Event::Usage(Usage::from(usage))),
         );
-        out.push(Event::Stopped(Stop { reason: settled(reason, self.refused, asked), sequence: None }));
+        out.push(Event::Stopped(Stop {
+            reason: effective_stop_reason(reason, self.refused, tool_use),
+            sequence: None,
+        }));
         out.push(Event::Ended);
     }
 }

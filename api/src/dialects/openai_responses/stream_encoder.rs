@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::stream_item::{Events, Item, Stream};
-use super::wire::{FailureWritten, ResponseWritten, Status};
+use super::stream_item::{EventSink, EventWriter, Item};
+use super::wire::{ErrorWritten, ResponseWritten, Status};
 use crate::canonical::{Block, Echo, Event, Stop, Usage};
 use crate::dialects::{EncoderOptions, EventEncoder};
 use crate::error::{ApiError, ErrorKind, OpenAiError};
@@ -24,7 +24,7 @@ pub(super) struct Encoder {
     model: String,
     created_s: u64,
     started: bool,
-    events: Events,
+    events: EventWriter,
     items: Vec<Item>,
     /// The index of the open message or reasoning item.
     open: Option<usize>,
@@ -35,12 +35,12 @@ pub(super) struct Encoder {
 }
 
 #[derive(Serialize)]
-struct OfResponse<'a> {
+struct ResponseEvent<'a> {
     response: ResponseWritten<'a>,
 }
 
 #[derive(Serialize)]
-struct Failure<'a> {
+struct ErrorEvent<'a> {
     code: &'a str,
     message: &'a str,
     param: Option<()>,
@@ -59,43 +59,43 @@ impl EventEncoder for Encoder {
                 self.start(out);
             }
             Event::Text(text) => {
-                let open = self.open.filter(|at| matches!(self.items[*at].block, Block::Text(_)));
-                let at = open.unwrap_or_else(|| self.begin(Block::Text(String::new()), out));
-                self.grow(at, text, out);
+                let open = self.open.filter(|position| matches!(self.items[*position].block, Block::Text(_)));
+                let position = open.unwrap_or_else(|| self.begin(Block::Text(String::new()), out));
+                self.append(position, text, out);
             }
             Event::Image(image) => {
-                let at = self.begin(Block::Image(image.clone()), out);
-                self.finish(at, "completed", out);
+                let position = self.begin(Block::Image(image.clone()), out);
+                self.finish(position, "completed", out);
             }
             Event::Thinking(text) => {
-                let at = self.thought(out);
-                self.grow(at, text, out);
+                let position = self.open_reasoning(out);
+                self.append(position, text, out);
             }
-            Event::Signature(by) => {
-                let at = self.thought(out);
-                if let Block::Thinking { signature, .. } = &mut self.items[at].block {
-                    *signature = Some(by.clone());
+            Event::Signature(new_signature) => {
+                let position = self.open_reasoning(out);
+                if let Block::Thinking { signature, .. } = &mut self.items[position].block {
+                    *signature = Some(new_signature.clone());
                 }
-                self.finish(at, "completed", out);
+                self.finish(position, "completed", out);
             }
             Event::RedactedThinking { data } => {
-                let at = self.begin(Block::RedactedThinking { data: data.clone() }, out);
-                self.finish(at, "completed", out);
+                let position = self.begin(Block::RedactedThinking { data: data.clone() }, out);
+                self.finish(position, "completed", out);
             }
             Event::ToolCallStarted { id, name, index: _ } => {
                 let (id, name) = (id.clone(), name.clone());
-                let at = self.begin(Block::ToolCall { id, name, arguments: String::new() }, out);
-                self.calls.push(at);
+                let position = self.begin(Block::ToolCall { id, name, arguments: String::new() }, out);
+                self.calls.push(position);
             }
             Event::ToolCallArguments { index, text } => {
-                if let Some(at) = self.calls.get(*index).copied() {
-                    self.grow(at, text, out);
+                if let Some(position) = self.calls.get(*index).copied() {
+                    self.append(position, text, out);
                 }
             }
-            Event::Chosen(chosen) => {
-                if let Some(at) = self.open {
-                    let mut to = Stream { events: &mut self.events, echo: &self.echo, out };
-                    self.items[at].note(chosen, &mut to);
+            Event::Logprobs(chosen) => {
+                if let Some(position) = self.open {
+                    let mut sink = EventSink { events: &mut self.events, echo: &self.echo, out };
+                    self.items[position].add_logprobs(chosen, &mut sink);
                 }
             }
             Event::Usage(usage) => self.usage = Some(*usage),
@@ -114,7 +114,7 @@ impl Encoder {
             model: String::new(),
             created_s: options.created_s,
             started: false,
-            events: Events::default(),
+            events: EventWriter::default(),
             items: Vec::new(),
             open: None,
             calls: Vec::new(),
@@ -126,59 +126,61 @@ impl Encoder {
     fn start(&mut self, out: &mut Vec<u8>) {
         if !self.started {
             self.started = true;
-            self.respond("response.created", Status::InProgress, None, out);
-            self.respond("response.in_progress", Status::InProgress, None, out);
+            self.write_response_event("response.created", Status::InProgress, None, out);
+            self.write_response_event("response.in_progress", Status::InProgress, None, out);
         }
     }
 
     /// Returns the index of the open reasoning item, starting one if needed.
-    fn thought(&mut self, out: &mut Vec<u8>) -> usize {
-        let open = self.open.filter(|at| matches!(self.items[*at].block, Block::Thinking { .. }));
+    fn open_reasoning(&mut self, out: &mut Vec<u8>) -> usize {
+        let open = self.open.filter(|position| matches!(self.items[*position].block, Block::Thinking { .. }));
         open.unwrap_or_else(|| self.begin(Block::Thinking { text: String::new(), signature: None }, out))
     }
 
     /// Starts an item. This finishes the open item and all tool calls with complete arguments.
     fn begin(&mut self, block: Block, out: &mut Vec<u8>) -> usize {
         self.start(out);
-        for at in self.open.into_iter().chain(self.calls.clone()) {
-            if self.items[at].is_whole() {
-                self.finish(at, "completed", out);
+        for position in self.open.into_iter().chain(self.calls.clone()) {
+            if self.items[position].is_complete() {
+                self.finish(position, "completed", out);
             }
         }
-        let at = self.items.len();
+        let position = self.items.len();
         if !matches!(block, Block::ToolCall { .. }) {
-            self.open = Some(at);
+            self.open = Some(position);
         }
-        let mut to = Stream { events: &mut self.events, echo: &self.echo, out };
-        self.items.push(Item::begin(block, &self.id, at, &mut to));
-        at
+        let mut sink = EventSink { events: &mut self.events, echo: &self.echo, out };
+        self.items.push(Item::begin(block, &self.id, position, &mut sink));
+        position
     }
 
-    fn grow(&mut self, at: usize, piece: &str, out: &mut Vec<u8>) {
-        self.items[at].grow(piece, &mut Stream { events: &mut self.events, echo: &self.echo, out });
+    fn append(&mut self, position: usize, delta: &str, out: &mut Vec<u8>) {
+        self.items[position]
+            .append(delta, &mut EventSink { events: &mut self.events, echo: &self.echo, out });
     }
 
-    fn finish(&mut self, at: usize, status: &'static str, out: &mut Vec<u8>) {
-        self.open = self.open.filter(|open| *open != at);
-        self.items[at].finish(status, &mut Stream { events: &mut self.events, echo: &self.echo, out });
+    fn finish(&mut self, position: usize, status: &'static str, out: &mut Vec<u8>) {
+        self.open = self.open.filter(|open| *open != position);
+        self.items[position]
+            .finish(status, &mut EventSink { events: &mut self.events, echo: &self.echo, out });
     }
 
     /// Ends the stream. If the response was truncated, open items are marked incomplete.
     fn end(&mut self, out: &mut Vec<u8>) {
         self.start(out);
-        let status = Status::Over(self.stop.reason);
-        for at in 0..self.items.len() {
-            self.finish(at, status.word(), out);
+        let status = Status::Finished(self.stop.reason);
+        for position in 0..self.items.len() {
+            self.finish(position, status.name(), out);
         }
-        let name = if status.word() == "incomplete" { "response.incomplete" } else { "response.completed" };
-        self.respond(name, status, None, out);
+        let name = if status.name() == "incomplete" { "response.incomplete" } else { "response.completed" };
+        self.write_response_event(name, status, None, out);
     }
 
     /// Sends both `error` and `response.failed`, because clients differ in which one they handle.
     fn fail(&mut self, message: &str, kind: ErrorKind, out: &mut Vec<u8>) {
-        let error = ApiError::of_kind(kind, message.to_owned());
+        let error = ApiError::from_kind(kind, message.to_owned());
         let code = OpenAiError::of(&error).code.unwrap_or("server_error");
-        self.events.write("error", &Failure { code, message, param: None }, out);
+        self.events.write("error", &ErrorEvent { code, message, param: None }, out);
         let code = match kind {
             ErrorKind::RateLimited => "rate_limit_exceeded",
             ErrorKind::QuotaExhausted => "insufficient_quota",
@@ -190,28 +192,33 @@ impl Encoder {
             | ErrorKind::Upstream
             | ErrorKind::Internal => "server_error",
         };
-        self.respond("response.failed", Status::Failed, Some(FailureWritten { code, message }), out);
+        self.write_response_event(
+            "response.failed",
+            Status::Failed,
+            Some(ErrorWritten { code, message }),
+            out,
+        );
     }
 
     /// Writes an event that contains the current state of the response.
-    fn respond(
+    fn write_response_event(
         &mut self,
         name: &'static str,
         status: Status,
-        error: Option<FailureWritten<'_>>,
+        error: Option<ErrorWritten<'_>>,
         out: &mut Vec<u8>,
     ) {
-        let over = status != Status::InProgress;
+        let is_finished = status != Status::InProgress;
         let response = ResponseWritten {
             id: &self.id,
             model: &self.model,
             created_s: self.created_s,
             status,
-            output: self.items.iter().map(|item| item.written(&self.echo)).collect(),
-            usage: self.usage.filter(|_| over),
+            output: self.items.iter().map(|item| item.to_wire(&self.echo)).collect(),
+            usage: self.usage.filter(|_| is_finished),
             error,
             echo: &self.echo,
         };
-        self.events.write(name, &OfResponse { response }, out);
+        self.events.write(name, &ResponseEvent { response }, out);
     }
 }

@@ -4,14 +4,14 @@ use serde::Serialize;
 
 use super::tools;
 use super::wire::{ItemWritten, PartWritten, SummaryWritten, item_id};
-use crate::canonical::{Block, Chosen, Echo, ToolKind};
-use crate::dialects::balance::Balance;
-use crate::dialects::likelihoods::TokenWritten;
+use crate::canonical::{Block, ChosenToken, Echo, ToolKind};
+use crate::dialects::json_depth::JsonDepth;
+use crate::dialects::logprobs::TokenWritten;
 use crate::dialects::writer;
 
 /// Writes events with consecutive sequence numbers.
 #[derive(Default)]
-pub(super) struct Events {
+pub(super) struct EventWriter {
     sequence: u64,
 }
 
@@ -23,7 +23,7 @@ struct Numbered<'a, T> {
     event: &'a T,
 }
 
-impl Events {
+impl EventWriter {
     pub(super) fn write<T: Serialize>(&mut self, name: &'static str, event: &T, out: &mut Vec<u8>) {
         let event = Numbered { r#type: name, sequence_number: self.sequence, event };
         self.sequence += 1;
@@ -34,26 +34,26 @@ impl Events {
 pub(super) struct Item {
     id: String,
     /// The item's index in the response's output.
-    at: usize,
+    output_index: usize,
     pub(super) block: Block,
     /// The logprobs of a text item, if the client requested them.
-    chosen: Vec<Chosen>,
+    logprobs: Vec<ChosenToken>,
     /// Detects when a tool call's arguments are complete.
-    balance: Balance,
+    arguments_depth: JsonDepth,
     /// `in_progress` until the item is finished.
     status: &'static str,
 }
 
 /// The event that adds or finishes an item.
 #[derive(Serialize)]
-struct OfItem<'a> {
+struct ItemEvent<'a> {
     output_index: usize,
     item: ItemWritten<'a>,
 }
 
 /// Any event about an item's content.
 #[derive(Default, Serialize)]
-struct Piece<'a> {
+struct ContentEvent<'a> {
     item_id: &'a str,
     output_index: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -84,30 +84,35 @@ enum Part<'a> {
 }
 
 /// The destination of an item's events, and the data retained from the request.
-pub(super) struct Stream<'a> {
-    pub(super) events: &'a mut Events,
+pub(super) struct EventSink<'a> {
+    pub(super) events: &'a mut EventWriter,
     pub(super) echo: &'a Echo,
     pub(super) out: &'a mut Vec<u8>,
 }
 
 impl Item {
     /// Starts the item at `output_index` in the response `response_id`.
-    pub(super) fn begin(block: Block, answer: &str, at: usize, to: &mut Stream<'_>) -> Self {
-        let id = item_id(&block, answer, at);
-        let (chosen, balance) = (Vec::new(), Balance::default());
-        let item = Self { id, at, block, chosen, balance, status: "in_progress" };
-        item.announce("response.output_item.added", to);
+    pub(super) fn begin(
+        block: Block,
+        response_id: &str,
+        output_index: usize,
+        sink: &mut EventSink<'_>,
+    ) -> Self {
+        let id = item_id(&block, response_id, output_index);
+        let (chosen, arguments_depth) = (Vec::new(), JsonDepth::default());
+        let item = Self { id, output_index, block, logprobs: chosen, arguments_depth, status: "in_progress" };
+        item.write_item_event("response.output_item.added", sink);
         item
     }
 
-    pub(super) fn written<'a>(&'a self, echo: &'a Echo) -> ItemWritten<'a> {
-        ItemWritten::of((&self.id, self.status), (&self.block, &self.chosen), echo)
+    pub(super) fn to_wire<'a>(&'a self, echo: &'a Echo) -> ItemWritten<'a> {
+        ItemWritten::of((&self.id, self.status), (&self.block, &self.logprobs), echo)
     }
 
     /// False only for a tool call whose arguments are incomplete.
-    pub(super) fn is_whole(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         match self.block {
-            Block::ToolCall { .. } => self.balance.is_whole(),
+            Block::ToolCall { .. } => self.arguments_depth.is_complete(),
             Block::Text(_) | Block::Thinking { .. } | Block::Image(_) | Block::RedactedThinking { .. } => {
                 true
             }
@@ -115,18 +120,18 @@ impl Item {
     }
 
     /// Appends a fragment of text or arguments and writes its delta event.
-    pub(super) fn grow(&mut self, piece: &str, to: &mut Stream<'_>) {
+    pub(super) fn append(&mut self, fragment: &str, sink: &mut EventSink<'_>) {
         if self.status != "in_progress" {
             return;
         }
         let is_first = match &mut self.block {
             Block::Text(text) | Block::Thinking { text, .. } => {
-                text.push_str(piece);
-                text.len() == piece.len()
+                text.push_str(fragment);
+                text.len() == fragment.len()
             }
             Block::ToolCall { arguments, .. } => {
-                arguments.push_str(piece);
-                self.balance.feed(piece);
+                arguments.push_str(fragment);
+                self.arguments_depth.feed(fragment);
                 false
             }
             Block::Image(_) | Block::RedactedThinking { .. } => return,
@@ -136,7 +141,7 @@ impl Item {
             Block::Thinking { .. } => {
                 ("response.reasoning_summary_part.added", "response.reasoning_summary_text.delta")
             }
-            Block::ToolCall { name, .. } => match kind(name, to.echo) {
+            Block::ToolCall { name, .. } => match kind(name, sink.echo) {
                 ToolKind::Function => ("", "response.function_call_arguments.delta"),
                 // Their input can be extracted only from the complete arguments.
                 ToolKind::Custom | ToolKind::Search => return,
@@ -144,80 +149,93 @@ impl Item {
             Block::Image(_) | Block::RedactedThinking { .. } => return,
         };
         if is_first {
-            to.events.write(
+            sink.events.write(
                 part,
-                &Piece { logprobs: None, part: self.part("", &[]), ..self.piece() },
-                to.out,
+                &ContentEvent { logprobs: None, part: self.part("", &[]), ..self.content_event() },
+                sink.out,
             );
         }
-        to.events.write(delta, &Piece { delta: Some(piece), ..self.piece() }, to.out);
+        sink.events.write(delta, &ContentEvent { delta: Some(fragment), ..self.content_event() }, sink.out);
     }
 
     /// Adds logprobs for text that was already sent, in a delta with empty text.
-    pub(super) fn note(&mut self, chosen: &[Chosen], to: &mut Stream<'_>) {
+    pub(super) fn add_logprobs(&mut self, chosen: &[ChosenToken], sink: &mut EventSink<'_>) {
         if self.status != "in_progress" || !matches!(self.block, Block::Text(_)) {
             return;
         }
-        self.chosen.extend_from_slice(chosen);
+        self.logprobs.extend_from_slice(chosen);
         let logprobs = Some(chosen.iter().map(TokenWritten::from).collect());
-        let piece = Piece { delta: Some(""), logprobs, ..self.piece() };
-        to.events.write("response.output_text.delta", &piece, to.out);
+        let event = ContentEvent { delta: Some(""), logprobs, ..self.content_event() };
+        sink.events.write("response.output_text.delta", &event, sink.out);
     }
 
     /// Writes the `done` events, which repeat the complete content. The item does not change afterwards.
-    pub(super) fn finish(&mut self, status: &'static str, to: &mut Stream<'_>) {
+    pub(super) fn finish(&mut self, status: &'static str, sink: &mut EventSink<'_>) {
         if self.status != "in_progress" {
             return;
         }
         if matches!(&self.block, Block::ToolCall { arguments, .. } if arguments.is_empty()) {
-            self.grow("{}", to);
+            self.append("{}", sink);
         }
-        self.say_whole(to);
+        self.write_content_done(sink);
         self.status = status;
-        self.announce("response.output_item.done", to);
+        self.write_item_event("response.output_item.done", sink);
     }
 
-    fn say_whole(&self, to: &mut Stream<'_>) {
-        let (whole, part) = match &self.block {
+    fn write_content_done(&self, sink: &mut EventSink<'_>) {
+        let (text_done, part) = match &self.block {
             Block::Text(text) | Block::Thinking { text, .. } if text.is_empty() => return,
             Block::Text(_) => ("response.output_text.done", "response.content_part.done"),
             Block::Thinking { .. } => {
                 ("response.reasoning_summary_text.done", "response.reasoning_summary_part.done")
             }
             Block::Image(_) => {
-                return to.events.write("response.image_generation_call.completed", &self.piece(), to.out);
+                return sink.events.write(
+                    "response.image_generation_call.completed",
+                    &self.content_event(),
+                    sink.out,
+                );
             }
             Block::RedactedThinking { .. } => return,
-            Block::ToolCall { name, arguments, .. } => return self.say_call(name, arguments, to),
+            Block::ToolCall { name, arguments, .. } => return self.write_call_done(name, arguments, sink),
         };
         let text = self.text();
-        let logprobs = self.piece().logprobs.map(|_| self.chosen.iter().map(TokenWritten::from).collect());
-        to.events.write(whole, &Piece { logprobs, text, ..self.piece() }, to.out);
-        let part_said = self.part(text.unwrap_or_default(), &self.chosen);
-        to.events.write(part, &Piece { logprobs: None, part: part_said, ..self.piece() }, to.out);
+        let logprobs =
+            self.content_event().logprobs.map(|_| self.logprobs.iter().map(TokenWritten::from).collect());
+        sink.events.write(text_done, &ContentEvent { logprobs, text, ..self.content_event() }, sink.out);
+        let full_part = self.part(text.unwrap_or_default(), &self.logprobs);
+        sink.events.write(
+            part,
+            &ContentEvent { logprobs: None, part: full_part, ..self.content_event() },
+            sink.out,
+        );
     }
 
-    fn say_call(&self, name: &str, arguments: &str, to: &mut Stream<'_>) {
-        match kind(name, to.echo) {
+    fn write_call_done(&self, name: &str, arguments: &str, sink: &mut EventSink<'_>) {
+        match kind(name, sink.echo) {
             ToolKind::Function => {
-                let own = to.echo.tools.get(name).map_or(name, |own| &own.name);
-                let said = Piece { name: Some(own), arguments: Some(arguments), ..self.piece() };
-                to.events.write("response.function_call_arguments.done", &said, to.out);
+                let client_tool = sink.echo.tools.get(name).map_or(name, |client_tool| &client_tool.name);
+                let done = ContentEvent {
+                    name: Some(client_tool),
+                    arguments: Some(arguments),
+                    ..self.content_event()
+                };
+                sink.events.write("response.function_call_arguments.done", &done, sink.out);
             }
             ToolKind::Custom => {
                 let input = tools::input(arguments);
-                let delta = Piece { delta: Some(&input), ..self.piece() };
-                to.events.write("response.custom_tool_call_input.delta", &delta, to.out);
-                let said = Piece { input: Some(&input), ..self.piece() };
-                to.events.write("response.custom_tool_call_input.done", &said, to.out);
+                let delta = ContentEvent { delta: Some(&input), ..self.content_event() };
+                sink.events.write("response.custom_tool_call_input.delta", &delta, sink.out);
+                let done = ContentEvent { input: Some(&input), ..self.content_event() };
+                sink.events.write("response.custom_tool_call_input.done", &done, sink.out);
             }
             ToolKind::Search => {}
         }
     }
 
-    fn announce(&self, name: &'static str, to: &mut Stream<'_>) {
-        let event = OfItem { output_index: self.at, item: self.written(to.echo) };
-        to.events.write(name, &event, to.out);
+    fn write_item_event(&self, name: &'static str, sink: &mut EventSink<'_>) {
+        let event = ItemEvent { output_index: self.output_index, item: self.to_wire(sink.echo) };
+        sink.events.write(name, &event, sink.out);
     }
 
     fn text(&self) -> Option<&str> {
@@ -228,16 +246,17 @@ impl Item {
     }
 
     /// The common fields of a content event. Messages and reasoning items have exactly one part.
-    fn piece(&self) -> Piece<'_> {
-        let piece = Piece { item_id: &self.id, output_index: self.at, ..Piece::default() };
+    fn content_event(&self) -> ContentEvent<'_> {
+        let event =
+            ContentEvent { item_id: &self.id, output_index: self.output_index, ..ContentEvent::default() };
         match &self.block {
-            Block::Text(_) => Piece { content_index: Some(0), logprobs: Some(Vec::new()), ..piece },
-            Block::Thinking { .. } => Piece { summary_index: Some(0), ..piece },
-            Block::Image(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => piece,
+            Block::Text(_) => ContentEvent { content_index: Some(0), logprobs: Some(Vec::new()), ..event },
+            Block::Thinking { .. } => ContentEvent { summary_index: Some(0), ..event },
+            Block::Image(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => event,
         }
     }
 
-    fn part<'a>(&self, text: &'a str, chosen: &'a [Chosen]) -> Option<Part<'a>> {
+    fn part<'a>(&self, text: &'a str, chosen: &'a [ChosenToken]) -> Option<Part<'a>> {
         match &self.block {
             Block::Text(_) => Some(Part::Text(PartWritten::text(text, chosen))),
             Block::Thinking { .. } => Some(Part::Summary(SummaryWritten { text })),
@@ -247,5 +266,5 @@ impl Item {
 }
 
 fn kind(name: &str, echo: &Echo) -> ToolKind {
-    echo.tools.get(name).map_or(ToolKind::Function, |own| own.kind)
+    echo.tools.get(name).map_or(ToolKind::Function, |client_tool| client_tool.kind)
 }

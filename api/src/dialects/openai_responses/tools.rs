@@ -17,35 +17,35 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::canonical::{ImageOutput, Json, Own, OwnTool, Tool, ToolKind};
+use crate::canonical::{ClientTool, ImageOutput, Json, Tool, ToolKind, VendorExtension};
+use crate::dialects::extensions;
 use crate::dialects::fields::{Fields, Objects};
-use crate::dialects::own;
 use crate::error::Untranslatable;
 
 /// The APIs' limit on the length of a function name.
 const MAX_NAME_BYTES: usize = 64;
 
 /// The parameter schema of a custom tool.
-const ANY_TEXT: &str = r#"{"type":"object","properties":{"input":{"type":"string","description":"The tool's whole input, as it is."}},"required":["input"],"additionalProperties":false}"#;
+const CUSTOM_TOOL_SCHEMA: &str = r#"{"type":"object","properties":{"input":{"type":"string","description":"The tool's whole input, as it is."}},"required":["input"],"additionalProperties":false}"#;
 
 /// The name of the tool search function.
 pub(super) const SEARCH: &str = "tool_search";
 
 /// Hints about when the model sees a tool and what its results look like.
-const HARMLESS: &[&str] = &["defer_loading", "output_schema"];
+const IGNORED_TOOL_FIELDS: &[&str] = &["defer_loading", "output_schema"];
 
 /// The tools collected from a request so far.
 #[derive(Default)]
-pub(super) struct Toolbox {
+pub(super) struct ToolSet {
     pub(super) tools: Vec<Tool>,
     /// The client's tool definitions, keyed by the function name that the model sees.
-    pub(super) own: BTreeMap<String, OwnTool>,
+    pub(super) client_tools: BTreeMap<String, ClientTool>,
     /// Server-side tools, which only one provider supports.
-    pub(super) elsewhere: Vec<Own>,
+    pub(super) server_tools: Vec<VendorExtension>,
     pub(super) image_output: Option<ImageOutput>,
 }
 
-impl Toolbox {
+impl ToolSet {
     /// Adds a list of tools, from the top level or from an input item.
     pub(super) fn add(&mut self, tools: Objects<'_>) -> Result<(), Untranslatable> {
         tools.into_iter().try_for_each(|tool| self.add_one(None, tool?))
@@ -54,7 +54,7 @@ impl Toolbox {
     /// The name of the tool that an earlier call refers to. A call may have a top-level tool's own name as its namespace.
     pub(super) fn called_name(&self, namespace: Option<&str>, name: String) -> String {
         let is_top_level = namespace == Some(&name) && self.tools.iter().any(|tool| tool.name == name);
-        if is_top_level { name } else { known_as(namespace, &name) }
+        if is_top_level { name } else { function_name(namespace, &name) }
     }
 
     fn add_one(&mut self, namespace: Option<&str>, mut tool: Fields<'_>) -> Result<(), Untranslatable> {
@@ -79,30 +79,30 @@ impl Toolbox {
             },
             "web_search" if tool.optional("external_web_access")? == Some(false) => Ok(()),
             _ => {
-                if let Some(own) = own::tool(Some(&kind), &mut tool)? {
-                    self.elsewhere.push(own);
+                if let Some(extension) = extensions::tool(Some(&kind), &mut tool)? {
+                    self.server_tools.push(extension);
                     return tool.finish();
                 }
-                let why = format!("only functions and custom tools are supported, not `{kind}`.");
-                Err(tool.refuse("type", &why))
+                let reason = format!("only functions and custom tools are supported, not `{kind}`.");
+                Err(tool.refuse("type", &reason))
             }
         }
     }
 
     fn function(&mut self, namespace: Option<&str>, mut tool: Fields<'_>) -> Result<(), Untranslatable> {
-        let own = own(ToolKind::Function, namespace, &mut tool)?;
-        let made = Tool {
-            name: known_as(namespace, &own.name),
+        let client_tool = decode_client_tool(ToolKind::Function, namespace, &mut tool)?;
+        let function = Tool {
+            name: function_name(namespace, &client_tool.name),
             description: tool.optional("description")?,
             schema: tool.json("parameters")?,
             strict: tool.optional("strict")?,
             cache: tool.json("cache_control")?,
         };
-        self.keep(own, made, tool)
+        self.register(client_tool, function, tool)
     }
 
     fn custom(&mut self, namespace: Option<&str>, mut tool: Fields<'_>) -> Result<(), Untranslatable> {
-        let own = own(ToolKind::Custom, namespace, &mut tool)?;
+        let client_tool = decode_client_tool(ToolKind::Custom, namespace, &mut tool)?;
         let mut description: Option<String> = tool.optional("description")?;
         if let Some(mut format) = tool.object("format")? {
             let kind: String = format.required("type")?;
@@ -114,82 +114,91 @@ impl Toolbox {
             }
             format.finish()?;
         }
-        let schema =
-            RawValue::from_string(ANY_TEXT.to_owned()).expect("the custom tool schema is valid JSON");
-        let name = known_as(namespace, &own.name);
-        let made = Tool { name, description, schema: Some(Json(schema)), strict: None, cache: None };
-        self.keep(own, made, tool)
+        let schema = RawValue::from_string(CUSTOM_TOOL_SCHEMA.to_owned())
+            .expect("the custom tool schema is valid JSON");
+        let name = function_name(namespace, &client_tool.name);
+        let function = Tool { name, description, schema: Some(Json(schema)), strict: None, cache: None };
+        self.register(client_tool, function, tool)
     }
 
     fn search(&mut self, mut tool: Fields<'_>) -> Result<(), Untranslatable> {
-        let own = OwnTool { kind: ToolKind::Search, namespace: None, name: SEARCH.to_owned() };
-        let made = Tool {
+        let client_tool = ClientTool { kind: ToolKind::Search, namespace: None, name: SEARCH.to_owned() };
+        let function = Tool {
             name: SEARCH.to_owned(),
             description: tool.optional("description")?,
             schema: tool.json("parameters")?,
             strict: None,
             cache: None,
         };
-        self.keep(own, made, tool)
+        self.register(client_tool, function, tool)
     }
 
     /// Registers a tool. A repeated definition, for example from a tool search, is ignored.
-    fn keep(&mut self, own: OwnTool, made: Tool, mut rest: Fields<'_>) -> Result<(), Untranslatable> {
-        rest.ignore(HARMLESS);
-        rest.only("async", &["false"], "asynchronous tools are not supported.")?;
-        let known = self.tools.iter().any(|tool| tool.name == made.name);
-        let is_plain = own.kind == ToolKind::Function && own.namespace.is_none();
-        let same = self.own.get(&made.name).map_or(is_plain, |before| *before == own);
+    fn register(
+        &mut self,
+        client_tool: ClientTool,
+        function: Tool,
+        mut rest: Fields<'_>,
+    ) -> Result<(), Untranslatable> {
+        rest.ignore(IGNORED_TOOL_FIELDS);
+        rest.allow_only("async", &["false"], "asynchronous tools are not supported.")?;
+        let known = self.tools.iter().any(|tool| tool.name == function.name);
+        let is_plain = client_tool.kind == ToolKind::Function && client_tool.namespace.is_none();
+        let same = self.client_tools.get(&function.name).map_or(is_plain, |before| *before == client_tool);
         if known && !same {
-            let why = format!("its translated name `{}` conflicts with another tool.", made.name);
-            return Err(rest.refuse("name", &why));
+            let reason = format!("its translated name `{}` conflicts with another tool.", function.name);
+            return Err(rest.refuse("name", &reason));
         }
         rest.finish()?;
         if !known {
             if !is_plain {
-                self.own.insert(made.name.clone(), own);
+                self.client_tools.insert(function.name.clone(), client_tool);
             }
-            self.tools.push(made);
+            self.tools.push(function);
         }
         Ok(())
     }
 }
 
 /// Decodes a tool's identity. `allowed_callers` must include `direct`, because only OpenAI supports programmatic calls.
-fn own(kind: ToolKind, namespace: Option<&str>, tool: &mut Fields<'_>) -> Result<OwnTool, Untranslatable> {
+fn decode_client_tool(
+    kind: ToolKind,
+    namespace: Option<&str>,
+    tool: &mut Fields<'_>,
+) -> Result<ClientTool, Untranslatable> {
     if let Some(callers) = tool.optional::<Vec<String>>("allowed_callers")?
         && !callers.iter().any(|caller| caller == "direct")
     {
         return Err(tool.refuse("allowed_callers", "only direct tool calls are supported."));
     }
-    Ok(OwnTool { kind, namespace: namespace.map(str::to_owned), name: tool.required("name")? })
+    Ok(ClientTool { kind, namespace: namespace.map(str::to_owned), name: tool.required("name")? })
 }
 
 /// The function name that the model sees for a tool.
-pub(super) fn known_as(namespace: Option<&str>, name: &str) -> String {
+pub(super) fn function_name(namespace: Option<&str>, name: &str) -> String {
     let Some(namespace) = namespace.filter(|namespace| !namespace.is_empty()) else {
         return name.to_owned();
     };
-    let mut whole = format!("{namespace}__{name}");
-    let over = whole.len().saturating_sub(MAX_NAME_BYTES);
-    let begin = (over..=whole.len()).find(|at| whole.is_char_boundary(*at)).unwrap_or(0);
-    whole.split_off(begin)
+    let mut full_name = format!("{namespace}__{name}");
+    let excess = full_name.len().saturating_sub(MAX_NAME_BYTES);
+    let start = (excess..=full_name.len()).find(|index| full_name.is_char_boundary(*index)).unwrap_or(0);
+    full_name.split_off(start)
 }
 
 /// The arguments of the function that represents a custom tool.
 #[derive(Deserialize, Serialize)]
-struct AnyText<'a> {
+struct CustomToolArguments<'a> {
     #[serde(borrow)]
     input: Cow<'a, str>,
 }
 
 pub(super) fn arguments(input: &str) -> String {
-    let text = AnyText { input: Cow::Borrowed(input) };
+    let text = CustomToolArguments { input: Cow::Borrowed(input) };
     serde_json::to_string(&text).expect("a struct of strings always serializes")
 }
 
 /// Parses complete arguments as JSON, falling back to an empty object.
-pub(super) fn object(arguments: &str) -> Box<RawValue> {
+pub(super) fn parse_arguments(arguments: &str) -> Box<RawValue> {
     RawValue::from_string(arguments.to_owned())
         .or_else(|_| RawValue::from_string("{}".to_owned()))
         .expect("an empty object is JSON")
@@ -197,5 +206,5 @@ pub(super) fn object(arguments: &str) -> Box<RawValue> {
 
 /// Extracts a custom tool's input. If the model ignored the schema, the raw arguments are the input.
 pub(super) fn input(arguments: &str) -> Cow<'_, str> {
-    serde_json::from_str(arguments).map_or(Cow::Borrowed(arguments), |AnyText { input }| input)
+    serde_json::from_str(arguments).map_or(Cow::Borrowed(arguments), |CustomToolArguments { input }| input)
 }

@@ -8,13 +8,13 @@ use serde_json::value::RawValue;
 
 use super::{images, signature, tools};
 use crate::borrowed::{Count, Present, Text};
-use crate::canonical::{Block, Chosen, Echo, Image, Json, StopReason, ToolKind, Usage};
-use crate::dialects::likelihoods::{TokenRead, TokenWritten};
-use crate::dialects::{said, sealed};
+use crate::canonical::{Block, ChosenToken, Echo, Image, Json, StopReason, ToolKind, Usage};
+use crate::dialects::logprobs::{TokenRead, TokenWritten};
+use crate::dialects::{non_empty, signature_envelope};
 
 /// The response object, as a body or inside a stream event.
 #[derive(Deserialize)]
-pub(super) struct Answer<'a> {
+pub(super) struct ResponseRead<'a> {
     #[serde(borrow, default)]
     pub(super) id: Text<'a>,
     #[serde(borrow, default)]
@@ -36,7 +36,7 @@ pub(super) struct Incomplete<'a> {
     reason: Text<'a>,
 }
 
-impl Answer<'_> {
+impl ResponseRead<'_> {
     /// Does not detect tool calls or refusal text, which are visible only in the output.
     pub(super) fn stop_reason(&self) -> StopReason {
         match &self.incomplete_details {
@@ -84,7 +84,7 @@ pub(super) struct PartRead<'a> {
 impl ItemRead<'_> {
     /// The result of an `image_generation_call` that succeeded.
     pub(super) fn into_image(self) -> Option<Image> {
-        let data = said(self.result.filter(|_| &*self.r#type == "image_generation_call"))?;
+        let data = non_empty(self.result.filter(|_| &*self.r#type == "image_generation_call"))?;
         Some(images::read(data, self.output_format.as_deref()))
     }
 
@@ -92,7 +92,7 @@ impl ItemRead<'_> {
     pub(super) fn thinking(&self) -> String {
         let joined = |parts: &Option<Vec<PartRead<'_>>>| {
             let texts: Vec<&str> = parts.iter().flatten().map(|part| &*part.text).collect();
-            texts.join(super::BETWEEN_SUMMARIES)
+            texts.join(super::SUMMARY_SEPARATOR)
         };
         let summary = joined(&self.summary);
         if summary.is_empty() { joined(&self.content) } else { summary }
@@ -128,17 +128,17 @@ struct OutputDetails {
 
 impl From<UsageRead> for Usage {
     fn from(read: UsageRead) -> Self {
-        let of_input = read.input_tokens_details.unwrap_or_default();
-        let of_output = read.output_tokens_details.unwrap_or_default();
+        let input_details = read.input_tokens_details.unwrap_or_default();
+        let output_details = read.output_tokens_details.unwrap_or_default();
         let input = read.input_tokens.0.unwrap_or(0);
         let output = read.output_tokens.0.unwrap_or(0);
         Self {
             input,
-            cached_input: of_input.cached_tokens.0.unwrap_or(0),
-            cache_creation_input: of_input.cache_write_tokens.0.unwrap_or(0),
+            cached_input: input_details.cached_tokens.0.unwrap_or(0),
+            cache_creation_input: input_details.cache_write_tokens.0.unwrap_or(0),
             hour_cache_input: 0,
             output,
-            reasoning: of_output.reasoning_tokens.0.unwrap_or(0),
+            reasoning: output_details.reasoning_tokens.0.unwrap_or(0),
             total: read.total_tokens.0.unwrap_or(input.saturating_add(output)),
         }
     }
@@ -152,7 +152,7 @@ pub(super) struct ResponseWritten<'a> {
     pub(super) status: Status,
     pub(super) output: Vec<ItemWritten<'a>>,
     pub(super) usage: Option<Usage>,
-    pub(super) error: Option<FailureWritten<'a>>,
+    pub(super) error: Option<ErrorWritten<'a>>,
     pub(super) echo: &'a Echo,
 }
 
@@ -160,28 +160,28 @@ pub(super) struct ResponseWritten<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
     InProgress,
-    Over(StopReason),
+    Finished(StopReason),
     Failed,
 }
 
 impl Status {
     /// The values of `status` and `incomplete_details.reason`.
-    const fn words(self) -> (&'static str, Option<&'static str>) {
+    const fn status_and_reason(self) -> (&'static str, Option<&'static str>) {
         match self {
             Self::InProgress => ("in_progress", None),
             Self::Failed => ("failed", None),
-            Self::Over(StopReason::MaxTokens | StopReason::ContextWindow) => {
+            Self::Finished(StopReason::MaxTokens | StopReason::ContextWindow) => {
                 ("incomplete", Some("max_output_tokens"))
             }
-            Self::Over(StopReason::Refusal) => ("incomplete", Some("content_filter")),
-            Self::Over(
+            Self::Finished(StopReason::Refusal) => ("incomplete", Some("content_filter")),
+            Self::Finished(
                 StopReason::EndTurn | StopReason::StopSequence | StopReason::ToolUse | StopReason::Pause,
             ) => ("completed", None),
         }
     }
 
-    pub(super) const fn word(self) -> &'static str {
-        self.words().0
+    pub(super) const fn name(self) -> &'static str {
+        self.status_and_reason().0
     }
 }
 
@@ -209,14 +209,14 @@ struct Reason {
 
 /// The error of a failed response.
 #[derive(Serialize)]
-pub(super) struct FailureWritten<'a> {
+pub(super) struct ErrorWritten<'a> {
     pub(super) code: &'static str,
     pub(super) message: &'a str,
 }
 
 impl Serialize for ResponseWritten<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (status, reason) = self.status.words();
+        let (status, reason) = self.status.status_and_reason();
         let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("id", self.id)?;
         map.serialize_entry("object", "response")?;
@@ -347,7 +347,7 @@ pub(super) struct PartWritten<'a> {
 
 impl<'a> PartWritten<'a> {
     /// A text part, with logprobs if the client requested them.
-    pub(super) fn text(text: &'a str, chosen: &'a [Chosen]) -> Self {
+    pub(super) fn text(text: &'a str, chosen: &'a [ChosenToken]) -> Self {
         Self { text, annotations: [], logprobs: chosen.iter().map(TokenWritten::from).collect() }
     }
 }
@@ -370,7 +370,7 @@ impl<'a> ItemWritten<'a> {
     /// Encodes a block. A tool call gets the name and tool type that the client defined.
     pub(super) fn of(
         (id, status): (&'a str, &'static str),
-        (block, chosen): (&'a Block, &'a [Chosen]),
+        (block, chosen): (&'a Block, &'a [ChosenToken]),
         echo: &'a Echo,
     ) -> Self {
         match block {
@@ -386,19 +386,19 @@ impl<'a> ItemWritten<'a> {
                 Self::ImageGenerationCall { id, status, output_format: images::format(image), result }
             }
             Block::Thinking { text, signature } => {
-                let encrypted_content = signature.as_deref().map(signature::written);
+                let encrypted_content = signature.as_deref().map(signature::encode);
                 Self::Reasoning { id, summary: SummaryWritten::of(text), encrypted_content }
             }
             Block::RedactedThinking { data } => {
-                let encrypted_content = Some(Cow::Owned(sealed::redacted(data)));
+                let encrypted_content = Some(Cow::Owned(signature_envelope::wrap_redacted(data)));
                 Self::Reasoning { id, summary: Vec::new(), encrypted_content }
             }
             Block::ToolCall { id: call_id, name, arguments } => {
-                let Some(own) = echo.tools.get(name) else {
+                let Some(client_tool) = echo.tools.get(name) else {
                     return Self::FunctionCall { id, status, call_id, namespace: None, name, arguments };
                 };
-                let (namespace, name) = (own.namespace.as_deref(), own.name.as_str());
-                match own.kind {
+                let (namespace, name) = (client_tool.namespace.as_deref(), client_tool.name.as_str());
+                match client_tool.kind {
                     ToolKind::Function => {
                         Self::FunctionCall { id, status, call_id, namespace, name, arguments }
                     }
@@ -407,7 +407,7 @@ impl<'a> ItemWritten<'a> {
                         Self::CustomToolCall { id, call_id, namespace, name, input }
                     }
                     ToolKind::Search => {
-                        let arguments = Json(tools::object(arguments));
+                        let arguments = Json(tools::parse_arguments(arguments));
                         Self::ToolSearchCall { id, status, call_id, execution: "client", arguments }
                     }
                 }
@@ -417,17 +417,17 @@ impl<'a> ItemWritten<'a> {
 }
 
 /// An item's ID: a prefix for its type, then the response ID and index, which make it unique in the conversation.
-pub(super) fn item_id(block: &Block, answer: &str, index: usize) -> String {
+pub(super) fn item_id(block: &Block, response_id: &str, index: usize) -> String {
     let kind = match block {
         Block::Text(_) => "msg",
         Block::Image(_) => "ig",
-        Block::Thinking { signature: Some(signature), .. } => match signature::of_openai(signature) {
+        Block::Thinking { signature: Some(signature), .. } => match signature::as_openai(signature) {
             Some((id, _)) => return id.to_owned(),
             None => "rs",
         },
         Block::Thinking { signature: None, .. } | Block::RedactedThinking { .. } => "rs",
         Block::ToolCall { .. } => "fc",
     };
-    let answer: String = answer.chars().filter(char::is_ascii_alphanumeric).collect();
-    format!("{kind}_{answer}_{index}")
+    let response_id: String = response_id.chars().filter(char::is_ascii_alphanumeric).collect();
+    format!("{kind}_{response_id}_{index}")
 }

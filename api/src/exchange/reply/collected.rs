@@ -2,24 +2,24 @@
 
 use bytes::Bytes;
 
-use super::Replies;
+use super::ResponseContext;
 use crate::canonical::{Block, Usage};
 use crate::dialects::embeddings;
 use crate::error::Malformed;
 use crate::exchange::counting::envelope;
-use crate::passthrough::whole;
-use crate::seen::Seen;
+use crate::passthrough::unstreamed;
+use crate::stats::ResponseStats;
 
-impl Replies {
+impl ResponseContext {
     /// Translates a complete response body to the client's format.
-    pub(super) fn translate(&self, body: &[u8], seen: &mut Seen) -> Result<Bytes, Malformed> {
+    pub(super) fn translate(&self, body: &[u8], stats: &mut ResponseStats) -> Result<Bytes, Malformed> {
         if let Some(codec) = self.upstream.embeddings() {
-            return self.vectors(codec, body, seen);
+            return self.translate_embeddings(codec, body, stats);
         }
         if let (Some(from), Some(to)) = (envelope(self.upstream), envelope(self.client)) {
-            let expected = "the upstream's token counting response contains no token count";
-            let tokens = from.read(body).ok_or_else(|| Malformed::new(expected))?;
-            seen.complete = true;
+            let message = "the upstream's token counting response contains no token count";
+            let tokens = from.read(body).ok_or_else(|| Malformed::new(message))?;
+            stats.complete = true;
             return Ok(Bytes::from((to.write)(tokens).to_string()));
         }
         let (Some(from), Some(to)) = (self.upstream.codec(), self.client.codec()) else {
@@ -37,26 +37,35 @@ impl Replies {
         }
         for block in &mut reply.blocks {
             if let Block::ToolCall { name, .. } = block {
-                self.echo.call_by_own_name(name);
+                self.echo.restore_tool_name(name);
             }
         }
-        whole::note(self.upstream, body, seen)?;
+        unstreamed::record(self.upstream, body, stats)?;
         Ok(Bytes::from((to.encode_reply)(&reply, &self.echo)))
     }
 
     /// Converts an aggregated response to the client's format.
-    pub(super) fn gathered(&self, body: Bytes) -> Result<Bytes, Malformed> {
+    pub(super) fn translate_gathered(&self, body: Bytes) -> Result<Bytes, Malformed> {
         // The stream has already been metered, so these stats are discarded.
-        if self.client == self.upstream { Ok(body) } else { self.translate(&body, &mut Seen::default()) }
+        if self.client == self.upstream {
+            Ok(body)
+        } else {
+            self.translate(&body, &mut ResponseStats::default())
+        }
     }
 
     /// Translates an embeddings response.
-    fn vectors(&self, codec: &embeddings::Codec, body: &[u8], seen: &mut Seen) -> Result<Bytes, Malformed> {
+    fn translate_embeddings(
+        &self,
+        codec: &embeddings::Codec,
+        body: &[u8],
+        stats: &mut ResponseStats,
+    ) -> Result<Bytes, Malformed> {
         let mut reply = (codec.decode_reply)(body)?;
         reply.input_tokens = reply.input_tokens.or(self.input_tokens);
         let usage = |input| Usage { input, total: input, ..Usage::default() };
-        seen.usage = reply.input_tokens.map(usage);
-        seen.complete = true;
+        stats.usage = reply.input_tokens.map(usage);
+        stats.complete = true;
         embeddings::openai::encode_reply(&reply, self.encoding, &self.model).map(Bytes::from)
     }
 }

@@ -5,14 +5,14 @@ use http::{HeaderName, HeaderValue};
 use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::resources::{
-    HeaderModifier, HeaderText, HttpRouteFilter, PathModifier, RequestRedirect, UrlRewrite,
+    HeaderModifier, HeaderSpec, HttpRouteFilter, PathModifier, RequestRedirect, UrlRewrite,
 };
 use crate::snapshot::{HeaderChanges, HttpChanges, PathChange, Redirect};
 
 /// The default redirect status in Gateway API.
-const FOUND: u16 = 302;
+const DEFAULT_REDIRECT_STATUS: u16 = 302;
 /// The allowed redirect statuses.
-const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
+const REDIRECT_STATUSES: [u16; 5] = [301, 302, 303, 307, 308];
 
 /// All filters of a rule, or of a backend.
 #[derive(Default)]
@@ -30,18 +30,18 @@ impl Filters {
         (path, filters): (&str, &[HttpRouteFilter]),
         problems: &mut Vec<Problem>,
     ) -> Option<Self> {
-        let mut read = Self::default();
-        let mut whole = true;
-        for (at, filter) in filters.iter().enumerate() {
-            if let Err((field, what)) = read.take(filter) {
-                problems.push(loaded.problem(&format!("{path}.filters[{at}]{field}"), "", what));
-                whole = false;
+        let mut compiled = Self::default();
+        let mut all_valid = true;
+        for (i, filter) in filters.iter().enumerate() {
+            if let Err((field, expected)) = compiled.add(filter) {
+                problems.push(loaded.problem(&format!("{path}.filters[{i}]{field}"), "", expected));
+                all_valid = false;
             }
         }
-        whole.then_some(read)
+        all_valid.then_some(compiled)
     }
 
-    fn take(&mut self, filter: &HttpRouteFilter) -> Result<(), (&'static str, String)> {
+    fn add(&mut self, filter: &HttpRouteFilter) -> Result<(), (&'static str, String)> {
         let HttpRouteFilter {
             filter_type,
             request_header_modifier,
@@ -54,12 +54,12 @@ impl Filters {
             "RequestHeaderModifier" => {
                 let field = ".requestHeaderModifier";
                 read_headers(request_header_modifier.as_ref(), &mut self.changes.request)
-                    .map_err(|what| (field, what))
+                    .map_err(|expected| (field, expected))
             }
             "ResponseHeaderModifier" => {
                 let field = ".responseHeaderModifier";
                 read_headers(response_header_modifier.as_ref(), &mut self.changes.response)
-                    .map_err(|what| (field, what))
+                    .map_err(|expected| (field, expected))
             }
             "URLRewrite" => {
                 let Some(UrlRewrite { hostname, path }) = url_rewrite else {
@@ -75,8 +75,12 @@ impl Filters {
                 Ok(())
             }
             other => {
-                let served = "RequestHeaderModifier, ResponseHeaderModifier, URLRewrite or RequestRedirect";
-                Err((".type", format!("{served} ({other} is not supported, so the affected requests fail)")))
+                let supported =
+                    "RequestHeaderModifier, ResponseHeaderModifier, URLRewrite or RequestRedirect";
+                Err((
+                    ".type",
+                    format!("{supported} ({other} is not supported, so the affected requests fail)"),
+                ))
             }
         }
     }
@@ -86,11 +90,11 @@ fn missing(field: &str) -> (&'static str, String) {
     ("", format!("the field {field}, which this filter type requires"))
 }
 
-fn read_headers(written: Option<&HeaderModifier>, into: &mut HeaderChanges) -> Result<(), String> {
-    let Some(HeaderModifier { set, add, remove }) = written else {
+fn read_headers(spec: Option<&HeaderModifier>, into: &mut HeaderChanges) -> Result<(), String> {
+    let Some(HeaderModifier { set, add, remove }) = spec else {
         return Err("headers to set, add or remove".to_owned());
     };
-    let header = |HeaderText { name, value }: &HeaderText| {
+    let header = |HeaderSpec { name, value }: &HeaderSpec| {
         let read = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value));
         if let (Ok(name), Ok(value)) = read {
             Ok((name, value))
@@ -107,10 +111,10 @@ fn read_headers(written: Option<&HeaderModifier>, into: &mut HeaderChanges) -> R
     Ok(())
 }
 
-fn read_path(written: &PathModifier) -> Result<PathChange, (&'static str, String)> {
-    let PathModifier { modifier_type: _, replace_full_path, replace_prefix_match } = written;
+fn read_path(spec: &PathModifier) -> Result<PathChange, (&'static str, String)> {
+    let PathModifier { modifier_type: _, replace_full_path, replace_prefix_match } = spec;
     match (replace_full_path, replace_prefix_match) {
-        (Some(whole), None) if whole.starts_with('/') => Ok(PathChange::Whole(whole.clone())),
+        (Some(full), None) if full.starts_with('/') => Ok(PathChange::Full(full.clone())),
         (None, Some(prefix)) if prefix.is_empty() || prefix.starts_with('/') => {
             Ok(PathChange::Prefix(prefix.clone()))
         }
@@ -121,13 +125,13 @@ fn read_path(written: &PathModifier) -> Result<PathChange, (&'static str, String
     }
 }
 
-fn read_redirect(written: &RequestRedirect) -> Result<Redirect, (&'static str, String)> {
-    let RequestRedirect { scheme, hostname, path, port, status_code } = written;
+fn read_redirect(spec: &RequestRedirect) -> Result<Redirect, (&'static str, String)> {
+    let RequestRedirect { scheme, hostname, path, port, status_code } = spec;
     if scheme.as_deref().is_some_and(|scheme| scheme != "http" && scheme != "https") {
         return Err((".requestRedirect.scheme", "http or https".to_owned()));
     }
-    let status = status_code.unwrap_or(FOUND);
-    if !REDIRECTS.contains(&status) {
+    let status = status_code.unwrap_or(DEFAULT_REDIRECT_STATUS);
+    if !REDIRECT_STATUSES.contains(&status) {
         return Err((".requestRedirect.statusCode", "301, 302, 303, 307 or 308".to_owned()));
     }
     let path = path.as_ref().map(read_path).transpose()?;

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use crate::compile::endpoints::Site;
+use crate::compile::endpoints::Upstream;
 use crate::compile::index::Index;
 use crate::compile::{aws, certificates};
 use crate::load::Loaded;
-use crate::problem::{FieldError, shown};
+use crate::problem::{FieldError, excerpt};
 use crate::resources::{
     AI_GROUP, AwsCredentials, McpActorJwt, McpActorToken, McpAwsCredentials, McpClientAuth, McpRouteSpec,
     McpTokenExchange, SecretReference, SigningAlgorithm,
 };
 use crate::snapshot::{Actor, Aws, Endpoint, Sensitive, TokenExchange};
 
-const ACCESS_TOKEN: &str = "urn:ietf:params:oauth:token-type:access_token";
+const ACCESS_TOKEN_TYPE: &str = "urn:ietf:params:oauth:token-type:access_token";
 /// The default lifetime of an actor JWT that the gateway signs.
-const LIFE_S: u32 = 300;
+const DEFAULT_LIFETIME_S: u32 = 300;
 
 /// Compiles the OAuth token exchange (RFC 8693) for an MCP server.
 pub(super) fn read(
@@ -25,8 +25,8 @@ pub(super) fn read(
 ) -> Result<TokenExchange, FieldError> {
     let path = ".securityPolicy.tokenExchange";
     if spec.security_policy.as_ref().is_none_or(|policy| policy.oauth.is_none()) {
-        let what = "securityPolicy.oauth on the route (it provides the user token to exchange)";
-        return Err((path.to_owned(), String::new(), what.to_owned()));
+        let expected = "securityPolicy.oauth on the route (it provides the user token to exchange)";
+        return Err((path.to_owned(), String::new(), expected.to_owned()));
     }
     let McpTokenExchange {
         sts_endpoint,
@@ -43,7 +43,7 @@ pub(super) fn read(
         let from = (AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
         let found = certificates::secret(index, from, reference);
         let text = found.and_then(|found| certificates::text(found, key, &mut Vec::new()));
-        text.map_err(|what| (format!("{path}.{field}"), shown(&reference.name), what))
+        text.map_err(|expected| (format!("{path}.{field}"), excerpt(&reference.name), expected))
     };
     let client = client_auth.as_ref().map(|McpClientAuth { client_id, client_secret_ref }| {
         let secret = secret("clientAuth.clientSecretRef", client_secret_ref, "clientSecret")?;
@@ -54,23 +54,23 @@ pub(super) fn read(
             return secret("actorToken.secretRef", reference, "token").map(Actor::Token);
         }
         let field = "actorToken.clientAssertionJWT";
-        let made = client_assertion_jwt.as_ref();
-        let made = made.ok_or_else(|| (format!("{path}.{field}"), String::new(), "a token".to_owned()))?;
-        let McpActorJwt { issuer, subject, private_key_ref, signing_algorithm, lifetime } = made;
+        let jwt = client_assertion_jwt.as_ref();
+        let jwt = jwt.ok_or_else(|| (format!("{path}.{field}"), String::new(), "a token".to_owned()))?;
+        let McpActorJwt { issuer, subject, private_key_ref, signing_algorithm, lifetime } = jwt;
         let algorithm = signing_algorithm.unwrap_or(SigningAlgorithm::RS256);
         if algorithm == SigningAlgorithm::ES512 {
-            let what = "another algorithm (ES512 is not supported)".to_owned();
-            return Err((format!("{path}.{field}.signingAlgorithm"), "ES512".to_owned(), what));
+            let expected = "another algorithm (ES512 is not supported)".to_owned();
+            return Err((format!("{path}.{field}.signingAlgorithm"), "ES512".to_owned(), expected));
         }
         Ok(Actor::Signed {
             issuer: issuer.clone(),
             subject: subject.clone(),
             key: secret(&format!("{field}.privateKeyRef"), private_key_ref, "privateKey")?,
             algorithm: format!("{algorithm:?}"),
-            life: Duration::from_secs(lifetime.unwrap_or(LIFE_S).into()),
+            lifetime: Duration::from_secs(lifetime.unwrap_or(DEFAULT_LIFETIME_S).into()),
         })
     });
-    let kind = |written: &Option<String>| written.clone().unwrap_or_else(|| ACCESS_TOKEN.to_owned());
+    let kind = |value: &Option<String>| value.clone().unwrap_or_else(|| ACCESS_TOKEN_TYPE.to_owned());
     let mut fields = vec![
         ("subject_token_type", kind(subject_token_type)),
         ("requested_token_type", kind(requested_token_type)),
@@ -83,32 +83,32 @@ pub(super) fn read(
         client: client.transpose()?,
         fields,
         actor: actor.transpose()?,
-        keep: cache.as_ref().map(|cache| cache.ttl.length()),
+        cache_ttl: cache.as_ref().map(|cache| cache.ttl.to_duration()),
     })
 }
 
 /// Compiles the request signing settings for an MCP server hosted by AWS.
-pub(super) fn signed(
+pub(super) fn aws_signing(
     index: &Index<'_>,
     loaded: &Loaded,
-    (credentials, site): (&McpAwsCredentials, &Site),
+    (credentials, upstream): (&McpAwsCredentials, &Upstream),
 ) -> Result<Aws, FieldError> {
     let McpAwsCredentials { region, service, credentials_file, .. } = credentials;
     let path = ".securityPolicy.awsCredentials";
-    let written = AwsCredentials {
+    let spec = AwsCredentials {
         region: region.clone(),
         credentials_file: credentials_file.clone(),
         oidc_exchange_token: None,
     };
     let mut problems = Vec::new();
-    let aws = aws::read(index, loaded, Some(&written), &mut problems).ok_or_else(|| {
-        let what = problems.pop().map_or_else(String::new, |problem| problem.expected);
-        (format!("{path}.credentialsFile"), String::new(), what)
+    let aws = aws::read(index, loaded, Some(&spec), &mut problems).ok_or_else(|| {
+        let expected = problems.pop().map_or_else(String::new, |problem| problem.expected);
+        (format!("{path}.credentialsFile"), String::new(), expected)
     })?;
     // The default service is the first label of the host, such as `aws-mcp` in `aws-mcp.us-east-1.api.aws`.
-    let of_address = site.endpoints.iter().find_map(|endpoint| match endpoint {
+    let from_host = upstream.endpoints.iter().find_map(|endpoint| match endpoint {
         Endpoint::Host { host, .. } => Some(host.split('.').next()?.to_owned()),
         Endpoint::Unix { .. } => None,
     });
-    Ok(Aws { service: service.clone().or(of_address), ..aws })
+    Ok(Aws { service: service.clone().or(from_host), ..aws })
 }

@@ -7,22 +7,22 @@ mod servers;
 
 use std::sync::Arc;
 
-use super::attach::{AttachedRoute, Hanging};
-use super::endpoints::Sites;
-use super::http_routes::Http;
+use super::attach::{AttachedParent, AttachedRoute};
+use super::endpoints::UpstreamResolver;
+use super::http_routes::HttpTableBuilder;
 use super::index::Index;
 use super::rules::read_header;
-use super::security::{self, Guards};
-use crate::problem::{Problem, shown};
+use super::security::{self, AccessPolicies};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{McpOauth, McpRouteSpec};
 use crate::snapshot::{
-    Access, Attachment, Candidate, HeaderMatch, HttpChanges, HttpMatch, HttpRule, McpPlace, McpRoute,
-    PathCondition, Permissions, Rule, TableBuilder, Trying,
+    Access, Attachment, Candidate, HeaderMatch, HttpChanges, HttpMatch, HttpRule, McpEndpoint, McpRoute,
+    PathCondition, Permissions, RetryPolicy, Rule, TableBuilder,
 };
-use servers::Read;
+use servers::ServerEntry;
 
 /// The default path of an MCPRoute.
-const PATH: &str = "/mcp";
+const DEFAULT_PATH: &str = "/mcp";
 /// RFC 9728, section 3.1. The path of the resource is appended.
 const RESOURCE_METADATA: &str = "/.well-known/oauth-protected-resource";
 /// RFC 8414, section 3.1. Older clients look for the issuer's metadata here.
@@ -31,12 +31,12 @@ const ISSUER_METADATA: &str = "/.well-known/oauth-authorization-server";
 /// The inputs for compiling MCPRoutes.
 pub(super) struct Context<'a, 'i> {
     pub(super) index: &'i Index<'a>,
-    pub(super) sites: &'i Sites<'a, 'i>,
-    pub(super) guards: &'i Guards,
+    pub(super) upstreams: &'i UpstreamResolver<'a, 'i>,
+    pub(super) access_policies: &'i AccessPolicies,
 }
 
 /// The route settings that are the same at every Gateway.
-struct Common<'a> {
+struct RouteSettings<'a> {
     path: String,
     conditions: Vec<HeaderMatch>,
     selector: Option<Arc<Permissions>>,
@@ -50,14 +50,16 @@ struct Common<'a> {
 pub(super) fn compile(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_, McpRouteSpec>,
-    (table, http): (&mut TableBuilder, &mut Http),
+    (table, http): (&mut TableBuilder, &mut HttpTableBuilder),
     problems: &mut Vec<Problem>,
 ) {
-    let Some(common) = read(context, route, problems) else { return };
-    for hanging in &route.hangs {
-        for (guard, attachments) in context.guards.apart((&route.loaded.name, None), hanging) {
-            let access = common.access.clone().or(guard);
-            serve(context, (route, hanging), (&common, access, &attachments), (table, http), problems);
+    let Some(settings) = read(context, route, problems) else { return };
+    for parent in &route.parents {
+        for (inherited, attachments) in
+            context.access_policies.group_by_policy((&route.loaded.name, None), parent)
+        {
+            let access = settings.access.clone().or(inherited);
+            add_entries(context, (route, parent), (&settings, access, &attachments), (table, http), problems);
         }
     }
 }
@@ -66,7 +68,7 @@ fn read<'a>(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'a, McpRouteSpec>,
     problems: &mut Vec<Problem>,
-) -> Option<Common<'a>> {
+) -> Option<RouteSettings<'a>> {
     let (loaded, spec) = (route.loaded, route.spec);
     if spec.backend_traffic_policy.is_some() {
         problems.push(loaded.not_honoured("spec.backendTrafficPolicy", "a Budget instead"));
@@ -74,22 +76,22 @@ fn read<'a>(
     let policy = spec.security_policy.as_ref();
     let access = policy.map(|policy| security::oauth::access(context.index, loaded, policy, problems));
     let authorization = policy.and_then(|policy| policy.authorization.as_ref());
-    let authorization = authorization.map(|written| permissions::allowed(loaded, written, problems));
+    let authorization = authorization.map(|rules| permissions::authorization(loaded, rules, problems));
     let selector = spec.backend_selector.as_ref();
-    let selector = selector.map(|selector| permissions::visible(loaded, selector, problems));
+    let selector = selector.map(|selector| permissions::backend_selector(loaded, selector, problems));
     let mut conditions = Vec::new();
-    for (at, header) in spec.headers.iter().enumerate() {
+    for (i, header) in spec.headers.iter().enumerate() {
         match read_header(header) {
             Ok(condition) => conditions.push(condition),
-            Err((name, what)) => {
-                let path = format!("spec.headers[{at}].{name}");
-                problems.push(loaded.problem(&path, shown(&header.value), what));
+            Err((name, expected)) => {
+                let path = format!("spec.headers[{i}].{name}");
+                problems.push(loaded.problem(&path, excerpt(&header.value), expected));
                 return None;
             }
         }
     }
-    Some(Common {
-        path: spec.path.clone().unwrap_or_else(|| PATH.to_owned()),
+    Some(RouteSettings {
+        path: spec.path.clone().unwrap_or_else(|| DEFAULT_PATH.to_owned()),
         conditions,
         selector: selector.transpose().ok()?.map(Arc::new),
         authorization: authorization.transpose().ok()?.map(Arc::new),
@@ -99,21 +101,21 @@ fn read<'a>(
 }
 
 /// Adds the route's rules and paths for some listeners of a Gateway.
-fn serve(
+fn add_entries(
     context: &Context<'_, '_>,
-    (route, hanging): (&AttachedRoute<'_, McpRouteSpec>, &Hanging<'_>),
-    (common, access, attachments): (&Common<'_>, Option<Arc<Access>>, &Arc<[Attachment]>),
-    (table, http): (&mut TableBuilder, &mut Http),
+    (route, parent): (&AttachedRoute<'_, McpRouteSpec>, &AttachedParent<'_>),
+    (settings, access, attachments): (&RouteSettings<'_>, Option<Arc<Access>>, &Arc<[Attachment]>),
+    (table, http): (&mut TableBuilder, &mut HttpTableBuilder),
     problems: &mut Vec<Problem>,
 ) {
-    let (loaded, Common { path, conditions, selector, authorization, oauth, access: _ }) =
-        (route.loaded, common);
+    let (loaded, RouteSettings { path, conditions, selector, authorization, oauth, access: _ }) =
+        (route.loaded, settings);
     let tags = super::tags::read(loaded, problems);
     let mut rule = |candidates: Vec<Candidate>, name: Option<String>, access: Option<Arc<Access>>| {
         let rule = Arc::new(Rule {
             route: loaded.name.clone(),
             name,
-            gateway: hanging.gateway.name.clone(),
+            gateway: parent.gateway.name.clone(),
             models: Vec::new(),
             any_model: false,
             access,
@@ -121,7 +123,7 @@ fn serve(
             request_timeout: None,
             attempt_timeout: None,
             stream_idle_timeout: None,
-            trying: Trying::default(),
+            retry_policy: RetryPolicy::default(),
             costs: Vec::new(),
             tags: tags.clone(),
             index: table.next_index(),
@@ -130,13 +132,13 @@ fn serve(
         rule
     };
     let (mut servers, mut rules, mut all) = (Vec::new(), Vec::new(), Vec::new());
-    for Read { candidate, server } in servers::read_servers(context, loaded, route.spec, http, problems) {
+    for ServerEntry { candidate, server } in servers::compile(context, loaded, route.spec, http, problems) {
         rules.push(rule(vec![candidate.clone()], Some(server.name.clone()), access.clone()));
         all.push(candidate);
         servers.push(server);
     }
     let scopes = oauth.map(|oauth| oauth.protected_resource_metadata.scopes_supported.clone());
-    let served = McpPlace::Servers(Arc::new(McpRoute {
+    let served = McpEndpoint::Servers(Arc::new(McpRoute {
         name: loaded.name.clone(),
         path: path.clone(),
         servers,
@@ -146,32 +148,36 @@ fn serve(
         resource_metadata: oauth.map(|_| format!("{RESOURCE_METADATA}{path}")),
         scopes: scopes.unwrap_or_default(),
     }));
-    let mut places = vec![(path.clone(), rule(all, None, access), served)];
+    let mut entries = vec![(path.clone(), rule(all, None, access), served)];
     if let Some(oauth) = oauth {
         // The discovery documents need no authentication: clients read them to learn how to get a token.
-        let open = rule(Vec::new(), None, None);
+        let public = rule(Vec::new(), None, None);
         let resource = security::oauth::resource_metadata(oauth);
         for path in [format!("{RESOURCE_METADATA}{path}"), RESOURCE_METADATA.to_owned()] {
-            places.push((path, Arc::clone(&open), McpPlace::Resource(resource.clone())));
+            entries.push((path, Arc::clone(&public), McpEndpoint::ResourceMetadata(resource.clone())));
         }
         for path in [format!("{ISSUER_METADATA}{path}"), ISSUER_METADATA.to_owned()] {
-            places.push((path, Arc::clone(&open), McpPlace::Issuer(security::oauth::discovered(oauth))));
+            entries.push((
+                path,
+                Arc::clone(&public),
+                McpEndpoint::IssuerMetadata(security::oauth::discovered_jwks(oauth)),
+            ));
         }
     }
-    for (path, rule, place) in places {
-        let headers = if matches!(place, McpPlace::Servers(_)) { conditions.clone() } else { Vec::new() };
+    for (path, rule, target) in entries {
+        let headers = if matches!(target, McpEndpoint::Servers(_)) { conditions.clone() } else { Vec::new() };
         let matches =
             HttpMatch { path: PathCondition::Exact(path), method: None, headers, query: Vec::new() };
         let of_candidates = rule.candidates.iter().map(|_| HttpChanges::default()).collect();
         let rule = Arc::new(HttpRule {
             rule,
-            of_candidates,
+            candidate_changes: of_candidates,
             changes: HttpChanges::default(),
             host: None,
             path: None,
             redirect: None,
-            lost: 0,
-            mcp: Some(place),
+            invalid_weight: 0,
+            mcp: Some(target),
         });
         http.add((matches, rule, Arc::clone(attachments)));
     }

@@ -2,39 +2,45 @@
 //! is not served.
 
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
-use crate::resources::{BackendSelector, McpAuthorization, McpRuleSpec, SelectorRule, VerdictText};
+use crate::problem::{Problem, excerpt};
+use crate::resources::{ActionSpec, BackendSelector, McpAuthorization, McpRuleSpec, SelectorRule};
 use crate::snapshot::{McpClaim, McpCondition, McpRule, McpTool, Permissions, Verdict};
 
 /// A rule is invalid, and its problem has been reported.
-pub(super) struct Untellable;
+pub(super) struct InvalidRule;
 
 /// Compiles `backendSelector`, which selects the servers that a client can see.
-pub(super) fn visible(
+pub(super) fn backend_selector(
     loaded: &Loaded,
     selector: &BackendSelector,
     problems: &mut Vec<Problem>,
-) -> Result<Permissions, Untellable> {
+) -> Result<Permissions, InvalidRule> {
     let BackendSelector { default_action, rules } = selector;
-    let mut read = Vec::new();
-    for (at, SelectorRule { cel, action }) in rules.iter().enumerate() {
-        let condition = condition(loaded, (&format!("spec.backendSelector.rules[{at}]"), cel), problems)?;
+    let mut compiled = Vec::new();
+    for (i, SelectorRule { cel, action }) in rules.iter().enumerate() {
+        let condition = condition(loaded, (&format!("spec.backendSelector.rules[{i}]"), cel), problems)?;
         let (scopes, claims, tools) = (Vec::new(), Vec::new(), Vec::new());
-        read.push(McpRule { scopes, claims, tools, condition, verdict: verdict(*action, Verdict::Allow) });
+        compiled.push(McpRule {
+            scopes,
+            claims,
+            tools,
+            condition,
+            verdict: verdict(*action, Verdict::Allow),
+        });
     }
-    Ok(Permissions { otherwise: verdict(*default_action, Verdict::Deny), rules: read })
+    Ok(Permissions { default_verdict: verdict(*default_action, Verdict::Deny), rules: compiled })
 }
 
 /// Compiles the authorization rules for tool calls.
-pub(super) fn allowed(
+pub(super) fn authorization(
     loaded: &Loaded,
-    written: &McpAuthorization,
+    spec: &McpAuthorization,
     problems: &mut Vec<Problem>,
-) -> Result<Permissions, Untellable> {
-    let McpAuthorization { default_action, rules } = written;
-    let mut read = Vec::new();
-    for (at, McpRuleSpec { source, target, cel, action }) in rules.iter().enumerate() {
-        let path = format!("spec.securityPolicy.authorization.rules[{at}]");
+) -> Result<Permissions, InvalidRule> {
+    let McpAuthorization { default_action, rules } = spec;
+    let mut compiled = Vec::new();
+    for (i, McpRuleSpec { source, target, cel, action }) in rules.iter().enumerate() {
+        let path = format!("spec.securityPolicy.authorization.rules[{i}]");
         let condition = condition(loaded, (&path, cel), problems)?;
         let token = source.as_ref().map(|source| &source.jwt);
         let claims =
@@ -43,8 +49,8 @@ pub(super) fn allowed(
                 values: claim.values.clone(),
             });
         let tools = target.iter().flat_map(|target| &target.tools);
-        let tools = tools.map(|one| McpTool { server: one.backend.clone(), tool: one.tool.clone() });
-        read.push(McpRule {
+        let tools = tools.map(|entry| McpTool { server: entry.backend.clone(), tool: entry.tool.clone() });
+        compiled.push(McpRule {
             scopes: token.and_then(|token| token.scopes.clone()).unwrap_or_default(),
             claims: claims.collect(),
             tools: tools.collect(),
@@ -52,14 +58,14 @@ pub(super) fn allowed(
             verdict: verdict(*action, Verdict::Allow),
         });
     }
-    Ok(Permissions { otherwise: verdict(*default_action, Verdict::Deny), rules: read })
+    Ok(Permissions { default_verdict: verdict(*default_action, Verdict::Deny), rules: compiled })
 }
 
-fn verdict(written: Option<VerdictText>, usual: Verdict) -> Verdict {
-    match written {
-        Some(VerdictText::Allow) => Verdict::Allow,
-        Some(VerdictText::Deny) => Verdict::Deny,
-        None => usual,
+fn verdict(spec: Option<ActionSpec>, default: Verdict) -> Verdict {
+    match spec {
+        Some(ActionSpec::Allow) => Verdict::Allow,
+        Some(ActionSpec::Deny) => Verdict::Deny,
+        None => default,
     }
 }
 
@@ -67,17 +73,17 @@ fn condition(
     loaded: &Loaded,
     (path, cel): (&str, &Option<String>),
     problems: &mut Vec<Problem>,
-) -> Result<Option<McpCondition>, Untellable> {
+) -> Result<Option<McpCondition>, InvalidRule> {
     let Some(text) = cel else { return Ok(None) };
     match McpCondition::compile(text) {
         Ok(condition) => Ok(Some(condition)),
-        Err(what) => {
+        Err(error) => {
             problems.push(loaded.problem(
                 &format!("{path}.cel"),
-                shown(text),
-                format!("a valid CEL expression ({what})"),
+                excerpt(text),
+                format!("a valid CEL expression ({error})"),
             ));
-            Err(Untellable)
+            Err(InvalidRule)
         }
     }
 }

@@ -6,45 +6,45 @@ use tollgate_api::edit::BodyEdits;
 
 use super::{Context, exchange};
 use crate::compile::certificates;
-use crate::compile::endpoints::Site;
+use crate::compile::endpoints::Upstream;
 use crate::compile::grants::{Grants, Reference};
-use crate::compile::http_routes::{Http, backend};
+use crate::compile::http_routes::{HttpTableBuilder, backend};
 use crate::compile::index::Index;
 use crate::load::Loaded;
-use crate::problem::{FieldError, Problem, shown};
+use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
-    AI_GROUP, ForwardedHeader, Injection, McpApiKey, McpBackendRef, McpBackendSecurity, McpRouteSpec,
+    AI_GROUP, ForwardedHeader, InjectionPolicy, McpApiKey, McpBackendRef, McpBackendSecurity, McpRouteSpec,
     NameSelector, PrefixMode,
 };
 use crate::snapshot::{
-    Backend, Candidate, HeaderEdits, McpKey, McpKeyPlace, McpServer, NameFilter, Names, ResourceName,
+    Backend, Candidate, HeaderEdits, McpKey, McpKeyLocation, McpServer, NameFilter, NameList, ResourceName,
     Sensitive,
 };
 
 /// The default path of an MCP server.
-const PATH: &str = "/mcp";
+const DEFAULT_PATH: &str = "/mcp";
 
 /// An MCP server and the backend that serves it.
-pub(super) struct Read {
+pub(super) struct ServerEntry {
     pub(super) candidate: Candidate,
     pub(super) server: McpServer,
 }
 
 /// Compiles every valid server and reports the others.
-pub(super) fn read_servers(
+pub(super) fn compile(
     context: &Context<'_, '_>,
     loaded: &Loaded,
     spec: &McpRouteSpec,
-    http: &mut Http,
+    http: &mut HttpTableBuilder,
     problems: &mut Vec<Problem>,
-) -> Vec<Read> {
-    let mut servers: Vec<Read> = Vec::new();
-    for (at, reference) in spec.backend_refs.iter().enumerate() {
-        let path = format!("spec.backendRefs[{at}]");
+) -> Vec<ServerEntry> {
+    let mut servers: Vec<ServerEntry> = Vec::new();
+    for (i, reference) in spec.backend_refs.iter().enumerate() {
+        let path = format!("spec.backendRefs[{i}]");
         match read_server(context, loaded, (spec, reference), http) {
             Ok(server) => servers.push(server),
-            Err((field, value, what)) => {
-                let problem = loaded.problem(&format!("{path}{field}"), value, what);
+            Err((field, value, expected)) => {
+                let problem = loaded.problem(&format!("{path}{field}"), value, expected);
                 if !problems.contains(&problem) {
                     problems.push(problem);
                 }
@@ -52,11 +52,12 @@ pub(super) fn read_servers(
         }
     }
     // A tool's name alone must identify its server.
-    let open = |one: &&Read| !one.server.is_prefixed && !one.server.tools.is_a_list();
-    if servers.iter().filter(open).count() > 1 {
-        let what =
+    let is_ambiguous =
+        |entry: &&ServerEntry| !entry.server.is_prefixed && !entry.server.tools.is_explicit_list();
+    if servers.iter().filter(is_ambiguous).count() > 1 {
+        let expected =
             "toolSelector.include on all unprefixed servers but one (otherwise tool names are ambiguous)";
-        let problem = loaded.problem("spec.prefixMode", "Never", what);
+        let problem = loaded.problem("spec.prefixMode", "Never", expected);
         if !problems.contains(&problem) {
             problems.push(problem);
         }
@@ -69,8 +70,8 @@ fn read_server(
     context: &Context<'_, '_>,
     loaded: &Loaded,
     (spec, reference): (&McpRouteSpec, &McpBackendRef),
-    http: &mut Http,
-) -> Result<Read, FieldError> {
+    http: &mut HttpTableBuilder,
+) -> Result<ServerEntry, FieldError> {
     let McpBackendRef {
         group,
         kind,
@@ -84,24 +85,24 @@ fn read_server(
         forward_headers,
         prefix_mode,
     } = reference;
-    let own = loaded.name.namespace.as_str();
-    let target = ResourceName::new(namespace.as_ref().map_or(own, |namespace| namespace), &**name);
+    let own_ns = loaded.name.namespace.as_str();
+    let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), &**name);
     let (group, kind) = (group.as_deref().unwrap_or_default(), kind.as_deref().unwrap_or("Service"));
-    let permission = Reference { from: (AI_GROUP, "MCPRoute", own), to: (group, kind), target: &target };
-    let site = if context.index.grants.permit(permission) {
-        context.sites.of_mcp((group, kind), &target, (*port, loaded))
+    let permission = Reference { from: (AI_GROUP, "MCPRoute", own_ns), to: (group, kind), target: &target };
+    let upstream = if context.index.grants.permits(permission) {
+        context.upstreams.resolve_mcp((group, kind), &target, (*port, loaded))
     } else {
-        Err(Grants::wanted(permission))
+        Err(Grants::expected_grant(permission))
     };
-    let site: Site = site.map_err(|what| (".name".to_owned(), shown(name), what))?;
-    let called = format!("{}/{}", kind.to_ascii_lowercase(), target.name);
-    let called = port.map_or(called.clone(), |port| format!("{called}:{port}"));
+    let upstream: Upstream = upstream.map_err(|expected| (".name".to_owned(), excerpt(name), expected))?;
+    let id = format!("{}/{}", kind.to_ascii_lowercase(), target.name);
+    let id = port.map_or(id.clone(), |port| format!("{id}:{port}"));
     let aws = security_policy.as_ref().and_then(|policy| policy.aws_credentials.as_ref());
-    let aws = aws.map(|aws| exchange::signed(context.index, loaded, (aws, &site))).transpose()?;
+    let aws = aws.map(|aws| exchange::aws_signing(context.index, loaded, (aws, &upstream))).transpose()?;
     // A different signing region needs a separate backend.
-    let called = aws.as_ref().map_or(called.clone(), |aws| format!("{called}@{}", aws.region));
-    let called = ResourceName::new(&*target.namespace, called);
-    let backend = http.backend(called, |name| Backend { aws, ..backend(name, site) });
+    let id = aws.as_ref().map_or(id.clone(), |aws| format!("{id}@{}", aws.region));
+    let id = ResourceName::new(&*target.namespace, id);
+    let backend = http.backend(id, |name| Backend { aws, ..backend(name, upstream) });
     let candidate = Candidate {
         backend,
         model_override: None,
@@ -114,7 +115,7 @@ fn read_server(
     let prefix_mode = prefix_mode.or(spec.prefix_mode).unwrap_or(PrefixMode::Always);
     let filter = |field: &str, selector: &Option<NameSelector>| {
         selector.as_ref().map_or(Ok(NameFilter::default()), |selector| {
-            filter(selector).map_err(|(name, value, what)| (format!(".{field}.{name}"), value, what))
+            filter(selector).map_err(|(name, value, expected)| (format!(".{field}.{name}"), value, expected))
         })
     };
     let key = security_policy.as_ref().and_then(|McpBackendSecurity { api_key, .. }| api_key.as_ref());
@@ -123,68 +124,70 @@ fn read_server(
     let exchange = exchange.map(|exchange| exchange::read(context.index, (loaded, spec), exchange));
     let server = McpServer {
         name: name.to_string(),
-        path: path.clone().unwrap_or_else(|| PATH.to_owned()),
+        path: path.clone().unwrap_or_else(|| DEFAULT_PATH.to_owned()),
         is_prefixed: prefix_mode == PrefixMode::Always,
         tools: filter("toolSelector", tool_selector)?,
         prompts: filter("promptSelector", prompt_selector)?,
         key: key.transpose()?,
-        forwarded: read_forwarded(forward_headers)?,
+        forward_headers: read_forwarded(forward_headers)?,
         exchange: exchange.transpose()?,
     };
-    Ok(Read { candidate, server })
+    Ok(ServerEntry { candidate, server })
 }
 
 fn read_forwarded(headers: &[ForwardedHeader]) -> Result<Vec<(HeaderName, HeaderName)>, FieldError> {
-    let named = |text: &str| HeaderName::from_bytes(text.as_bytes()).ok();
+    let parse = |text: &str| HeaderName::from_bytes(text.as_bytes()).ok();
     let mut forwarded = Vec::new();
-    for (at, header) in headers.iter().enumerate() {
-        let there = header.backend_header.as_deref().unwrap_or(&header.name);
-        let (Some(here), Some(there)) = (named(&header.name), named(there)) else {
-            let what = "valid header names".to_owned();
-            return Err((format!(".forwardHeaders[{at}]"), shown(&header.name), what));
+    for (i, header) in headers.iter().enumerate() {
+        let outgoing = header.backend_header.as_deref().unwrap_or(&header.name);
+        let (Some(incoming), Some(outgoing)) = (parse(&header.name), parse(outgoing)) else {
+            let expected = "valid header names".to_owned();
+            return Err((format!(".forwardHeaders[{i}]"), excerpt(&header.name), expected));
         };
-        forwarded.push((here, there));
+        forwarded.push((incoming, outgoing));
     }
     Ok(forwarded)
 }
 
 fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKey, FieldError> {
     let McpApiKey { secret_ref, inline, header, query_param, injection_policy } = key;
-    let at = |field: &str| format!(".securityPolicy.apiKey.{field}");
+    let key_field = |field: &str| format!(".securityPolicy.apiKey.{field}");
     let value = match (secret_ref, inline) {
         (Some(reference), _) => {
             let from = (AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
-            let fault = |what| (at("secretRef"), shown(&reference.name), what);
-            let found = certificates::secret(index, from, reference).map_err(fault)?;
-            certificates::text(found, "apiKey", &mut Vec::new()).map_err(fault)?
+            let error = |expected| (key_field("secretRef"), excerpt(&reference.name), expected);
+            let found = certificates::secret(index, from, reference).map_err(error)?;
+            certificates::text(found, "apiKey", &mut Vec::new()).map_err(error)?
         }
         (None, Some(inline)) => Sensitive::new(inline.clone()),
-        (None, None) => return Err((at("secretRef"), String::new(), "secretRef or inline".to_owned())),
+        (None, None) => {
+            return Err((key_field("secretRef"), String::new(), "secretRef or inline".to_owned()));
+        }
     };
-    let place = match (header, query_param) {
-        (_, Some(name)) => McpKeyPlace::Query(name.clone()),
+    let location = match (header, query_param) {
+        (_, Some(name)) => McpKeyLocation::Query(name.clone()),
         (Some(name), None) => match HeaderName::from_bytes(name.as_bytes()) {
-            Ok(name) if name == http::header::AUTHORIZATION => McpKeyPlace::Bearer,
-            Ok(name) => McpKeyPlace::Header(name),
-            Err(_) => return Err((at("header"), shown(name), "a valid header name".to_owned())),
+            Ok(name) if name == http::header::AUTHORIZATION => McpKeyLocation::Bearer,
+            Ok(name) => McpKeyLocation::Header(name),
+            Err(_) => return Err((key_field("header"), excerpt(name), "a valid header name".to_owned())),
         },
-        (None, None) => McpKeyPlace::Bearer,
+        (None, None) => McpKeyLocation::Bearer,
     };
-    Ok(McpKey { value, place, only_if_absent: *injection_policy == Some(Injection::IfNotPresent) })
+    Ok(McpKey { value, location, only_if_absent: *injection_policy == Some(InjectionPolicy::IfNotPresent) })
 }
 
 fn filter(selector: &NameSelector) -> Result<NameFilter, FieldError> {
     let NameSelector { include, include_regex, exclude, exclude_regex } = selector;
     let names = |field: &str, exact: &Option<Vec<String>>, patterns: &Option<Vec<String>>| {
         if let Some(exact) = exact {
-            return Ok(Some(Names::Exact(exact.clone())));
+            return Ok(Some(NameList::Exact(exact.clone())));
         }
         let Some(patterns) = patterns else { return Ok(None) };
         let read = patterns.iter().map(|text| {
-            let what = |_| (field.to_owned(), shown(text), "a regular expression (RE2)".to_owned());
-            Regex::new(text).map_err(what)
+            let expected = |_| (field.to_owned(), excerpt(text), "a regular expression (RE2)".to_owned());
+            Regex::new(text).map_err(expected)
         });
-        read.collect::<Result<_, FieldError>>().map(|patterns| Some(Names::Patterns(patterns)))
+        read.collect::<Result<_, FieldError>>().map(|patterns| Some(NameList::Patterns(patterns)))
     };
     Ok(NameFilter {
         include: names("includeRegex", include, include_regex)?,

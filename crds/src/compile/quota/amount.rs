@@ -1,16 +1,15 @@
 //! Parses limits: integers with an optional `k`, `M` or `G` suffix, and amounts of money.
 
 use tollgate_ratelimit::money::parse_usd;
-use tollgate_ratelimit::unit::{Amount, MOST_AMOUNT, Unit};
+use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Unit};
 
 /// Parses an amount in the given unit. An error describes what was expected.
 pub fn read(text: &str, unit: &Unit) -> Result<Amount, String> {
-    let is_money =
-        text.trim_end().ends_with(|letter: char| letter.is_ascii_uppercase()) && text.contains(' ');
+    let is_money = text.trim_end().ends_with(|c: char| c.is_ascii_uppercase()) && text.contains(' ');
     match unit {
         Unit::Cost => parse_usd(text)
-            .map_err(|not| not.to_string().trim_start_matches("expected ").to_owned())
-            .map_err(|what| what.split(", not ").next().unwrap_or_default().to_owned()),
+            .map_err(|error| error.to_string().trim_start_matches("expected ").to_owned())
+            .map_err(|message| message.split(", not ").next().unwrap_or_default().to_owned()),
         Unit::Requests
         | Unit::InputTokens
         | Unit::OutputTokens
@@ -43,7 +42,7 @@ fn count(text: &str) -> Result<Amount, String> {
         return Err("an integer with an optional k, M or G suffix, such as 100000 or 10M".to_owned());
     }
     let amount = digits.parse::<Amount>().ok().and_then(|number| number.checked_mul(factor));
-    amount.filter(|amount| *amount <= MOST_AMOUNT).ok_or_else(|| format!("at most {MOST_AMOUNT}"))
+    amount.filter(|amount| *amount <= MAX_AMOUNT).ok_or_else(|| format!("at most {MAX_AMOUNT}"))
 }
 
 #[cfg(test)]
@@ -60,7 +59,7 @@ mod tests {
             ("10M",                 &tokens,     Ok(10_000_000),         "millions"),
             ("2G",                  &tokens,     Ok(2_000_000_000),      "thousands of them"),
             ("0",                   &tokens,     Ok(0),                  "nothing may be a limit"),
-            ("2305843009213693952", &tokens,     Ok(MOST_AMOUNT),        "the most"),
+            ("2305843009213693952", &tokens,     Ok(MAX_AMOUNT),        "the most"),
             ("2305843009213693953", &tokens,     Err("at most 2305843009213693952"), "one more"),
             ("9999999999999G",      &tokens,     Err("at most"),         "no overflow"),
             ("99999999999999999999999", &tokens, Err("at most"),         "more than 64 bits"),

@@ -6,37 +6,38 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::cover::{Dimension, Matcher};
-use tollgate_ratelimit::invalid::Invalid;
-use tollgate_ratelimit::ledger::limits::MOST_NAME_BYTES;
-use tollgate_ratelimit::ledger::regions::Reserved;
+use tollgate_ratelimit::invalid::InvalidField;
+use tollgate_ratelimit::ledger::limits::MAX_NAME_BYTES;
+use tollgate_ratelimit::ledger::regions::RegionReserves;
+use tollgate_ratelimit::selector::{Dimension, Matcher};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::window::start::{BEHIND_ZONE, Start};
+use tollgate_ratelimit::window::start::{START_SEPARATOR, Start};
 use tollgate_ratelimit::window::{self, Fixed, Period, Rolling, Window};
 
-use super::{Routed, amount, covers, reach};
+use super::{Routing, amount, covers, reach};
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
-    AmountText, BudgetMatch, BudgetSpec, BudgetWindow, DayText, OnExhaustedText, PeriodText, Untyped,
+    AmountText, BudgetMatch, BudgetSpec, BudgetWindow, DayText, OnExhaustedSpec, PeriodSpec, Untyped,
 };
-use crate::schema::brief;
+use crate::schema::summarize;
 use crate::snapshot::{
-    BudgetBuilder, ConsumerTable, Cost, Expression, Holding, KeptBudget, Lacking, Measure, PriceTable,
+    BudgetBuilder, CompiledBudget, ConsumerTable, Cost, Expression, Measure, MissingDimension, PriceTable,
+    ReservationMode,
 };
 
 /// The inputs for compiling budgets.
 pub(super) struct Context<'a, 'i> {
     pub(super) index: &'i Index<'a>,
-    pub(super) routed: Routed<'i>,
+    pub(super) routed: Routing<'i>,
     pub(super) consumers: &'i ConsumerTable,
     pub(super) prices: &'i PriceTable,
 }
 
 /// An invalid Budget field: its path below `spec`, its value, and what was expected.
-struct Wrong {
+struct BudgetError {
     field: &'static str,
     value: String,
     expected: String,
@@ -46,24 +47,24 @@ struct Wrong {
 pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, problems: &mut Vec<Problem>) {
     for entry in context.index.budgets.iter() {
         match read(context, entry, problems) {
-            Ok(kept) => {
-                without_next(context, entry.loaded, &kept, problems);
-                add(context, (entry.loaded, "spec"), kept, (budgets, problems));
+            Ok(compiled) => {
+                report_single_priority(context, entry.loaded, &compiled, problems);
+                add(context, (entry.loaded, "spec"), compiled, (budgets, problems));
             }
-            Err(Wrong { field, value, expected }) => {
+            Err(BudgetError { field, value, expected }) => {
                 problems.push(entry.loaded.problem(&format!("spec.{field}"), value, expected));
-                budgets.add_unread(unread(context, entry.loaded));
+                budgets.add_invalid(placeholder(context, entry.loaded));
             }
         }
     }
-    for loaded in &context.index.unread_budgets {
-        budgets.add_unread(unread(context, loaded));
+    for loaded in &context.index.rejected_budgets {
+        budgets.add_invalid(placeholder(context, loaded));
     }
 }
 
 /// Builds a placeholder that refuses the requests an invalid Budget matches, or all requests if `match` is invalid too.
 /// Returns `None` for a shadow budget, which never refuses.
-fn unread(context: &Context<'_, '_>, loaded: &Loaded) -> Option<KeptBudget> {
+fn placeholder(context: &Context<'_, '_>, loaded: &Loaded) -> Option<CompiledBudget> {
     let spec = &loaded.json["spec"];
     let covers = spec.get("match").cloned().map(serde_json::from_value::<BudgetMatch>);
     let covers =
@@ -78,22 +79,23 @@ fn unread(context: &Context<'_, '_>, loaded: &Loaded) -> Option<KeptBudget> {
         on_exhausted: OnExhausted::Refuse,
         unit: Unit::Requests,
     };
-    (spec["enforcement"] != "shadow").then(|| kept(loaded, budget, None))
+    (spec["enforcement"] != "shadow").then(|| with_defaults(loaded, budget, None))
 }
 
-pub(super) fn kept(loaded: &Loaded, budget: Budget, expression: Option<Cost>) -> KeptBudget {
-    let of_backend = |matcher: &Matcher| matcher.dimension == Dimension::Backend;
-    KeptBudget {
+pub(super) fn with_defaults(loaded: &Loaded, budget: Budget, expression: Option<Cost>) -> CompiledBudget {
+    let is_backend = |matcher: &Matcher| matcher.dimension == Dimension::Backend;
+    CompiledBudget {
         resource: format!("{} {}", loaded.kind, loaded.name),
-        by_backend: budget.per.contains(&Dimension::Backend) || budget.covers.matchers.iter().any(of_backend),
+        depends_on_backend: budget.per.contains(&Dimension::Backend)
+            || budget.covers.matchers.iter().any(is_backend),
         budget,
         expression,
-        alternatives: None,
+        alternative_group: None,
         conditions: Vec::new(),
         rules: None,
-        lacking: Lacking::Together,
-        holding: Holding::Most,
-        reserved: Reserved::new(),
+        missing_dimension: MissingDimension::SharedBucket,
+        reservation_mode: ReservationMode::MaxCost,
+        reserved: RegionReserves::new(),
     }
 }
 
@@ -101,37 +103,39 @@ pub(super) fn kept(loaded: &Loaded, budget: Budget, expression: Option<Cost>) ->
 pub(super) fn add(
     context: &Context<'_, '_>,
     (loaded, path): (&Loaded, &str),
-    kept: KeptBudget,
+    compiled: CompiledBudget,
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
 ) {
     // Validation does not depend on the window boundaries, so any time will do.
-    let checked = kept.definition(Timestamp(0), 2).map(|budget| budget.check());
-    let fault = match checked {
+    let checked = compiled.definition(Timestamp(0), 2).map(|budget| budget.check());
+    let failure = match checked {
         Ok(Ok(())) => None,
-        Ok(Err(Invalid { field: "name", expected })) => Some(("metadata.name".to_owned(), expected)),
-        Ok(Err(Invalid { field, expected })) => Some((format!("{path}.{field}"), expected)),
+        Ok(Err(InvalidField { field: "name", expected })) => Some(("metadata.name".to_owned(), expected)),
+        Ok(Err(InvalidField { field, expected })) => Some((format!("{path}.{field}"), expected)),
         Err(error) => Some((path.to_owned(), error.to_string())),
     };
-    if let Some((field, expected)) = fault {
+    if let Some((field, expected)) = failure {
         problems.push(loaded.problem(&field, "", expected));
-        budgets.add_unread(Some(kept).filter(|kept| kept.budget.enforcement != Enforcement::Shadow));
+        budgets.add_invalid(
+            Some(compiled).filter(|compiled| compiled.budget.enforcement != Enforcement::Shadow),
+        );
         return;
     }
-    unpriced(context, loaded, &kept, problems);
-    budgets.add(kept);
+    report_unpriced(context, loaded, &compiled, problems);
+    budgets.add(compiled);
 }
 
 fn read(
     context: &Context<'_, '_>,
     entry: Entry<'_, BudgetSpec>,
     problems: &mut Vec<Problem>,
-) -> Result<KeptBudget, Wrong> {
+) -> Result<CompiledBudget, BudgetError> {
     let Entry { loaded, spec } = entry;
     let BudgetSpec { covers, per, unit, limit, window, reserved, enforcement, on_exhausted } = spec;
     let (unit, expression) = read_unit(unit)?;
     let limit = read_amount("limit", limit, &unit)?;
     let covers = covers::cover(context, loaded, covers, problems);
-    let per = covers::divisions(per);
+    let per = covers::dimensions(per);
     let budget = Budget {
         name: loaded.name.to_string(),
         covers,
@@ -140,38 +144,44 @@ fn read(
         window: read_window(window, limit, &unit)?,
         enforcement: read_enforcement(enforcement.as_ref(), &unit)?,
         on_exhausted: match on_exhausted {
-            OnExhaustedText::Refuse => OnExhausted::Refuse,
-            OnExhaustedText::NextPriority => OnExhausted::NextPriority,
+            OnExhaustedSpec::Refuse => OnExhausted::Refuse,
+            OnExhaustedSpec::NextPriority => OnExhausted::NextPriority,
         },
         unit,
     };
-    Ok(KeptBudget { reserved: read_reserved(reserved, &budget)?, ..kept(loaded, budget, expression) })
+    Ok(CompiledBudget {
+        reserved: read_reserved(reserved, &budget)?,
+        ..with_defaults(loaded, budget, expression)
+    })
 }
 
-fn read_reserved(written: &BTreeMap<String, AmountText>, budget: &Budget) -> Result<Reserved, Wrong> {
-    let (mut reserved, mut left) = (Reserved::new(), budget.limit);
-    for (region, text) in written {
-        let wrong = |expected: &str| Wrong {
+fn read_reserved(
+    spec: &BTreeMap<String, AmountText>,
+    budget: &Budget,
+) -> Result<RegionReserves, BudgetError> {
+    let (mut reserved, mut remaining) = (RegionReserves::new(), budget.limit);
+    for (region, text) in spec {
+        let invalid = |expected: &str| BudgetError {
             field: "reserved",
-            value: shown(&format!("{region}: {}", &**text)),
+            value: excerpt(&format!("{region}: {}", &**text)),
             expected: expected.to_owned(),
         };
         if matches!(budget.window, Window::Rolling(_)) {
-            return Err(wrong("no reserves with a rolling window (use every: second or every: minute)"));
+            return Err(invalid("no reserves with a rolling window (use every: second or every: minute)"));
         }
-        if !(1..=MOST_NAME_BYTES).contains(&region.len()) {
-            return Err(wrong("a region name, as set with --region on its nodes"));
+        if !(1..=MAX_NAME_BYTES).contains(&region.len()) {
+            return Err(invalid("a region name, as set with --region on its nodes"));
         }
         let amount = read_amount("reserved", text, &budget.unit)?;
-        left = left
+        remaining = remaining
             .checked_sub(amount)
-            .ok_or_else(|| wrong("reserves whose total does not exceed the limit"))?;
+            .ok_or_else(|| invalid("reserves whose total does not exceed the limit"))?;
         reserved.insert(region.clone(), amount);
     }
     Ok(reserved)
 }
 
-fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), Wrong> {
+fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), BudgetError> {
     let known = match unit.as_str() {
         Some("requests") => Some(Unit::Requests),
         Some("inputTokens") => Some(Unit::InputTokens),
@@ -187,11 +197,11 @@ fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), Wrong> {
     }
     match (only_field(unit, "cel"), unit) {
         (Some(Value::String(source)), _) => expression(source)
-            .map_err(|expected| Wrong { field: "unit.cel", value: shown(source), expected })
+            .map_err(|expected| BudgetError { field: "unit.cel", value: excerpt(source), expected })
             .map(|(unit, cost)| (unit, Some(cost))),
-        (_, other) => Err(Wrong {
+        (_, other) => Err(BudgetError {
             field: "unit",
-            value: brief(other),
+            value: summarize(other),
             expected: "one of requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost, or {cel: expression}".to_owned(),
         }),
     }
@@ -205,11 +215,11 @@ pub(super) fn expression(source: &str) -> Result<(Unit, Cost), String> {
     Ok((Unit::Expression(source.to_owned()), cost))
 }
 
-fn read_amount(field: &'static str, text: &str, unit: &Unit) -> Result<Amount, Wrong> {
-    amount::read(text, unit).map_err(|expected| Wrong { field, value: shown(text), expected })
+fn read_amount(field: &'static str, text: &str, unit: &Unit) -> Result<Amount, BudgetError> {
+    amount::read(text, unit).map_err(|expected| BudgetError { field, value: excerpt(text), expected })
 }
 
-fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Window, Wrong> {
+fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Window, BudgetError> {
     // Exactly one of `every`, `rolling` and `lifetime` is set, so `lifetime` need not be read.
     let BudgetWindow { every, time_zone, hour, day, month, rolling, burst, lifetime: _ } = window;
     if let Some(every) = every {
@@ -222,7 +232,7 @@ fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Wind
     }
     let Some(rolling) = rolling else { return Ok(Window::Lifetime) };
     let burst = burst.as_ref().map_or(Ok(limit), |burst| read_amount("window.burst", burst, unit))?;
-    let length: Duration = rolling.length();
+    let length: Duration = rolling.to_duration();
     let period_ms = u64::try_from(length.as_millis()).unwrap_or(u64::MAX);
     let window = Window::Rolling(Rolling { period_ms, burst });
     window.check().map_err(|invalid| {
@@ -230,50 +240,50 @@ fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Wind
             "burst" => ("window.burst", burst.to_string()),
             _ => ("window.rolling", rolling.to_string()),
         };
-        Wrong { field, value, expected: invalid.expected }
+        BudgetError { field, value, expected: invalid.expected }
     })?;
     Ok(window)
 }
 
-fn calendar(every: PeriodText, zone: &str, start: Start) -> Result<Window, Wrong> {
+fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, BudgetError> {
     let every = match every {
-        PeriodText::Second => Period::Second,
-        PeriodText::Minute => Period::Minute,
-        PeriodText::Hour => Period::Hour,
-        PeriodText::Day => Period::Day,
-        PeriodText::Week => Period::Week,
-        PeriodText::Month => Period::Month,
-        PeriodText::Year => Period::Year,
+        PeriodSpec::Second => Period::Second,
+        PeriodSpec::Minute => Period::Minute,
+        PeriodSpec::Hour => Period::Hour,
+        PeriodSpec::Day => Period::Day,
+        PeriodSpec::Week => Period::Week,
+        PeriodSpec::Month => Period::Month,
+        PeriodSpec::Year => Period::Year,
     };
-    let is_known = !zone.contains(BEHIND_ZONE) && window::upcoming(every, zone, Timestamp(0), 2).is_ok();
+    let is_known = !zone.contains(START_SEPARATOR) && window::upcoming(every, zone, Timestamp(0), 2).is_ok();
     if !is_known {
-        return Err(Wrong {
+        return Err(BudgetError {
             field: "window.timeZone",
-            value: shown(zone),
+            value: excerpt(zone),
             expected: "an IANA time zone, such as Europe/Berlin".to_owned(),
         });
     }
-    Ok(Window::Fixed(Fixed { every, zone: start.behind(zone), boundaries: Vec::new() }))
+    Ok(Window::Fixed(Fixed { every, zone: start.append_to(zone), boundaries: Vec::new() }))
 }
 
-fn read_enforcement(written: Option<&Untyped>, unit: &Unit) -> Result<Enforcement, Wrong> {
-    let Some(Untyped(written)) = written else { return Ok(Enforcement::Strict) };
-    let wrong = |value| Wrong {
+fn read_enforcement(spec: Option<&Untyped>, unit: &Unit) -> Result<Enforcement, BudgetError> {
+    let Some(Untyped(spec)) = spec else { return Ok(Enforcement::Strict) };
+    let invalid = |value| BudgetError {
         field: "enforcement",
         value,
         expected: "strict, shadow, or {bounded: {perNode: amount}}".to_owned(),
     };
-    match written.as_str() {
+    match spec.as_str() {
         Some("strict") => return Ok(Enforcement::Strict),
         Some("shadow") => return Ok(Enforcement::Shadow),
-        Some(other) => return Err(wrong(shown(other))),
+        Some(other) => return Err(invalid(excerpt(other))),
         None => {}
     }
-    let per_node = only_field(written, "bounded").and_then(|bounded| only_field(bounded, "perNode"));
+    let per_node = only_field(spec, "bounded").and_then(|bounded| only_field(bounded, "perNode"));
     let text = match per_node {
         Some(Value::Number(number)) => number.to_string(),
         Some(Value::String(text)) => text.clone(),
-        Some(_) | None => return Err(wrong(brief(written))),
+        Some(_) | None => return Err(invalid(summarize(spec))),
     };
     Ok(Enforcement::Bounded { per_node: read_amount("enforcement.bounded.perNode", &text, unit)? })
 }
@@ -284,19 +294,24 @@ fn only_field<'v>(value: &'v Value, name: &str) -> Option<&'v Value> {
 }
 
 /// Reports matched models that have no price. A cost budget refuses every request for them.
-fn unpriced(context: &Context<'_, '_>, loaded: &Loaded, kept: &KeptBudget, problems: &mut Vec<Problem>) {
-    if kept.budget.unit != Unit::Cost {
+fn report_unpriced(
+    context: &Context<'_, '_>,
+    loaded: &Loaded,
+    compiled: &CompiledBudget,
+    problems: &mut Vec<Problem>,
+) {
+    if compiled.budget.unit != Unit::Cost {
         return;
     }
-    for reached in reach::reached(context.routed, kept) {
+    for reached in reach::covered_candidates(context.routed, compiled) {
         let backend = &reached.candidate.backend;
-        for model in reach::models(reached, kept) {
-            if !context.prices.knows(backend, &model) {
-                let what = format!(
+        for model in reach::models(reached, compiled) {
+            if !context.prices.has_price(backend, &model) {
+                let expected = format!(
                     "a price for every matched model ({model} at {} has none, so its requests are refused)",
                     backend.name
                 );
-                let problem = loaded.problem("spec.unit", "cost", what);
+                let problem = loaded.problem("spec.unit", "cost", expected);
                 if !problems.contains(&problem) {
                     problems.push(problem);
                 }
@@ -306,21 +321,26 @@ fn unpriced(context: &Context<'_, '_>, loaded: &Loaded, kept: &KeptBudget, probl
 }
 
 /// Reports `NextPriority` on rules whose backends all have the same priority.
-fn without_next(context: &Context<'_, '_>, loaded: &Loaded, kept: &KeptBudget, problems: &mut Vec<Problem>) {
-    if kept.budget.on_exhausted != OnExhausted::NextPriority {
+fn report_single_priority(
+    context: &Context<'_, '_>,
+    loaded: &Loaded,
+    compiled: &CompiledBudget,
+    problems: &mut Vec<Problem>,
+) {
+    if compiled.budget.on_exhausted != OnExhausted::NextPriority {
         return;
     }
-    for reach::Reached { rule, .. } in reach::reached(context.routed, kept) {
-        let ordinary = rule.candidates.iter().filter(|candidate| !candidate.is_context_fallback);
-        let mut priorities = ordinary.map(|candidate| candidate.priority);
+    for reach::CoveredCandidate { rule, .. } in reach::covered_candidates(context.routed, compiled) {
+        let regular = rule.candidates.iter().filter(|candidate| !candidate.is_context_fallback);
+        let mut priorities = regular.map(|candidate| candidate.priority);
         let first = priorities.next();
         if priorities.all(|priority| Some(priority) == first) {
             let name = rule.name.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
-            let what = format!(
+            let expected = format!(
                 "rules with more than one backend priority ({}{name} has only one, so it refuses instead)",
                 rule.route
             );
-            let problem = loaded.problem("spec.onExhausted", "NextPriority", what);
+            let problem = loaded.problem("spec.onExhausted", "NextPriority", expected);
             if !problems.contains(&problem) {
                 problems.push(problem);
             }

@@ -6,17 +6,17 @@
 use std::sync::{Arc, LazyLock};
 
 use tollgate_api::endpoint::Schema;
-use tollgate_api::terms::Word;
+use tollgate_api::terms::TermValue;
 use tollgate_ratelimit::money::parse_usd;
 use tollgate_ratelimit::price::{PerMillion, Prices, Rates, Tier};
 
-use crate::schema::day;
-use crate::snapshot::{OtherPrice, Price, PriceFor, PriceRow, PriceTable};
+use crate::schema::parse_unix_day;
+use crate::snapshot::{Price, PriceOverride, PriceRow, PriceScope, PriceTable};
 
 const TEXT: &str = include_str!("built_in.txt");
 
 /// The model of the demo and the provider simulator. Its price is zero, so that cost budgets can be tried with it.
-const FREE: &str = "tollgate-demo";
+const DEMO_MODEL: &str = "tollgate-demo";
 
 /// Returns the table of built-in prices.
 pub(super) fn table() -> Arc<PriceTable> {
@@ -30,80 +30,82 @@ pub(super) fn table() -> Arc<PriceTable> {
 /// Parses a price table. An error is the invalid line.
 fn read(text: &str) -> Result<Vec<PriceRow>, String> {
     let mut version = String::new();
-    let (mut of, mut by_tokens) = (PriceFor::Any, None);
-    let mut for_all = Vec::new();
-    let mut rows = vec![row(FREE, PriceFor::Any, None, &Arc::default())];
+    let (mut scope, mut token_scope) = (PriceScope::Any, None);
+    let mut multipliers = Vec::new();
+    let mut rows = vec![row(DEMO_MODEL, PriceScope::Any, None, &Arc::default())];
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         if let Some(source) = line.strip_prefix("source ") {
             version = format!("built-in, {source}");
         } else if let Some(names) = line.strip_prefix("for ") {
-            of = named(names).ok_or(line)?;
-            by_tokens = None;
-            for_all.clear();
+            scope = parse_scope(names).ok_or(line)?;
+            token_scope = None;
+            multipliers.clear();
         } else if let Some(names) = line.strip_prefix("tokens for ") {
-            by_tokens = Some(named(names).ok_or(line)?);
+            token_scope = Some(parse_scope(names).ok_or(line)?);
         } else if let Some(factor) = line.strip_prefix("at ") {
-            for_all.push(term(factor).ok_or(line)?);
+            multipliers.push(parse_multiplier(factor).ok_or(line)?);
         } else {
             let (patterns, words) = line.split_once(' ').ok_or(line)?;
-            let of_tokens: Vec<_> = words.split(' ').filter(|word| !is_of_searches(word)).collect();
-            let of_tokens = by_tokens.as_ref().map(|of| (of, of_tokens.join(" ")));
-            for (of, words) in [(&of, words.to_owned())].into_iter().chain(of_tokens) {
-                let (from_day, prices, mut others) = prices(&words).ok_or(line)?;
-                others.extend(for_all.iter().cloned());
-                let price = Arc::new(Price { version: version.clone(), prices, others });
-                rows.extend(patterns.split(',').map(|pattern| row(pattern, of.clone(), from_day, &price)));
+            let token_prices: Vec<_> = words.split(' ').filter(|word| !is_search_price(word)).collect();
+            let token_prices = token_scope.as_ref().map(|scope| (scope, token_prices.join(" ")));
+            for (scope, words) in [(&scope, words.to_owned())].into_iter().chain(token_prices) {
+                let (from_day, prices, mut others) = parse_prices(&words).ok_or(line)?;
+                others.extend(multipliers.iter().cloned());
+                let price = Arc::new(Price { version: version.clone(), prices, overrides: others });
+                rows.extend(patterns.split(',').map(|pattern| row(pattern, scope.clone(), from_day, &price)));
             }
         }
     }
     Ok(rows)
 }
 
-fn named(schemas: &str) -> Option<PriceFor> {
+fn parse_scope(schemas: &str) -> Option<PriceScope> {
     if schemas == "Vertex" {
-        return Some(PriceFor::Vertex);
+        return Some(PriceScope::Vertex);
     }
-    let named = |name: &str| Schema::ALL.into_iter().find(|schema| schema.name() == name);
-    schemas.split(' ').map(named).collect::<Option<_>>().map(PriceFor::Providers)
+    let by_name = |name: &str| Schema::ALL.into_iter().find(|schema| schema.name() == name);
+    schemas.split(' ').map(by_name).collect::<Option<_>>().map(PriceScope::Providers)
 }
 
-fn is_of_searches(word: &str) -> bool {
+fn is_search_price(word: &str) -> bool {
     word.starts_with("web=") || word.starts_with("files=")
 }
 
 /// Parses a price multiplier that applies to all models of a provider, such as `us times=1.1`.
-fn term(text: &str) -> Option<(Word, OtherPrice)> {
+fn parse_multiplier(text: &str) -> Option<(TermValue, PriceOverride)> {
     let (name, factor) = text.split_once(" times=")?;
-    Some((Word::new(name), OtherPrice::Times(dollars(factor)?)))
+    Some((TermValue::new(name), PriceOverride::Times(dollars(factor)?)))
 }
 
 /// The first valid day, the standard prices, and the prices of other service tiers.
-type Read = (Option<u32>, Prices, Vec<(Word, OtherPrice)>);
+type ModelPrices = (Option<u32>, Prices, Vec<(TermValue, PriceOverride)>);
 
 /// Parses the part of a line after the model names.
-fn prices(words: &str) -> Option<Read> {
+fn parse_prices(words: &str) -> Option<ModelPrices> {
     let mut terms = words.split(" at=");
-    let (from_day, usual) = plain(terms.next()?)?;
+    let (from_day, standard) = parse_tier(terms.next()?)?;
     let mut others = Vec::new();
     for term in terms {
         let (names, words) = term.split_once(' ')?;
-        let (None, prices) = plain(words)? else { return None };
+        let (None, prices) = parse_tier(words)? else { return None };
         others.extend(
-            names.split(',').map(|name| (Word::new(name), OtherPrice::Prices(Box::new(prices.clone())))),
+            names
+                .split(',')
+                .map(|name| (TermValue::new(name), PriceOverride::Prices(Box::new(prices.clone())))),
         );
     }
-    Some((from_day, usual, others))
+    Some((from_day, standard, others))
 }
 
 /// Parses the prices of one service tier.
-fn plain(words: &str) -> Option<(Option<u32>, Prices)> {
+fn parse_tier(words: &str) -> Option<(Option<u32>, Prices)> {
     let mut from_day = None;
     let mut prices = Prices::default();
     for word in words.split(' ') {
         let (name, value) = word.split_once('=')?;
         let rates = prices.tiers.last_mut().map_or(&mut prices.rates, |tier| &mut tier.rates);
         match name {
-            "from" => from_day = Some(day(value)?),
+            "from" => from_day = Some(parse_unix_day(value)?),
             "over" => {
                 let over_input_tokens = value.parse().ok()?;
                 prices.tiers.push(Tier { over_input_tokens, rates: Rates::default() });
@@ -133,13 +135,13 @@ fn dollars(text: &str) -> Option<PerMillion> {
     parse_usd(&format!("{text} USD")).ok()
 }
 
-fn row(model: &str, of: PriceFor, from_day: Option<u32>, price: &Arc<Price>) -> PriceRow {
-    PriceRow { model: model.to_owned(), of, from_day, until_day: None, price: Arc::clone(price) }
+fn row(model: &str, scope: PriceScope, from_day: Option<u32>, price: &Arc<Price>) -> PriceRow {
+    PriceRow { model: model.to_owned(), scope, from_day, until_day: None, price: Arc::clone(price) }
 }
 
 #[cfg(test)]
 mod tests {
-    use tollgate_api::terms::Terms;
+    use tollgate_api::terms::BillingTerms;
     use tollgate_ratelimit::money::format_usd;
 
     use super::*;
@@ -151,7 +153,7 @@ mod tests {
         // Nobody publishes what TypeSafe's questions cost.
         for schema in Schema::ALL.into_iter().filter(|schema| *schema != Schema::TypeSafe) {
             let is_for =
-                |row: &PriceRow| matches!(&row.of, PriceFor::Providers(all) if all.contains(&schema));
+                |row: &PriceRow| matches!(&row.scope, PriceScope::Providers(all) if all.contains(&schema));
             assert!(rows.iter().any(is_for), "{}", schema.name());
         }
     }
@@ -173,11 +175,14 @@ mod tests {
         ];
         for (model, tier, geo, input, output) in cases {
             let makers = |row: &&PriceRow| {
-                let PriceFor::Providers(all) = &row.of else { return false };
+                let PriceScope::Providers(all) = &row.scope else { return false };
                 row.model == model && (all.contains(&Schema::OpenAi) || all.contains(&Schema::Anthropic))
             };
             let row = table.rows().iter().find(makers).unwrap();
-            let rates = row.price.under(Terms { tier: Word::new(tier), geo: Word::new(geo) }).rates;
+            let rates = row
+                .price
+                .for_terms(BillingTerms { tier: TermValue::new(tier), geo: TermValue::new(geo) })
+                .rates;
             let shown = [rates.input, rates.output].map(format_usd);
             assert_eq!(shown, [format!("{input} USD"), format!("{output} USD")], "{model} {tier} {geo}");
         }
@@ -199,11 +204,14 @@ mod tests {
         let table = PriceTable::new(rows, None);
         for (model, schema, web, files) in cases {
             let is_for =
-                |row: &&PriceRow| matches!(&row.of, PriceFor::Providers(all) if all.contains(&schema));
+                |row: &&PriceRow| matches!(&row.scope, PriceScope::Providers(all) if all.contains(&schema));
             let fits = |row: &&PriceRow| row.model.trim_end_matches('*') == model;
             let row = table.rows().iter().filter(is_for).find(fits).unwrap();
             for tier in ["", "priority", "fast"] {
-                let searches = row.price.under(Terms { tier: Word::new(tier), ..Terms::default() }).searches;
+                let searches = row
+                    .price
+                    .for_terms(BillingTerms { tier: TermValue::new(tier), ..BillingTerms::default() })
+                    .searches;
                 let shown = [searches.web, searches.files].map(format_usd);
                 assert_eq!(
                     shown,
@@ -221,7 +229,7 @@ mod tests {
         let rows = read(text).unwrap();
         let [_free, a, b] = &rows[..] else { panic!("{rows:?}") };
         assert_eq!((a.model.as_str(), b.model.as_str()), ("a*", "b"));
-        assert_eq!(a.of, PriceFor::Providers(vec![Schema::Anthropic, Schema::AwsAnthropic]));
+        assert_eq!(a.scope, PriceScope::Providers(vec![Schema::Anthropic, Schema::AwsAnthropic]));
         assert_eq!(a.from_day, Some(20_819), "days since 1970");
         assert_eq!(a.price.version, "built-in, a table, 2026-12-18");
         let Rates { input, output, cached_input, cache_creation_input, hour_cache_input, reasoning, .. } =

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::cover::{Cover, Dimension, Matcher};
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Rolling, Window};
 
@@ -12,16 +12,16 @@ use super::budgets::{self, Context};
 use super::covers;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{ApiKey, ConsumerSpec, JwtSubject, KeyReference, LimitedTo, Pattern};
-use crate::schema::seconds;
+use crate::schema::parse_unix_seconds;
 use crate::snapshot::{
-    Allowed, BudgetBuilder, Consumer, ConsumerBuilder, ConsumerTable, Digest, Holder, Holding, IssuerTable,
-    KeptBudget, ResourceName, Taken,
+    Allowlist, BudgetBuilder, CompiledBudget, Consumer, ConsumerBuilder, ConsumerTable, Digest,
+    DuplicateCredential, IssuerTable, KeyRecord, ReservationMode, ResourceName,
 };
 
 /// The time over which the concurrency slots of a crashed node become available again.
-const LOST_FOR_MS: u64 = 10 * 60 * 1_000;
+const SLOT_RECOVERY_MS: u64 = 10 * 60 * 1_000;
 
 /// Compiles every Consumer. A Consumer without a valid API key is kept, because it may still use a JWT. A rejected
 /// Consumer has no keys, but still makes authentication mandatory.
@@ -32,7 +32,7 @@ pub(super) fn compile(
 ) -> ConsumerTable {
     let mut table = ConsumerBuilder::default();
     if index.has_rejected("Consumer") {
-        table.close();
+        table.require_auth();
     }
     for Entry { loaded, spec } in index.consumers.iter() {
         let ConsumerSpec {
@@ -54,35 +54,35 @@ pub(super) fn compile(
             user: text(user),
             labels: labels.iter().map(|(name, value)| (name.clone(), value.to_string())).collect(),
             trusted_for_end_users: *trusted_for_end_users,
-            allowed: allowed(loaded, limited_to),
+            allowlist: allowed(loaded, limited_to),
             end_user: None,
         });
         table.add(&consumer);
-        for (at, key) in api_keys.iter().enumerate() {
-            let field = format!("spec.apiKeys[{at}]");
+        for (i, key) in api_keys.iter().enumerate() {
+            let field = format!("spec.apiKeys[{i}]");
             let Some(digest) = digest(index, loaded, (&field, key), problems) else { continue };
-            let holder = Holder {
+            let holder = KeyRecord {
                 consumer: Arc::clone(&consumer),
                 key: format!("{}/{}", loaded.name, key.name).into(),
-                not_after_s: key.not_after.as_deref().and_then(seconds),
-                allowed: Some(allowed(loaded, &key.limited_to))
-                    .filter(|one| *one != Allowed::default())
+                not_after_s: key.not_after.as_deref().and_then(parse_unix_seconds),
+                allowlist: Some(allowed(loaded, &key.limited_to))
+                    .filter(|limits| *limits != Allowlist::default())
                     .map(Arc::new),
             };
-            if let Err(Taken { by }) = table.add_key(digest, holder) {
-                let what = format!("a unique key ({by} already uses this key and keeps it)");
-                problems.push(loaded.problem(&field, shown(&key.name), what));
+            if let Err(DuplicateCredential { owner: by }) = table.add_key(digest, holder) {
+                let expected = format!("a unique key ({by} already uses this key and keeps it)");
+                problems.push(loaded.problem(&field, excerpt(&key.name), expected));
             }
         }
         let Some(JwtSubject { issuer, subject }) = jwt else { continue };
-        if issuers.of(issuer).is_empty() {
-            let what =
+        if issuers.find(issuer).is_empty() {
+            let expected =
                 "the issuer of a JWT provider in a SecurityPolicy (no route accepts tokens from this issuer)";
-            problems.push(loaded.problem("spec.jwt.issuer", shown(issuer), what));
+            problems.push(loaded.problem("spec.jwt.issuer", excerpt(issuer), expected));
         }
-        if let Err(Taken { by }) = table.add_subject((issuer, subject), &consumer) {
-            let what = format!("a unique subject ({by} already uses this subject and keeps it)");
-            problems.push(loaded.problem("spec.jwt.subject", shown(subject), what));
+        if let Err(DuplicateCredential { owner: by }) = table.add_subject((issuer, subject), &consumer) {
+            let expected = format!("a unique subject ({by} already uses this subject and keeps it)");
+            problems.push(loaded.problem("spec.jwt.subject", excerpt(subject), expected));
         }
     }
     table.build()
@@ -91,45 +91,52 @@ pub(super) fn compile(
 fn allowed(
     loaded: &Loaded,
     LimitedTo { models, routes, gateways, requests_at_once: _ }: &LimitedTo,
-) -> Allowed {
-    let named = |names: &[Pattern]| {
+) -> Allowlist {
+    let qualify = |names: &[Pattern]| {
         names.iter().map(|name| covers::qualified(&loaded.name.namespace, name)).collect()
     };
-    Allowed {
+    Allowlist {
         models: models.iter().map(|model| model.to_string()).collect(),
-        routes: named(routes),
-        gateways: named(gateways),
+        routes: qualify(routes),
+        gateways: qualify(gateways),
     }
 }
 
 /// Compiles `requestsAtOnce` into cluster-wide budgets. Each request reserves one slot and releases it when it ends.
-pub(super) fn at_once(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, problems: &mut Vec<Problem>) {
+pub(super) fn concurrency_limits(
+    context: &Context<'_, '_>,
+    budgets: &mut BudgetBuilder,
+    problems: &mut Vec<Problem>,
+) {
     for Entry { loaded, spec } in context.index.consumers.iter() {
         let consumer = (Dimension::Consumer, loaded.name.to_string(), &spec.limited_to);
         let keys = spec.api_keys.iter();
         let keys =
             keys.map(|key| (Dimension::ApiKey, format!("{}/{}", loaded.name, key.name), &key.limited_to));
         for (dimension, name, limited_to) in [consumer].into_iter().chain(keys) {
-            let Some(most) = limited_to.requests_at_once.map(Amount::from) else { continue };
+            let Some(max) = limited_to.requests_at_once.map(Amount::from) else { continue };
             let budget = Budget {
                 name: format!("Consumer/{name}/at-once"),
-                covers: Cover { matchers: vec![Matcher { dimension, patterns: vec![name] }] },
+                covers: BudgetSelector { matchers: vec![Matcher { dimension, patterns: vec![name] }] },
                 per: Vec::new(),
                 unit: Unit::Requests,
-                limit: most,
-                window: at_once_window(most),
+                limit: max,
+                window: concurrency_window(max),
                 enforcement: Enforcement::Strict,
                 on_exhausted: OnExhausted::Refuse,
             };
-            let kept = KeptBudget { holding: Holding::Returned, ..budgets::kept(loaded, budget, None) };
-            budgets::add(context, (loaded, "spec.limitedTo"), kept, (budgets, problems));
+            let compiled = CompiledBudget {
+                reservation_mode: ReservationMode::Concurrency,
+                ..budgets::with_defaults(loaded, budget, None)
+            };
+            budgets::add(context, (loaded, "spec.limitedTo"), compiled, (budgets, problems));
         }
     }
 }
 
 /// The window of a concurrency budget. It only serves to recover the slots of a crashed node.
-pub(super) fn at_once_window(most: Amount) -> Window {
-    Window::Rolling(Rolling { period_ms: LOST_FOR_MS, burst: most })
+pub(super) fn concurrency_window(max: Amount) -> Window {
+    Window::Rolling(Rolling { period_ms: SLOT_RECOVERY_MS, burst: max })
 }
 
 fn digest(
@@ -147,8 +154,8 @@ fn digest(
     let read = index.secret(&target).and_then(|secret| certificates::text(secret, key, problems));
     match read {
         Ok(text) => Some(Digest::of(text.expose().as_bytes())),
-        Err(what) => {
-            problems.push(loaded.problem(&format!("{field}.secretRef"), shown(name), what));
+        Err(expected) => {
+            problems.push(loaded.problem(&format!("{field}.secretRef"), excerpt(name), expected));
             None
         }
     }

@@ -1,11 +1,11 @@
 //! Compiles a Budget's `match` and `per` fields, and checks that the resources they name exist.
 
-use tollgate_ratelimit::cover::{self, Cover, Dimension, Matcher};
+use tollgate_ratelimit::selector::{self, BudgetSelector, Dimension, Matcher};
 
 use super::budgets::Context;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
-use crate::resources::{BudgetMatch, DivisionText, HeaderPattern, Pattern};
+use crate::problem::{Problem, excerpt};
+use crate::resources::{BudgetMatch, DimensionSpec, HeaderPattern, Pattern};
 use crate::snapshot::{Consumer, MODEL_HEADER, ResourceName};
 
 /// Compiles `match` into the set of requests that a budget covers.
@@ -14,7 +14,7 @@ pub(super) fn cover(
     loaded: &Loaded,
     covers: &BudgetMatch,
     problems: &mut Vec<Problem>,
-) -> Cover {
+) -> BudgetSelector {
     let BudgetMatch {
         organization,
         team,
@@ -29,13 +29,13 @@ pub(super) fn cover(
     } = covers;
     let namespace = loaded.name.namespace.as_str();
     let mut matchers = Vec::new();
-    let mut one = |dimension, pattern: &Option<Pattern>| {
+    let mut add_optional = |dimension, pattern: &Option<Pattern>| {
         matchers.extend(pattern.as_ref().map(|pattern| matcher(dimension, vec![pattern.to_string()])));
     };
-    one(Dimension::Organization, organization);
-    one(Dimension::Team, team);
-    one(Dimension::User, user);
-    one(Dimension::EndUser, end_user);
+    add_optional(Dimension::Organization, organization);
+    add_optional(Dimension::Team, team);
+    add_optional(Dimension::User, user);
+    add_optional(Dimension::EndUser, end_user);
     if let Some(consumer) = consumer {
         matchers.push(matcher(Dimension::Consumer, vec![qualified(namespace, consumer)]));
     }
@@ -53,13 +53,13 @@ pub(super) fn cover(
     for HeaderPattern { name, value } in headers {
         matchers.push(matcher(header(name), vec![value.to_string()]));
     }
-    refer(context, loaded, &matchers, problems);
-    Cover { matchers }
+    report_unmatched(context, loaded, &matchers, problems);
+    BudgetSelector { matchers }
 }
 
 /// Compiles `per` into dimensions. Schema validation has checked the format.
-pub(super) fn divisions(per: &[DivisionText]) -> Vec<Dimension> {
-    per.iter().filter_map(|DivisionText(text)| division(text)).collect()
+pub(super) fn dimensions(per: &[DimensionSpec]) -> Vec<Dimension> {
+    per.iter().filter_map(|DimensionSpec(text)| parse_dimension(text)).collect()
 }
 
 /// Prefixes a name or pattern with `namespace`, unless it already has one.
@@ -76,7 +76,7 @@ fn header(name: &str) -> Dimension {
     if name == MODEL_HEADER { Dimension::Model } else { Dimension::Header(name) }
 }
 
-fn division(text: &str) -> Option<Dimension> {
+fn parse_dimension(text: &str) -> Option<Dimension> {
     Some(match text {
         "organization" => Dimension::Organization,
         "team" => Dimension::Team,
@@ -96,20 +96,29 @@ fn division(text: &str) -> Option<Dimension> {
 }
 
 /// Reports patterns that match no resource, because a typo would make the budget limit nothing.
-fn refer(context: &Context<'_, '_>, loaded: &Loaded, matchers: &[Matcher], problems: &mut Vec<Problem>) {
+fn report_unmatched(
+    context: &Context<'_, '_>,
+    loaded: &Loaded,
+    matchers: &[Matcher],
+    problems: &mut Vec<Problem>,
+) {
     for Matcher { dimension, patterns } in matchers {
-        let (field, what, known): (_, _, Vec<String>) = match dimension {
-            Dimension::Organization => {
-                ("organization", "Consumer's organization", of(context, |c| c.organization.clone()))
+        let (field, subject, known): (_, _, Vec<String>) = match dimension {
+            Dimension::Organization => (
+                "organization",
+                "Consumer's organization",
+                consumer_values(context, |c| c.organization.clone()),
+            ),
+            Dimension::Team => ("team", "Consumer's team", consumer_values(context, |c| c.team.clone())),
+            Dimension::User => ("user", "Consumer's user", consumer_values(context, |c| c.user.clone())),
+            Dimension::Consumer => {
+                ("consumer", "Consumer", consumer_values(context, |c| Some(c.full_name.clone())))
             }
-            Dimension::Team => ("team", "Consumer's team", of(context, |c| c.team.clone())),
-            Dimension::User => ("user", "Consumer's user", of(context, |c| c.user.clone())),
-            Dimension::Consumer => ("consumer", "Consumer", of(context, |c| Some(c.full_name.clone()))),
             Dimension::Label(name) => {
                 let field = format!("spec.match.labels.{name}");
-                let known = of(context, |consumer| consumer.labels.get(name).cloned());
-                unmatched(&known, patterns, &mut |_, pattern| {
-                    problems.push(nothing(loaded, &field, pattern, "Consumer's label value"));
+                let known = consumer_values(context, |consumer| consumer.labels.get(name).cloned());
+                for_each_unmatched(&known, patterns, &mut |_, pattern| {
+                    problems.push(no_match_problem(loaded, &field, pattern, "Consumer's label value"));
                 });
                 continue;
             }
@@ -130,27 +139,27 @@ fn refer(context: &Context<'_, '_>, loaded: &Loaded, matchers: &[Matcher], probl
             | Dimension::EndUser => continue,
         };
         let is_list = matches!(dimension, Dimension::Route | Dimension::Backend);
-        unmatched(&known, patterns, &mut |at, pattern| {
-            let at = if is_list { format!("[{at}]") } else { String::new() };
-            problems.push(nothing(loaded, &format!("spec.match.{field}{at}"), pattern, what));
+        for_each_unmatched(&known, patterns, &mut |i, pattern| {
+            let i = if is_list { format!("[{i}]") } else { String::new() };
+            problems.push(no_match_problem(loaded, &format!("spec.match.{field}{i}"), pattern, subject));
         });
     }
 }
 
-fn nothing(loaded: &Loaded, field: &str, pattern: &str, what: &str) -> Problem {
-    let expected = format!("an existing {what} (this pattern matches nothing)");
-    loaded.problem(field, shown(pattern), expected)
+fn no_match_problem(loaded: &Loaded, field: &str, pattern: &str, subject: &str) -> Problem {
+    let expected = format!("an existing {subject} (this pattern matches nothing)");
+    loaded.problem(field, excerpt(pattern), expected)
 }
 
-fn unmatched(known: &[String], patterns: &[String], tell: &mut dyn FnMut(usize, &str)) {
-    for (at, pattern) in patterns.iter().enumerate() {
-        if !known.iter().any(|known| cover::matches(pattern, known)) {
-            tell(at, pattern);
+fn for_each_unmatched(known: &[String], patterns: &[String], report: &mut dyn FnMut(usize, &str)) {
+    for (i, pattern) in patterns.iter().enumerate() {
+        if !known.iter().any(|known| selector::matches(pattern, known)) {
+            report(i, pattern);
         }
     }
 }
 
-fn of(context: &Context<'_, '_>, value: impl Fn(&Consumer) -> Option<String>) -> Vec<String> {
+fn consumer_values(context: &Context<'_, '_>, value: impl Fn(&Consumer) -> Option<String>) -> Vec<String> {
     context.consumers.all().iter().filter_map(|consumer| value(consumer)).collect()
 }
 

@@ -6,10 +6,10 @@ use super::budgets::expression;
 use crate::snapshot::{Cost, Measure};
 
 /// A unit, and its cost expression if it is not a built-in unit.
-pub(super) type Counted = (Unit, Option<Cost>);
+pub(super) type CostUnit = (Unit, Option<Cost>);
 
 /// Returns the built-in unit that the expression names, or else compiles the expression.
-pub(super) fn of_source(source: &str) -> Result<Counted, String> {
+pub(super) fn from_source(source: &str) -> Result<CostUnit, String> {
     let known = [
         ("input_tokens", Unit::InputTokens),
         ("output_tokens", Unit::OutputTokens),

@@ -16,7 +16,7 @@ mod consumers;
 mod covers;
 mod measures;
 mod prices;
-mod quotas;
+mod quota_policies;
 mod reach;
 mod selectors;
 mod targets;
@@ -30,11 +30,11 @@ use crate::snapshot::{Backend, BudgetBuilder, Issuer, IssuerTable, Quota, Rule};
 
 pub use amount::read as read_amount;
 pub(super) use reach::{exact_models, matches_any_model};
-pub(super) use traffic::written;
+pub(super) use traffic::target_refs;
 
 /// All compiled rules and their backends.
 #[derive(Clone, Copy)]
-pub(super) struct Routed<'r> {
+pub(super) struct Routing<'r> {
     pub(super) rules: &'r [Arc<Rule>],
     pub(super) backends: &'r [Arc<Backend>],
 }
@@ -42,7 +42,7 @@ pub(super) struct Routed<'r> {
 /// Compiles the consumer, issuer, price and budget tables.
 pub(super) fn compile(
     index: &Index<'_>,
-    routed: Routed<'_>,
+    routed: Routing<'_>,
     issuers: Vec<Arc<Issuer>>,
     problems: &mut Vec<Problem>,
 ) -> Quota {
@@ -52,9 +52,9 @@ pub(super) fn compile(
     let mut budgets = BudgetBuilder::default();
     let context = budgets::Context { index, routed, consumers: &consumers, prices: &prices };
     budgets::compile(&context, &mut budgets, problems);
-    consumers::at_once(&context, &mut budgets, problems);
+    consumers::concurrency_limits(&context, &mut budgets, problems);
     traffic::compile(&context, &mut budgets, problems);
-    quotas::compile(&context, &mut budgets, problems);
+    quota_policies::compile(&context, &mut budgets, problems);
     let budgets = budgets.build(
         routed.rules.iter().map(|rule| &rule.route),
         routed.backends.iter().map(|backend| &backend.name),

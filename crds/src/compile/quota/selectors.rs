@@ -1,10 +1,10 @@
 //! Compiles client selectors into budget matchers, and into conditions for what matchers cannot express.
 
 use http::{HeaderName, Method};
-use tollgate_ratelimit::cover::{Dimension, Matcher};
+use tollgate_ratelimit::selector::{Dimension, Matcher};
 
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
     ClientSelector, HeaderSelector, HeaderSelectorType, MethodSelector, PathSelector, PathSelectorType,
     SourceSelector, SourceSelectorType,
@@ -12,11 +12,11 @@ use crate::resources::{
 use crate::snapshot::{Condition, HeaderMatch, MODEL_HEADER, Network, PathMatch, ValueMatch};
 
 /// The longest value that a matcher supports.
-const MOST_MATCHED_BYTES: usize = 256;
+const MAX_MATCHED_BYTES: usize = 256;
 
 /// The requests that a limit applies to, and the dimensions that divide it into buckets.
 #[derive(Debug, Default)]
-pub(super) struct Selected {
+pub(super) struct Selection {
     pub(super) matchers: Vec<Matcher>,
     pub(super) conditions: Vec<Condition>,
     pub(super) per: Vec<Dimension>,
@@ -29,42 +29,42 @@ pub(super) fn read(
     path: &str,
     selectors: &[ClientSelector],
     problems: &mut Vec<Problem>,
-) -> Option<Selected> {
-    let mut selected = Selected::default();
+) -> Option<Selection> {
+    let mut selection = Selection::default();
     let before = problems.len();
-    for (at, selector) in selectors.iter().enumerate() {
-        let ClientSelector { headers, methods, path: of_path, source_cidr, query_params } = selector;
-        let path = format!("{path}.clientSelectors[{at}]");
-        let mut wrong = |field: &str, value: &str, what: String| {
-            problems.push(loaded.problem(&format!("{path}.{field}"), shown(value), what));
+    for (i, selector) in selectors.iter().enumerate() {
+        let ClientSelector { headers, methods, path: path_selector, source_cidr, query_params } = selector;
+        let path = format!("{path}.clientSelectors[{i}]");
+        let mut report = |field: &str, value: &str, expected: String| {
+            problems.push(loaded.problem(&format!("{path}.{field}"), excerpt(value), expected));
         };
         for (number, header) in headers.iter().enumerate() {
-            if let Err((field, what)) = selected.header(header) {
+            if let Err((field, expected)) = selection.header(header) {
                 let value = header.value.as_deref().unwrap_or_default();
-                wrong(&format!("headers[{number}].{field}"), value, what);
+                report(&format!("headers[{number}].{field}"), value, expected);
             }
         }
-        if !methods.is_empty() && selected.methods(methods).is_none() {
-            wrong("methods", "", "valid HTTP methods".to_owned());
+        if !methods.is_empty() && selection.methods(methods).is_none() {
+            report("methods", "", "valid HTTP methods".to_owned());
         }
-        if let Some(of_path) = of_path
-            && let Err(what) = selected.path(of_path)
+        if let Some(path_selector) = path_selector
+            && let Err(expected) = selection.path(path_selector)
         {
-            wrong("path.value", &of_path.value, what);
+            report("path.value", &path_selector.value, expected);
         }
         if let Some(source) = source_cidr
-            && selected.source(source).is_none()
+            && selection.source(source).is_none()
         {
-            wrong("sourceCIDR.value", &source.value, "a CIDR range such as 192.168.0.0/24".to_owned());
+            report("sourceCIDR.value", &source.value, "a CIDR range such as 192.168.0.0/24".to_owned());
         }
         if !query_params.is_empty() {
-            wrong("queryParams", "", "no queryParams (not supported)".to_owned());
+            report("queryParams", "", "no queryParams (not supported)".to_owned());
         }
     }
-    (problems.len() == before).then_some(selected)
+    (problems.len() == before).then_some(selection)
 }
 
-impl Selected {
+impl Selection {
     fn header(&mut self, header: &HeaderSelector) -> Result<(), (&'static str, String)> {
         let HeaderSelector { selector_type, name, value, invert } = header;
         let name = HeaderName::from_bytes(name.as_bytes())
@@ -77,7 +77,7 @@ impl Selected {
                 return Err(("invert", "no invert with type Distinct".to_owned()));
             }
             (HeaderSelectorType::Distinct, None) => {
-                self.divide(dimension(&name));
+                self.add_dimension(dimension(&name));
                 return Ok(());
             }
             (HeaderSelectorType::Exact | HeaderSelectorType::RegularExpression, None) => {
@@ -85,8 +85,8 @@ impl Selected {
             }
             (HeaderSelectorType::Exact, Some(value)) => ValueMatch::Exact(value.clone()),
             (HeaderSelectorType::RegularExpression, Some(value)) => {
-                let what = |error| format!("a valid regular expression ({error})");
-                ValueMatch::pattern(value).map_err(|error| ("value", what(error)))?
+                let expected = |error| format!("a valid regular expression ({error})");
+                ValueMatch::pattern(value).map_err(|error| ("value", expected(error)))?
             }
         };
         match value {
@@ -126,12 +126,12 @@ impl Selected {
         self.conditions.push(Condition::Source(Network::parse(value)?));
         match selector_type {
             SourceSelectorType::Exact => {}
-            SourceSelectorType::Distinct => self.divide(Dimension::Source),
+            SourceSelectorType::Distinct => self.add_dimension(Dimension::Source),
         }
         Some(())
     }
 
-    fn divide(&mut self, dimension: Dimension) {
+    fn add_dimension(&mut self, dimension: Dimension) {
         if !self.per.contains(&dimension) {
             self.per.push(dimension);
         }
@@ -144,5 +144,5 @@ fn dimension(name: &HeaderName) -> Dimension {
 
 /// Whether a matcher can express the value. Matchers treat `*` as a wildcard and reject empty patterns.
 fn is_matchable(value: &str) -> bool {
-    !value.contains('*') && (1..=MOST_MATCHED_BYTES).contains(&value.len())
+    !value.contains('*') && (1..=MAX_MATCHED_BYTES).contains(&value.len())
 }

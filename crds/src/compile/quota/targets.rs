@@ -3,15 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::compile::attach::created;
+use crate::compile::attach::created_at;
 use crate::compile::index::Index;
-use crate::compile::targets::Written;
+use crate::compile::targets::TargetRefs;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{AI_GROUP, GATEWAY_GROUP, PolicyTarget};
 use crate::snapshot::ResourceName;
 
-use super::Routed;
+use super::Routing;
 
 /// A resolved policy target.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +23,7 @@ enum Target {
 
 /// One target of one policy, and the rules for which that target wins.
 #[derive(Debug)]
-pub(super) struct Claimed {
+pub(super) struct Claim {
     /// The index of the policy in the input.
     pub(super) policy: usize,
     /// The target as it appears in budget names: `route/chat`, `gateway/front`, `route/chat/rule`.
@@ -35,33 +35,33 @@ pub(super) struct Claimed {
 /// A policy and its target references.
 pub(super) struct Policy<'p> {
     pub(super) loaded: &'p Loaded,
-    pub(super) written: Written<'p>,
+    pub(super) refs: TargetRefs<'p>,
 }
 
 /// Assigns each rule to at most one policy. Claims are ordered by policy, then by target.
 pub(super) fn claim(
-    (index, routed): (&Index<'_>, Routed<'_>),
+    (index, routed): (&Index<'_>, Routing<'_>),
     policies: &[Policy<'_>],
     problems: &mut Vec<Problem>,
-) -> Vec<Claimed> {
+) -> Vec<Claim> {
     let mut order: Vec<usize> = (0..policies.len()).collect();
-    order.sort_by_key(|at| (created(policies[*at].loaded), &policies[*at].loaded.name));
+    order.sort_by_key(|i| (created_at(policies[*i].loaded), &policies[*i].loaded.name));
     let mut owners: BTreeMap<Target, usize> = BTreeMap::new();
     let mut targets = Vec::new();
     for policy in order {
-        let Policy { loaded, written } = &policies[policy];
-        for (field, target) in written.all(index, loaded) {
+        let Policy { loaded, refs } = &policies[policy];
+        for (field, target) in refs.all(index, loaded) {
             match read(index, routed, loaded, &target) {
                 Ok(target) if owners.contains_key(&target) => {
-                    let what = "a target without another policy of this kind (the older policy applies)";
-                    problems.push(loaded.problem(&field, shown(&targets_name(&target)), what));
+                    let expected = "a target without another policy of this kind (the older policy applies)";
+                    problems.push(loaded.problem(&field, excerpt(&target_label(&target)), expected));
                 }
                 Ok(target) => {
                     owners.insert(target.clone(), policy);
                     targets.push((policy, target));
                 }
-                Err((part, what)) => {
-                    problems.push(loaded.problem(&format!("{field}{part}"), shown(&target.name), what));
+                Err((part, expected)) => {
+                    problems.push(loaded.problem(&format!("{field}{part}"), excerpt(&target.name), expected));
                 }
             }
         }
@@ -71,8 +71,8 @@ pub(super) fn claim(
         .iter()
         .map(|(policy, target)| {
             let rules = routed.rules.iter().filter(|rule| owner(&owners, rule) == Some(target));
-            let label = targets_name(target);
-            Claimed { policy: *policy, label, rules: rules.map(|rule| rule.index).collect() }
+            let label = target_label(target);
+            Claim { policy: *policy, label, rules: rules.map(|rule| rule.index).collect() }
         })
         .collect()
 }
@@ -89,7 +89,7 @@ fn owner<'o>(owners: &'o BTreeMap<Target, usize>, rule: &crate::snapshot::Rule) 
 
 fn read(
     index: &Index<'_>,
-    routed: Routed<'_>,
+    routed: Routing<'_>,
     loaded: &Loaded,
     target: &PolicyTarget,
 ) -> Result<Target, (&'static str, String)> {
@@ -121,7 +121,7 @@ fn read(
     }
 }
 
-fn targets_name(target: &Target) -> String {
+fn target_label(target: &Target) -> String {
     match target {
         Target::Gateway(name) => format!("gateway/{}", name.name),
         Target::Route(name) => format!("route/{}", name.name),

@@ -8,34 +8,34 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::cover::{Cover, Dimension};
-use tollgate_ratelimit::ledger::regions::Reserved;
+use tollgate_ratelimit::ledger::regions::RegionReserves;
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
 use super::budgets::{Context, add};
-use super::consumers::at_once_window;
+use super::consumers::concurrency_window;
 use super::measures;
 use super::prices::fingerprint;
-use super::selectors::{self, Selected};
-use super::targets::{self, Claimed, Policy};
+use super::selectors::{self, Selection};
+use super::targets::{self, Claim, Policy};
 use crate::compile::index::Entry;
-use crate::compile::targets::Written;
+use crate::compile::targets::TargetRefs;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
     BackendTrafficPolicySpec, CostFrom, CostMetadata, CostSpecifier, GlobalRateLimit, RateLimit,
     RateLimitCost, RateLimitRule, RateLimitType, RateLimitUnit, RateLimitValue, TRAFFIC_FIELDS,
 };
-use crate::snapshot::{BudgetBuilder, Holding, KeptBudget, Lacking};
+use crate::snapshot::{BudgetBuilder, CompiledBudget, MissingDimension, ReservationMode};
 
 /// The metadata namespace of `llmRequestCosts`.
 const COST_NAMESPACE: &str = "io.envoy.ai_gateway";
 /// The cost of a request if `cost.request` is not set.
-const DEFAULT_COUNT: u64 = 1;
+const DEFAULT_REQUEST_COST: u64 = 1;
 
 /// The rules of one target that have the same cost expression.
-struct Share {
+struct CostGroup {
     label: String,
     rules: Vec<usize>,
     source: String,
@@ -45,84 +45,85 @@ struct Share {
 pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, problems: &mut Vec<Problem>) {
     let policies: Vec<Entry<'_, BackendTrafficPolicySpec>> = context.index.traffic_policies.iter().collect();
     let targets: Vec<Policy<'_>> =
-        policies.iter().map(|Entry { loaded, spec }| Policy { loaded, written: written(spec) }).collect();
+        policies.iter().map(|Entry { loaded, spec }| Policy { loaded, refs: target_refs(spec) }).collect();
     let claims = targets::claim((context.index, context.routed), &targets, problems);
     for (number, Entry { loaded, spec }) in policies.into_iter().enumerate() {
-        others(loaded, spec, problems);
-        let claims: Vec<&Claimed> = claims.iter().filter(|claimed| claimed.policy == number).collect();
-        for Claimed { label, .. } in claims.iter().filter(|claimed| claimed.rules.is_empty()) {
-            let what = format!(
+        report_unsupported(loaded, spec, problems);
+        let claims: Vec<&Claim> = claims.iter().filter(|claimed| claimed.policy == number).collect();
+        for Claim { label, .. } in claims.iter().filter(|claimed| claimed.rules.is_empty()) {
+            let expected = format!(
                 "a target with rules to apply to ({label} has none, or more specific policies cover them all)"
             );
-            problems.push(loaded.not_honoured("spec.targetRefs", what));
+            problems.push(loaded.not_honoured("spec.targetRefs", expected));
         }
-        let most = spec.circuit_breaker.as_ref().and_then(|breaker| breaker.max_parallel_requests);
-        if let Some(most) = most.filter(|most| *most > 0) {
-            at_once(context, loaded, (most, &claims), (budgets, problems));
+        let max = spec.circuit_breaker.as_ref().and_then(|breaker| breaker.max_parallel_requests);
+        if let Some(max) = max.filter(|max| *max > 0) {
+            concurrency_limit(context, loaded, (max, &claims), (budgets, problems));
         }
-        for (at, rule) in rules(loaded, spec, problems).iter().enumerate() {
-            compile_rule(context, loaded, (at, rule, &claims), (budgets, problems));
+        for (i, rule) in rules(loaded, spec, problems).iter().enumerate() {
+            compile_rule(context, loaded, (i, rule, &claims), (budgets, problems));
         }
     }
 }
 
 /// The target references of a policy.
-pub(in crate::compile) fn written(spec: &BackendTrafficPolicySpec) -> Written<'_> {
+pub(in crate::compile) fn target_refs(spec: &BackendTrafficPolicySpec) -> TargetRefs<'_> {
     let BackendTrafficPolicySpec { target_ref, target_refs, target_selectors, .. } = spec;
-    Written { one: target_ref.as_ref(), several: target_refs, selectors: target_selectors }
+    TargetRefs { target_ref: target_ref.as_ref(), target_refs: target_refs, selectors: target_selectors }
 }
 
 /// Reports every unsupported field, and a missing target.
-fn others(loaded: &Loaded, spec: &BackendTrafficPolicySpec, problems: &mut Vec<Problem>) {
-    for field in unread(&loaded.json["spec"], "") {
-        let what =
+fn report_unsupported(loaded: &Loaded, spec: &BackendTrafficPolicySpec, problems: &mut Vec<Problem>) {
+    for field in unsupported_fields(&loaded.json["spec"], "") {
+        let expected =
             "only rate limits, retries, timeouts and maxParallelRequests (other settings are not supported)";
-        problems.push(loaded.not_honoured(&format!("spec.{field}"), what));
+        problems.push(loaded.not_honoured(&format!("spec.{field}"), expected));
     }
-    if written(spec).is_empty() {
+    if target_refs(spec).is_empty() {
         problems.push(loaded.problem("spec.targetRefs", "none", "at least one target"));
     }
 }
 
 /// The paths of the unsupported fields below `path`.
-fn unread(written: &Value, path: &str) -> Vec<String> {
-    let fields = written.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-    let of_field = |(name, value): (&String, &Value)| {
+fn unsupported_fields(json: &Value, path: &str) -> Vec<String> {
+    let fields = json.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+    let check_field = |(name, value): (&String, &Value)| {
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-        let is_within = |read: &str| read.strip_prefix(&*path).is_some_and(|rest| rest.starts_with('.'));
+        let is_within =
+            |supported: &str| supported.strip_prefix(&*path).is_some_and(|rest| rest.starts_with('.'));
         if TRAFFIC_FIELDS.contains(&&*path) {
             Vec::new()
-        } else if TRAFFIC_FIELDS.iter().any(|read| is_within(read)) {
-            unread(value, &path)
+        } else if TRAFFIC_FIELDS.iter().any(|supported| is_within(supported)) {
+            unsupported_fields(value, &path)
         } else {
             vec![path]
         }
     };
-    fields.flat_map(of_field).collect()
+    fields.flat_map(check_field).collect()
 }
 
 /// Compiles `maxParallelRequests` into a concurrency budget per backend.
-fn at_once(
+fn concurrency_limit(
     context: &Context<'_, '_>,
     loaded: &Loaded,
-    (most, claims): (Amount, &[&Claimed]),
+    (max, claims): (Amount, &[&Claim]),
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
 ) {
-    for Claimed { label, rules, .. } in claims.iter().filter(|claimed| !claimed.rules.is_empty()) {
+    for Claim { label, rules, .. } in claims.iter().filter(|claimed| !claimed.rules.is_empty()) {
         let budget = Budget {
             name: format!("BackendTrafficPolicy/{}/at-once/{label}", loaded.name),
-            covers: Cover::default(),
+            covers: BudgetSelector::default(),
             per: vec![Dimension::Backend],
             unit: Unit::Requests,
-            limit: most,
-            window: at_once_window(most),
+            limit: max,
+            window: concurrency_window(max),
             enforcement: Enforcement::Strict,
             on_exhausted: OnExhausted::NextPriority,
         };
         let rules = Some(rules.clone().into());
-        let defaults = super::budgets::kept(loaded, budget, None);
-        let kept = KeptBudget { rules, holding: Holding::Returned, ..defaults };
-        add(context, (loaded, "spec.circuitBreaker"), kept, (budgets, problems));
+        let defaults = super::budgets::with_defaults(loaded, budget, None);
+        let compiled = CompiledBudget { rules, reservation_mode: ReservationMode::Concurrency, ..defaults };
+        add(context, (loaded, "spec.circuitBreaker"), compiled, (budgets, problems));
     }
 }
 
@@ -133,8 +134,8 @@ fn rules<'s>(
 ) -> &'s [RateLimitRule] {
     let Some(RateLimit { limit_type, global, local }) = &spec.rate_limit else { return &[] };
     if local.is_some() || *limit_type == Some(RateLimitType::Local) {
-        let what = "a global rate limit (local limits are not supported; all limits are cluster-wide)";
-        problems.push(loaded.not_honoured("spec.rateLimit.local", what));
+        let expected = "a global rate limit (local limits are not supported; all limits are cluster-wide)";
+        problems.push(loaded.not_honoured("spec.rateLimit.local", expected));
     }
     match global {
         Some(GlobalRateLimit { rules }) if *limit_type != Some(RateLimitType::Local) => rules,
@@ -145,14 +146,14 @@ fn rules<'s>(
 fn compile_rule(
     context: &Context<'_, '_>,
     loaded: &Loaded,
-    (at, rule, claims): (usize, &RateLimitRule, &[&Claimed]),
+    (i, rule, claims): (usize, &RateLimitRule, &[&Claim]),
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
 ) {
     let RateLimitRule { client_selectors, limit, cost, shared, shadow_mode } = rule;
-    let path = format!("spec.rateLimit.global.rules[{at}]");
+    let path = format!("spec.rateLimit.global.rules[{i}]");
     if limit.from_metadata.is_some() {
-        let what = "requests and unit instead (limits from dynamic metadata are not supported)";
-        problems.push(loaded.not_honoured(&format!("{path}.limit.fromMetadata"), what));
+        let expected = "requests and unit instead (limits from dynamic metadata are not supported)";
+        problems.push(loaded.not_honoured(&format!("{path}.limit.fromMetadata"), expected));
     }
     let Some(selected) = selectors::read(loaded, &path, client_selectors, problems) else { return };
     let claimed: Vec<(String, Vec<usize>)> = if *shared {
@@ -163,44 +164,44 @@ fn compile_rule(
         claims.iter().map(|claimed| (claimed.label.clone(), claimed.rules.clone())).collect()
     };
     for (label, rules) in claimed.into_iter().filter(|(_, rules)| !rules.is_empty()) {
-        let shares = match shares(context, (label, &rules), cost.as_ref()) {
-            Ok(shares) => shares,
-            Err((field, value, what)) => {
-                problems.push(loaded.problem(&format!("{path}.{field}"), value, what));
+        let groups = match group_by_cost(context, (label, &rules), cost.as_ref()) {
+            Ok(groups) => groups,
+            Err((field, value, expected)) => {
+                problems.push(loaded.problem(&format!("{path}.{field}"), value, expected));
                 return;
             }
         };
-        if *shared && shares.len() > 1 {
-            let what = "the same cost on all routes (routes with different costs get separate counters)";
-            problems.push(loaded.not_honoured(&format!("{path}.shared"), what));
+        if *shared && groups.len() > 1 {
+            let expected = "the same cost on all routes (routes with different costs get separate counters)";
+            problems.push(loaded.not_honoured(&format!("{path}.shared"), expected));
         }
-        for share in shares {
-            let kept = kept(loaded, (at, limit, *shadow_mode), (share, *shared), &selected);
-            match kept {
-                Ok(kept) => add(context, (loaded, &path), kept, (budgets, problems)),
-                Err(what) => problems.push(loaded.problem(&format!("{path}.cost"), "", what)),
+        for group in groups {
+            let compiled = rule_budget(loaded, (i, limit, *shadow_mode), (group, *shared), &selected);
+            match compiled {
+                Ok(compiled) => add(context, (loaded, &path), compiled, (budgets, problems)),
+                Err(expected) => problems.push(loaded.problem(&format!("{path}.cost"), "", expected)),
             }
         }
     }
 }
 
 /// Groups the rules by their cost expression.
-fn shares(
+fn group_by_cost(
     context: &Context<'_, '_>,
     (label, rules): (String, &[usize]),
     cost: Option<&RateLimitCost>,
-) -> Result<Vec<Share>, (&'static str, String, String)> {
+) -> Result<Vec<CostGroup>, (&'static str, String, String)> {
     let mut by_source: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for rule in rules {
         by_source.entry(source(context, *rule, cost)?).or_default().push(*rule);
     }
     let several = by_source.len() > 1;
-    let share = |(source, rules): (String, Vec<usize>)| Share {
+    let group = |(source, rules): (String, Vec<usize>)| CostGroup {
         label: if several { format!("{label}/{}", fingerprint(&source)) } else { label.clone() },
         rules,
         source,
     };
-    Ok(by_source.into_iter().map(share).collect())
+    Ok(by_source.into_iter().map(group).collect())
 }
 
 /// The total cost of a request under a rule, as a CEL expression.
@@ -212,11 +213,11 @@ fn source(
     let (request, response) = cost
         .map_or((None, None), |RateLimitCost { request, response }| (request.as_ref(), response.as_ref()));
     let on_request = match request {
-        None => DEFAULT_COUNT,
+        None => DEFAULT_REQUEST_COST,
         Some(CostSpecifier { from: CostFrom::Number, number, metadata: _ }) => number.unwrap_or(0),
         Some(CostSpecifier { from: CostFrom::Metadata, .. }) => {
-            let what = "Number (usage is not known when a request arrives)".to_owned();
-            return Err(("cost.request.from", "Metadata".to_owned(), what));
+            let expected = "Number (usage is not known when a request arrives)".to_owned();
+            return Err(("cost.request.from", "Metadata".to_owned(), expected));
         }
     };
     let counted = match response {
@@ -228,13 +229,14 @@ fn source(
     };
     let Some(CostMetadata { namespace, key }) = counted else { return constant(on_request) };
     if namespace != COST_NAMESPACE {
-        let what = format!("{COST_NAMESPACE} (other metadata namespaces are not supported)");
-        return Err(("cost.response.metadata.namespace", shown(namespace), what));
+        let expected = format!("{COST_NAMESPACE} (other metadata namespaces are not supported)");
+        return Err(("cost.response.metadata.namespace", excerpt(namespace), expected));
     }
-    let of_rule = &context.routed.rules[rule];
-    let Some(cost) = of_rule.costs.iter().find(|cost| cost.metadata_key == *key) else {
-        let what = format!("a metadataKey from the llmRequestCosts of {} or its Gateway", of_rule.route);
-        return Err(("cost.response.metadata.key", shown(key), what));
+    let route_rule = &context.routed.rules[rule];
+    let Some(cost) = route_rule.costs.iter().find(|cost| cost.metadata_key == *key) else {
+        let expected =
+            format!("a metadataKey from the llmRequestCosts of {} or its Gateway", route_rule.route);
+        return Err(("cost.response.metadata.key", excerpt(key), expected));
     };
     Ok(match on_request {
         0 => measures::source(cost).to_owned(),
@@ -249,19 +251,19 @@ fn constant(count: u64) -> Result<String, (&'static str, String, String)> {
     }
 }
 
-fn kept(
+fn rule_budget(
     loaded: &Loaded,
-    (at, limit, shadow_mode): (usize, &RateLimitValue, bool),
-    (share, shared): (Share, bool),
-    selected: &Selected,
-) -> Result<KeptBudget, String> {
-    let Share { label, rules, source } = share;
+    (i, limit, shadow_mode): (usize, &RateLimitValue, bool),
+    (group, shared): (CostGroup, bool),
+    selected: &Selection,
+) -> Result<CompiledBudget, String> {
+    let CostGroup { label, rules, source } = group;
     let RateLimitValue { requests, unit: window, from_metadata: _ } = limit;
-    let (unit, expression) = measures::of_source(&source)?;
+    let (unit, expression) = measures::from_source(&source)?;
     // A constant cost is reserved in full. A cost that is known only after the response admits the request that crosses
     // the limit.
     let is_known = source.trim_end_matches('u').parse::<u64>().is_ok();
-    let holding = if is_known { Holding::Most } else { Holding::Least };
+    let holding = if is_known { ReservationMode::MaxCost } else { ReservationMode::OneUnit };
     let every = match window {
         RateLimitUnit::Second => Period::Second,
         RateLimitUnit::Minute => Period::Minute,
@@ -275,12 +277,12 @@ fn kept(
     if !shared && label.starts_with("gateway/") {
         per.insert(0, Dimension::Route);
     }
-    Ok(KeptBudget {
-        reserved: Reserved::new(),
+    Ok(CompiledBudget {
+        reserved: RegionReserves::new(),
         resource: format!("{} {}", loaded.kind, loaded.name),
         budget: Budget {
-            name: format!("BackendTrafficPolicy/{}/{at}/{label}", loaded.name),
-            covers: Cover { matchers: selected.matchers.clone() },
+            name: format!("BackendTrafficPolicy/{}/{i}/{label}", loaded.name),
+            covers: BudgetSelector { matchers: selected.matchers.clone() },
             per,
             unit,
             limit: *requests,
@@ -289,11 +291,11 @@ fn kept(
             on_exhausted: OnExhausted::Refuse,
         },
         expression,
-        alternatives: None,
-        by_backend: false,
+        alternative_group: None,
+        depends_on_backend: false,
         conditions: selected.conditions.clone(),
         rules: Some(rules.into()),
-        lacking: Lacking::Uncovered,
-        holding,
+        missing_dimension: MissingDimension::Skip,
+        reservation_mode: holding,
     })
 }

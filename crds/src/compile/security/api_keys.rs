@@ -8,10 +8,11 @@ use http::{HeaderName, header};
 use crate::compile::certificates::{self, secret};
 use crate::compile::index::Index;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{ApiKeyAuth, ENVOY_GROUP, ExtractFrom};
 use crate::snapshot::{
-    Allowed, ApiKeyAccess, Consumer, ConsumerBuilder, Digest, Holder, KeySource, ResourceName, Taken,
+    Allowlist, ApiKeyAccess, Consumer, ConsumerBuilder, Digest, DuplicateCredential, KeyRecord, KeySource,
+    ResourceName,
 };
 
 /// The prefix that is stripped from a key in the `Authorization` header.
@@ -28,24 +29,27 @@ pub(super) fn compile(
     let from = (ENVOY_GROUP, "SecurityPolicy", loaded.name.namespace.as_str());
     let mut clients = ConsumerBuilder::default();
     let mut seen: BTreeSet<&str> = BTreeSet::new();
-    for (at, reference) in credential_refs.iter().enumerate() {
-        let field = format!("spec.apiKeyAuth.credentialRefs[{at}]");
+    for (i, reference) in credential_refs.iter().enumerate() {
+        let field = format!("spec.apiKeyAuth.credentialRefs[{i}]");
         let found = secret(index, from, reference);
-        let found =
-            found.map_err(|what| problems.push(loaded.problem(&field, shown(&reference.name), what))).ok()?;
+        let found = found
+            .map_err(|expected| problems.push(loaded.problem(&field, excerpt(&reference.name), expected)))
+            .ok()?;
         for client in found.spec.keys() {
             if !seen.insert(client) {
                 continue; // As in Envoy Gateway, the first entry for a client applies.
             }
             let key = certificates::text(found, client, problems);
             let key = key
-                .map_err(|what| problems.push(loaded.problem(&field, shown(&reference.name), what)))
+                .map_err(|expected| problems.push(loaded.problem(&field, excerpt(&reference.name), expected)))
                 .ok()?;
             let holder = holder(loaded, client);
             clients.add(&holder.consumer);
-            if let Err(Taken { by }) = clients.add_key(Digest::of(key.expose().as_bytes()), holder) {
-                let what = format!("a unique key for each client ({client} has the same key as {by})");
-                problems.push(loaded.problem(&field, shown(&reference.name), what));
+            if let Err(DuplicateCredential { owner: by }) =
+                clients.add_key(Digest::of(key.expose().as_bytes()), holder)
+            {
+                let expected = format!("a unique key for each client ({client} has the same key as {by})");
+                problems.push(loaded.problem(&field, excerpt(&reference.name), expected));
             }
         }
     }
@@ -58,7 +62,7 @@ pub(super) fn compile(
     })
 }
 
-fn holder(loaded: &Loaded, client: &str) -> Holder {
+fn holder(loaded: &Loaded, client: &str) -> KeyRecord {
     let full_name = format!("{}/{client}", loaded.name);
     let consumer = Consumer {
         name: ResourceName::new(&*loaded.name.namespace, client),
@@ -68,10 +72,10 @@ fn holder(loaded: &Loaded, client: &str) -> Holder {
         user: Some(client.to_owned()),
         labels: BTreeMap::new(),
         trusted_for_end_users: false,
-        allowed: Allowed::default(),
+        allowlist: Allowlist::default(),
         end_user: None,
     };
-    Holder { consumer: Arc::new(consumer), key: full_name.into(), not_after_s: None, allowed: None }
+    KeyRecord { consumer: Arc::new(consumer), key: full_name.into(), not_after_s: None, allowlist: None }
 }
 
 fn sources(ExtractFrom { headers, params, cookies }: &ExtractFrom) -> impl Iterator<Item = KeySource> {

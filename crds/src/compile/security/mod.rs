@@ -10,20 +10,20 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 
-use super::attach::{Hanging, created};
+use super::attach::{AttachedParent, created_at};
 use super::index::{Entry, Index};
-use super::targets::Written;
+use super::targets::TargetRefs;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
-    AI_GROUP, CorsText, ExtensionPolicySpec, GATEWAY_GROUP, HARMLESS_FIELDS, PolicyTarget, Protection,
+    AI_GROUP, CorsSpec, ExtensionPolicySpec, GATEWAY_GROUP, IGNORABLE_FIELDS, PolicyTarget, Protection,
     RejectedPolicy, SECURITY_FIELDS, SecurityPolicySpec,
 };
 use crate::snapshot::{Access, Attachment, Cors, Issuer, JwtAccess, ResourceName};
 
 /// The name prefix of the EnvoyExtensionPolicies that Envoy AI Gateway generates per Gateway (see its
 /// `internal/controller`).
-const OF_AI_GATEWAY: &str = "ai-eg-eep-";
+const GENERATED_POLICY_PREFIX: &str = "ai-eg-eep-";
 
 /// A resolved policy target.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,71 +35,72 @@ enum Target {
 }
 
 /// An access policy, if any, and the attachments that it applies to.
-pub(super) type Guarded = (Option<Arc<Access>>, Arc<[Attachment]>);
+pub(super) type AccessGroup = (Option<Arc<Access>>, Arc<[Attachment]>);
 
 /// The compiled SecurityPolicies, by target.
 #[derive(Debug, Default)]
-pub(super) struct Guards {
+pub(super) struct AccessPolicies {
     by_target: BTreeMap<Target, Arc<Access>>,
     pub(super) issuers: Vec<Arc<Issuer>>,
 }
 
 /// Compiles every SecurityPolicy, oldest first. Marks the targets of unenforceable policies as disabled in the index.
-pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Guards {
-    close_extended(index, problems);
+pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> AccessPolicies {
+    disable_extension_targets(index, problems);
     let mut policies: Vec<Entry<'_, SecurityPolicySpec>> = index.access_policies.iter().collect();
-    policies.sort_by(|a, b| (created(a.loaded), &a.loaded.name).cmp(&(created(b.loaded), &b.loaded.name)));
-    let mut guards = Guards::default();
-    let mut closed = Vec::new();
+    policies
+        .sort_by(|a, b| (created_at(a.loaded), &a.loaded.name).cmp(&(created_at(b.loaded), &b.loaded.name)));
+    let mut compiled = AccessPolicies::default();
+    let mut unenforced = Vec::new();
     for policy in policies {
-        let kept = access(index, policy, problems).filter(|access| {
+        let enforced = access(index, policy, problems).filter(|access| {
             // If one target is invalid, all targets are disabled, so that the mistake is noticed at once.
-            guards.protect(index, policy, access, problems)
+            compiled.apply(index, policy, access, problems)
         });
-        if kept.is_none() {
-            closed.push(policy.loaded);
+        if enforced.is_none() {
+            unenforced.push(policy.loaded);
         }
     }
-    for loaded in closed {
+    for loaded in unenforced {
         if let Some(rejected) = RejectedPolicy::read(loaded.kind, &loaded.json) {
-            index.protect(&loaded.name.namespace, &rejected);
+            index.disable_targets(&loaded.name.namespace, &rejected);
         }
     }
-    guards
+    compiled
 }
 
-impl Guards {
+impl AccessPolicies {
     /// Groups a rule's attachments to a Gateway by the policy that applies. The order of precedence is rule, route,
     /// listener, Gateway.
-    pub(super) fn apart(
+    pub(super) fn group_by_policy(
         &self,
         (route, rule): (&ResourceName, Option<&str>),
-        Hanging { gateway, attachments }: &Hanging<'_>,
-    ) -> Vec<Guarded> {
-        let of_rule = rule.map(|rule| Target::Rule(route.clone(), rule.to_owned()));
-        let mut own = of_rule.into_iter().chain([Target::Route(route.clone())]);
+        AttachedParent { gateway, attachments }: &AttachedParent<'_>,
+    ) -> Vec<AccessGroup> {
+        let rule_target = rule.map(|rule| Target::Rule(route.clone(), rule.to_owned()));
+        let mut route_targets = rule_target.into_iter().chain([Target::Route(route.clone())]);
         let all = || attachments.as_slice().into();
-        if let Some(access) = own.find_map(|target| self.by_target.get(&target)) {
+        if let Some(access) = route_targets.find_map(|target| self.by_target.get(&target)) {
             return vec![(Some(Arc::clone(access)), all())];
         }
-        let of_gateway = self.by_target.get(&Target::Gateway(gateway.name.clone()));
-        let at = |door| {
-            let way = gateway.entries.iter().find(|way| way.door == door)?;
-            self.by_target.get(&Target::Listener(gateway.name.clone(), way.listener.name.clone()))
+        let gateway_access = self.by_target.get(&Target::Gateway(gateway.name.clone()));
+        let listener_access = |id| {
+            let entry = gateway.entries.iter().find(|entry| entry.id == id)?;
+            self.by_target.get(&Target::Listener(gateway.name.clone(), entry.listener.name.clone()))
         };
-        let mut apart: Vec<(Option<&Arc<Access>>, Vec<Attachment>)> = Vec::new();
+        let mut groups: Vec<(Option<&Arc<Access>>, Vec<Attachment>)> = Vec::new();
         for attachment in attachments {
-            let access = at(attachment.door).or(of_gateway);
-            match apart.iter_mut().find(|(other, _)| other.map(Arc::as_ptr) == access.map(Arc::as_ptr)) {
-                Some((_, places)) => places.push(attachment.clone()),
-                None => apart.push((access, vec![attachment.clone()])),
+            let access = listener_access(attachment.listener_id).or(gateway_access);
+            match groups.iter_mut().find(|(other, _)| other.map(Arc::as_ptr) == access.map(Arc::as_ptr)) {
+                Some((_, group)) => group.push(attachment.clone()),
+                None => groups.push((access, vec![attachment.clone()])),
             }
         }
-        apart.into_iter().map(|(access, places)| (access.cloned(), places.into())).collect()
+        groups.into_iter().map(|(access, group)| (access.cloned(), group.into())).collect()
     }
 
     /// Applies a policy to its targets. Returns false if a target cannot be resolved.
-    fn protect(
+    fn apply(
         &mut self,
         index: &Index<'_>,
         policy: Entry<'_, SecurityPolicySpec>,
@@ -107,30 +108,34 @@ impl Guards {
         problems: &mut Vec<Problem>,
     ) -> bool {
         let Entry { loaded, spec } = policy;
-        let mut all = true;
+        let mut all_resolved = true;
         for (field, target) in targets(spec).all(index, loaded) {
-            match read(index, loaded, &target) {
+            match resolve_target(index, loaded, &target) {
                 Ok(target) if self.by_target.contains_key(&target) => {
-                    let what = "a target without another SecurityPolicy (the older policy applies)";
-                    problems.push(loaded.problem(&field, "", what));
+                    let expected = "a target without another SecurityPolicy (the older policy applies)";
+                    problems.push(loaded.problem(&field, "", expected));
                 }
                 Ok(target) => {
                     self.by_target.insert(target, Arc::clone(access));
                 }
-                Err((part, what)) => {
-                    problems.push(loaded.problem(&format!("{field}{part}"), shown(&target.name), what));
-                    all = false;
+                Err((part, expected)) => {
+                    problems.push(loaded.problem(&format!("{field}{part}"), excerpt(&target.name), expected));
+                    all_resolved = false;
                 }
             }
         }
-        if let (true, Some(JwtAccess { issuers, .. })) = (all, &access.jwt) {
+        if let (true, Some(JwtAccess { issuers, .. })) = (all_resolved, &access.jwt) {
             self.issuers.extend(issuers.iter().cloned());
         }
-        all
+        all_resolved
     }
 }
 
-fn read(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Target, (&'static str, String)> {
+fn resolve_target(
+    index: &Index<'_>,
+    loaded: &Loaded,
+    target: &PolicyTarget,
+) -> Result<Target, (&'static str, String)> {
     let PolicyTarget { group, kind, name, section_name } = target;
     let name = ResourceName::new(&*loaded.name.namespace, &**name);
     match (&**group, &**kind, section_name) {
@@ -155,42 +160,46 @@ fn read(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Tar
             Err((".sectionName", format!("the name of a rule of {name} (the route is not served)")))
         }
         (_, _, _) => {
-            let what = format!(
+            let expected = format!(
                 "a Gateway or HTTPRoute of group {GATEWAY_GROUP}, or an AIGatewayRoute of group {AI_GROUP}"
             );
-            Err((".kind", what))
+            Err((".kind", expected))
         }
     }
 }
 
-fn targets(spec: &SecurityPolicySpec) -> Written<'_> {
+fn targets(spec: &SecurityPolicySpec) -> TargetRefs<'_> {
     let SecurityPolicySpec { target_ref, target_refs, target_selectors, .. } = spec;
-    Written { one: target_ref.as_ref(), several: target_refs, selectors: target_selectors }
+    TargetRefs { target_ref: target_ref.as_ref(), target_refs: target_refs, selectors: target_selectors }
 }
 
 /// Disables the targets of EnvoyExtensionPolicies, because Tollgate runs no extensions. Policies generated by Envoy AI
 /// Gateway are skipped, because their function is built in.
-fn close_extended(index: &mut Index<'_>, problems: &mut Vec<Problem>) {
+fn disable_extension_targets(index: &mut Index<'_>, problems: &mut Vec<Problem>) {
     let policies: Vec<Entry<'_, ExtensionPolicySpec>> = index.extension_policies.iter().collect();
     for Entry { loaded, spec } in
-        policies.into_iter().filter(|one| !one.loaded.name.name.starts_with(OF_AI_GATEWAY))
+        policies.into_iter().filter(|policy| !policy.loaded.name.name.starts_with(GENERATED_POLICY_PREFIX))
     {
         let ExtensionPolicySpec { target_ref, target_refs, target_selectors } = spec;
-        let written = Written { one: target_ref.as_ref(), several: target_refs, selectors: target_selectors };
-        let targets = written.all(index, loaded);
+        let refs = TargetRefs {
+            target_ref: target_ref.as_ref(),
+            target_refs: target_refs,
+            selectors: target_selectors,
+        };
+        let targets = refs.all(index, loaded);
         let named = targets.iter().map(|(_, target)| (target.kind.to_string(), target.name.to_string()));
-        let what = "no extensions (they are not supported, so the targets of this policy are disabled)";
-        problems.push(loaded.problem("spec", "", what));
-        if !targets.is_empty() || written.is_empty() {
+        let expected = "no extensions (they are not supported, so the targets of this policy are disabled)";
+        problems.push(loaded.problem("spec", "", expected));
+        if !targets.is_empty() || refs.is_empty() {
             let rejected = RejectedPolicy { kind: Protection::Access, targets: named.collect() };
-            index.protect(&loaded.name.namespace, &rejected);
+            index.disable_targets(&loaded.name.namespace, &rejected);
         }
     }
 }
 
-fn read_cors(written: &CorsText) -> Cors {
-    let CorsText { allow_origins, allow_methods, allow_headers, expose_headers, max_age, allow_credentials } =
-        written;
+fn read_cors(spec: &CorsSpec) -> Cors {
+    let CorsSpec { allow_origins, allow_methods, allow_headers, expose_headers, max_age, allow_credentials } =
+        spec;
     let list =
         |texts: &[String]| HeaderValue::from_str(&texts.join(", ")).ok().filter(|value| !value.is_empty());
     Cors {
@@ -198,7 +207,7 @@ fn read_cors(written: &CorsText) -> Cors {
         methods: list(allow_methods),
         headers: list(allow_headers),
         exposed: list(expose_headers),
-        max_age: max_age.as_ref().map(|age| HeaderValue::from(age.length().as_secs())),
+        max_age: max_age.as_ref().map(|age| HeaderValue::from(age.to_duration().as_secs())),
         credentials: *allow_credentials,
     }
 }
@@ -211,13 +220,13 @@ fn access(
 ) -> Option<Arc<Access>> {
     let Entry { loaded, spec } = policy;
     let SecurityPolicySpec { jwt, api_key_auth, cors, .. } = spec;
-    let mut whole = others(loaded, problems);
+    let mut enforceable = report_unsupported(loaded, problems);
     if targets(spec).is_empty() {
-        let what = "targetRef or targetRefs (without a target, all Gateways and routes in the namespace are disabled)";
-        problems.push(loaded.problem("spec.targetRefs", "none", what));
-        whole = false;
+        let expected = "targetRef or targetRefs (without a target, all Gateways and routes in the namespace are disabled)";
+        problems.push(loaded.problem("spec.targetRefs", "none", expected));
+        enforceable = false;
     }
-    if whole && jwt.is_none() && api_key_auth.is_none() && cors.is_none() {
+    if enforceable && jwt.is_none() && api_key_auth.is_none() && cors.is_none() {
         problems.push(loaded.problem("spec", "", "jwt, apiKeyAuth or cors"));
     }
     let jwt = jwt.as_ref().map(|jwt| tokens::compile(index, loaded, jwt, problems));
@@ -225,25 +234,25 @@ fn access(
     let (jwt, api_keys) =
         (jwt.map_or(Some(None), |jwt| jwt.map(Some))?, api_keys.map_or(Some(None), |keys| keys.map(Some))?);
     let cors = cors.as_ref().map(|cors| Arc::new(read_cors(cors)));
-    (whole && (jwt.is_some() || api_keys.is_some() || cors.is_some()))
+    (enforceable && (jwt.is_some() || api_keys.is_some() || cors.is_some()))
         .then(|| Arc::new(Access { policy: loaded.name.to_string(), jwt, api_keys, cors }))
 }
 
 /// Reports every unsupported field. Returns false if one of them is an access check.
-fn others(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
-    let written = loaded.json["spec"].as_object();
-    let written = written.into_iter().flat_map(|fields| fields.iter().filter(|(_, value)| !value.is_null()));
-    let mut whole = true;
-    for (field, _) in written.filter(|(field, _)| !SECURITY_FIELDS.contains(&field.as_str())) {
+fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
+    let present = loaded.json["spec"].as_object();
+    let present = present.into_iter().flat_map(|fields| fields.iter().filter(|(_, value)| !value.is_null()));
+    let mut enforceable = true;
+    for (field, _) in present.filter(|(field, _)| !SECURITY_FIELDS.contains(&field.as_str())) {
         let path = format!("spec.{field}");
-        if HARMLESS_FIELDS.contains(&field.as_str()) {
+        if IGNORABLE_FIELDS.contains(&field.as_str()) {
             problems.push(loaded.not_honoured(&path, "only jwt, apiKeyAuth and cors"));
         } else {
-            let what =
+            let expected =
                 "only jwt, apiKeyAuth and cors (other checks are not supported, so the targets are disabled)";
-            problems.push(loaded.problem(&path, "", what));
-            whole = false;
+            problems.push(loaded.problem(&path, "", expected));
+            enforceable = false;
         }
     }
-    whole
+    enforceable
 }

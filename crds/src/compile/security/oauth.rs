@@ -12,7 +12,7 @@ use crate::resources::{McpJwks, McpOauth, McpSecurityPolicy, ResourceMetadata};
 use crate::snapshot::{Access, Issuer, Jwks, JwtAccess};
 
 /// The policy cannot be enforced, and its problem has been reported.
-pub(in crate::compile) struct Unchecked;
+pub(in crate::compile) struct Unenforceable;
 
 /// Compiles the route's authentication, if it has any. On an error, the route must not be served.
 pub(in crate::compile) fn access(
@@ -20,25 +20,26 @@ pub(in crate::compile) fn access(
     loaded: &Loaded,
     policy: &McpSecurityPolicy,
     problems: &mut Vec<Problem>,
-) -> Result<Option<Arc<Access>>, Unchecked> {
+) -> Result<Option<Arc<Access>>, Unenforceable> {
     let McpSecurityPolicy { oauth, api_key_auth, ext_auth, authorization: _, merge_type } = policy;
     if merge_type.is_some() {
-        let what = "no mergeType (the route's policy always overrides the Gateway's)";
-        problems.push(loaded.not_honoured("spec.securityPolicy.mergeType", what));
+        let expected = "no mergeType (the route's policy always overrides the Gateway's)";
+        problems.push(loaded.not_honoured("spec.securityPolicy.mergeType", expected));
     }
     if ext_auth.is_some() {
-        let what = "only oauth and apiKeyAuth (extAuth is not supported, so the route is not served)";
-        problems.push(loaded.problem("spec.securityPolicy.extAuth", "", what));
-        return Err(Unchecked);
+        let expected = "only oauth and apiKeyAuth (extAuth is not supported, so the route is not served)";
+        problems.push(loaded.problem("spec.securityPolicy.extAuth", "", expected));
+        return Err(Unenforceable);
     }
-    let issuer = oauth.as_ref().map(|oauth| issuer(index, loaded, oauth, problems).ok_or(Unchecked));
+    let issuer = oauth.as_ref().map(|oauth| issuer(index, loaded, oauth, problems).ok_or(Unenforceable));
     let jwt = issuer.transpose()?.map(|one| JwtAccess { issuers: vec![Arc::new(one)], optional: false });
-    let keys =
-        api_key_auth.as_ref().map(|keys| api_keys::compile(index, loaded, keys, problems).ok_or(Unchecked));
+    let keys = api_key_auth
+        .as_ref()
+        .map(|keys| api_keys::compile(index, loaded, keys, problems).ok_or(Unenforceable));
     let api_keys = keys.transpose()?;
     let policy = loaded.name.to_string();
-    let is_any = jwt.is_some() || api_keys.is_some();
-    Ok(is_any.then(|| Arc::new(Access { policy, jwt, api_keys, cors: None })))
+    let has_auth = jwt.is_some() || api_keys.is_some();
+    Ok(has_auth.then(|| Arc::new(Access { policy, jwt, api_keys, cors: None })))
 }
 
 fn issuer(
@@ -57,18 +58,20 @@ fn issuer(
     } = oauth;
     let path = "spec.securityPolicy.oauth";
     let jwks = match jwks {
-        Some(McpJwks { remote_jwks: Some(remote), .. }) => tokens::fetched(loaded, (path, remote), problems),
+        Some(McpJwks { remote_jwks: Some(remote), .. }) => {
+            tokens::read_remote_jwks(loaded, (path, remote), problems)
+        }
         Some(McpJwks { local_jwks: Some(local), .. }) => {
-            let read = tokens::local(index, loaded, local);
-            read.map_err(|(field, value, what)| {
-                problems.push(loaded.problem(&format!("{path}.jwks.{field}"), value, what));
+            let read = tokens::read_local_jwks(index, loaded, local);
+            read.map_err(|(field, value, expected)| {
+                problems.push(loaded.problem(&format!("{path}.jwks.{field}"), value, expected));
             })
             .ok()?
         }
-        Some(_) | None => discovered(oauth),
+        Some(_) | None => discovered_jwks(oauth),
     };
-    let claims = tokens::claims(claim_to_headers).map_err(|(field, value, what)| {
-        problems.push(loaded.problem(&format!("{path}.{field}"), value, what));
+    let claims = tokens::claims(claim_to_headers).map_err(|(field, value, expected)| {
+        problems.push(loaded.problem(&format!("{path}.{field}"), value, expected));
     });
     Some(Issuer {
         name: format!("{}/oauth", loaded.name),
@@ -77,14 +80,14 @@ fn issuer(
         jwks,
         claims: claims.ok()?,
         // MCP requires the token in the `Authorization` header and forbids it in the query.
-        sources: tokens::usual_sources().into_iter().take(1).collect(),
+        sources: tokens::default_sources().into_iter().take(1).collect(),
     })
 }
 
 /// A key set that is discovered through the issuer's metadata.
-pub(in crate::compile) fn discovered(oauth: &McpOauth) -> Jwks {
-    let named = oauth.authorization_server_metadata_url.clone();
-    Jwks::Discovered { metadata: named.map_or_else(|| well_known(&oauth.issuer), |url| vec![url]) }
+pub(in crate::compile) fn discovered_jwks(oauth: &McpOauth) -> Jwks {
+    let configured = oauth.authorization_server_metadata_url.clone();
+    Jwks::Discovered { metadata: configured.map_or_else(|| well_known(&oauth.issuer), |url| vec![url]) }
 }
 
 /// The possible URLs of an issuer's metadata. RFC 8414, section 3, puts the issuer's path after the well-known part,
@@ -112,22 +115,22 @@ pub(in crate::compile) fn resource_metadata(
         resource_documentation,
         resource_policy_uri,
     } = protected_resource_metadata;
-    let mut told = Map::new();
-    told.insert("resource".to_owned(), json!(resource));
-    told.insert("authorization_servers".to_owned(), json!([issuer]));
-    told.insert("bearer_methods_supported".to_owned(), json!(["header"]));
-    let more = [
+    let mut document = Map::new();
+    document.insert("resource".to_owned(), json!(resource));
+    document.insert("authorization_servers".to_owned(), json!([issuer]));
+    document.insert("bearer_methods_supported".to_owned(), json!(["header"]));
+    let optional = [
         ("resource_name", json!(resource_name)),
         ("scopes_supported", json!(scopes_supported)),
         ("resource_signing_alg_values_supported", json!(resource_signing_alg_values_supported)),
         ("resource_documentation", json!(resource_documentation)),
         ("resource_policy_uri", json!(resource_policy_uri)),
     ];
-    let is_said = |value: &Value| !value.is_null() && value.as_array().is_none_or(|list| !list.is_empty());
-    told.extend(
-        more.into_iter().filter(|(_, value)| is_said(value)).map(|(name, value)| (name.to_owned(), value)),
+    let is_set = |value: &Value| !value.is_null() && value.as_array().is_none_or(|list| !list.is_empty());
+    document.extend(
+        optional.into_iter().filter(|(_, value)| is_set(value)).map(|(name, value)| (name.to_owned(), value)),
     );
-    Value::Object(told).to_string()
+    Value::Object(document).to_string()
 }
 
 #[cfg(test)]

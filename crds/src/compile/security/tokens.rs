@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::api_keys::BEARER;
 use crate::compile::index::Index;
 use crate::load::Loaded;
-use crate::problem::{FieldError, Problem, shown};
+use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
     ClaimToHeader, Jwt, JwtExtractor, JwtHeader, JwtProvider, LocalJwks, RemoteJwks, ValueReference,
 };
@@ -28,12 +28,12 @@ pub(super) fn compile(
     problems: &mut Vec<Problem>,
 ) -> Option<JwtAccess> {
     let mut issuers = Vec::new();
-    for (at, provider) in providers.iter().enumerate() {
-        let path = format!("spec.jwt.providers[{at}]");
+    for (i, provider) in providers.iter().enumerate() {
+        let path = format!("spec.jwt.providers[{i}]");
         match issuer(index, loaded, (&path, provider), problems) {
             Ok(issuer) => issuers.push(Arc::new(issuer)),
-            Err((field, value, what)) => {
-                problems.push(loaded.problem(&format!("{path}.{field}"), value, what));
+            Err((field, value, expected)) => {
+                problems.push(loaded.problem(&format!("{path}.{field}"), value, expected));
             }
         }
     }
@@ -57,8 +57,8 @@ fn issuer(
         extract_from,
     } = provider;
     let jwks = match (remote_jwks, local_jwks) {
-        (Some(remote), _) => fetched(loaded, (path, remote), problems),
-        (None, Some(spec)) => local(index, loaded, spec)?,
+        (Some(remote), _) => read_remote_jwks(loaded, (path, remote), problems),
+        (None, Some(spec)) => read_local_jwks(index, loaded, spec)?,
         (None, None) => return Err(no_key_set()),
     };
     Ok(Issuer {
@@ -67,55 +67,59 @@ fn issuer(
         audiences: audiences.clone(),
         jwks,
         claims: claims(claim_to_headers)?,
-        sources: extract_from.as_ref().map_or_else(usual_sources, sources),
+        sources: extract_from.as_ref().map_or_else(default_sources, sources),
     })
 }
 
 /// Reads a JWKS that is inline or in a ConfigMap.
-pub(super) fn local(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Result<Jwks, FieldError> {
-    let text = here(index, loaded, local);
-    let text = text.map_err(|what| ("localJWKS.valueRef".to_owned(), String::new(), what))?;
+pub(super) fn read_local_jwks(
+    index: &Index<'_>,
+    loaded: &Loaded,
+    local: &LocalJwks,
+) -> Result<Jwks, FieldError> {
+    let text = local_jwks_text(index, loaded, local);
+    let text = text.map_err(|expected| ("localJWKS.valueRef".to_owned(), String::new(), expected))?;
     let keys: Option<Value> = serde_json::from_str(&text).ok();
     let has_keys = keys.is_some_and(|set| set["keys"].as_array().is_some_and(|keys| !keys.is_empty()));
     if has_keys { Ok(Jwks::Local(text)) } else { Err(no_key_set()) }
 }
 
 fn no_key_set() -> FieldError {
-    let what = "a JWKS: JSON with a non-empty list of keys (RFC 7517)".to_owned();
-    ("localJWKS".to_owned(), String::new(), what)
+    let expected = "a JWKS: JSON with a non-empty list of keys (RFC 7517)".to_owned();
+    ("localJWKS".to_owned(), String::new(), expected)
 }
 
 /// Compiles `claimToHeaders`.
-pub(super) fn claims(written: &[ClaimToHeader]) -> Result<Vec<ClaimHeader>, FieldError> {
-    let read = written.iter().enumerate().map(|(at, claim)| {
+pub(super) fn claims(specs: &[ClaimToHeader]) -> Result<Vec<ClaimHeader>, FieldError> {
+    let read = specs.iter().enumerate().map(|(i, claim)| {
         read_claim(claim).ok_or_else(|| {
-            let what = format!("a valid header name other than {MODEL_HEADER}, which the gateway sets");
-            (format!("claimToHeaders[{at}].header"), shown(&claim.header), what)
+            let expected = format!("a valid header name other than {MODEL_HEADER}, which the gateway sets");
+            (format!("claimToHeaders[{i}].header"), excerpt(&claim.header), expected)
         })
     });
     read.collect()
 }
 
-pub(super) fn fetched(
+pub(super) fn read_remote_jwks(
     loaded: &Loaded,
     (path, remote): (&str, &RemoteJwks),
     problems: &mut Vec<Problem>,
 ) -> Jwks {
     let RemoteJwks { uri, backend_ref, backend_refs, backend_settings, cache_duration } = remote;
-    let others = [
+    let unsupported = [
         ("backendRef", backend_ref),
         ("backendRefs", backend_refs),
         ("backendSettings", backend_settings),
         ("cacheDuration", cache_duration),
     ];
-    for (field, _) in others.iter().filter(|(_, value)| value.is_some()) {
-        let what = "only uri (the key set is fetched directly from it)";
-        problems.push(loaded.not_honoured(&format!("{path}.remoteJWKS.{field}"), what));
+    for (field, _) in unsupported.iter().filter(|(_, value)| value.is_some()) {
+        let expected = "only uri (the key set is fetched directly from it)";
+        problems.push(loaded.not_honoured(&format!("{path}.remoteJWKS.{field}"), expected));
     }
     Jwks::Remote { uri: uri.clone() }
 }
 
-fn here(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Result<String, String> {
+fn local_jwks_text(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Result<String, String> {
     let LocalJwks { jwks_type: _, inline, value_ref } = local;
     if let Some(inline) = inline {
         return Ok(inline.clone());
@@ -138,7 +142,7 @@ fn read_claim(ClaimToHeader { header, claim }: &ClaimToHeader) -> Option<ClaimHe
     Some(ClaimHeader { header, claim: claim.split('.').map(str::to_owned).collect() })
 }
 
-pub(super) fn usual_sources() -> Vec<KeySource> {
+pub(super) fn default_sources() -> Vec<KeySource> {
     let bearer = KeySource::Header { name: header::AUTHORIZATION, prefix: BEARER.into() };
     vec![bearer, KeySource::Query(TOKEN_PARAMETER.to_owned())]
 }

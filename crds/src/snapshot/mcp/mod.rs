@@ -11,18 +11,18 @@ use tollgate_api::mcp::Naming;
 
 use super::{Jwks, ResourceName, Rule, Sensitive};
 
-pub use permission::{McpAsked, McpCaller, Permissions, Verdict};
+pub use permission::{McpCaller, McpOperation, Permissions, Verdict};
 pub(crate) use permission::{McpClaim, McpCondition, McpRule, McpTool};
 
 /// An HTTP endpoint of an MCPRoute.
 #[derive(Debug)]
-pub enum McpPlace {
+pub enum McpEndpoint {
     /// The MCP endpoint itself.
     Servers(Arc<McpRoute>),
     /// The protected resource metadata, as JSON (RFC 9728).
-    Resource(String),
+    ResourceMetadata(String),
     /// The authorization server's metadata (RFC 8414), located through its key set.
-    Issuer(Jwks),
+    IssuerMetadata(Jwks),
 }
 
 /// One MCPRoute.
@@ -64,7 +64,7 @@ pub struct McpServer {
     /// Exchanges a user's token for one that the server accepts.
     pub exchange: Option<TokenExchange>,
     /// The client headers to forward, as pairs of client-side and server-side name.
-    pub forwarded: Vec<(HeaderName, HeaderName)>,
+    pub forward_headers: Vec<(HeaderName, HeaderName)>,
 }
 
 /// The settings for OAuth token exchange (RFC 8693).
@@ -79,7 +79,7 @@ pub struct TokenExchange {
     /// The actor token.
     pub actor: Option<Actor>,
     /// The max time to cache an exchanged token.
-    pub keep: Option<Duration>,
+    pub cache_ttl: Option<Duration>,
 }
 
 /// A token that identifies the party acting for a user.
@@ -98,7 +98,7 @@ pub enum Actor {
         /// The algorithm's name in RFC 7518.
         algorithm: String,
         /// The token's lifetime.
-        life: Duration,
+        lifetime: Duration,
     },
 }
 
@@ -108,14 +108,14 @@ pub struct McpKey {
     /// The key.
     pub value: Sensitive,
     /// The key's location in the request.
-    pub place: McpKeyPlace,
+    pub location: McpKeyLocation,
     /// If true, a key that the client sends in this location takes precedence.
     pub only_if_absent: bool,
 }
 
 /// The location of an API key in a request.
 #[derive(Debug)]
-pub enum McpKeyPlace {
+pub enum McpKeyLocation {
     /// In `Authorization`, as a bearer token.
     Bearer,
     /// In this header, without a prefix.
@@ -127,13 +127,13 @@ pub enum McpKeyPlace {
 /// Selects names. Exclusions take precedence over inclusions.
 #[derive(Debug, Default)]
 pub struct NameFilter {
-    pub(crate) include: Option<Names>,
-    pub(crate) exclude: Option<Names>,
+    pub(crate) include: Option<NameList>,
+    pub(crate) exclude: Option<NameList>,
 }
 
 /// A list of exact names or regular expressions.
 #[derive(Debug)]
-pub(crate) enum Names {
+pub(crate) enum NameList {
     Exact(Vec<String>),
     Patterns(Vec<Regex>),
 }
@@ -141,34 +141,34 @@ pub(crate) enum Names {
 impl McpRoute {
     /// Returns the naming scheme of each server, in order.
     pub fn namings(&self) -> impl Iterator<Item = Naming> {
-        let is_alone = self.servers.len() == 1;
-        self.servers.iter().enumerate().map(move |(place, server)| Naming {
+        let is_only_server = self.servers.len() == 1;
+        self.servers.iter().enumerate().map(move |(index, server)| Naming {
             server: server.name.clone(),
-            place,
+            index,
             is_prefixed: server.is_prefixed,
-            is_plain: is_alone && !server.is_prefixed,
+            is_passthrough: is_only_server && !server.is_prefixed,
         })
     }
 }
 
 impl NameFilter {
     /// Whether the filter allows `name`.
-    pub fn shows(&self, name: &str) -> bool {
-        let is_in = |names: &Names| match names {
-            Names::Exact(all) => all.iter().any(|one| one == name),
-            Names::Patterns(all) => all.iter().any(|one| one.is_match(name)),
+    pub fn allows(&self, name: &str) -> bool {
+        let is_in = |names: &NameList| match names {
+            NameList::Exact(entries) => entries.iter().any(|entry| entry == name),
+            NameList::Patterns(entries) => entries.iter().any(|entry| entry.is_match(name)),
         };
         self.include.as_ref().is_none_or(is_in) && !self.exclude.as_ref().is_some_and(is_in)
     }
 
     /// Whether the filter allows every name.
-    pub fn shows_all(&self) -> bool {
+    pub fn allows_all(&self) -> bool {
         self.include.is_none() && self.exclude.is_none()
     }
 
     /// Whether the allowed names are an explicit list.
-    pub fn is_a_list(&self) -> bool {
-        matches!(self.include, Some(Names::Exact(_)))
+    pub fn is_explicit_list(&self) -> bool {
+        matches!(self.include, Some(NameList::Exact(_)))
     }
 }
 
@@ -179,8 +179,8 @@ mod tests {
     #[test]
     fn what_is_excluded_is_so_although_it_is_included() {
         let exact =
-            |names: &[&str]| Some(Names::Exact(names.iter().map(|name| (*name).to_owned()).collect()));
-        let pattern = |text: &str| Some(Names::Patterns(vec![Regex::new(text).unwrap()]));
+            |names: &[&str]| Some(NameList::Exact(names.iter().map(|name| (*name).to_owned()).collect()));
+        let pattern = |text: &str| Some(NameList::Patterns(vec![Regex::new(text).unwrap()]));
         #[rustfmt::skip]
         let rows = [
             (NameFilter { include: None,                      exclude: None },               [true, true]),
@@ -189,7 +189,7 @@ mod tests {
             (NameFilter { include: None,                      exclude: pattern("^re") },     [false, true]),
         ];
         for (filter, want) in rows {
-            assert_eq!(["read", "write"].map(|name| filter.shows(name)), want, "{filter:?}");
+            assert_eq!(["read", "write"].map(|name| filter.allows(name)), want, "{filter:?}");
         }
     }
 }

@@ -21,7 +21,7 @@ pub enum Verdict {
 /// An ordered list of rules and a default decision.
 #[derive(Debug)]
 pub struct Permissions {
-    pub(crate) otherwise: Verdict,
+    pub(crate) default_verdict: Verdict,
     pub(crate) rules: Vec<McpRule>,
 }
 
@@ -71,7 +71,7 @@ pub struct McpCaller<'a> {
 
 /// The MCP operation to authorize.
 #[derive(Clone, Copy, Debug)]
-pub struct McpAsked<'a> {
+pub struct McpOperation<'a> {
     /// The MCP method, such as `tools/call`.
     pub method: &'a str,
     /// The server's name.
@@ -84,14 +84,14 @@ pub struct McpAsked<'a> {
 
 impl Permissions {
     /// Returns the decision of the first matching rule, or the default.
-    pub fn verdict(&self, caller: &McpCaller<'_>, asked: &McpAsked<'_>) -> Verdict {
-        self.said(caller, asked).unwrap_or(self.otherwise)
+    pub fn verdict(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Verdict {
+        self.rule_verdict(caller, operation).unwrap_or(self.default_verdict)
     }
 
     /// Returns the decision of the first matching rule, if there is one.
-    pub fn said(&self, caller: &McpCaller<'_>, asked: &McpAsked<'_>) -> Option<Verdict> {
+    pub fn rule_verdict(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Option<Verdict> {
         for rule in &self.rules {
-            match rule.fits(caller, asked) {
+            match rule.matches(caller, operation) {
                 Ok(true) => return Some(rule.verdict),
                 Ok(false) => {}
                 Err(_) => return Some(Verdict::Deny),
@@ -102,76 +102,78 @@ impl Permissions {
 
     /// Whether the operation could be allowed for some parameters. An expression that reads the parameters cannot be
     /// decided without them.
-    pub fn could_allow(&self, caller: &McpCaller<'_>, asked: &McpAsked<'_>) -> bool {
+    pub fn could_allow(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> bool {
         for rule in &self.rules {
-            match (rule.fits(caller, asked), rule.verdict) {
+            match (rule.matches(caller, operation), rule.verdict) {
                 (Ok(true), verdict) => return verdict == Verdict::Allow,
                 (Err(_), Verdict::Allow) => return true,
                 (Err(_), Verdict::Deny) | (Ok(false), _) => {}
             }
         }
-        self.otherwise == Verdict::Allow
+        self.default_verdict == Verdict::Allow
     }
 
     /// Returns the scopes of the first allow rule that has scopes and whose tools and claims match.
-    pub fn missing_scopes(&self, caller: &McpCaller<'_>, asked: &McpAsked<'_>) -> Vec<&str> {
-        let opens = |rule: &&McpRule| {
+    pub fn missing_scopes(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Vec<&str> {
+        let would_allow = |rule: &&McpRule| {
             rule.verdict == Verdict::Allow
                 && !rule.scopes.is_empty()
-                && rule.is_for(asked)
-                && rule.claims.iter().all(|claim| claim.holds(caller.claims))
+                && rule.matches_tool(operation)
+                && rule.claims.iter().all(|claim| claim.matches(caller.claims))
         };
         self.rules
             .iter()
-            .find(opens)
+            .find(would_allow)
             .map_or_else(Vec::new, |rule| rule.scopes.iter().map(String::as_str).collect())
     }
 }
 
 impl McpRule {
-    fn fits(&self, caller: &McpCaller<'_>, asked: &McpAsked<'_>) -> Result<bool, String> {
-        let held = scopes(caller.claims);
-        let has_scopes = self.scopes.iter().all(|scope| held.contains(&scope.as_str()));
-        let has_claims = self.claims.iter().all(|claim| claim.holds(caller.claims));
-        if !has_scopes || !has_claims || !self.is_for(asked) {
+    fn matches(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Result<bool, String> {
+        let granted = scopes(caller.claims);
+        let has_scopes = self.scopes.iter().all(|scope| granted.contains(&scope.as_str()));
+        let has_claims = self.claims.iter().all(|claim| claim.matches(caller.claims));
+        if !has_scopes || !has_claims || !self.matches_tool(operation) {
             return Ok(false);
         }
-        self.condition.as_ref().map_or(Ok(true), |condition| condition.holds(caller, asked))
+        self.condition.as_ref().map_or(Ok(true), |condition| condition.evaluate(caller, operation))
     }
 
-    fn is_for(&self, asked: &McpAsked<'_>) -> bool {
-        let is_it = |one: &McpTool| one.server == asked.server && asked.tool == Some(one.tool.as_str());
-        self.tools.is_empty() || self.tools.iter().any(is_it)
+    fn matches_tool(&self, operation: &McpOperation<'_>) -> bool {
+        let is_requested =
+            |tool: &McpTool| tool.server == operation.server && operation.tool == Some(tool.tool.as_str());
+        self.tools.is_empty() || self.tools.iter().any(is_requested)
     }
 }
 
 /// Returns the scopes in `scope` or `scp`: a space-separated string (RFC 8693, section 4.2) or, from some issuers, a
 /// list.
 fn scopes(claims: &Value) -> Vec<&str> {
-    let written = [&claims["scope"], &claims["scp"]].into_iter().find(|value| !value.is_null());
-    let Some(written) = written else { return Vec::new() };
-    match written.as_str() {
+    let claim = [&claims["scope"], &claims["scp"]].into_iter().find(|value| !value.is_null());
+    let Some(claim) = claim else { return Vec::new() };
+    match claim.as_str() {
         Some(text) => text.split_ascii_whitespace().collect(),
-        None => written.as_array().into_iter().flatten().filter_map(Value::as_str).collect(),
+        None => claim.as_array().into_iter().flatten().filter_map(Value::as_str).collect(),
     }
 }
 
 impl McpClaim {
-    fn holds(&self, claims: &Value) -> bool {
+    fn matches(&self, claims: &Value) -> bool {
         let value = self.path.iter().fold(claims, |value, name| &value[name.as_str()]);
-        let is_one =
-            |value: &Value| value.as_str().is_some_and(|text| self.values.iter().any(|one| one == text));
-        is_one(value) || value.as_array().is_some_and(|all| all.iter().any(is_one))
+        let is_listed = |value: &Value| {
+            value.as_str().is_some_and(|text| self.values.iter().any(|expected| expected == text))
+        };
+        is_listed(value) || value.as_array().is_some_and(|all| all.iter().any(is_listed))
     }
 }
 
 impl McpCondition {
     /// Compiles an expression. The error is a readable message.
     pub(crate) fn compile(text: &str) -> Result<Self, String> {
-        cost::read_program(text, |program| Ok(Self(program)))
+        cost::parse_program(text, |program| Ok(Self(program)))
     }
 
-    fn holds(&self, caller: &McpCaller<'_>, asked: &McpAsked<'_>) -> Result<bool, String> {
+    fn evaluate(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Result<bool, String> {
         let headers = |all: bool| -> Value {
             let named = caller.headers.keys().map(|name| {
                 let mut values = caller.headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
@@ -189,16 +191,16 @@ impl McpCondition {
             "headers_all": headers(true),
             "auth": {"jwt": {"claims": caller.claims, "scopes": scopes(caller.claims)}},
             "mcp": {
-                "method": asked.method,
-                "backend": asked.server,
-                "tool": asked.tool.unwrap_or_default(),
-                "params": asked.params,
+                "method": operation.method,
+                "backend": operation.server,
+                "tool": operation.tool.unwrap_or_default(),
+                "params": operation.params,
             },
         });
         let mut context = Context::with_env(cost::environment());
         context.add_variable("request", request).map_err(|error| error.to_string())?;
         match self.0.execute(&context) {
-            Ok(CelValue::Bool(holds)) => Ok(holds),
+            Ok(CelValue::Bool(result)) => Ok(result),
             Ok(other) => Err(format!("the result has type {}, expected bool", other.type_of())),
             Err(error) => Err(error.to_string()),
         }
@@ -248,10 +250,10 @@ mod tests {
             (rule(&[], &[], "'text'"),                                                     false,  "it is no answer"),
         ];
         for (rule, allows, why) in rows {
-            let asked =
-                McpAsked { method: "tools/call", server: "files", tool: Some("read"), params: &params };
-            let permissions = Permissions { otherwise: Verdict::Deny, rules: vec![rule] };
-            assert_eq!(permissions.verdict(&caller, &asked) == Verdict::Allow, allows, "{why}");
+            let operation =
+                McpOperation { method: "tools/call", server: "files", tool: Some("read"), params: &params };
+            let permissions = Permissions { default_verdict: Verdict::Deny, rules: vec![rule] };
+            assert_eq!(permissions.verdict(&caller, &operation) == Verdict::Allow, allows, "{why}");
         }
     }
 }

@@ -123,7 +123,7 @@ impl IssuerTable {
     }
 
     /// Returns the issuers that are configured with this `iss` value.
-    pub fn of(&self, issuer: &str) -> &[Arc<Issuer>] {
+    pub fn find(&self, issuer: &str) -> &[Arc<Issuer>] {
         self.by_issuer.get(issuer).map_or(&[], Vec::as_slice)
     }
 

@@ -1,12 +1,12 @@
 //! The models, routes and Gateways that a consumer or key may use.
 
-use tollgate_ratelimit::cover::matches;
+use tollgate_ratelimit::selector::matches;
 
 use crate::snapshot::Rule;
 
 /// Lists of allowed patterns. A name must match one pattern of its list. An empty list allows everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Allowed {
+pub struct Allowlist {
     pub(crate) models: Vec<String>,
     /// Patterns for `namespace/name`.
     pub(crate) routes: Vec<String>,
@@ -15,7 +15,7 @@ pub struct Allowed {
 
 /// The part of a request that an allowlist forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Barred {
+pub enum Forbidden {
     /// The model is not allowed.
     Model,
     /// The route is not allowed.
@@ -24,28 +24,29 @@ pub enum Barred {
     Gateway,
 }
 
-impl Allowed {
+impl Allowlist {
     /// Whether `model` is allowed. Pass an empty string for a request that names no model.
-    pub fn model(&self, model: &str) -> bool {
-        fits(&self.models, model)
+    pub fn allows_model(&self, model: &str) -> bool {
+        is_allowed(&self.models, model)
     }
 
     /// Checks the rule's Gateway and route, and `model`.
-    pub fn call(&self, rule: &Rule, model: &str) -> Result<(), Barred> {
-        let place = |patterns: &[String], name| patterns.is_empty() || fits(patterns, &String::from(name));
-        if !place(&self.gateways, &rule.gateway) {
-            Err(Barred::Gateway)
-        } else if !place(&self.routes, &rule.route) {
-            Err(Barred::Route)
-        } else if !self.model(model) {
-            Err(Barred::Model)
+    pub fn check(&self, rule: &Rule, model: &str) -> Result<(), Forbidden> {
+        let allows =
+            |patterns: &[String], name| patterns.is_empty() || is_allowed(patterns, &String::from(name));
+        if !allows(&self.gateways, &rule.gateway) {
+            Err(Forbidden::Gateway)
+        } else if !allows(&self.routes, &rule.route) {
+            Err(Forbidden::Route)
+        } else if !self.allows_model(model) {
+            Err(Forbidden::Model)
         } else {
             Ok(())
         }
     }
 }
 
-fn fits(patterns: &[String], text: &str) -> bool {
+fn is_allowed(patterns: &[String], text: &str) -> bool {
     patterns.is_empty() || patterns.iter().any(|pattern| matches(pattern, text))
 }
 
@@ -55,9 +56,9 @@ mod tests {
 
     #[test]
     fn one_pattern_has_to_fit() {
-        let only = |models: &[&str]| Allowed {
+        let only = |models: &[&str]| Allowlist {
             models: models.iter().map(|model| (*model).to_owned()).collect(),
-            ..Allowed::default()
+            ..Allowlist::default()
         };
         #[rustfmt::skip]
         let rows = [
@@ -67,7 +68,7 @@ mod tests {
             (&["gpt-*"][..],           "",           false, "who is limited to models asks for one"),
         ];
         for (models, model, may, why) in rows {
-            assert_eq!(only(models).model(model), may, "{why}");
+            assert_eq!(only(models).allows_model(model), may, "{why}");
         }
     }
 }

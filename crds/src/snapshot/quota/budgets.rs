@@ -4,20 +4,20 @@
 use std::collections::HashMap;
 
 use tollgate_ratelimit::budget::{Budget, Key};
-use tollgate_ratelimit::cover::{self, Dimension, Facts};
 use tollgate_ratelimit::key::KeyTooLong;
-use tollgate_ratelimit::ledger::regions::Reserved;
+use tollgate_ratelimit::ledger::regions::RegionReserves;
+use tollgate_ratelimit::selector::{self, Dimension, RequestAttributes};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::{self, Fixed, Window};
 
 use super::condition::Condition;
-use super::facts::{AddressText, Names, RequestFacts, for_core};
 use super::patterns::PatternIndex;
+use super::request::{AddressText, BudgetRequest, FormattedValues, to_limiter_attributes};
 use crate::snapshot::{Cost, ResourceName};
 
 /// A budget with the settings that the gateway needs to enforce it.
 #[derive(Clone, Debug)]
-pub struct KeptBudget {
+pub struct CompiledBudget {
     /// The kind and name of the source resource, such as `Budget default/acme-monthly`.
     pub resource: String,
     /// The budget in the rate limiter's form, without calendar boundaries: see `definition`. Its name is unique, and
@@ -28,61 +28,61 @@ pub struct KeptBudget {
     /// Budgets with the same group number are alternatives: a request needs only one of them to cover its full
     /// reservation. It is charged to each one that can, and the others are skipped. If `None`, this budget is always
     /// required.
-    pub alternatives: Option<u32>,
+    pub alternative_group: Option<u32>,
     /// Whether the budget depends on the backend, and must be looked up again on failover.
-    pub by_backend: bool,
+    pub depends_on_backend: bool,
     pub(crate) conditions: Vec<Condition>,
     /// The sorted indexes of the rules that the budget applies to. If `None`, it applies to all rules.
     pub(crate) rules: Option<Box<[usize]>>,
-    pub(crate) lacking: Lacking,
+    pub(crate) missing_dimension: MissingDimension,
     /// How much an in-flight request reserves.
-    pub holding: Holding,
+    pub reservation_mode: ReservationMode,
     /// The part of each bucket that only one region may spend.
-    pub reserved: Reserved,
+    pub reserved: RegionReserves,
 }
 
 /// How much of a budget an in-flight request reserves, and how the reservation is settled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Holding {
+pub enum ReservationMode {
     /// Reserves the request's max cost, and settles to the actual usage.
-    Most,
+    MaxCost,
     /// Reserves one unit, so that the request is admitted while any balance remains. The actual usage is charged up to
     /// the remaining balance.
-    Least,
+    OneUnit,
     /// Reserves one unit and releases it when the request ends. The budget is a concurrency limit.
-    Returned,
+    Concurrency,
 }
 
 /// How a request is treated if it has no value for one of the budget's `per` dimensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lacking {
+pub(crate) enum MissingDimension {
     /// All such requests share one bucket, so that omitting a header does not bypass the budget.
-    Together,
+    SharedBucket,
     /// The budget does not apply, as with Envoy's distinct descriptors.
-    Uncovered,
+    Skip,
 }
 
 /// All budgets.
 #[derive(Debug, Default)]
 pub struct BudgetTable {
-    all: Vec<KeptBudget>,
+    all: Vec<CompiledBudget>,
     /// Invalid budgets that would refuse requests. The balance for the requests that they match is unknown.
-    unread: Vec<KeptBudget>,
-    by_value: Vec<(Dimension, PatternIndex<Found>)>,
+    invalid: Vec<CompiledBudget>,
+    by_value: Vec<(Dimension, PatternIndex<IndexEntry>)>,
     by_rule: HashMap<usize, Vec<u32>>,
-    everybody: Vec<u32>,
+    unconditional: Vec<u32>,
     /// The `namespace/name` of each rule's route, by rule index.
     routes: Vec<String>,
     backends: HashMap<ResourceName, String>,
-    looks_at_requests: bool,
-    looks_at_end_users: bool,
+    uses_request_attributes: bool,
+    uses_end_user: bool,
     #[cfg(test)]
-    pub(crate) looked_at: std::sync::atomic::AtomicUsize,
+    pub(crate) checked_count: std::sync::atomic::AtomicUsize,
 }
 
 /// An index entry: one pattern of one matcher of a budget.
 #[derive(Clone, Copy, Debug)]
-struct Found {
+struct IndexEntry {
     budget: u32,
     matcher: u32,
     pattern: u32,
@@ -91,9 +91,9 @@ struct Found {
 /// Builds a [`BudgetTable`].
 #[derive(Debug, Default)]
 pub(crate) struct BudgetBuilder {
-    all: Vec<KeptBudget>,
-    unread: Vec<KeptBudget>,
-    alternatives: u32,
+    all: Vec<CompiledBudget>,
+    invalid: Vec<CompiledBudget>,
+    last_group: u32,
 }
 
 impl BudgetTable {
@@ -103,65 +103,66 @@ impl BudgetTable {
     /// Does not allocate once `buffer` is large enough.
     pub fn for_request(
         &self,
-        request: &RequestFacts<'_>,
+        request: &BudgetRequest<'_>,
         buffer: &mut String,
-        mut visit: impl FnMut(&KeptBudget, Result<&str, KeyTooLong>),
+        mut visit: impl FnMut(&CompiledBudget, Result<&str, KeyTooLong>),
     ) {
         let address = AddressText::new(request.source);
         let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
-        let facts = for_core(request, self.names(request, &address), (&label, &header));
-        let mut look = |budget: &KeptBudget| {
+        let facts = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
+        let mut check = |budget: &CompiledBudget| {
             #[cfg(test)]
-            self.looked_at.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            self.checked_count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             if budget.covers(request, &facts)
                 && let Some(key) = budget.key(&facts, buffer)
             {
                 visit(budget, key);
             }
         };
-        for at in self.everybody.iter().chain(self.by_rule.get(&request.rule.index).into_iter().flatten()) {
-            look(&self.all[*at as usize]);
+        for at in self.unconditional.iter().chain(self.by_rule.get(&request.rule.index).into_iter().flatten())
+        {
+            check(&self.all[*at as usize]);
         }
         for (dimension, index) in &self.by_value {
             let Some(value) = facts.value(dimension) else { continue };
-            index.fitting(value, |found: Found| {
-                let budget = &self.all[found.budget as usize];
-                if budget.is_first(found, value) {
-                    look(budget);
+            index.for_each_match(value, |entry: IndexEntry| {
+                let budget = &self.all[entry.budget as usize];
+                if budget.is_first_match(entry, value) {
+                    check(budget);
                 }
             });
         }
     }
 
     /// Returns the resource name of an invalid budget that applies to the request.
-    pub fn unread(&self, request: &RequestFacts<'_>) -> Option<&str> {
-        if self.unread.is_empty() {
+    pub fn find_invalid(&self, request: &BudgetRequest<'_>) -> Option<&str> {
+        if self.invalid.is_empty() {
             return None;
         }
         let address = AddressText::new(request.source);
         let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
-        let facts = for_core(request, self.names(request, &address), (&label, &header));
-        self.unread.iter().find(|budget| budget.covers(request, &facts)).map(|budget| &*budget.resource)
+        let facts = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
+        self.invalid.iter().find(|budget| budget.covers(request, &facts)).map(|budget| &*budget.resource)
     }
 
     /// Whether any budget depends on a request's headers, source address, method or path. If none does, requests with
     /// the same consumer, key, model, rule and candidate match the same budgets.
-    pub fn looks_at_requests(&self) -> bool {
-        self.looks_at_requests
+    pub fn uses_request_attributes(&self) -> bool {
+        self.uses_request_attributes
     }
 
     /// Whether any budget depends on the end user. If none does, the end user need not be read from the request.
-    pub fn looks_at_end_users(&self) -> bool {
-        self.looks_at_end_users
+    pub fn uses_end_user(&self) -> bool {
+        self.uses_end_user
     }
 
     /// Returns all budgets in resource order, for registering them with the ledger.
-    pub fn all(&self) -> &[KeptBudget] {
+    pub fn all(&self) -> &[CompiledBudget] {
         &self.all
     }
 
-    fn names<'a>(&'a self, request: &RequestFacts<'_>, address: &'a AddressText) -> Names<'a> {
-        Names {
+    fn names<'a>(&'a self, request: &BudgetRequest<'_>, address: &'a AddressText) -> FormattedValues<'a> {
+        FormattedValues {
             route: self.routes.get(request.rule.index).map_or("", String::as_str),
             backend: self.backends.get(&request.candidate.backend.name).map_or("", String::as_str),
             source: address.get(),
@@ -169,7 +170,7 @@ impl BudgetTable {
     }
 }
 
-impl KeptBudget {
+impl CompiledBudget {
     /// Returns the budget with its calendar window boundaries, starting at the window that contains `at`. Used to
     /// propose or extend a budget. Fails for an unknown time zone, which `compile` has already reported.
     pub fn definition(&self, at: Timestamp, boundaries: usize) -> Result<Budget, window::UnknownZone> {
@@ -181,14 +182,14 @@ impl KeptBudget {
     }
 
     /// Returns all dimensions that the budget matches on or is split by.
-    fn looked_at(&self) -> impl Iterator<Item = &Dimension> {
+    fn dimensions(&self) -> impl Iterator<Item = &Dimension> {
         self.budget.covers.matchers.iter().map(|matcher| &matcher.dimension).chain(&self.budget.per)
     }
 
     /// The end user counts as part of the client's identity, not as a request attribute.
-    fn looks_at_requests(&self) -> bool {
-        self.conditions.iter().any(Condition::looks_at_requests)
-            || self.looked_at().any(|dimension| match dimension {
+    fn uses_request_attributes(&self) -> bool {
+        self.conditions.iter().any(Condition::uses_request_attributes)
+            || self.dimensions().any(|dimension| match dimension {
                 Dimension::Header(_) | Dimension::Source => true,
                 Dimension::Organization
                 | Dimension::Team
@@ -203,32 +204,38 @@ impl KeptBudget {
             })
     }
 
-    fn covers(&self, request: &RequestFacts<'_>, facts: &Facts<'_>) -> bool {
-        let here = self.rules.as_ref().is_none_or(|rules| rules.binary_search(&request.rule.index).is_ok());
-        here && self.budget.covers.holds(facts)
-            && self.conditions.iter().all(|condition| condition.holds(request))
+    fn covers(&self, request: &BudgetRequest<'_>, facts: &RequestAttributes<'_>) -> bool {
+        let rule_matches =
+            self.rules.as_ref().is_none_or(|rules| rules.binary_search(&request.rule.index).is_ok());
+        rule_matches
+            && self.budget.covers.matches(facts)
+            && self.conditions.iter().all(|condition| condition.matches(request))
     }
 
     /// Returns the request's bucket key, or `None` if the budget does not apply because a dimension is missing.
-    fn key<'b>(&self, facts: &Facts<'_>, buffer: &'b mut String) -> Option<Result<&'b str, KeyTooLong>> {
-        match self.lacking {
-            Lacking::Uncovered => Key::write(&self.budget.per, facts, buffer).transpose(),
-            Lacking::Together => {
+    fn key<'b>(
+        &self,
+        facts: &RequestAttributes<'_>,
+        buffer: &'b mut String,
+    ) -> Option<Result<&'b str, KeyTooLong>> {
+        match self.missing_dimension {
+            MissingDimension::Skip => Key::write(&self.budget.per, facts, buffer).transpose(),
+            MissingDimension::SharedBucket => {
                 let (label, header) = (facts.label, facts.header);
-                let nothing = Some("");
-                let facts = Facts {
-                    organization: facts.organization.or(nothing),
-                    team: facts.team.or(nothing),
-                    user: facts.user.or(nothing),
-                    consumer: facts.consumer.or(nothing),
-                    source: facts.source.or(nothing),
-                    end_user: facts.end_user.or(nothing),
-                    api_key: facts.api_key.or(nothing),
-                    model: facts.model.or(nothing),
-                    route: facts.route.or(nothing),
-                    backend: facts.backend.or(nothing),
-                    label: &|name| label(name).or(nothing),
-                    header: &|name| header(name).or(nothing),
+                let empty = Some("");
+                let facts = RequestAttributes {
+                    organization: facts.organization.or(empty),
+                    team: facts.team.or(empty),
+                    user: facts.user.or(empty),
+                    consumer: facts.consumer.or(empty),
+                    source: facts.source.or(empty),
+                    end_user: facts.end_user.or(empty),
+                    api_key: facts.api_key.or(empty),
+                    model: facts.model.or(empty),
+                    route: facts.route.or(empty),
+                    backend: facts.backend.or(empty),
+                    label: &|name| label(name).or(empty),
+                    header: &|name| header(name).or(empty),
                 };
                 Key::write(&self.budget.per, &facts, buffer).transpose()
             }
@@ -237,13 +244,13 @@ impl KeptBudget {
 
     /// Whether this is the first of the matcher's patterns that matches `value`, so that the budget is visited only
     /// once.
-    fn is_first(&self, found: Found, value: &str) -> bool {
-        let patterns = &self.budget.covers.matchers[found.matcher as usize].patterns;
-        !patterns[..found.pattern as usize].iter().any(|earlier| cover::matches(earlier, value))
+    fn is_first_match(&self, entry: IndexEntry, value: &str) -> bool {
+        let patterns = &self.budget.covers.matchers[entry.matcher as usize].patterns;
+        !patterns[..entry.pattern as usize].iter().any(|earlier| selector::matches(earlier, value))
     }
 
     /// Returns the index of the most selective matcher.
-    fn anchor(&self) -> Option<usize> {
+    fn most_selective_matcher(&self) -> Option<usize> {
         let matchers = self.budget.covers.matchers.iter().enumerate();
         let rank = |dimension: &Dimension| match dimension {
             Dimension::Consumer | Dimension::ApiKey | Dimension::Source | Dimension::EndUser => 0,
@@ -257,27 +264,27 @@ impl KeptBudget {
         };
         matchers
             .min_by_key(|(_, matcher)| {
-                let open = matcher.patterns.iter().any(|pattern| pattern.starts_with('*'));
-                (open, rank(&matcher.dimension))
+                let has_leading_wildcard = matcher.patterns.iter().any(|pattern| pattern.starts_with('*'));
+                (has_leading_wildcard, rank(&matcher.dimension))
             })
             .map(|(at, _)| at)
     }
 }
 
 impl BudgetBuilder {
-    pub(crate) fn add(&mut self, budget: KeptBudget) {
+    pub(crate) fn add(&mut self, budget: CompiledBudget) {
         self.all.push(budget);
     }
 
     /// Adds an invalid budget.
-    pub(crate) fn add_unread(&mut self, budget: Option<KeptBudget>) {
-        self.unread.extend(budget);
+    pub(crate) fn add_invalid(&mut self, budget: Option<CompiledBudget>) {
+        self.invalid.extend(budget);
     }
 
     /// Allocates a group number for budgets that are alternatives.
-    pub(crate) fn next_alternatives(&mut self) -> u32 {
-        self.alternatives += 1;
-        self.alternatives
+    pub(crate) fn next_alternative_group(&mut self) -> u32 {
+        self.last_group += 1;
+        self.last_group
     }
 
     /// Builds the index. `routes` has each rule's route, by rule index. `backends` are the backends of all rules.
@@ -291,40 +298,40 @@ impl BudgetBuilder {
             backends: backends.map(|name| (name.clone(), name.to_string())).collect(),
             ..BudgetTable::default()
         };
-        for budget in self.all.iter().chain(&self.unread) {
-            table.looks_at_requests |= budget.looks_at_requests();
-            table.looks_at_end_users |= budget.looked_at().any(|one| *one == Dimension::EndUser);
+        for budget in self.all.iter().chain(&self.invalid) {
+            table.uses_request_attributes |= budget.uses_request_attributes();
+            table.uses_end_user |= budget.dimensions().any(|dimension| *dimension == Dimension::EndUser);
         }
         for (number, budget) in (0..).zip(self.all) {
             table.index(number, &budget);
             table.all.push(budget);
         }
-        table.unread = self.unread;
+        table.invalid = self.invalid;
         table
     }
 }
 
 impl BudgetTable {
-    fn index(&mut self, number: u32, budget: &KeptBudget) {
-        let Some(at) = budget.anchor() else {
+    fn index(&mut self, number: u32, budget: &CompiledBudget) {
+        let Some(matcher_index) = budget.most_selective_matcher() else {
             match &budget.rules {
                 Some(rules) => {
                     rules.iter().for_each(|rule| self.by_rule.entry(*rule).or_default().push(number));
                 }
-                None => self.everybody.push(number),
+                None => self.unconditional.push(number),
             }
             return;
         };
-        let matcher = &budget.budget.covers.matchers[at];
+        let matcher = &budget.budget.covers.matchers[matcher_index];
         let known = self.by_value.iter().position(|(dimension, _)| *dimension == matcher.dimension);
-        let place = known.unwrap_or_else(|| {
+        let position = known.unwrap_or_else(|| {
             self.by_value.push((matcher.dimension.clone(), PatternIndex::default()));
             self.by_value.len() - 1
         });
-        let matcher_number = u32::try_from(at).expect("a validated budget has few matchers");
+        let matcher_number = u32::try_from(matcher_index).expect("a validated budget has few matchers");
         for (pattern_number, pattern) in (0..).zip(&matcher.patterns) {
-            let found = Found { budget: number, matcher: matcher_number, pattern: pattern_number };
-            self.by_value[place].1.insert(pattern, found);
+            let entry = IndexEntry { budget: number, matcher: matcher_number, pattern: pattern_number };
+            self.by_value[position].1.insert(pattern, entry);
         }
     }
 }

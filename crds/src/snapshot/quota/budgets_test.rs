@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use http::{HeaderMap, Method};
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
-use tollgate_ratelimit::cover::{Cover, Matcher};
+use tollgate_ratelimit::selector::{BudgetSelector, Matcher};
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Period;
 
@@ -53,10 +53,10 @@ fn matchers(of: &[(Dimension, &[&str])]) -> Vec<Matcher> {
     of.iter().map(matcher).collect()
 }
 
-fn kept(name: &str, of: &[(Dimension, &[&str])], per: &[Dimension]) -> KeptBudget {
+fn kept(name: &str, of: &[(Dimension, &[&str])], per: &[Dimension]) -> CompiledBudget {
     let budget = Budget {
         name: name.to_owned(),
-        covers: Cover { matchers: matchers(of) },
+        covers: BudgetSelector { matchers: matchers(of) },
         per: per.to_vec(),
         unit: Unit::Requests,
         limit: 1,
@@ -64,21 +64,21 @@ fn kept(name: &str, of: &[(Dimension, &[&str])], per: &[Dimension]) -> KeptBudge
         enforcement: Enforcement::Strict,
         on_exhausted: OnExhausted::Refuse,
     };
-    KeptBudget {
+    CompiledBudget {
         resource: name.to_owned(),
         budget,
         expression: None,
-        alternatives: None,
-        by_backend: false,
+        alternative_group: None,
+        depends_on_backend: false,
         conditions: Vec::new(),
         rules: None,
-        lacking: Lacking::Together,
-        holding: Holding::Most,
-        reserved: Reserved::new(),
+        missing_dimension: MissingDimension::SharedBucket,
+        reservation_mode: ReservationMode::MaxCost,
+        reserved: RegionReserves::new(),
     }
 }
 
-fn table(snapshot: &Snapshot, budgets: Vec<KeptBudget>) -> BudgetTable {
+fn table(snapshot: &Snapshot, budgets: Vec<CompiledBudget>) -> BudgetTable {
     let mut builder = BudgetBuilder::default();
     for budget in budgets {
         builder.add(budget);
@@ -97,7 +97,7 @@ fn alice() -> Arc<Consumer> {
         labels: BTreeMap::from([("tier".to_owned(), "gold".to_owned())]),
         trusted_for_end_users: true,
         end_user: None,
-        allowed: crate::Allowed::default(),
+        allowlist: crate::Allowlist::default(),
     })
 }
 
@@ -111,7 +111,7 @@ fn covering(
     let rule = &snapshot.routes.rules()[rule];
     let mut headers = HeaderMap::new();
     headers.insert("x-project", "search".parse().unwrap());
-    let facts = RequestFacts {
+    let facts = BudgetRequest {
         consumer,
         api_key: consumer.map(|_| "default/alice/laptop"),
         model: "gpt-4o",
@@ -138,7 +138,7 @@ fn a_request_is_covered_by_what_matches_it() {
     let header = |name: &str| Header(name.to_owned());
     let label = |name: &str| Label(name.to_owned());
     let long = "x".repeat(300);
-    let rows: Vec<(KeptBudget, Option<&str>, Option<&str>, &str)> = vec![
+    let rows: Vec<(CompiledBudget, Option<&str>, Option<&str>, &str)> = vec![
         // budget                                                              alice's               a stranger's   why
         (kept("b", &[], &[]),                                                  Some(""),             Some(""),      "everybody"),
         (kept("b", &[(Organization, &["acme"])], &[User]),                     Some("alice"),        None,          "a bucket a user"),
@@ -154,11 +154,11 @@ fn a_request_is_covered_by_what_matches_it() {
         (kept("b", &[(Backend, &["default/b"])], &[]),                         None,                 None,          "another backend"),
         (kept("b", &[(Source, &["10.*"])], &[Source]),                         Some("10.0.0.1"),     Some("10.0.0.1"), "where it came from"),
         (kept("b", &[(Model, &["gpt-4o"]), (User, &["bob"])], &[]),            None,                 None,          "all conditions"),
-        (KeptBudget { rules: Some([1].into()), ..kept("b", &[], &[]) },        None,                 None,          "another rule"),
-        (KeptBudget { rules: Some([0].into()), ..kept("b", &[], &[]) },        Some(""),             Some(""),      "this rule"),
-        (KeptBudget { lacking: Lacking::Uncovered, ..kept("b", &[], &[User]) }, Some("alice"),       None,          "distinct values, of those who have one"),
-        (KeptBudget { conditions: vec![Condition::UpstreamModel("house".into())], ..kept("b", &[], &[]) }, None, None, "not what the upstream is asked for"),
-        (KeptBudget { rules: Some([0].into()), ..kept("b", &[(User, &["alice"])], &[]) }, Some(""), None,           "a rule and a user"),
+        (CompiledBudget { rules: Some([1].into()), ..kept("b", &[], &[]) },        None,                 None,          "another rule"),
+        (CompiledBudget { rules: Some([0].into()), ..kept("b", &[], &[]) },        Some(""),             Some(""),      "this rule"),
+        (CompiledBudget { missing_dimension: MissingDimension::Skip, ..kept("b", &[], &[User]) }, Some("alice"),       None,          "distinct values, of those who have one"),
+        (CompiledBudget { conditions: vec![Condition::UpstreamModel("house".into())], ..kept("b", &[], &[]) }, None, None, "not what the upstream is asked for"),
+        (CompiledBudget { rules: Some([0].into()), ..kept("b", &[(User, &["alice"])], &[]) }, Some(""), None,           "a rule and a user"),
         (kept("b", &[(User, &[&long, "alice"])], &[]),                         Some(""),             None,          "the last of its patterns"),
     ];
     for (budget, hers, strangers, why) in rows {
@@ -167,7 +167,7 @@ fn a_request_is_covered_by_what_matches_it() {
         assert_eq!(covering(&table, &snapshot, 0, Some(&alice())), want(hers), "{why}");
         assert_eq!(covering(&table, &snapshot, 0, None), want(strangers), "a stranger: {why}");
     }
-    let upstream = KeptBudget { conditions: vec![Condition::UpstreamModel("house".into())], ..kept("b", &[], &[]) };
+    let upstream = CompiledBudget { conditions: vec![Condition::UpstreamModel("house".into())], ..kept("b", &[], &[]) };
     assert_eq!(covering(&table(&snapshot, vec![upstream]), &snapshot, 1, None), ["b="], "by its override");
 }
 
@@ -187,7 +187,7 @@ fn end_users_are_told_apart_where_a_consumer_names_them() {
     let budgets =
         vec![kept("each", &[], &[Dimension::EndUser]), kept("one", &[(Dimension::EndUser, &["u-1"])], &[])];
     let table = table(&snapshot, budgets);
-    assert!(table.looks_at_end_users() && !table.looks_at_requests());
+    assert!(table.uses_end_user() && !table.uses_request_attributes());
     for (consumer, want, why) in rows {
         assert_eq!(covering(&table, &snapshot, 0, consumer.as_ref()), want, "{why}");
     }
@@ -197,7 +197,7 @@ fn end_users_are_told_apart_where_a_consumer_names_them() {
 fn budgets_that_look_at_requests_are_known() {
     let snapshot = routes();
     let header = Dimension::Header("x-project".into());
-    let of = |condition: Condition| KeptBudget { conditions: vec![condition], ..kept("b", &[], &[]) };
+    let of = |condition: Condition| CompiledBudget { conditions: vec![condition], ..kept("b", &[], &[]) };
     #[rustfmt::skip]
     let rows = [
         (kept("b", &[(Dimension::User, &["a*"])], &[Dimension::Model, Dimension::Backend]), false, "who calls for what"),
@@ -209,7 +209,7 @@ fn budgets_that_look_at_requests_are_known() {
     ];
     for (budget, want, why) in rows {
         let table = table(&snapshot, vec![kept("a", &[], &[]), budget, kept("c", &[], &[])]);
-        assert_eq!(table.looks_at_requests(), want, "{why}");
+        assert_eq!(table.uses_request_attributes(), want, "{why}");
     }
 }
 
@@ -224,7 +224,7 @@ fn a_key_that_is_too_long_is_told() {
 #[test]
 fn ten_thousand_budgets_are_not_walked() {
     let snapshot = routes();
-    let mut budgets: Vec<KeptBudget> = Vec::new();
+    let mut budgets: Vec<CompiledBudget> = Vec::new();
     for number in 0..2_500 {
         let (user, team) = (format!("user-{number}"), format!("team-{number}*"));
         let (model, org) = (format!("model-{number}"), format!("org-{number}"));
@@ -237,7 +237,7 @@ fn ten_thousand_budgets_are_not_walked() {
     budgets.push(kept("all", &[], &[]));
     let table = table(&snapshot, budgets);
     assert_eq!(covering(&table, &snapshot, 0, Some(&alice())), ["alice=", "all="]);
-    assert_eq!(table.looked_at.load(Ordering::Relaxed), 2, "those that cover her, and no other");
+    assert_eq!(table.checked_count.load(Ordering::Relaxed), 2, "those that cover her, and no other");
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn a_definition_carries_its_calendar() {
     let window =
         Window::Fixed(Fixed { every: Period::Day, zone: "Europe/Berlin".to_owned(), boundaries: Vec::new() });
     let kept = kept("b", &[], &[]);
-    let daily = KeptBudget { budget: Budget { window, ..kept.budget.clone() }, ..kept };
+    let daily = CompiledBudget { budget: Budget { window, ..kept.budget.clone() }, ..kept };
     let noon = Timestamp(1_795_345_200_000); // 2026-11-22T11:00:00Z, which is noon in Berlin.
     let budget = daily.definition(noon, 3).unwrap();
     assert_eq!(budget.check(), Ok(()));

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use http::Method;
 use regex::Regex;
 
-use super::RequestFacts;
+use super::BudgetRequest;
 use crate::snapshot::HeaderMatch;
 
 /// A condition on a request.
@@ -42,25 +42,25 @@ pub(crate) enum PathMatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Network {
     address: IpAddr,
-    bits: u8,
+    prefix_len: u8,
 }
 
 impl Condition {
     /// Whether the condition depends on more than the model and the candidate.
-    pub(super) fn looks_at_requests(&self) -> bool {
+    pub(super) fn uses_request_attributes(&self) -> bool {
         match self {
             Self::Header { .. } | Self::Methods(_) | Self::Path { .. } | Self::Source(_) => true,
             Self::UpstreamModel(_) => false,
         }
     }
 
-    pub(super) fn holds(&self, facts: &RequestFacts<'_>) -> bool {
+    pub(super) fn matches(&self, facts: &BudgetRequest<'_>) -> bool {
         match self {
-            Self::Header { matched, inverted } => matched.holds(facts.model, facts.headers) != *inverted,
+            Self::Header { matched, inverted } => matched.matches(facts.model, facts.headers) != *inverted,
             Self::Methods(methods) => {
                 methods.iter().any(|(method, inverted)| (method == facts.method) != *inverted)
             }
-            Self::Path { matched, inverted } => matched.fits(facts.path) != *inverted,
+            Self::Path { matched, inverted } => matched.matches(facts.path) != *inverted,
             Self::Source(network) => facts.source.is_some_and(|address| network.contains(address)),
             Self::UpstreamModel(model) => **model == *facts.upstream_model(),
         }
@@ -68,7 +68,7 @@ impl Condition {
 }
 
 impl PathMatch {
-    fn fits(&self, path: &str) -> bool {
+    fn matches(&self, path: &str) -> bool {
         match self {
             Self::Exact(exact) => exact == path,
             Self::Prefix(prefix) => {
@@ -86,18 +86,18 @@ impl Network {
         let (address, bits) =
             text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
         let address: IpAddr = address.parse().ok()?;
-        let most = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Some(most), |bits| bits.parse().ok()).filter(|bits| *bits <= most)?;
-        Some(Self { address, bits })
+        let max_bits = if address.is_ipv4() { 32 } else { 128 };
+        let bits = bits.map_or(Some(max_bits), |bits| bits.parse().ok()).filter(|bits| *bits <= max_bits)?;
+        Some(Self { address, prefix_len: bits })
     }
 
     fn contains(&self, address: IpAddr) -> bool {
-        let shared = match (self.address, address.to_canonical()) {
+        let common_bits = match (self.address, address.to_canonical()) {
             (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
             (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
             (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return false,
         };
-        shared >= u32::from(self.bits)
+        common_bits >= u32::from(self.prefix_len)
     }
 }
 
@@ -111,7 +111,7 @@ impl fmt::Display for Condition {
                 methods.iter().try_for_each(|(method, inverted)| write!(f, " {}{method}", not(inverted)))
             }
             Self::Path { matched, inverted } => write!(f, "{}path {matched}", not(inverted)),
-            Self::Source(Network { address, bits }) => write!(f, "from {address}/{bits}"),
+            Self::Source(Network { address, prefix_len: bits }) => write!(f, "from {address}/{bits}"),
             Self::UpstreamModel(model) => write!(f, "upstream model {model}"),
         }
     }
@@ -166,7 +166,7 @@ mod tests {
             ("/v2",  "/v1",      false, "another"),
         ];
         for (prefix, path, want, why) in rows {
-            assert_eq!(PathMatch::Prefix(prefix.to_owned()).fits(path), want, "{prefix} {path}: {why}");
+            assert_eq!(PathMatch::Prefix(prefix.to_owned()).matches(path), want, "{prefix} {path}: {why}");
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ring::digest::{SHA256, digest};
 
-use super::Allowed;
+use super::Allowlist;
 use crate::snapshot::ResourceName;
 
 /// An authenticated client, as identified in budgets and the ledger.
@@ -29,14 +29,14 @@ pub struct Consumer {
     /// Whether the consumer may name an end user in its requests.
     pub trusted_for_end_users: bool,
     /// The models, routes and Gateways that the consumer may use.
-    pub allowed: Allowed,
+    pub allowlist: Allowlist,
     /// The end user of the current request. If `None`, the consumer acts for itself.
     pub end_user: Option<String>,
 }
 
 /// A registered API key and its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder {
+pub struct KeyRecord {
     /// The consumer that owns the key.
     pub consumer: Arc<Consumer>,
     /// The key's name as `namespace/consumer/key`. Key names are unique only within a consumer.
@@ -44,12 +44,12 @@ pub struct Holder {
     /// The Unix time in seconds from which the key is refused.
     pub not_after_s: Option<u64>,
     /// Restrictions for this key, in addition to those of the consumer.
-    pub allowed: Option<Arc<Allowed>>,
+    pub allowlist: Option<Arc<Allowlist>>,
 }
 
 /// The reason why an API key is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeyRefused {
+pub enum KeyRejection {
     /// No consumer has this key.
     Unknown,
     /// The key has expired.
@@ -62,11 +62,11 @@ pub enum KeyRefused {
 /// All consumers.
 #[derive(Debug, Default)]
 pub struct ConsumerTable {
-    by_key: HashMap<Digest, Holder>,
+    by_key: HashMap<Digest, KeyRecord>,
     by_subject: HashMap<String, HashMap<String, Arc<Consumer>>>,
     all: Vec<Arc<Consumer>>,
     /// Requires authentication even if `all` is empty, for example because a Consumer is invalid.
-    is_closed: bool,
+    auth_required: bool,
 }
 
 /// The SHA-256 hash of an API key.
@@ -75,8 +75,8 @@ pub(crate) struct Digest([u8; 32]);
 
 /// The error for a key or subject that already has an owner.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Taken {
-    pub(crate) by: String,
+pub(crate) struct DuplicateCredential {
+    pub(crate) owner: String,
 }
 
 /// Builds a [`ConsumerTable`].
@@ -85,13 +85,13 @@ pub(crate) struct ConsumerBuilder(ConsumerTable);
 
 impl ConsumerTable {
     /// Looks up an API key and checks its expiry against the Unix time `now_s`.
-    pub fn find(&self, presented: &[u8], now_s: u64) -> Result<&Holder, KeyRefused> {
-        let holder = self.by_key.get(&Digest::of(presented)).ok_or(KeyRefused::Unknown)?;
-        match holder.not_after_s {
+    pub fn find(&self, presented: &[u8], now_s: u64) -> Result<&KeyRecord, KeyRejection> {
+        let record = self.by_key.get(&Digest::of(presented)).ok_or(KeyRejection::Unknown)?;
+        match record.not_after_s {
             Some(not_after_s) if not_after_s <= now_s => {
-                Err(KeyRefused::Expired { key: holder.key.to_string() })
+                Err(KeyRejection::Expired { key: record.key.to_string() })
             }
-            Some(_) | None => Ok(holder),
+            Some(_) | None => Ok(record),
         }
     }
 
@@ -106,23 +106,23 @@ impl ConsumerTable {
     }
 
     /// Returns all keys in arbitrary order.
-    pub fn keys(&self) -> impl Iterator<Item = &Holder> {
+    pub fn keys(&self) -> impl Iterator<Item = &KeyRecord> {
         self.by_key.values()
     }
 
-    pub(super) fn keys_of(&self, consumer: &Consumer) -> usize {
-        self.by_key.values().filter(|holder| holder.consumer.name == consumer.name).count()
+    pub(super) fn key_count(&self, consumer: &Consumer) -> usize {
+        self.by_key.values().filter(|record| record.consumer.name == consumer.name).count()
     }
 
     /// Whether anonymous requests are allowed, which is the case only if no Consumer is defined. An invalid Consumer
     /// counts as defined, so that a configuration error never disables authentication.
-    pub fn is_open(&self) -> bool {
-        self.all.is_empty() && !self.is_closed
+    pub fn allows_anonymous(&self) -> bool {
+        self.all.is_empty() && !self.auth_required
     }
 
     /// Requires authentication, even if there are no consumers.
-    pub fn close(&mut self) {
-        self.is_closed = true;
+    pub fn require_auth(&mut self) {
+        self.auth_required = true;
     }
 }
 
@@ -159,8 +159,8 @@ impl Hash for Digest {
 
 impl ConsumerBuilder {
     /// Requires authentication, because a Consumer is defined but invalid.
-    pub(crate) fn close(&mut self) {
-        self.0.close();
+    pub(crate) fn require_auth(&mut self) {
+        self.0.require_auth();
     }
 
     /// Adds a consumer. Its credentials are added separately.
@@ -169,11 +169,11 @@ impl ConsumerBuilder {
     }
 
     /// Adds an API key. If the key is already registered, the first owner keeps it.
-    pub(crate) fn add_key(&mut self, digest: Digest, holder: Holder) -> Result<(), Taken> {
+    pub(crate) fn add_key(&mut self, digest: Digest, record: KeyRecord) -> Result<(), DuplicateCredential> {
         if let Some(other) = self.0.by_key.get(&digest) {
-            return Err(Taken { by: other.key.to_string() });
+            return Err(DuplicateCredential { owner: other.key.to_string() });
         }
-        self.0.by_key.insert(digest, holder);
+        self.0.by_key.insert(digest, record);
         Ok(())
     }
 
@@ -182,10 +182,10 @@ impl ConsumerBuilder {
         &mut self,
         (issuer, subject): (&str, &str),
         consumer: &Arc<Consumer>,
-    ) -> Result<(), Taken> {
+    ) -> Result<(), DuplicateCredential> {
         let subjects = self.0.by_subject.entry(issuer.to_owned()).or_default();
         if let Some(other) = subjects.get(subject) {
-            return Err(Taken { by: other.full_name.clone() });
+            return Err(DuplicateCredential { owner: other.full_name.clone() });
         }
         subjects.insert(subject.to_owned(), Arc::clone(consumer));
         Ok(())
@@ -209,7 +209,7 @@ mod tests {
             user: None,
             labels: BTreeMap::new(),
             trusted_for_end_users: false,
-            allowed: Allowed::default(),
+            allowlist: Allowlist::default(),
             end_user: None,
         })
     }
@@ -217,29 +217,29 @@ mod tests {
     #[test]
     fn a_key_is_found_by_its_hash_until_it_expires() {
         let mut builder = ConsumerBuilder::default();
-        let holder = |key: &str, not_after_s| Holder {
+        let record = |key: &str, not_after_s| KeyRecord {
             consumer: consumer("alice"),
             key: key.into(),
             not_after_s,
-            allowed: None,
+            allowlist: None,
         };
-        builder.add_key(Digest::of(b"sk-1"), holder("one", Some(100))).unwrap();
+        builder.add_key(Digest::of(b"sk-1"), record("one", Some(100))).unwrap();
         assert_eq!(
-            builder.add_key(Digest::of(b"sk-1"), holder("two", None)),
-            Err(Taken { by: "one".into() })
+            builder.add_key(Digest::of(b"sk-1"), record("two", None)),
+            Err(DuplicateCredential { owner: "one".into() })
         );
-        builder.add_key(Digest::of(b"sk-2"), holder("two", None)).unwrap();
+        builder.add_key(Digest::of(b"sk-2"), record("two", None)).unwrap();
         let table = builder.build();
         #[rustfmt::skip]
         let rows = [
             ("sk-1", 99,       Ok("one"),                                           "its last second"),
-            ("sk-1", 100,      Err(KeyRefused::Expired { key: "one".into() }),      "over"),
+            ("sk-1", 100,      Err(KeyRejection::Expired { key: "one".into() }),      "over"),
             ("sk-2", u64::MAX, Ok("two"),                                           "for ever"),
-            ("sk-3", 0,        Err(KeyRefused::Unknown),                            "nobody's"),
-            ("",     0,        Err(KeyRefused::Unknown),                            "no key is nobody's"),
+            ("sk-3", 0,        Err(KeyRejection::Unknown),                            "nobody's"),
+            ("",     0,        Err(KeyRejection::Unknown),                            "no key is nobody's"),
         ];
         for (key, now_s, want, why) in rows {
-            let got = table.find(key.as_bytes(), now_s).map(|holder| &*holder.key);
+            let got = table.find(key.as_bytes(), now_s).map(|record| &*record.key);
             assert_eq!(got, want, "{why}");
         }
     }
@@ -259,7 +259,7 @@ mod tests {
         builder.add_subject(("https://a", "1"), &consumer("alice")).unwrap();
         builder.add_subject(("https://b", "1"), &consumer("bob")).unwrap();
         let taken = builder.add_subject(("https://a", "1"), &consumer("eve"));
-        assert_eq!(taken, Err(Taken { by: "default/alice".into() }));
+        assert_eq!(taken, Err(DuplicateCredential { owner: "default/alice".into() }));
         let table = builder.build();
         let name =
             |issuer, subject| table.by_subject(issuer, subject).map(|consumer| consumer.name.name.as_str());

@@ -1,7 +1,7 @@
 //! Cross-origin resource sharing settings (Fetch standard, CORS protocol).
 
 use http::HeaderValue;
-use tollgate_ratelimit::cover::matches;
+use tollgate_ratelimit::selector::matches;
 
 /// The allowed origins and the values of the CORS response headers. A header whose value is `None` is not sent.
 #[derive(Clone, Debug, Default)]

@@ -3,23 +3,23 @@
 use std::fmt::{self, Display};
 
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
-use tollgate_ratelimit::cover::Matcher;
 use tollgate_ratelimit::modalities::ModalityRates;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::price::{Factor, Prices, Rates};
 use tollgate_ratelimit::searches::SearchPrices;
+use tollgate_ratelimit::selector::Matcher;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Fixed, Rolling, Window};
 
 use super::{
-    Access, Allowed, ApiKeyAccess, Consumer, Issuer, Jwks, JwtAccess, KeptBudget, Lacking, OtherPrice,
-    PriceFor, PriceRow, Quota,
+    Access, Allowlist, ApiKeyAccess, CompiledBudget, Consumer, Issuer, Jwks, JwtAccess, MissingDimension,
+    PriceOverride, PriceRow, PriceScope, Quota,
 };
 
 impl Display for Quota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for consumer in self.consumers.all() {
-            write_consumer(f, consumer, self.consumers.keys_of(consumer))?;
+            write_consumer(f, consumer, self.consumers.key_count(consumer))?;
         }
         for issuer in self.issuers.all() {
             write_issuer(f, issuer)?;
@@ -41,29 +41,29 @@ fn write_consumer(f: &mut fmt::Formatter<'_>, consumer: &Consumer, keys: usize) 
         labels,
         trusted_for_end_users,
         end_user: _,
-        allowed,
+        allowlist,
     } = consumer;
     write!(f, "consumer {full_name}: {keys} key(s)")?;
-    for (what, value) in [("organization", organization), ("team", team), ("user", user)] {
+    for (label, value) in [("organization", organization), ("team", team), ("user", user)] {
         if let Some(value) = value {
-            write!(f, ", {what} {value}")?;
+            write!(f, ", {label} {value}")?;
         }
     }
     labels.iter().try_for_each(|(name, value)| write!(f, ", {name}={value}"))?;
     if *trusted_for_end_users {
         f.write_str(", trusted for end users")?;
     }
-    let Allowed { models, routes, gateways } = allowed;
-    for (what, names) in [("models", models), ("routes", routes), ("gateways", gateways)] {
+    let Allowlist { models, routes, gateways } = allowlist;
+    for (label, names) in [("models", models), ("routes", routes), ("gateways", gateways)] {
         if !names.is_empty() {
-            write!(f, ", only {what} {}", names.join(" "))?;
+            write!(f, ", only {label} {}", names.join(" "))?;
         }
     }
     writeln!(f)
 }
 
-fn write_issuer(f: &mut fmt::Formatter<'_>, one: &Issuer) -> fmt::Result {
-    let Issuer { name, issuer, audiences, jwks, claims, sources } = one;
+fn write_issuer(f: &mut fmt::Formatter<'_>, provider: &Issuer) -> fmt::Result {
+    let Issuer { name, issuer, audiences, jwks, claims, sources } = provider;
     write!(f, "issuer {name}: {} for {audiences:?}", issuer.as_deref().unwrap_or("any"))?;
     match jwks {
         Jwks::Remote { uri } => write!(f, ", keys at {uri}")?,
@@ -103,10 +103,10 @@ impl Display for Access {
     }
 }
 
-impl Display for KeptBudget {
+impl Display for CompiledBudget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let budget = &self.budget;
-        let amount = |amount| shown(amount, &budget.unit);
+        let amount = |amount| format_amount(amount, &budget.unit);
         write!(f, "budget {}: {} ", budget.name, amount(budget.limit))?;
         match &budget.window {
             Window::Fixed(Fixed { every, zone, .. }) => write!(f, "each {every:?} in {zone}")?,
@@ -118,7 +118,7 @@ impl Display for KeptBudget {
         for dimension in &budget.per {
             write!(f, ", per {dimension}")?;
         }
-        if !budget.per.is_empty() && self.lacking == Lacking::Uncovered {
+        if !budget.per.is_empty() && self.missing_dimension == MissingDimension::Skip {
             f.write_str(" if present")?;
         }
         match budget.enforcement {
@@ -133,27 +133,27 @@ impl Display for KeptBudget {
         for (region, reserved) in &self.reserved {
             write!(f, ", {} for {region}", amount(*reserved))?;
         }
-        if let Some(group) = self.alternatives {
+        if let Some(group) = self.alternative_group {
             write!(f, ", one of group {group}")?;
         }
-        write_cover(f, self)
+        write_conditions(f, self)
     }
 }
 
-fn write_cover(f: &mut fmt::Formatter<'_>, kept: &KeptBudget) -> fmt::Result {
-    for Matcher { dimension, patterns } in &kept.budget.covers.matchers {
+fn write_conditions(f: &mut fmt::Formatter<'_>, compiled: &CompiledBudget) -> fmt::Result {
+    for Matcher { dimension, patterns } in &compiled.budget.covers.matchers {
         write!(f, "; {dimension} {}", patterns.join(" or "))?;
     }
-    for condition in &kept.conditions {
+    for condition in &compiled.conditions {
         write!(f, "; {condition}")?;
     }
-    match &kept.rules {
+    match &compiled.rules {
         Some(rules) => write!(f, "; rules {rules:?}"),
         None => Ok(()),
     }
 }
 
-fn shown(amount: Amount, unit: &Unit) -> String {
+fn format_amount(amount: Amount, unit: &Unit) -> String {
     let name = match unit {
         Unit::Cost => return format_usd(amount),
         Unit::Requests => "requests",
@@ -169,17 +169,17 @@ fn shown(amount: Amount, unit: &Unit) -> String {
 
 impl Display for PriceRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { model, of, from_day, until_day, price } = self;
+        let Self { model, scope, from_day, until_day, price } = self;
         write!(f, "price {model}")?;
-        match of {
-            PriceFor::Backends(names) => {
+        match scope {
+            PriceScope::Backends(names) => {
                 names.iter().try_for_each(|(namespace, name)| write!(f, " at {namespace}/{name}"))?;
             }
-            PriceFor::Providers(schemas) => {
+            PriceScope::Providers(schemas) => {
                 schemas.iter().try_for_each(|schema| write!(f, " at any {schema:?}"))?;
             }
-            PriceFor::Vertex => f.write_str(" at Vertex AI")?,
-            PriceFor::Any => {}
+            PriceScope::Vertex => f.write_str(" at Vertex AI")?,
+            PriceScope::Any => {}
         }
         if let Some(day) = from_day {
             write!(f, " from day {day}")?;
@@ -188,11 +188,11 @@ impl Display for PriceRow {
             write!(f, " until day {day}")?;
         }
         write_prices(f, &price.prices)?;
-        for (term, other) in &price.others {
+        for (term, other) in &price.overrides {
             write!(f, "; {}", term.as_str())?;
             match other {
-                OtherPrice::Prices(prices) => write_prices(f, prices)?,
-                OtherPrice::Times(factor) => write!(f, " {} times", factor_text(*factor))?,
+                PriceOverride::Prices(prices) => write_prices(f, prices)?,
+                PriceOverride::Times(factor) => write!(f, " {} times", format_factor(*factor))?,
             }
         }
         write!(f, " ({})", price.version)
@@ -200,7 +200,7 @@ impl Display for PriceRow {
 }
 
 /// Formats a factor as a decimal number.
-fn factor_text(factor: Factor) -> String {
+fn format_factor(factor: Factor) -> String {
     format_usd(factor).replace(" USD", "")
 }
 

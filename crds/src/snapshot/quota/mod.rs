@@ -15,25 +15,25 @@ mod condition;
 mod consumers;
 mod cors;
 mod describe;
-mod facts;
 mod patterns;
 mod price;
 mod prices;
+mod request;
 
 pub use access::{Access, ApiKeyAccess, ClaimHeader, Issuer, IssuerTable, Jwks, JwtAccess, KeySource};
-pub use allowed::{Allowed, Barred};
-pub use budgets::{BudgetTable, Holding, KeptBudget};
-pub use consumers::{Consumer, ConsumerTable, Holder, KeyRefused};
+pub use allowed::{Allowlist, Forbidden};
+pub use budgets::{BudgetTable, CompiledBudget, ReservationMode};
+pub use consumers::{Consumer, ConsumerTable, KeyRecord, KeyRejection};
 pub use cors::Cors;
-pub use facts::RequestFacts;
 pub use price::Price;
 pub use prices::PriceTable;
+pub use request::BudgetRequest;
 
-pub(crate) use budgets::{BudgetBuilder, Lacking};
+pub(crate) use budgets::{BudgetBuilder, MissingDimension};
 pub(crate) use condition::{Condition, Network, PathMatch};
-pub(crate) use consumers::{ConsumerBuilder, Digest, Taken};
-pub(crate) use price::OtherPrice;
-pub(crate) use prices::{PriceFor, PriceRow};
+pub(crate) use consumers::{ConsumerBuilder, Digest, DuplicateCredential};
+pub(crate) use price::PriceOverride;
+pub(crate) use prices::{PriceRow, PriceScope};
 
 /// The tables for authentication, admission and pricing.
 #[derive(Debug, Default)]

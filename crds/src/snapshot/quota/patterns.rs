@@ -2,7 +2,7 @@
 //! first `*`. A lookup costs one probe for each distinct prefix length, not one for each pattern.
 
 use foldhash::fast::FixedState;
-use tollgate_ratelimit::cover;
+use tollgate_ratelimit::selector;
 
 /// A fixed seed is safe here: the keys come from the configuration, so clients cannot cause collisions.
 type HashMap<K, V> = std::collections::HashMap<K, V, FixedState>;
@@ -11,36 +11,36 @@ type HashMap<K, V> = std::collections::HashMap<K, V, FixedState>;
 #[derive(Clone, Debug)]
 pub(super) struct PatternIndex<T> {
     exact: HashMap<Box<str>, Vec<T>>,
-    by_beginning: HashMap<Box<str>, Vec<(Box<str>, T)>>,
+    by_prefix: HashMap<Box<str>, Vec<(Box<str>, T)>>,
     /// The distinct prefix lengths, in ascending order.
-    lengths: Vec<usize>,
+    prefix_lengths: Vec<usize>,
 }
 
 impl<T> Default for PatternIndex<T> {
     fn default() -> Self {
-        Self { exact: HashMap::default(), by_beginning: HashMap::default(), lengths: Vec::new() }
+        Self { exact: HashMap::default(), by_prefix: HashMap::default(), prefix_lengths: Vec::new() }
     }
 }
 
 impl<T: Copy> PatternIndex<T> {
     pub(super) fn insert(&mut self, pattern: &str, item: T) {
-        let Some((beginning, _)) = pattern.split_once('*') else {
+        let Some((prefix, _)) = pattern.split_once('*') else {
             self.exact.entry(pattern.into()).or_default().push(item);
             return;
         };
-        self.by_beginning.entry(beginning.into()).or_default().push((pattern.into(), item));
-        if let Err(at) = self.lengths.binary_search(&beginning.len()) {
-            self.lengths.insert(at, beginning.len());
+        self.by_prefix.entry(prefix.into()).or_default().push((pattern.into(), item));
+        if let Err(index) = self.prefix_lengths.binary_search(&prefix.len()) {
+            self.prefix_lengths.insert(index, prefix.len());
         }
     }
 
     /// Calls `visit` with each item whose pattern matches `value`.
-    pub(super) fn fitting(&self, value: &str, mut visit: impl FnMut(T)) {
+    pub(super) fn for_each_match(&self, value: &str, mut visit: impl FnMut(T)) {
         self.exact.get(value).into_iter().flatten().for_each(|item| visit(*item));
         // Skip a length that splits a UTF-8 character. Longer prefixes may still match.
-        for beginning in self.lengths.iter().filter_map(|length| value.get(..*length)) {
-            for (pattern, item) in self.by_beginning.get(beginning).into_iter().flatten() {
-                if cover::matches(pattern, value) {
+        for prefix in self.prefix_lengths.iter().filter_map(|length| value.get(..*length)) {
+            for (pattern, item) in self.by_prefix.get(prefix).into_iter().flatten() {
+                if selector::matches(pattern, value) {
                     visit(*item);
                 }
             }
@@ -61,10 +61,10 @@ mod tests {
         }
         for value in ["gpt-4o", "gpt-4o-mini", "gpt-", "ä", "äb", "é", "az", "a", "", "€uro"] {
             let mut found = Vec::new();
-            index.fitting(value, |at| found.push(at));
+            index.for_each_match(value, |at| found.push(at));
             found.sort_unstable();
             let want: Vec<usize> =
-                (0..patterns.len()).filter(|at| cover::matches(patterns[*at], value)).collect();
+                (0..patterns.len()).filter(|at| selector::matches(patterns[*at], value)).collect();
             assert_eq!(found, want, "{value}");
         }
     }

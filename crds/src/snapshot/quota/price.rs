@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use tollgate_api::terms::{Terms, Word};
+use tollgate_api::terms::{BillingTerms, TermValue};
 use tollgate_ratelimit::price::{Factor, Prices};
 
 /// A model's prices and their version.
@@ -14,12 +14,12 @@ pub struct Price {
     /// The standard prices.
     pub prices: Prices,
     /// Overrides for responses that report one of these billing terms. Other terms use the standard prices.
-    pub(crate) others: Vec<(Word, OtherPrice)>,
+    pub(crate) overrides: Vec<(TermValue, PriceOverride)>,
 }
 
 /// How a provider's billing term, such as a service tier, changes a price.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum OtherPrice {
+pub(crate) enum PriceOverride {
     /// Replaces the prices.
     Prices(Box<Prices>),
     /// Multiplies the prices.
@@ -28,12 +28,12 @@ pub(crate) enum OtherPrice {
 
 impl Price {
     /// Returns the prices for a request that is billed under `terms`.
-    pub fn under(&self, terms: Terms) -> Cow<'_, Prices> {
+    pub fn for_terms(&self, terms: BillingTerms) -> Cow<'_, Prices> {
         let mut prices = Cow::Borrowed(&self.prices);
         for word in [terms.tier, terms.geo].into_iter().filter(|word| !word.is_empty()) {
-            match self.others.iter().find(|(term, _)| *term == word) {
-                Some((_, OtherPrice::Prices(own))) => prices = Cow::Borrowed(&**own),
-                Some((_, OtherPrice::Times(factor))) => prices = Cow::Owned(prices.times(*factor)),
+            match self.overrides.iter().find(|(term, _)| *term == word) {
+                Some((_, PriceOverride::Prices(replacement))) => prices = Cow::Borrowed(&**replacement),
+                Some((_, PriceOverride::Times(factor))) => prices = Cow::Owned(prices.times(*factor)),
                 None => {}
             }
         }
@@ -54,11 +54,11 @@ mod tests {
             ..Prices::default()
         };
         let others = vec![
-            (Word::new("fast"), OtherPrice::Prices(Box::new(costs(30)))),
-            (Word::new("batch"), OtherPrice::Times(500_000_000)),
-            (Word::new("us"), OtherPrice::Times(1_100_000_000)),
+            (TermValue::new("fast"), PriceOverride::Prices(Box::new(costs(30)))),
+            (TermValue::new("batch"), PriceOverride::Times(500_000_000)),
+            (TermValue::new("us"), PriceOverride::Times(1_100_000_000)),
         ];
-        let price = Price { prices: costs(10), others, ..Price::default() };
+        let price = Price { prices: costs(10), overrides: others, ..Price::default() };
         #[rustfmt::skip]
         let rows = [
             ("default",  "",       10, "as usual"),
@@ -69,8 +69,8 @@ mod tests {
             ("priority", "eu",     10, "nothing is known of these"),
         ];
         for (tier, geo, dollars, why) in rows {
-            let terms = Terms { tier: Word::new(tier), geo: Word::new(geo) };
-            assert_eq!(*price.under(terms), costs(dollars), "{why}");
+            let terms = BillingTerms { tier: TermValue::new(tier), geo: TermValue::new(geo) };
+            assert_eq!(*price.for_terms(terms), costs(dollars), "{why}");
         }
     }
 }

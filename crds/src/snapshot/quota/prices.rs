@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tollgate_api::endpoint::Schema;
-use tollgate_ratelimit::cover;
+use tollgate_ratelimit::selector;
 
 use super::patterns::PatternIndex;
 use super::price::Price;
@@ -16,14 +16,14 @@ pub struct PriceTable {
     rows: Vec<PriceRow>,
     by_model: PatternIndex<usize>,
     /// The table to use if no row matches.
-    behind: Option<Arc<PriceTable>>,
+    fallback: Option<Arc<PriceTable>>,
 }
 
 /// The price for one model pattern.
 #[derive(Clone, Debug)]
 pub(crate) struct PriceRow {
     pub(crate) model: String,
-    pub(crate) of: PriceFor,
+    pub(crate) scope: PriceScope,
     /// The first day on which the price applies, in days since 1970-01-01 (UTC).
     pub(crate) from_day: Option<u32>,
     /// The last day on which the price applies.
@@ -33,7 +33,7 @@ pub(crate) struct PriceRow {
 
 /// The backends that a price applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum PriceFor {
+pub(crate) enum PriceScope {
     /// Pairs of namespace pattern and name pattern.
     Backends(Vec<(String, String)>),
     /// Vertex AI only, excluding the Gemini API, which has the same schema.
@@ -46,58 +46,67 @@ impl PriceTable {
     /// Returns the price of the upstream model name `model` at `backend` on `day` (days since 1970-01-01, UTC). `None`
     /// means that the price is unknown, and a cost budget must refuse the request.
     pub fn find(&self, backend: &Backend, model: &str, day: u32) -> Option<&Arc<Price>> {
-        self.find_here(backend, model, day).or_else(|| self.find_behind(backend, model, day))
+        self.find_in_rows(backend, model, day).or_else(|| self.find_in_fallback(backend, model, day))
     }
 
     /// Like `find`, but also tries the model name from the response. A deployment name or an unknown alias does not
     /// identify the model.
-    pub fn find_answered(
+    pub fn find_for_response(
         &self,
         backend: &Backend,
-        (model, answered): (&str, &str),
+        (model, response_model): (&str, &str),
         day: u32,
     ) -> Option<&Arc<Price>> {
-        let here = |name| self.find_here(backend, name, day);
-        let behind = |name| self.find_behind(backend, name, day);
+        let in_rows = |name| self.find_in_rows(backend, name, day);
+        let fallback = |name| self.find_in_fallback(backend, name, day);
         // An Azure deployment may be named after a different model, so prefer the name from the response.
-        let [first, second] =
-            if backend.schema == Schema::AzureOpenAi { [answered, model] } else { [model, answered] };
-        here(model).or_else(|| here(answered)).or_else(|| behind(first)).or_else(|| behind(second))
+        let [first, second] = if backend.schema == Schema::AzureOpenAi {
+            [response_model, model]
+        } else {
+            [model, response_model]
+        };
+        in_rows(model)
+            .or_else(|| in_rows(response_model))
+            .or_else(|| fallback(first))
+            .or_else(|| fallback(second))
     }
 
-    fn find_behind(&self, backend: &Backend, model: &str, day: u32) -> Option<&Arc<Price>> {
-        let behind = self.behind.as_ref()?;
-        names(backend, model).find_map(|name| behind.find_here(backend, name, day))
+    fn find_in_fallback(&self, backend: &Backend, model: &str, day: u32) -> Option<&Arc<Price>> {
+        let fallback = self.fallback.as_ref()?;
+        lookup_names(backend, model).find_map(|name| fallback.find_in_rows(backend, name, day))
     }
 
-    fn find_here(&self, backend: &Backend, model: &str, day: u32) -> Option<&Arc<Price>> {
+    fn find_in_rows(&self, backend: &Backend, model: &str, day: u32) -> Option<&Arc<Price>> {
         let mut best: Option<usize> = None;
-        self.by_model.fitting(model, |at| {
-            let row = &self.rows[at];
-            let better = best.is_none_or(|best| at < best);
-            if better && row.holds_on(day) && row.of.is_for(backend) {
-                best = Some(at);
+        self.by_model.for_each_match(model, |index| {
+            let row = &self.rows[index];
+            let better = best.is_none_or(|best| index < best);
+            if better && row.applies_on(day) && row.scope.applies_to(backend) {
+                best = Some(index);
             }
         });
-        best.map(|at| &self.rows[at].price)
+        best.map(|index| &self.rows[index].price)
     }
 
     /// Whether the model has a price at `backend` on any day.
-    pub(crate) fn knows(&self, backend: &Backend, model: &str) -> bool {
-        let behind = self.behind.as_ref();
+    pub(crate) fn has_price(&self, backend: &Backend, model: &str) -> bool {
+        let fallback = self.fallback.as_ref();
         let mut known = false;
-        self.by_model.fitting(model, |at| known |= self.rows[at].of.is_for(backend));
-        known || behind.is_some_and(|behind| names(backend, model).any(|name| behind.knows(backend, name)))
+        self.by_model.for_each_match(model, |index| known |= self.rows[index].scope.applies_to(backend));
+        known
+            || fallback.is_some_and(|fallback| {
+                lookup_names(backend, model).any(|name| fallback.has_price(backend, name))
+            })
     }
 
     /// Builds a table. `fallback` is used if no row matches.
-    pub(crate) fn new(mut rows: Vec<PriceRow>, behind: Option<Arc<Self>>) -> Self {
-        rows.sort_by_key(PriceRow::exactness);
+    pub(crate) fn new(mut rows: Vec<PriceRow>, fallback: Option<Arc<Self>>) -> Self {
+        rows.sort_by_key(PriceRow::sort_key);
         let mut by_model = PatternIndex::default();
-        for (at, row) in rows.iter().enumerate() {
-            by_model.insert(&row.model, at);
+        for (index, row) in rows.iter().enumerate() {
+            by_model.insert(&row.model, index);
         }
-        Self { rows, by_model, behind }
+        Self { rows, by_model, fallback }
     }
 
     /// Returns the rows, excluding those of the fallback table.
@@ -107,39 +116,39 @@ impl PriceTable {
 }
 
 impl PriceRow {
-    fn holds_on(&self, day: u32) -> bool {
+    fn applies_on(&self, day: u32) -> bool {
         self.from_day.is_none_or(|from| from <= day) && self.until_day.is_none_or(|until| day <= until)
     }
 
     /// The sort key, where smaller is more specific. Ties go to the row with the later start date, then to the first
     /// row.
-    fn exactness(&self) -> impl Ord + use<> {
-        let of = match &self.of {
-            PriceFor::Backends(_) => 0,
-            PriceFor::Vertex | PriceFor::Providers(_) => 1,
-            PriceFor::Any => 2,
+    fn sort_key(&self) -> impl Ord + use<> {
+        let scope_rank = match &self.scope {
+            PriceScope::Backends(_) => 0,
+            PriceScope::Vertex | PriceScope::Providers(_) => 1,
+            PriceScope::Any => 2,
         };
-        let letters = self.model.bytes().filter(|byte| *byte != b'*').count();
-        let is_shared = self.of != PriceFor::Vertex;
+        let literals = self.model.bytes().filter(|byte| *byte != b'*').count();
+        let is_shared = self.scope != PriceScope::Vertex;
         (
-            of,
+            scope_rank,
             self.model.contains('*'),
-            std::cmp::Reverse(letters),
+            std::cmp::Reverse(literals),
             is_shared,
             std::cmp::Reverse(self.from_day),
         )
     }
 }
 
-impl PriceFor {
-    fn is_for(&self, backend: &Backend) -> bool {
+impl PriceScope {
+    fn applies_to(&self, backend: &Backend) -> bool {
         match self {
             Self::Backends(patterns) => {
                 let ResourceName { namespace, name } = &backend.name;
-                let fits = |(of, pattern): &(String, String)| {
-                    cover::matches(of, namespace) && cover::matches(pattern, name)
+                let is_match = |(namespace_pattern, pattern): &(String, String)| {
+                    selector::matches(namespace_pattern, namespace) && selector::matches(pattern, name)
                 };
-                patterns.iter().any(fits)
+                patterns.iter().any(is_match)
             }
             Self::Vertex => backend.is_vertex(),
             Self::Providers(schemas) => schemas.contains(&backend.schema),
@@ -150,7 +159,7 @@ impl PriceFor {
 
 /// Returns the names to look up for a model, longest first. On AWS, an ARN ends with the inference profile, and the
 /// profile is the model ID with a region prefix.
-fn names<'a>(backend: &Backend, model: &'a str) -> impl Iterator<Item = &'a str> {
+fn lookup_names<'a>(backend: &Backend, model: &'a str) -> impl Iterator<Item = &'a str> {
     let shorter = match backend.schema {
         Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi => {
             |name: &'a str| name.rsplit_once('/').or_else(|| name.split_once('.')).map(|(_, rest)| rest)

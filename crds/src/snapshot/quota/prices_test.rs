@@ -19,18 +19,18 @@ fn backend(name: &str, schema: Schema) -> Backend {
         google: None,
         aws: None,
         azure: None,
-        picking: crate::snapshot::Picking::InTurn,
+        load_balancing: crate::snapshot::LoadBalancing::RoundRobin,
         credential_override: None,
-        egress: Egress::Straight,
-        betas: Vec::new(),
+        egress: Egress::Direct,
+        beta_filters: Vec::new(),
     }
 }
 
-fn row(version: &str, model: &str, of: PriceFor) -> PriceRow {
+fn row(version: &str, model: &str, of: PriceScope) -> PriceRow {
     let prices = Prices { rates: Rates { input: 1, ..Rates::default() }, ..Prices::default() };
     PriceRow {
         model: model.to_owned(),
-        of,
+        scope: of,
         from_day: None,
         until_day: None,
         price: Arc::new(Price { version: version.to_owned(), prices, ..Price::default() }),
@@ -40,19 +40,19 @@ fn row(version: &str, model: &str, of: PriceFor) -> PriceRow {
 #[test]
 #[rustfmt::skip]
 fn the_most_exact_price_in_force_counts() {
-    let at = |namespace: &str, name: &str| PriceFor::Backends(vec![(namespace.to_owned(), name.to_owned())]);
-    let provider = || PriceFor::Providers(vec![Schema::OpenAi]);
+    let at = |namespace: &str, name: &str| PriceScope::Backends(vec![(namespace.to_owned(), name.to_owned())]);
+    let provider = || PriceScope::Providers(vec![Schema::OpenAi]);
     let built_in = PriceTable::new(vec![row("built in", "gpt-5", provider()), row("built in", "only-built-in", provider())], None);
     let table = PriceTable::new(vec![
-        row("any", "*", PriceFor::Any),
+        row("any", "*", PriceScope::Any),
         row("pattern", "gpt-*", provider()),
         row("longer", "gpt-5*", provider()),
         row("exact", "gpt-5", provider()),
         row("by backend", "gpt-*", at("default", "ours*")),
         row("elsewhere", "gpt-5", at("other", "*")),
-        PriceRow { from_day: Some(100), until_day: Some(200), ..row("then", "dated", PriceFor::Any) },
-        PriceRow { from_day: Some(150), ..row("later", "dated", PriceFor::Any) },
-        PriceRow { from_day: Some(150), ..row("later still", "dated", PriceFor::Any) },
+        PriceRow { from_day: Some(100), until_day: Some(200), ..row("then", "dated", PriceScope::Any) },
+        PriceRow { from_day: Some(150), ..row("later", "dated", PriceScope::Any) },
+        PriceRow { from_day: Some(150), ..row("later still", "dated", PriceScope::Any) },
     ], Some(Arc::new(built_in)));
     let rows = [
         ("theirs",    "gpt-5",         0, "exact",      "an exact model before patterns, and before what is built in"),
@@ -80,7 +80,7 @@ fn the_most_exact_price_in_force_counts() {
 
 #[test]
 fn amazons_longer_names_have_the_price_of_the_model() {
-    let of = || PriceFor::Providers(vec![Schema::AwsBedrock, Schema::OpenAi]);
+    let of = || PriceScope::Providers(vec![Schema::AwsBedrock, Schema::OpenAi]);
     let rows = vec![row("global", "global.amazon.nova*", of()), row("nova", "amazon.nova*", of())];
     let table = PriceTable::new(
         vec![row("own", "amazon.nova-2*", of())],
@@ -100,20 +100,20 @@ fn amazons_longer_names_have_the_price_of_the_model() {
     for (schema, model, want, why) in rows {
         let backend = backend("a", schema);
         assert_eq!(table.find(&backend, model, 0).map(|price| price.version.as_str()), want, "{why}");
-        assert_eq!(table.knows(&backend, model), want.is_some(), "{why}");
+        assert_eq!(table.has_price(&backend, model), want.is_some(), "{why}");
     }
 }
 
 #[test]
 #[rustfmt::skip]
 fn vertex_has_prices_of_its_own() {
-    let both = || PriceFor::Providers(vec![Schema::GcpVertexAi]);
+    let both = || PriceScope::Providers(vec![Schema::GcpVertexAi]);
     let table = PriceTable::new(vec![
         PriceRow { from_day: Some(7), ..row("both", "gemini*", both()) },
-        row("vertex", "gemini*", PriceFor::Vertex),
+        row("vertex", "gemini*", PriceScope::Vertex),
         row("speaks", "gemini-tts", both()),
     ], None);
-    let account = || Google { project: "a".to_owned(), region: "global".to_owned(), account: GoogleAccount::Surroundings };
+    let account = || Google { project: "a".to_owned(), region: "global".to_owned(), account: GoogleAccount::ApplicationDefault };
     let rows = [
         // prefix,                        project, model,        want,           why
         (Some("v1beta"),                  false,   "gemini",     Some("both"),   "the Gemini API"),
@@ -140,16 +140,16 @@ fn claude_costs_more_in_a_region_of_google() {
         let google = Google {
             project: "a".to_owned(),
             region: region.to_owned(),
-            account: GoogleAccount::Surroundings,
+            account: GoogleAccount::ApplicationDefault,
         };
         let backend = Backend { google: Some(google), ..backend("a", schema) };
-        assert_eq!(backend.place().as_str(), want, "{why}");
+        assert_eq!(backend.pricing_location().as_str(), want, "{why}");
     }
 }
 
 #[test]
 fn an_answer_tells_what_a_deployment_is() {
-    let of = || PriceFor::Providers(vec![Schema::AzureOpenAi, Schema::OpenAi]);
+    let of = || PriceScope::Providers(vec![Schema::AzureOpenAi, Schema::OpenAi]);
     let built_in = PriceTable::new(vec![row("gpt-4", "gpt-4", of()), row("gpt-4o", "gpt-4o*", of())], None);
     let table = PriceTable::new(vec![row("own", "ours", of())], Some(Arc::new(built_in)));
     #[rustfmt::skip]
@@ -164,7 +164,7 @@ fn an_answer_tells_what_a_deployment_is() {
     ];
     for (schema, asked, answered, want, why) in rows {
         let backend = backend("a", schema);
-        let found = table.find_answered(&backend, (asked, answered), 0);
+        let found = table.find_for_response(&backend, (asked, answered), 0);
         assert_eq!(found.map(|price| price.version.as_str()), want, "{why}");
     }
 }

@@ -6,112 +6,120 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep};
 
-use super::{Did, Until};
+use super::{Deadline, FaultOutcome};
 use crate::real::fleet::{Fleet, Node, id_of};
-use crate::real::schedule::Part;
+use crate::real::schedule::DataFile;
 
-const DONE: Result<Option<Did>, String> = Ok(Some(Did { lost_data: false }));
+const DONE: Result<Option<FaultOutcome>, String> = Ok(Some(FaultOutcome { lost_data: false }));
 /// A node that cannot start exits within this time.
-const GIVES_UP: Duration = Duration::from_secs(4);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The time allowed for the cluster to forget a lost node.
-const FORGET: Duration = Duration::from_secs(30);
+const FORGET_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Shifts the targets' wall clocks until the deadline.
-pub(super) async fn jump(
+pub(super) async fn shift_clocks(
     fleet: &Fleet,
     ahead_s: i64,
-    whom: &[usize],
-    until: Until,
-) -> Result<Option<Did>, String> {
-    whom.iter().try_for_each(|place| fleet.site.set_clock(*place, ahead_s))?;
-    until.over().await;
-    whom.iter().try_for_each(|place| fleet.site.set_clock(*place, 0))?;
+    targets: &[usize],
+    deadline: Deadline,
+) -> Result<Option<FaultOutcome>, String> {
+    targets.iter().try_for_each(|index| fleet.testbed.set_clock(*index, ahead_s))?;
+    deadline.wait().await;
+    targets.iter().try_for_each(|index| fleet.testbed.set_clock(*index, 0))?;
     DONE
 }
 
 /// Fills the targets' disks until the deadline. The nodes must recover without intervention.
-pub(super) async fn fill(fleet: &Fleet, whom: &[usize], until: Until) -> Result<Option<Did>, String> {
-    for place in whom {
-        fleet.disks[*place].fill();
+pub(super) async fn fill_disks(
+    fleet: &Fleet,
+    targets: &[usize],
+    deadline: Deadline,
+) -> Result<Option<FaultOutcome>, String> {
+    for index in targets {
+        fleet.disks[*index].fill();
     }
-    until.over().await;
-    whom.iter().try_for_each(|place| fleet.disks[*place].make_room())?;
+    deadline.wait().await;
+    targets.iter().try_for_each(|index| fleet.disks[*index].free_space())?;
     DONE
 }
 
 /// Makes a disk fail until the deadline, then stops the node and repairs the disk as an operator would.
-pub(super) async fn fail(fleet: &Fleet, whom: &[usize], until: Until) -> Result<Option<Did>, String> {
-    for place in whom {
-        let mut node = fleet.node(*place).await;
-        if until.is_over() {
+pub(super) async fn fail_disks(
+    fleet: &Fleet,
+    targets: &[usize],
+    deadline: Deadline,
+) -> Result<Option<FaultOutcome>, String> {
+    for index in targets {
+        let mut node = fleet.node(*index).await;
+        if deadline.has_passed() {
             return Ok(None);
         }
-        fleet.disks[*place].fail();
-        until.over().await;
+        fleet.disks[*index].fail();
+        deadline.wait().await;
         node.kill().await?;
-        fleet.disks[*place].repair()?;
-        restart_or_replace(fleet, &mut node, *place).await?;
+        fleet.disks[*index].repair()?;
+        restart_or_replace(fleet, &mut node, *index).await?;
     }
     // Writes that the disk rejected are lost.
-    Ok(Some(Did { lost_data: true }))
+    Ok(Some(FaultOutcome { lost_data: true }))
 }
 
 /// Kills a node, truncates one of its files, and restarts it.
-pub(super) async fn tear(
+pub(super) async fn corrupt_and_restart(
     fleet: &Fleet,
-    part: Part,
-    whom: &[usize],
-    until: Until,
-) -> Result<Option<Did>, String> {
-    for place in whom {
-        let mut node = fleet.node(*place).await;
-        if until.is_over() {
+    kind: DataFile,
+    targets: &[usize],
+    deadline: Deadline,
+) -> Result<Option<FaultOutcome>, String> {
+    for index in targets {
+        let mut node = fleet.node(*index).await;
+        if deadline.has_passed() {
             return Ok(None);
         }
         node.kill().await?;
-        cut_end(&fleet.site.data(*place), part)?;
-        restart_or_replace(fleet, &mut node, *place).await?;
+        truncate_newest(&fleet.testbed.data(*index), kind)?;
+        restart_or_replace(fleet, &mut node, *index).await?;
     }
-    until.over().await;
-    Ok(Some(Did { lost_data: true }))
+    deadline.wait().await;
+    Ok(Some(FaultOutcome { lost_data: true }))
 }
 
 /// Restarts a node. If it rejects its data and exits, replaces it, as its error message instructs.
-async fn restart_or_replace(fleet: &Fleet, node: &mut Node, place: usize) -> Result<(), String> {
-    node.start(&fleet.site)?;
-    if !node.ends_within(GIVES_UP).await {
+async fn restart_or_replace(fleet: &Fleet, node: &mut Node, index: usize) -> Result<(), String> {
+    node.start(&fleet.testbed)?;
+    if !node.exits_within(EXIT_TIMEOUT).await {
         return Ok(());
     }
-    println!("          node-{place} cannot start with this data and is being replaced");
-    let deadline = Instant::now() + FORGET;
-    while let Err(why) = forget(fleet, place).await {
+    println!("          node-{index} cannot start with this data and is being replaced");
+    let deadline = Instant::now() + FORGET_TIMEOUT;
+    while let Err(reason) = forget(fleet, index).await {
         if Instant::now() > deadline {
-            return Err(format!("cannot remove node-{place} from the cluster: {why}"));
+            return Err(format!("cannot remove node-{index} from the cluster: {reason}"));
         }
         sleep(Duration::from_secs(1)).await;
     }
-    node.replace(&fleet.site)
+    node.replace(&fleet.testbed)
 }
 
-async fn forget(fleet: &Fleet, place: usize) -> Result<(), String> {
-    let other = (place + 1) % fleet.site.nodes;
-    let id = id_of(place, other).await.ok_or("the node is not in the member list")?;
-    fleet.site.command(other, &["forget", &id.to_string()]).await
+async fn forget(fleet: &Fleet, index: usize) -> Result<(), String> {
+    let other = (index + 1) % fleet.testbed.nodes;
+    let id = id_of(index, other).await.ok_or("the node is not in the member list")?;
+    fleet.testbed.command(other, &["forget", &id.to_string()]).await
 }
 
 /// Truncates the newest file of the given kind, if there is one.
-fn cut_end(data: &Path, part: Part) -> Result<(), String> {
-    let (folder, lost): (&str, fn(u64) -> u64) = match part {
-        Part::Log => ("log/sled/db", |_| 3_000),
-        Part::Journal => ("journal", |_| 20),
-        Part::Snapshot => ("snapshots", |length| length / 2),
+fn truncate_newest(data: &Path, kind: DataFile) -> Result<(), String> {
+    let (folder, lost): (&str, fn(u64) -> u64) = match kind {
+        DataFile::Log => ("log/sled/db", |_| 3_000),
+        DataFile::Journal => ("journal", |_| 20),
+        DataFile::Snapshot => ("snapshots", |length| length / 2),
     };
     let Some(path) = newest(&data.join(folder)) else { return Ok(()) };
-    let cut = File::options().write(true).open(&path).and_then(|file| {
+    let truncated = File::options().write(true).open(&path).and_then(|file| {
         let length = file.metadata()?.len();
         file.set_len(length.saturating_sub(lost(length)))
     });
-    cut.map_err(|error| format!("{}: {error}", path.display()))
+    truncated.map_err(|error| format!("{}: {error}", path.display()))
 }
 
 fn newest(path: &Path) -> Option<PathBuf> {
@@ -138,8 +146,8 @@ mod tests {
         fs::write(journal.join("2"), [0; 100]).expect("a file");
         let older = File::options().write(true).create_new(true).open(journal.join("3")).expect("a file");
         older.set_modified(SystemTime::UNIX_EPOCH).expect("a time");
-        cut_end(&folder, Part::Journal).expect("a shorter file");
-        cut_end(&folder, Part::Snapshot).expect("a missing file is ignored");
+        truncate_newest(&folder, DataFile::Journal).expect("a shorter file");
+        truncate_newest(&folder, DataFile::Snapshot).expect("a missing file is ignored");
         let length = fs::metadata(journal.join("2")).expect("the file exists").len();
         fs::remove_dir_all(&folder).expect("the directory is removed");
         assert_eq!(length, 80);

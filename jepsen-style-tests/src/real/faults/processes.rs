@@ -1,59 +1,67 @@
 //! Process faults and operator actions: kill, pause, restart, upgrade and leave.
 
-use super::{Did, Until};
+use super::{Deadline, FaultOutcome};
 use crate::real::fleet::Fleet;
 use crate::real::hosts::Version;
 
-const DONE: Result<Option<Did>, String> = Ok(Some(Did { lost_data: false }));
+const DONE: Result<Option<FaultOutcome>, String> = Ok(Some(FaultOutcome { lost_data: false }));
 
 /// Sends SIGKILL and restarts the node at the deadline.
-pub(super) async fn kill(fleet: &Fleet, whom: &[usize], until: Until) -> Result<Option<Did>, String> {
-    for place in whom {
-        let mut node = fleet.node(*place).await;
-        if until.is_over() {
+pub(super) async fn kill(
+    fleet: &Fleet,
+    targets: &[usize],
+    deadline: Deadline,
+) -> Result<Option<FaultOutcome>, String> {
+    for index in targets {
+        let mut node = fleet.node(*index).await;
+        if deadline.has_passed() {
             return Ok(None);
         }
         node.kill().await?;
-        until.over().await;
-        node.start(&fleet.site)?;
+        deadline.wait().await;
+        node.start(&fleet.testbed)?;
     }
     DONE
 }
 
 /// Suspends the process until the deadline.
-pub(super) async fn pause(fleet: &Fleet, whom: &[usize], until: Until) -> Result<Option<Did>, String> {
-    for place in whom {
-        let node = fleet.node(*place).await;
-        if until.is_over() {
+pub(super) async fn pause(
+    fleet: &Fleet,
+    targets: &[usize],
+    deadline: Deadline,
+) -> Result<Option<FaultOutcome>, String> {
+    for index in targets {
+        let node = fleet.node(*index).await;
+        if deadline.has_passed() {
             return Ok(None);
         }
-        node.tell("-STOP")?;
-        until.over().await;
-        node.tell("-CONT")?;
+        node.send_signal("-STOP")?;
+        deadline.wait().await;
+        node.send_signal("-CONT")?;
     }
     DONE
 }
 
 /// Performs a rolling restart, waiting for each node to be ready before stopping the next.
-pub(super) async fn restart(fleet: &Fleet) -> Result<Option<Did>, String> {
-    for place in 0..fleet.site.nodes {
-        let mut node = fleet.node(place).await;
+pub(super) async fn restart(fleet: &Fleet) -> Result<Option<FaultOutcome>, String> {
+    for index in 0..fleet.testbed.nodes {
+        let mut node = fleet.node(index).await;
         node.stop().await?;
-        node.start(&fleet.site)?;
-        node.serves().await;
+        node.start(&fleet.testbed)?;
+        node.wait_until_ready().await;
     }
     DONE
 }
 
 /// Upgrades the first node that still runs the older version.
-pub(super) async fn upgrade(fleet: &Fleet) -> Result<Option<Did>, String> {
-    for place in 0..fleet.site.nodes {
-        let mut node = fleet.node(place).await;
+pub(super) async fn upgrade(fleet: &Fleet) -> Result<Option<FaultOutcome>, String> {
+    for index in 0..fleet.testbed.nodes {
+        let mut node = fleet.node(index).await;
         if node.version == Version::Older {
             node.stop().await?;
-            node.version = Version::Tried;
-            node.start(&fleet.site)?;
-            node.serves().await;
+            node.version = Version::UnderTest;
+            node.start(&fleet.testbed)?;
+            node.wait_until_ready().await;
             return DONE;
         }
     }
@@ -61,23 +69,27 @@ pub(super) async fn upgrade(fleet: &Fleet) -> Result<Option<Did>, String> {
 }
 
 /// Makes a node return its leases and leave the cluster. A new node joins at the deadline.
-pub(super) async fn leave(fleet: &Fleet, whom: &[usize], until: Until) -> Result<Option<Did>, String> {
-    for place in whom {
-        let mut node = fleet.node(*place).await;
-        if until.is_over() {
+pub(super) async fn leave(
+    fleet: &Fleet,
+    targets: &[usize],
+    deadline: Deadline,
+) -> Result<Option<FaultOutcome>, String> {
+    for index in targets {
+        let mut node = fleet.node(*index).await;
+        if deadline.has_passed() {
             return Ok(None);
         }
-        if let Err(why) = fleet.site.command(*place, &["leave"]).await {
+        if let Err(reason) = fleet.testbed.command(*index, &["leave"]).await {
             // The nodes that must agree may be unavailable. An operator would retry later.
-            println!("          node-{place} did not leave: {why}");
+            println!("          node-{index} did not leave: {reason}");
             return Ok(None);
         }
-        if !node.ends_within(super::super::fleet::STOP).await {
-            return Err(format!("node-{place} left the cluster but did not exit"));
+        if !node.exits_within(super::super::fleet::STOP_TIMEOUT).await {
+            return Err(format!("node-{index} left the cluster but did not exit"));
         }
-        until.over().await;
-        node.replace(&fleet.site)?;
-        node.serves().await;
+        deadline.wait().await;
+        node.replace(&fleet.testbed)?;
+        node.wait_until_ready().await;
     }
     DONE
 }

@@ -7,29 +7,29 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::Run;
-use crate::real::client::{self, Ask, Pace};
-use crate::real::history::{Budget, End, Request};
-use crate::real::hosts::door;
-use crate::sim::dice::Dice;
+use crate::real::client::{self, RequestSpec, Speed};
+use crate::real::history::{Budget, Request, RequestOutcome};
+use crate::real::hosts::client_address;
+use crate::sim::rng::Rng;
 
 /// The default prompt.
-pub(in crate::real) const QUESTION: &str = "How are you today?";
+pub(in crate::real) const PROMPT: &str = "How are you today?";
 /// The delay between a client's requests, multiplied by the node count so that the total load is constant.
 const PAUSE_MS: u64 = 170;
 /// Longer than a node lets a request wait for budget that other requests have reserved.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of words in a long prompt.
-const LONG: usize = 30_000;
+const LONG_PROMPT_WORDS: usize = 30_000;
 
 /// How a client behaves in one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Manner {
+enum Behavior {
     Plain,
     Stream,
     Slow,
     Long,
     /// Disconnects after this many milliseconds.
-    Leave(u64),
+    Disconnect(u64),
 }
 
 /// A chat client.
@@ -54,28 +54,28 @@ impl Client {
         (0..nodes).flat_map(at).collect()
     }
 
-    fn manner(self, dice: &mut Dice) -> Manner {
-        match dice.below(100) {
-            0..25 => Manner::Stream,
-            25..30 => Manner::Slow,
-            30 if self.budget == Budget::Ample => Manner::Long,
-            30..34 => Manner::Leave(dice.between(30, 400)),
-            _ => Manner::Plain,
+    fn pick_behavior(self, rng: &mut Rng) -> Behavior {
+        match rng.below(100) {
+            0..25 => Behavior::Stream,
+            25..30 => Behavior::Slow,
+            30 if self.budget == Budget::Ample => Behavior::Long,
+            30..34 => Behavior::Disconnect(rng.between(30, 400)),
+            _ => Behavior::Plain,
         }
     }
 
     /// Sends requests sequentially until the run ends.
     pub(in crate::real) async fn chat(self, run: Run, number: u64) -> Vec<Request> {
         let Self { node, budget, is_guest } = self;
-        let mut dice = Dice::new(run.seed, number);
+        let mut rng = Rng::new(run.seed, number);
         let mut sent = Vec::new();
-        while run.goes_on() {
-            let manner = self.manner(&mut dice);
+        while run.is_active() {
+            let behavior = self.pick_behavior(&mut rng);
             let (from_ms, mut model) = (run.clock.now_ms(), run.model(budget, node));
-            if matches!(manner, Manner::Leave(_)) {
+            if matches!(behavior, Behavior::Disconnect(_)) {
                 model += ".left";
             }
-            let end = self.ask(&model, manner).await;
+            let end = self.send_one(&model, behavior).await;
             let until_ms = run.clock.now_ms();
             sent.push(Request { from_ms, until_ms, node, budget, by_guest: is_guest, model, end });
             sleep(Duration::from_millis(PAUSE_MS * run.nodes as u64)).await;
@@ -83,54 +83,69 @@ impl Client {
         sent
     }
 
-    async fn ask(self, model: &str, manner: Manner) -> End {
-        let question = if manner == Manner::Long { "word ".repeat(LONG) } else { QUESTION.to_owned() };
+    async fn send_one(self, model: &str, behavior: Behavior) -> RequestOutcome {
+        let prompt =
+            if behavior == Behavior::Long { "word ".repeat(LONG_PROMPT_WORDS) } else { PROMPT.to_owned() };
         let key = if self.is_guest { "guest" } else { self.budget.name() };
-        let streams = matches!(manner, Manner::Stream | Manner::Slow | Manner::Leave(_));
+        let streams = matches!(behavior, Behavior::Stream | Behavior::Slow | Behavior::Disconnect(_));
         // Request a longer response, so that the client disconnects before it ends.
-        let most = if matches!(manner, Manner::Leave(_)) { 200 } else { 20 };
-        let messages = json!([{"role": "user", "content": question}]);
-        let mut body = json!({"model": model, "max_tokens": most, "messages": messages, "stream": streams});
+        let max_tokens = if matches!(behavior, Behavior::Disconnect(_)) { 200 } else { 20 };
+        let messages = json!([{"role": "user", "content": prompt}]);
+        let mut body =
+            json!({"model": model, "max_tokens": max_tokens, "messages": messages, "stream": streams});
         if streams {
             body["stream_options"] = json!({"include_usage": true});
         }
-        let pace = if manner == Manner::Slow { Pace::Slow } else { Pace::Swift };
-        match manner {
-            Manner::Leave(after_ms) => {
-                let told =
-                    send(self.node, key, &body.to_string(), pace, Duration::from_millis(after_ms)).await;
-                if told == End::Lost { End::Left } else { told }
+        let speed = if behavior == Behavior::Slow { Speed::Slow } else { Speed::Fast };
+        match behavior {
+            Behavior::Disconnect(after_ms) => {
+                let outcome =
+                    send(self.node, key, &body.to_string(), speed, Duration::from_millis(after_ms)).await;
+                if outcome == RequestOutcome::Lost { RequestOutcome::Left } else { outcome }
             }
-            Manner::Plain | Manner::Stream | Manner::Slow | Manner::Long => {
-                send(self.node, key, &body.to_string(), pace, PATIENCE).await
+            Behavior::Plain | Behavior::Stream | Behavior::Slow | Behavior::Long => {
+                send(self.node, key, &body.to_string(), speed, TIMEOUT).await
             }
         }
     }
 }
 
 /// Sends one non-streaming chat request.
-pub(in crate::real) async fn ask(node: usize, budget: Budget, model: &str, question: &str) -> End {
-    let messages = json!([{"role": "user", "content": question}]);
+pub(in crate::real) async fn send_plain(
+    node: usize,
+    budget: Budget,
+    model: &str,
+    prompt: &str,
+) -> RequestOutcome {
+    let messages = json!([{"role": "user", "content": prompt}]);
     let body = json!({"model": model, "max_tokens": 20, "messages": messages}).to_string();
-    send(node, budget.name(), &body, Pace::Swift, PATIENCE).await
+    send(node, budget.name(), &body, Speed::Fast, TIMEOUT).await
 }
 
-async fn send(node: usize, key: &str, body: &str, pace: Pace, patience: Duration) -> End {
+async fn send(node: usize, key: &str, body: &str, speed: Speed, timeout: Duration) -> RequestOutcome {
     let (token, path) = (format!("key-of-{key}"), "/v1/chat/completions");
-    let ask =
-        Ask { method: "POST", path, token: &token, kind: "application/json", body: body.to_owned(), pace };
-    let Some(answer) = client::send(door(node), &ask, patience).await else { return End::Lost };
-    match answer.status {
-        200 => tokens(&answer.text()).map_or(End::Lost, End::Served),
-        429 => End::Refused,
-        status => End::Failed(status),
+    let spec = RequestSpec {
+        method: "POST",
+        path,
+        token: &token,
+        content_type: "application/json",
+        body: body.to_owned(),
+        speed,
+    };
+    let Some(response) = client::send(client_address(node), &spec, timeout).await else {
+        return RequestOutcome::Lost;
+    };
+    match response.status {
+        200 => total_tokens(&response.text()).map_or(RequestOutcome::Lost, RequestOutcome::Served),
+        429 => RequestOutcome::Refused,
+        status => RequestOutcome::Failed(status),
     }
 }
 
 /// The last `total_tokens` in a JSON or SSE response body, or `None` if the response was cut short.
-fn tokens(answer: &str) -> Option<u64> {
-    let (_, after) = answer.rsplit_once("\"total_tokens\":")?;
-    let digits = after.trim_start().split(|one: char| !one.is_ascii_digit()).next()?;
+fn total_tokens(body: &str) -> Option<u64> {
+    let (_, after) = body.rsplit_once("\"total_tokens\":")?;
+    let digits = after.trim_start().split(|character: char| !character.is_ascii_digit()).next()?;
     digits.parse().ok()
 }
 
@@ -140,9 +155,12 @@ mod tests {
 
     #[test]
     fn the_last_token_count_is_used() {
-        assert_eq!(tokens("{\"usage\":{\"total_tokens\": 28}}"), Some(28));
-        assert_eq!(tokens("data: {\"total_tokens\":1}\n\ndata: {\"total_tokens\":28,\"x\":2}\n\n"), Some(28));
-        assert_eq!(tokens("data: {\"choices\":[]}"), None);
+        assert_eq!(total_tokens("{\"usage\":{\"total_tokens\": 28}}"), Some(28));
+        assert_eq!(
+            total_tokens("data: {\"total_tokens\":1}\n\ndata: {\"total_tokens\":28,\"x\":2}\n\n"),
+            Some(28)
+        );
+        assert_eq!(total_tokens("data: {\"choices\":[]}"), None);
     }
 
     #[test]

@@ -11,24 +11,24 @@ const MINUTE_MS: u64 = 60_000;
 
 /// Records the highest usage of any node at the end of each minute.
 pub(in crate::real) async fn watch(run: Run, fleet: &Fleet) -> Vec<Footprint> {
-    let mut seen = Vec::new();
+    let mut samples = Vec::new();
     for minute in 1..=run.end_ms / MINUTE_MS {
-        run.clock.reach(minute * MINUTE_MS).await;
-        let memory_kib = (0..run.nodes).filter_map(|place| resident_kib(fleet.process(place)?)).max();
-        let data_kib = (0..run.nodes).map(|place| bytes(&fleet.site.data(place)) >> 10).max();
-        seen.push(Footprint { memory_kib: memory_kib.unwrap_or(0), data_kib: data_kib.unwrap_or(0) });
+        run.clock.wait_until(minute * MINUTE_MS).await;
+        let memory_kib = (0..run.nodes).filter_map(|index| resident_kib(fleet.pid(index)?)).max();
+        let data_kib = (0..run.nodes).map(|index| bytes(&fleet.testbed.data(index)) >> 10).max();
+        samples.push(Footprint { memory_kib: memory_kib.unwrap_or(0), data_kib: data_kib.unwrap_or(0) });
     }
-    seen
+    samples
 }
 
-fn resident_kib(process: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+fn resident_kib(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()
 }
 
 fn bytes(path: &Path) -> u64 {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| bytes(&entry.path())).sum(),
-        Err(_a_file) => fs::metadata(path).map_or(0, |file| file.len()),
+        Err(_not_a_directory) => fs::metadata(path).map_or(0, |file| file.len()),
     }
 }

@@ -3,15 +3,15 @@
 
 pub(super) mod chats;
 pub(super) mod footprint;
-pub(super) mod looks;
 pub(super) mod operator;
+pub(super) mod pollers;
 
 use super::faults::Clock;
 use super::history::Budget;
 
 /// The scarce budget's initial limit and its increment, which covers about half of the demand.
-pub(super) const FIRST_LIMIT: u64 = 2_000;
-const MORE: u64 = 400;
+pub(super) const INITIAL_LIMIT: u64 = 2_000;
+const LIMIT_INCREMENT: u64 = 400;
 /// The limit of one user within the scarce budget.
 pub(super) const INNER_LIMIT: u64 = 3_000;
 /// The per-minute limit, which is exhausted after a few seconds.
@@ -20,7 +20,7 @@ pub(super) const BRIEF_LIMIT: u64 = 3_000;
 pub(super) const BOUNDED_LIMIT: u64 = 5_000;
 pub(super) const PER_NODE: u64 = 500;
 /// The provider keeps separate counters for at most 1,000 models.
-const MOST_MODELS: u64 = 900;
+const MAX_MODELS: u64 = 900;
 
 /// The parameters that all workload tasks share.
 #[derive(Clone, Copy, Debug)]
@@ -32,15 +32,15 @@ pub(super) struct Run {
 }
 
 impl Run {
-    fn goes_on(self) -> bool {
+    fn is_active(self) -> bool {
         self.clock.now_ms() < self.end_ms
     }
 
     /// The model name for a request sent now. It encodes the node and time slice, so that a wrong count can be located.
     fn model(self, budget: Budget, node: usize) -> String {
         // Requests that disconnect use separate model names, which doubles the count.
-        let apart = 2 * Budget::ALL.len() as u64 * self.nodes as u64;
-        let slice_ms = (self.end_ms * apart / MOST_MODELS).max(1_000);
+        let models_per_slice = 2 * Budget::ALL.len() as u64 * self.nodes as u64;
+        let slice_ms = (self.end_ms * models_per_slice / MAX_MODELS).max(1_000);
         format!("{}.{node}.{}", budget.name(), self.clock.now_ms() / slice_ms)
     }
 }

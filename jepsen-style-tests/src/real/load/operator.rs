@@ -4,51 +4,51 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::{FIRST_LIMIT, MORE, Run};
-use crate::real::client::{self, ADMIN_TOKEN, Ask, Pace, YAML};
-use crate::real::history::{Change, Switch, Switched};
-use crate::real::hosts::admin;
+use super::{INITIAL_LIMIT, LIMIT_INCREMENT, Run};
+use crate::real::client::{self, ADMIN_TOKEN, RequestSpec, Speed, YAML};
+use crate::real::history::{LimitChange, Switch, SwitchTarget};
+use crate::real::hosts::admin_address;
 use crate::real::manifest;
 
 /// The interval between limit changes, and the request timeout, which is longer than a node's own.
-const CHANGE: Duration = Duration::from_secs(2);
-const PATIENCE: Duration = Duration::from_secs(12);
+const CHANGE_INTERVAL: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(12);
 /// How long access stays enabled and disabled. The disabled period is longer than a lease is valid.
-const ON: Duration = Duration::from_secs(9);
-const OFF: Duration = Duration::from_secs(50);
+const ENABLED_FOR: Duration = Duration::from_secs(9);
+const DISABLED_FOR: Duration = Duration::from_secs(50);
 
 /// Raises the scarce budget's limit periodically.
-pub(in crate::real) async fn raise(run: Run) -> Vec<Change> {
-    let mut changes = vec![Change { limit: FIRST_LIMIT, revision: Some(0), ..Change::default() }];
-    let mut limit = FIRST_LIMIT;
+pub(in crate::real) async fn raise(run: Run) -> Vec<LimitChange> {
+    let mut changes = vec![LimitChange { limit: INITIAL_LIMIT, revision: Some(0), ..LimitChange::default() }];
+    let mut limit = INITIAL_LIMIT;
     for node in (0..run.nodes).cycle() {
-        sleep(CHANGE).await;
-        if !run.goes_on() {
+        sleep(CHANGE_INTERVAL).await;
+        if !run.is_active() {
             break;
         }
-        limit += MORE;
+        limit += LIMIT_INCREMENT;
         let from_ms = run.clock.now_ms();
         let revision = change(node, "PUT", manifest::scarce(limit)).await.ok();
-        changes.push(Change { from_ms, until_ms: run.clock.now_ms(), limit, revision });
+        changes.push(LimitChange { from_ms, until_ms: run.clock.now_ms(), limit, revision });
     }
     changes
 }
 
 /// Alternately disables and enables the guest key or the swing budget.
-pub(in crate::real) async fn switch(run: Run, what: Switched) -> Vec<Switch> {
+pub(in crate::real) async fn switch(run: Run, what: SwitchTarget) -> Vec<Switch> {
     let (mut switches, mut on, mut node) = (Vec::new(), true, 0);
-    while run.goes_on() {
-        sleep(if on { ON } else { OFF }.min(left(run))).await;
+    while run.is_active() {
+        sleep(if on { ENABLED_FOR } else { DISABLED_FOR }.min(time_left(run))).await;
         on = !on;
         // Retry until a node acknowledges the change.
-        while run.goes_on() {
+        while run.is_active() {
             let from_ms = run.clock.now_ms();
-            let done = match (what, on) {
-                (Switched::Limit, on) => change(node, "PUT", manifest::swing(on)).await,
-                (Switched::Key, true) => change(node, "PUT", manifest::guest()).await,
-                (Switched::Key, false) => change(node, "DELETE", manifest::guest()).await,
+            let result = match (what, on) {
+                (SwitchTarget::Limit, on) => change(node, "PUT", manifest::swing(on)).await,
+                (SwitchTarget::Key, true) => change(node, "PUT", manifest::guest()).await,
+                (SwitchTarget::Key, false) => change(node, "DELETE", manifest::guest()).await,
             };
-            let acknowledged_ms = done.is_ok().then(|| run.clock.now_ms());
+            let acknowledged_ms = result.is_ok().then(|| run.clock.now_ms());
             switches.push(Switch { from_ms, acknowledged_ms, what, on });
             node = (node + 1) % run.nodes;
             if acknowledged_ms.is_some() {
@@ -60,17 +60,17 @@ pub(in crate::real) async fn switch(run: Run, what: Switched) -> Vec<Switch> {
     switches
 }
 
-fn left(run: Run) -> Duration {
+fn time_left(run: Run) -> Duration {
     Duration::from_millis(run.end_ms.saturating_sub(run.clock.now_ms()))
 }
 
 /// Applies or deletes resources through a node's admin API. Returns the new revision.
 pub(in crate::real) async fn change(node: usize, method: &'static str, body: String) -> Result<u64, String> {
     let path = "/v1/resources";
-    let ask = Ask { method, path, token: ADMIN_TOKEN, kind: YAML, body, pace: Pace::Swift };
-    let Some(answer) = client::send(admin(node), &ask, PATIENCE).await else {
+    let spec = RequestSpec { method, path, token: ADMIN_TOKEN, content_type: YAML, body, speed: Speed::Fast };
+    let Some(response) = client::send(admin_address(node), &spec, TIMEOUT).await else {
         return Err(format!("node-{node} did not respond"));
     };
-    let revision = answer.json()["revision"].as_u64().filter(|_| answer.status == 200);
-    revision.ok_or_else(|| format!("node-{node} returned {}: {}", answer.status, answer.text()))
+    let revision = response.json()["revision"].as_u64().filter(|_| response.status == 200);
+    revision.ok_or_else(|| format!("node-{node} returned {}: {}", response.status, response.text()))
 }

@@ -6,7 +6,7 @@ mod chart;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::history::{End, Footprint, History};
+use super::history::{Footprint, History, RequestOutcome};
 
 const HEAD: &str = "<!doctype html>
 <html lang=\"en\">
@@ -38,9 +38,9 @@ pub(super) fn summary(history: &History) -> String {
     let terms: BTreeSet<u64> = history.leaders.iter().map(|leader| leader.term).collect();
     let elections = terms.len().saturating_sub(1);
     let by_minute = |kib: fn(&Footprint) -> u64| {
-        history.footprints.iter().map(|one| (kib(one) >> 10).to_string()).collect::<Vec<_>>().join(" ")
+        history.footprints.iter().map(|sample| (kib(sample) >> 10).to_string()).collect::<Vec<_>>().join(" ")
     };
-    let (memory, data) = (by_minute(|one| one.memory_kib), by_minute(|one| one.data_kib));
+    let (memory, data) = (by_minute(|sample| sample.memory_kib), by_minute(|sample| sample.data_kib));
     format!(
         "{served} requests served, {refused} refused, {failed} failed; {acknowledged} of {changes} settings acknowledged; \
          {elections} new leaders.\nMax MiB per node, by minute: memory [{memory}], data [{data}]"
@@ -52,20 +52,20 @@ pub(super) fn page(
     history: &History,
     verdicts: &[(&'static str, Vec<String>)],
     seed: u64,
-    again: &str,
+    command: &str,
 ) -> String {
     let mut page = HEAD.to_owned();
     let _ = write!(
         page,
         "<h1>Seed {seed}</h1>\n<pre>{}</pre>\n<p>{}</p>\n<ul>\n",
-        escaped(again),
+        escaped(command),
         summary(history)
     );
-    for (name, broken) in verdicts {
-        let (class, word) = if broken.is_empty() { ("served", "holds") } else { ("failed", "broken") };
+    for (name, violations) in verdicts {
+        let (class, word) = if violations.is_empty() { ("served", "holds") } else { ("failed", "broken") };
         let _ = write!(page, "<li><b class=\"{class}\">{word}</b> {name}");
-        for what in broken {
-            let _ = write!(page, "<br>{}", escaped(what));
+        for violation in violations {
+            let _ = write!(page, "<br>{}", escaped(violation));
         }
         page.push_str("</li>\n");
     }
@@ -80,16 +80,16 @@ pub(super) fn page(
 }
 
 /// Counts the requests whose node and end time match `filter`.
-fn count(history: &History, fits: impl Fn(usize, u64) -> bool) -> Counts {
+fn count(history: &History, filter: impl Fn(usize, u64) -> bool) -> Counts {
     let mut counts = Counts::default();
-    for request in history.requests.iter().filter(|request| fits(request.node, request.until_ms)) {
-        let place = match request.end {
-            End::Served(_) => 0,
-            End::Refused | End::Failed(401) => 1,
-            End::Failed(_) | End::Lost => 2,
-            End::Left => continue,
+    for request in history.requests.iter().filter(|request| filter(request.node, request.until_ms)) {
+        let column = match request.end {
+            RequestOutcome::Served(_) => 0,
+            RequestOutcome::Refused | RequestOutcome::Failed(401) => 1,
+            RequestOutcome::Failed(_) | RequestOutcome::Lost => 2,
+            RequestOutcome::Left => continue,
         };
-        counts[place] += 1;
+        counts[column] += 1;
     }
     counts
 }
@@ -101,19 +101,26 @@ fn escaped(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::real::history::{Budget, Change, Leader, Spending, Struck};
-    use crate::real::promises::examples::request;
+    use crate::real::history::{Budget, FaultRecord, LeaderSample, LimitChange, SpendSample};
+    use crate::real::properties::examples::request;
 
     #[test]
     fn the_report_shows_the_history() {
         let what = "killed".to_owned();
-        let faults =
-            vec![Struck { from_ms: 1_000, until_ms: 2_000, what, nodes: vec![0], ..Struck::default() }];
-        let requests =
-            vec![request(0, Budget::Ample, End::Served(20)), request(1_500, Budget::Scarce, End::Lost)];
-        let leaders = vec![Leader { at_ms: 500, term: 3, node: 0 }];
-        let spendings = vec![Spending { at_ms: 2_000, tokens: 50 }];
-        let changes = vec![Change { limit: 100, ..Change::default() }];
+        let faults = vec![FaultRecord {
+            from_ms: 1_000,
+            until_ms: 2_000,
+            what,
+            nodes: vec![0],
+            ..FaultRecord::default()
+        }];
+        let requests = vec![
+            request(0, Budget::Ample, RequestOutcome::Served(20)),
+            request(1_500, Budget::Scarce, RequestOutcome::Lost),
+        ];
+        let leaders = vec![LeaderSample { at_ms: 500, term: 3, node: 0 }];
+        let spendings = vec![SpendSample { at_ms: 2_000, tokens: 50 }];
+        let changes = vec![LimitChange { limit: 100, ..LimitChange::default() }];
         let history = History {
             nodes: 1,
             lasted_ms: 3_000,

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use crate::sim::dice::Dice;
+use crate::sim::rng::Rng;
 
 /// A kind of fault that `--faults` can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FaultKind {
     /// A network partition between nodes. Clients and the provider still reach every node.
     Partition,
     /// `kill -9`, then a restart with the same data.
@@ -30,22 +30,22 @@ pub enum Kind {
 }
 
 /// Every kind with its command-line name.
-pub const KINDS: [(&str, Kind); 10] = [
-    ("partition", Kind::Partition),
-    ("kill", Kind::Kill),
-    ("pause", Kind::Pause),
-    ("restart", Kind::Restart),
-    ("clock", Kind::Clock),
-    ("link", Kind::Link),
-    ("disk", Kind::Disk),
-    ("torn", Kind::Torn),
-    ("members", Kind::Members),
-    ("upgrade", Kind::Upgrade),
+pub const KINDS: [(&str, FaultKind); 10] = [
+    ("partition", FaultKind::Partition),
+    ("kill", FaultKind::Kill),
+    ("pause", FaultKind::Pause),
+    ("restart", FaultKind::Restart),
+    ("clock", FaultKind::Clock),
+    ("link", FaultKind::Link),
+    ("disk", FaultKind::Disk),
+    ("torn", FaultKind::Torn),
+    ("members", FaultKind::Members),
+    ("upgrade", FaultKind::Upgrade),
 ];
 
 /// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whom {
+pub enum FaultTarget {
     /// The node that is the leader when the fault starts.
     Leader,
     /// The node with this index.
@@ -54,7 +54,7 @@ pub enum Whom {
 
 /// A kind of file in a node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum DataFile {
     /// The Raft log.
     Log,
     /// The journal of reservations and settlements.
@@ -65,57 +65,57 @@ pub enum Part {
 
 /// The latency and loss of a network link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct LinkQuality {
     /// The one-way delay.
     pub delay_ms: u64,
     /// The maximum additional delay of each packet.
     pub jitter_ms: u64,
     /// Lost packets per thousand.
-    pub lost: u64,
+    pub loss_per_mille: u64,
 }
 
 /// The topology of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Cut {
+pub enum PartitionKind {
     /// These nodes are cut off from the others.
     Halves(Vec<usize>),
     /// One node is cut off in both directions.
-    Alone(Whom),
+    Isolated(FaultTarget),
     /// Packets from one node to the others are dropped.
-    Mute(Whom),
+    DropOutbound(FaultTarget),
     /// Packets from the others to one node are dropped.
-    Deaf(Whom),
+    DropInbound(FaultTarget),
     /// Two halves are cut off from each other, but this node reaches both.
-    Bridge(Whom),
+    Bridge(FaultTarget),
     /// Each node reaches only its two neighbors.
     Ring,
 }
 
 /// A concrete fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum InjectedFault {
     /// A network partition.
-    Partition(Cut),
+    Partition(PartitionKind),
     /// A node is killed, and restarted when the fault ends.
-    Kill(Whom),
+    Kill(FaultTarget),
     /// A node is suspended.
-    Pause(Whom),
+    Pause(FaultTarget),
     /// A rolling restart of all nodes.
     Restart,
     /// A node's wall clock is ahead by this many seconds.
-    Clock(Whom, i64),
+    ClockJump(FaultTarget, i64),
     /// One node's link is degraded.
-    Far(Whom, Line),
+    DegradedLink(FaultTarget, LinkQuality),
     /// All links are degraded.
-    AllFar(Line),
+    DegradedLinks(LinkQuality),
     /// The disks of these nodes are full.
-    Full(Vec<usize>),
+    DiskFull(Vec<usize>),
     /// A node's disk fails new writes with I/O errors.
-    Failing(Whom),
+    DiskFailure(FaultTarget),
     /// A node is killed, one of its files is truncated, and it is restarted. A node that cannot start is replaced.
-    Torn(Whom, Part),
+    Truncate(FaultTarget, DataFile),
     /// A node leaves permanently and is replaced.
-    Leave(Whom),
+    Leave(FaultTarget),
     /// The next node that runs the older version is upgraded.
     Upgrade,
 }
@@ -124,83 +124,95 @@ pub enum Fault {
 const JUMPS_S: [i64; 6] = [-86_400, -3_600, -5, 5, 61, 3_600];
 
 /// Draws a random fault of the given kind.
-pub(super) fn draw(dice: &mut Dice, nodes: usize, kind: Kind) -> Fault {
-    let whom = if dice.chance(1, 2) { Whom::Leader } else { Whom::Node(dice.index(nodes)) };
+pub(super) fn draw(rng: &mut Rng, nodes: usize, kind: FaultKind) -> InjectedFault {
+    let target = if rng.chance(1, 2) { FaultTarget::Leader } else { FaultTarget::Node(rng.index(nodes)) };
     match kind {
-        Kind::Kill => Fault::Kill(whom),
-        Kind::Pause => Fault::Pause(whom),
-        Kind::Restart => Fault::Restart,
-        Kind::Clock => Fault::Clock(whom, dice.pick(&JUMPS_S)),
-        Kind::Link => {
-            let line = Line {
-                delay_ms: dice.between(2, 60),
-                jitter_ms: dice.between(0, 20),
-                lost: dice.between(0, 30),
+        FaultKind::Kill => InjectedFault::Kill(target),
+        FaultKind::Pause => InjectedFault::Pause(target),
+        FaultKind::Restart => InjectedFault::Restart,
+        FaultKind::Clock => InjectedFault::ClockJump(target, rng.pick(&JUMPS_S)),
+        FaultKind::Link => {
+            let quality = LinkQuality {
+                delay_ms: rng.between(2, 60),
+                jitter_ms: rng.between(0, 20),
+                loss_per_mille: rng.between(0, 30),
             };
-            if dice.chance(1, 2) { Fault::AllFar(line) } else { Fault::Far(whom, line) }
+            if rng.chance(1, 2) {
+                InjectedFault::DegradedLinks(quality)
+            } else {
+                InjectedFault::DegradedLink(target, quality)
+            }
         }
         // Replicas store the same data, so their disks fill up together.
-        Kind::Disk => match dice.below(4) {
-            0 => Fault::Full((0..nodes).collect()),
-            1 => Fault::Full(half(dice, nodes)),
-            _ => Fault::Failing(whom),
+        FaultKind::Disk => match rng.below(4) {
+            0 => InjectedFault::DiskFull((0..nodes).collect()),
+            1 => InjectedFault::DiskFull(random_half(rng, nodes)),
+            _ => InjectedFault::DiskFailure(target),
         },
-        Kind::Torn => Fault::Torn(whom, dice.pick(&[Part::Log, Part::Journal, Part::Snapshot])),
-        Kind::Members => Fault::Leave(whom),
-        Kind::Upgrade => Fault::Upgrade,
-        // With nine nodes, each of the three regions has a regional group. Cut off one region.
-        Kind::Partition if nodes >= 9 && dice.chance(1, 2) => {
-            Fault::Partition(Cut::Halves((dice.index(3)..nodes).step_by(3).collect()))
+        FaultKind::Torn => {
+            InjectedFault::Truncate(target, rng.pick(&[DataFile::Log, DataFile::Journal, DataFile::Snapshot]))
         }
-        Kind::Partition => Fault::Partition(match dice.below(6) {
-            0 => Cut::Halves(half(dice, nodes)),
-            1 => Cut::Alone(Whom::Leader),
-            2 => Cut::Mute(whom),
-            3 => Cut::Deaf(whom),
+        FaultKind::Members => InjectedFault::Leave(target),
+        FaultKind::Upgrade => InjectedFault::Upgrade,
+        // With nine nodes, each of the three regions has a regional group. Cut off one region.
+        FaultKind::Partition if nodes >= 9 && rng.chance(1, 2) => {
+            InjectedFault::Partition(PartitionKind::Halves((rng.index(3)..nodes).step_by(3).collect()))
+        }
+        FaultKind::Partition => InjectedFault::Partition(match rng.below(6) {
+            0 => PartitionKind::Halves(random_half(rng, nodes)),
+            1 => PartitionKind::Isolated(FaultTarget::Leader),
+            2 => PartitionKind::DropOutbound(target),
+            3 => PartitionKind::DropInbound(target),
             // A ring of three nodes is fully connected.
-            4 if nodes > 3 => Cut::Ring,
-            _ => Cut::Bridge(Whom::Node(dice.index(nodes))),
+            4 if nodes > 3 => PartitionKind::Ring,
+            _ => PartitionKind::Bridge(FaultTarget::Node(rng.index(nodes))),
         }),
     }
 }
 
 /// A random half of the nodes, rounded down.
-fn half(dice: &mut Dice, nodes: usize) -> Vec<usize> {
-    let mut left: Vec<usize> = (0..nodes).collect();
-    let mut half: Vec<usize> = (0..nodes / 2).map(|_| left.remove(dice.index(left.len()))).collect();
+fn random_half(rng: &mut Rng, nodes: usize) -> Vec<usize> {
+    let mut remaining: Vec<usize> = (0..nodes).collect();
+    let mut half: Vec<usize> = (0..nodes / 2).map(|_| remaining.remove(rng.index(remaining.len()))).collect();
     half.sort_unstable();
     half
 }
 
-impl fmt::Display for Fault {
-    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let what = match self {
-            Self::Partition(Cut::Halves(_)) => "cut off from the others",
-            Self::Partition(Cut::Alone(_)) => "alone",
-            Self::Partition(Cut::Mute(_)) => "outbound packets dropped",
-            Self::Partition(Cut::Deaf(_)) => "inbound packets dropped",
-            Self::Partition(Cut::Bridge(_)) => "bridge between two halves",
-            Self::Partition(Cut::Ring) => "ring partition",
+impl fmt::Display for InjectedFault {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let description = match self {
+            Self::Partition(PartitionKind::Halves(_)) => "cut off from the others",
+            Self::Partition(PartitionKind::Isolated(_)) => "alone",
+            Self::Partition(PartitionKind::DropOutbound(_)) => "outbound packets dropped",
+            Self::Partition(PartitionKind::DropInbound(_)) => "inbound packets dropped",
+            Self::Partition(PartitionKind::Bridge(_)) => "bridge between two halves",
+            Self::Partition(PartitionKind::Ring) => "ring partition",
             Self::Kill(_) => "killed",
             Self::Pause(_) => "paused",
             Self::Restart => "restarted in turn",
-            Self::Clock(_, seconds) => return write!(to, "clock {seconds:+} s"),
-            Self::Far(_, line) | Self::AllFar(line) => return line.fmt(to),
-            Self::Full(_) => "disk full",
-            Self::Failing(_) => "disk failing",
-            Self::Torn(_, Part::Log) => "its log lost its end",
-            Self::Torn(_, Part::Journal) => "its journal lost its end",
-            Self::Torn(_, Part::Snapshot) => "its snapshot lost its end",
+            Self::ClockJump(_, seconds) => return write!(formatter, "clock {seconds:+} s"),
+            Self::DegradedLink(_, quality) | Self::DegradedLinks(quality) => return quality.fmt(formatter),
+            Self::DiskFull(_) => "disk full",
+            Self::DiskFailure(_) => "disk failing",
+            Self::Truncate(_, DataFile::Log) => "its log lost its end",
+            Self::Truncate(_, DataFile::Journal) => "its journal lost its end",
+            Self::Truncate(_, DataFile::Snapshot) => "its snapshot lost its end",
             Self::Leave(_) => "left and was replaced",
             Self::Upgrade => "upgraded",
         };
-        to.write_str(what)
+        formatter.write_str(description)
     }
 }
 
-impl fmt::Display for Line {
-    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { delay_ms, jitter_ms, lost } = self;
-        write!(to, "{delay_ms} to {} ms away, {}.{} % lost", delay_ms + jitter_ms, lost / 10, lost % 10)
+impl fmt::Display for LinkQuality {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { delay_ms, jitter_ms, loss_per_mille } = self;
+        write!(
+            formatter,
+            "{delay_ms} to {} ms away, {}.{} % lost",
+            delay_ms + jitter_ms,
+            loss_per_mille / 10,
+            loss_per_mille % 10
+        )
     }
 }

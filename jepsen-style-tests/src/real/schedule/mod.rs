@@ -3,30 +3,30 @@
 
 mod fault;
 
-pub use fault::{Cut, Fault, KINDS, Kind, Line, Part, Whom};
+pub use fault::{DataFile, FaultKind, FaultTarget, InjectedFault, KINDS, LinkQuality, PartitionKind};
 
-use crate::sim::dice::Dice;
+use crate::sim::rng::Rng;
 
 /// The time before the first fault.
-const FIRST_MS: u64 = 4_000;
+const FIRST_FAULT_MS: u64 = 4_000;
 /// The range of fault durations, and of the quiet period after each fault.
 const FAULT_MS: (u64, u64) = (2_000, 12_000);
-const CALM_MS: (u64, u64) = (1_000, 8_000);
+const QUIET_MS: (u64, u64) = (1_000, 8_000);
 /// In runs of at least `LONG_RUN_S`, one fault in six lasts longer than a lease is valid.
 const LONG_MS: (u64, u64) = (32_000, 50_000);
 const LONG_RUN_S: u64 = 120;
 /// The quiet period after the last fault.
-pub const LAST_CALM_MS: u64 = 25_000;
+pub const FINAL_QUIET_MS: u64 = 25_000;
 
 /// A scheduled fault. Times are in milliseconds since the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Planned {
+pub struct ScheduledFault {
     /// When the fault starts.
     pub from_ms: u64,
     /// When the fault is repaired.
     pub until_ms: u64,
     /// The fault to inject.
-    pub fault: Fault,
+    pub fault: InjectedFault,
 }
 
 /// The parameters of a run.
@@ -39,47 +39,48 @@ pub struct Plan {
     /// The duration of the load.
     pub seconds: u64,
     /// The enabled fault kinds.
-    pub kinds: Vec<Kind>,
+    pub kinds: Vec<FaultKind>,
     /// The maximum number of simultaneous faults.
-    pub together: u64,
+    pub max_concurrent: u64,
 }
 
 /// The faults of a run, sorted by start time. A timeline uses every kind before it repeats one, so a long run has them
 /// all.
-pub fn schedule(plan: &Plan) -> Vec<Planned> {
-    let mut planned: Vec<Planned> = (0..plan.together).flat_map(|line| on_line(plan, line)).collect();
-    planned.sort_by_key(|one| one.from_ms);
-    planned
+pub fn schedule(plan: &Plan) -> Vec<ScheduledFault> {
+    let mut faults: Vec<ScheduledFault> =
+        (0..plan.max_concurrent).flat_map(|index| timeline(plan, index)).collect();
+    faults.sort_by_key(|scheduled| scheduled.from_ms);
+    faults
 }
 
-fn on_line(plan: &Plan, line: u64) -> Vec<Planned> {
-    let mut dice = Dice::new(plan.seed, line);
-    let end_ms = (plan.seconds * 1_000).saturating_sub(LAST_CALM_MS);
-    let (mut planned, mut from_ms) = (Vec::new(), FIRST_MS + line * CALM_MS.0);
-    let mut left = Vec::new();
+fn timeline(plan: &Plan, index: u64) -> Vec<ScheduledFault> {
+    let mut rng = Rng::new(plan.seed, index);
+    let end_ms = (plan.seconds * 1_000).saturating_sub(FINAL_QUIET_MS);
+    let (mut faults, mut from_ms) = (Vec::new(), FIRST_FAULT_MS + index * QUIET_MS.0);
+    let mut unused_kinds = Vec::new();
     while !plan.kinds.is_empty() && from_ms + FAULT_MS.0 <= end_ms {
-        let is_long = plan.seconds >= LONG_RUN_S && dice.chance(1, 6);
-        let (least, most) = if is_long { LONG_MS } else { FAULT_MS };
-        let until_ms = (from_ms + dice.between(least, most)).min(end_ms);
-        if left.is_empty() {
-            left.clone_from(&plan.kinds);
+        let is_long = plan.seconds >= LONG_RUN_S && rng.chance(1, 6);
+        let (min, max) = if is_long { LONG_MS } else { FAULT_MS };
+        let until_ms = (from_ms + rng.between(min, max)).min(end_ms);
+        if unused_kinds.is_empty() {
+            unused_kinds.clone_from(&plan.kinds);
         }
-        let kind = left.remove(dice.index(left.len()));
-        planned.push(Planned { from_ms, until_ms, fault: fault::draw(&mut dice, plan.nodes, kind) });
-        from_ms = until_ms + dice.between(CALM_MS.0, CALM_MS.1);
+        let kind = unused_kinds.remove(rng.index(unused_kinds.len()));
+        faults.push(ScheduledFault { from_ms, until_ms, fault: fault::draw(&mut rng, plan.nodes, kind) });
+        from_ms = until_ms + rng.between(QUIET_MS.0, QUIET_MS.1);
     }
-    planned
+    faults
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn plan(seed: u64, seconds: u64, kinds: &[Kind]) -> Plan {
-        Plan { seed, nodes: 5, seconds, kinds: kinds.to_vec(), together: 1 }
+    fn plan(seed: u64, seconds: u64, kinds: &[FaultKind]) -> Plan {
+        Plan { seed, nodes: 5, seconds, kinds: kinds.to_vec(), max_concurrent: 1 }
     }
 
-    fn all() -> Vec<Kind> {
+    fn all() -> Vec<FaultKind> {
         KINDS.map(|(_, kind)| kind).to_vec()
     }
 
@@ -96,7 +97,7 @@ mod tests {
             assert!(!planned.is_empty(), "seed {seed}");
             assert!(planned.iter().all(|one| one.from_ms < one.until_ms), "seed {seed}");
             assert!(planned.windows(2).all(|two| two[0].until_ms < two[1].from_ms), "seed {seed}");
-            assert!(planned.iter().all(|one| one.until_ms + LAST_CALM_MS <= 150_000), "seed {seed}");
+            assert!(planned.iter().all(|one| one.until_ms + FINAL_QUIET_MS <= 150_000), "seed {seed}");
         }
     }
 
@@ -104,16 +105,19 @@ mod tests {
     fn a_long_run_has_every_kind() {
         for seed in 0..50 {
             let planned = schedule(&plan(seed, 600, &all()));
-            let has = |fits: fn(&Fault) -> bool| planned.iter().any(|one| fits(&one.fault));
-            assert!(has(|fault| *fault == Fault::Upgrade), "seed {seed}");
-            assert!(has(|fault| matches!(fault, Fault::Torn(..))), "seed {seed}");
-            assert!(has(|fault| matches!(fault, Fault::Full(_) | Fault::Failing(_))), "seed {seed}");
+            let has = |fits: fn(&InjectedFault) -> bool| planned.iter().any(|one| fits(&one.fault));
+            assert!(has(|fault| *fault == InjectedFault::Upgrade), "seed {seed}");
+            assert!(has(|fault| matches!(fault, InjectedFault::Truncate(..))), "seed {seed}");
+            assert!(
+                has(|fault| matches!(fault, InjectedFault::DiskFull(_) | InjectedFault::DiskFailure(_))),
+                "seed {seed}"
+            );
         }
     }
 
     #[test]
     fn several_timelines_produce_overlapping_faults() {
-        let two = Plan { together: 2, ..plan(3, 300, &all()) };
+        let two = Plan { max_concurrent: 2, ..plan(3, 300, &all()) };
         let planned = schedule(&two);
         assert!(planned.is_sorted_by_key(|one| one.from_ms));
         assert!(planned.windows(2).any(|two| two[1].from_ms < two[0].until_ms));
@@ -122,11 +126,11 @@ mod tests {
     #[test]
     fn only_the_requested_kinds_are_scheduled() {
         let only = |kind| (0..200).flat_map(move |seed| schedule(&plan(seed, 60, &[kind])));
-        assert!(only(Kind::Kill).all(|one| matches!(one.fault, Fault::Kill(_))));
-        assert!(only(Kind::Pause).all(|one| matches!(one.fault, Fault::Pause(_))));
+        assert!(only(FaultKind::Kill).all(|one| matches!(one.fault, InjectedFault::Kill(_))));
+        assert!(only(FaultKind::Pause).all(|one| matches!(one.fault, InjectedFault::Pause(_))));
         assert!(
-            only(Kind::Partition)
-                .any(|one| matches!(&one.fault, Fault::Partition(Cut::Halves(half)) if half.len() == 2))
+            only(FaultKind::Partition)
+                .any(|one| matches!(&one.fault, InjectedFault::Partition(PartitionKind::Halves(half)) if half.len() == 2))
         );
         assert_eq!(schedule(&plan(1, 60, &[])), []);
     }

@@ -7,22 +7,22 @@ use ring::digest::{SHA256, digest};
 
 use crate::chat::{self, Model};
 use crate::gateway;
-use crate::targets::Starter;
+use crate::targets::Launcher;
 
 /// The number of simulated users.
 pub(crate) const USERS: usize = 10_000;
 const TEAMS: usize = 20;
 /// The length of the request sequence that all connections share.
-const ORDER: usize = 1 << 16;
+const ORDER_LENGTH: usize = 1 << 16;
 
 /// Routes only.
-pub(crate) fn routes(starter: &Starter) -> String {
-    gateway::manifest(starter.upstream)
+pub(crate) fn routes(launcher: &Launcher) -> String {
+    gateway::manifest(launcher.upstream)
 }
 
 /// Routes and one consumer per user.
-pub(crate) fn users(starter: &Starter) -> String {
-    let mut text = routes(starter);
+pub(crate) fn users(launcher: &Launcher) -> String {
+    let mut text = routes(launcher);
     for user in 0..USERS {
         let hash = hex::encode(digest(&SHA256, key(user).as_bytes()));
         let team = user % TEAMS;
@@ -37,8 +37,8 @@ pub(crate) fn users(starter: &Starter) -> String {
 }
 
 /// Routes, consumers, and four budgets that match every request and are never exhausted.
-pub(crate) fn budgets(starter: &Starter) -> String {
-    let mut text = users(starter);
+pub(crate) fn budgets(launcher: &Launcher) -> String {
+    let mut text = users(launcher);
     for (name, per, limit) in [
         ("organisation", "", "100G"),
         ("team", "per: [team], ", "20G"),
@@ -50,9 +50,9 @@ pub(crate) fn budgets(starter: &Starter) -> String {
     text
 }
 
-fn budget(name: &str, of: &str, limit: &str, window: &str) -> String {
+fn budget(name: &str, selector: &str, limit: &str, window: &str) -> String {
     format!(
-        "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: {name}}}\nspec: {{{of}unit: totalTokens, limit: {limit}, \
+        "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: {name}}}\nspec: {{{selector}unit: totalTokens, limit: {limit}, \
          window: {window}, enforcement: strict}}\n"
     )
 }
@@ -73,15 +73,15 @@ pub(crate) fn order() -> Vec<usize> {
     let weights: Vec<f64> = (1..=USERS).map(|rank| 1.0 / rank as f64).collect();
     let sum: f64 = weights.iter().sum();
     let mut bounds = Vec::with_capacity(USERS);
-    let mut upto = 0.0;
+    let mut cumulative = 0.0;
     for weight in weights {
-        upto += weight / sum;
-        bounds.push(upto);
+        cumulative += weight / sum;
+        bounds.push(cumulative);
     }
     // The golden ratio sequence covers 0 to 1 evenly and has no period.
     let step = 0.618_033_988_749_894_9;
     let mut point = 0.0_f64;
-    (0..ORDER)
+    (0..ORDER_LENGTH)
         .map(|_| {
             point = (point + step).fract();
             bounds.partition_point(|bound| *bound < point).min(USERS - 1)

@@ -9,17 +9,17 @@ use tokio::time::sleep;
 
 use super::admin;
 use crate::process::{Process, free_address};
-use crate::targets::{Starter, threads};
+use crate::targets::{Launcher, with_worker_threads};
 
 /// The time allowed for all three nodes to become ready voters.
-const PATIENCE: Duration = Duration::from_mins(1);
+const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Waits for the join token, which the first node writes after it bootstraps the cluster.
-async fn there(token: &Path) -> Result<(), String> {
+async fn wait_for_token(token: &Path) -> Result<(), String> {
     let start = Instant::now();
     while !token.exists() {
-        if start.elapsed() > PATIENCE {
-            return Err(format!("{} was not created within {PATIENCE:?}", token.display()));
+        if start.elapsed() > READY_TIMEOUT {
+            return Err(format!("{} was not created within {READY_TIMEOUT:?}", token.display()));
         }
         sleep(Duration::from_millis(20)).await;
     }
@@ -34,9 +34,9 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
-    pub(crate) async fn start(name: &str, manifest: &str, starter: &Starter) -> Result<Self, String> {
-        let binary = starter.gateway.as_deref().ok_or("the tollgate binary was not found")?;
-        let folder = starter.folder.join(name);
+    pub(crate) async fn start(name: &str, manifest: &str, launcher: &Launcher) -> Result<Self, String> {
+        let binary = launcher.gateway.as_deref().ok_or("the tollgate binary was not found")?;
+        let folder = launcher.folder.join(name);
         let file = folder.join("manifest.yaml");
         std::fs::create_dir_all(&folder)
             .and_then(|()| std::fs::write(&file, manifest))
@@ -58,10 +58,10 @@ impl Nodes {
                 command.arg("--join-token-file").arg(folder.join("data-0/join-token"));
             }
             let name = format!("{name}-{number}");
-            nodes.add(&name, &mut command, (clients, admin), (starter.workers, &folder)).await?;
-            there(&folder.join("data-0/join-token")).await?;
+            nodes.add(&name, &mut command, (clients, admin), (launcher.workers, &folder)).await?;
+            wait_for_token(&folder.join("data-0/join-token")).await?;
         }
-        nodes.settled().await?;
+        nodes.wait_until_ready().await?;
         Ok(nodes)
     }
 
@@ -72,33 +72,33 @@ impl Nodes {
         (clients, admin): (SocketAddr, SocketAddr),
         (workers, folder): (usize, &Path),
     ) -> Result<(), String> {
-        let mut process = Process::start(name, threads(command, workers), folder)?;
-        process.accepts(clients).await?;
+        let mut process = Process::start(name, with_worker_threads(command, workers), folder)?;
+        process.wait_until_listening(clients).await?;
         self.clients.push(clients);
         self.admins.push(admin);
         self.processes.push(process);
         Ok(())
     }
 
-    async fn settled(&self) -> Result<(), String> {
+    async fn wait_until_ready(&self) -> Result<(), String> {
         let start = Instant::now();
         loop {
-            let mut settled = 0;
+            let mut ready_nodes = 0;
             for admin in &self.admins {
                 let voters = admin::metric(*admin, "tollgate_raft_voters").await.unwrap_or(0.0);
                 let config = admin::metric(*admin, "tollgate_config_revision").await.unwrap_or(0.0);
                 let ready = admin::get(*admin, "/readyz").await.is_ok();
-                settled += usize::from(voters >= 3.0 && config >= 1.0 && ready);
+                ready_nodes += usize::from(voters >= 3.0 && config >= 1.0 && ready);
             }
-            if settled == self.admins.len() {
+            if ready_nodes == self.admins.len() {
                 sleep(Duration::from_secs(2)).await; // Budgets reach the ledger asynchronously.
                 return Ok(());
             }
-            if start.elapsed() > PATIENCE {
-                let words: Vec<String> = self.processes.iter().map(Process::last_words).collect();
+            if start.elapsed() > READY_TIMEOUT {
+                let outputs: Vec<String> = self.processes.iter().map(Process::output_tail).collect();
                 return Err(format!(
-                    "fewer than three voters are ready after {PATIENCE:?}; {}",
-                    words.join("\n")
+                    "fewer than three voters are ready after {READY_TIMEOUT:?}; {}",
+                    outputs.join("\n")
                 ));
             }
             sleep(Duration::from_millis(100)).await;

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use tokio::sync::{broadcast, watch};
-use tollgate_ratelimit::ledger::outcome::Nudge;
+use tollgate_ratelimit::ledger::outcome::LeaseNotification;
 
 use crate::raft::state_machine::Event;
 use crate::state::Part;
 
 /// Notifications buffered for a slow subscriber. They are hints: losing one causes a delay, never an incorrect result.
-const MOST_NUDGES: usize = 1_024;
+const MAX_NOTIFICATIONS: usize = 1_024;
 
 /// Publishes state changes and lease notifications. Clones share the channels.
 #[derive(Clone, Debug)]
 pub struct Events {
     changes: watch::Sender<Changes>,
-    nudges: broadcast::Sender<Arc<[Nudge]>>,
+    notifications: broadcast::Sender<Arc<[LeaseNotification]>>,
 }
 
 /// The number of changes to each part of the state.
@@ -32,7 +32,7 @@ pub struct Changes {
 impl Events {
     /// Creates the channels, with all counters at zero.
     pub fn new() -> Self {
-        Self { changes: watch::Sender::default(), nudges: broadcast::Sender::new(MOST_NUDGES) }
+        Self { changes: watch::Sender::default(), notifications: broadcast::Sender::new(MAX_NOTIFICATIONS) }
     }
 
     /// Subscribes to the change counters.
@@ -41,15 +41,15 @@ impl Events {
     }
 
     /// Subscribes to lease notifications. Every node receives the notifications for all wallets.
-    pub fn nudges(&self) -> broadcast::Receiver<Arc<[Nudge]>> {
-        self.nudges.subscribe()
+    pub fn notifications(&self) -> broadcast::Receiver<Arc<[LeaseNotification]>> {
+        self.notifications.subscribe()
     }
 
     /// Publishes an event of the state machine.
-    pub fn tell(&self, event: Event) {
+    pub fn publish(&self, event: Event) {
         match event {
-            Event::Nudges(nudges) => {
-                let _nobody_listens = self.nudges.send(nudges.into());
+            Event::Notifications(notifications) => {
+                let _no_subscribers = self.notifications.send(notifications.into());
             }
             Event::Changed(part) => self.changes.send_modify(|changes| match part {
                 Part::Cluster => changes.cluster += 1,

@@ -1,8 +1,8 @@
 //! One Raft group on this node: its log, snapshots, replica and RPC handlers. Every node runs the global group, and
 //! also its regional group if there is one.
 
+mod duplicate;
 mod events;
-mod twin;
 
 use std::fmt;
 use std::io;
@@ -20,27 +20,27 @@ use crate::engine::log::Log;
 use crate::engine::sled::{OpenError, Owner, SledEngine};
 use crate::engine::writer::{self, WriterThread};
 use crate::identity::NodeName;
-use crate::identity::home::Home;
+use crate::identity::node_identity::NodeIdentity;
 use crate::raft::abstention::Abstention;
 use crate::raft::forward::{self, Forward};
 use crate::raft::log_store::LogStore;
-use crate::raft::network::{self, Network, Served};
+use crate::raft::network::{self, HandlerContext, Network};
 use crate::raft::replica::Replica;
 use crate::raft::settings::config;
 use crate::raft::state_machine::{Offload, Setup as MachineSetup, StateMachine};
 use crate::raft::types::{Member, Types};
-use crate::raft::{compaction, pace};
-use crate::snapshots::Shelf;
+use crate::raft::{compaction, timing};
+use crate::snapshots::SnapshotStore;
 use crate::snapshots::folder::Disk;
-use crate::transport::{Handlers, Lane, Peers, Target, distance};
-use crate::wallet::{Batcher, Directory, NodeWallet};
+use crate::transport::{Handlers, Lane, Peers, Target, rtt};
+use crate::wallet::{Batcher, ClusterHandles, NodeWallet};
 
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
 /// How long a graceful shutdown waits for another node to become the leader.
-const HAND_OVER: Duration = Duration::from_secs(3);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time between two checks whether the leadership transfer has completed.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time between two measurements of the round-trip time to the voters.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -61,7 +61,7 @@ pub enum ConsensusError {
         "this data folder belongs to node {node}, which is running at {address}: a copy cannot run as a second node. Start \
          this node with an empty --data folder and --join, or stop the other node first"
     )]
-    Twin {
+    DuplicateNode {
         /// The node's id.
         node: u64,
         /// The address of the running node.
@@ -106,21 +106,22 @@ impl Consensus {
         });
         let (log, log_thread) =
             writer::start(engine).map_err(|error| ConsensusError::Disk("the log", error))?;
-        let kept =
+        let disk =
             Disk::open(folder.join(SNAPSHOTS)).map_err(|error| ConsensusError::Disk("snapshots", error))?;
-        let shelf = Shelf::open(Arc::new(kept)).map_err(|error| ConsensusError::Disk("snapshots", error))?;
+        let snapshots =
+            SnapshotStore::open(Arc::new(disk)).map_err(|error| ConsensusError::Disk("snapshots", error))?;
 
         let events = Events::new();
-        let mut machine = open_machine(&shelf, &events)?;
+        let mut machine = open_machine(&snapshots, &events)?;
         let replica = machine.replica();
         let mut store =
             LogStore::open(log.clone()).await.map_err(|error| ConsensusError::Disk("the log", error))?;
         if peers.group().is_none()
-            && let Some(address) = twin::elsewhere(&peers, member, &mut store, &mut machine)
+            && let Some(address) = duplicate::find_running(&peers, member, &mut store, &mut machine)
                 .await
                 .map_err(ConsensusError::Failed)?
         {
-            return Err(ConsensusError::Twin { node: name.node, address });
+            return Err(ConsensusError::DuplicateNode { node: name.node, address });
         }
         let config = Arc::new(config().map_err(|error| failed(&error))?);
         let raft = Raft::new(name.node, config, Network::new(peers.clone()), store, machine)
@@ -128,26 +129,27 @@ impl Consensus {
             .map_err(|error| failed(&error))?;
         let forward = Forward::new(raft.clone(), peers.clone());
 
-        let served = Served {
+        let context = HandlerContext {
             raft: raft.clone(),
-            shelf,
+            snapshots,
             peers: peers.clone(),
             region: member.region.clone(),
             abstention,
         };
-        network::serve(handlers, &served);
-        distance::serve(handlers);
+        network::serve(handlers, &context);
+        rtt::serve(handlers);
         forward::serve(handlers, &raft);
         let batcher =
-            Batcher::start(raft.clone(), replica.clone(), forward.clone(), name.node, events.nudges());
+            Batcher::start(raft.clone(), replica.clone(), forward.clone(), name.node, events.notifications());
         batcher.serve(handlers);
 
-        let (Served { shelf, abstention, peers: measured, .. }, mut tasks) = (served, JoinSet::new());
-        tasks.spawn(pace::keep(raft.clone(), name.node, abstention.clone(), move || {
-            measured.distances().farthest()
+        let (HandlerContext { snapshots, abstention, peers: rtt_peers, .. }, mut tasks) =
+            (context, JoinSet::new());
+        tasks.spawn(timing::run(raft.clone(), name.node, abstention.clone(), move || {
+            rtt_peers.round_trips().farthest()
         }));
-        tasks.spawn(measure(raft.clone(), peers.clone()));
-        tasks.spawn(compaction::keep(raft.clone(), log.clone(), shelf));
+        tasks.spawn(measure_rtt(raft.clone(), peers.clone()));
+        tasks.spawn(compaction::run(raft.clone(), log.clone(), snapshots));
         Ok(Self {
             peers,
             raft,
@@ -163,24 +165,28 @@ impl Consensus {
     }
 
     /// Opens a wallet that leases from this group's ledger, with its journal in `folder`.
-    pub(crate) async fn open_wallet(&self, home: Arc<Mutex<Home>>, folder: &Path) -> io::Result<NodeWallet> {
+    pub(crate) async fn open_wallet(
+        &self,
+        identity: Arc<Mutex<NodeIdentity>>,
+        folder: &Path,
+    ) -> io::Result<NodeWallet> {
         let (forward, peers, batcher) = (self.forward.clone(), self.peers.clone(), self.batcher.clone());
-        NodeWallet::open(Directory { forward, peers, batcher, home }, folder).await
+        NodeWallet::open(ClusterHandles { forward, peers, batcher, identity }, folder).await
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    pub(crate) fn leads(&self) -> bool {
-        self.raft.metrics().borrow_watched().current_leader == Some(self.peers.here())
+    pub(crate) fn is_leader(&self) -> bool {
+        self.raft.metrics().borrow_watched().current_leader == Some(self.peers.local_id())
     }
 
     /// Returns the error that stopped the group, if any.
     pub(crate) fn failure(&self) -> Option<String> {
-        let of_log = self.log.failure().map(|error| format!("the Raft log failed: {error}"));
-        let ended = || self.raft.metrics().borrow_watched().running_state.clone().err();
-        of_log.or_else(|| ended().map(|why| format!("Raft has stopped: {why}")))
+        let log_error = self.log.failure().map(|error| format!("the Raft log failed: {error}"));
+        let raft_error = || self.raft.metrics().borrow_watched().running_state.clone().err();
+        log_error.or_else(|| raft_error().map(|error| format!("Raft has stopped: {error}")))
     }
 
     pub(crate) async fn stop(&self) {
@@ -190,16 +196,17 @@ impl Consensus {
     }
 
     /// If this node is the leader, transfers leadership to the voter with the most up-to-date log.
-    pub(crate) async fn hand_over(&self) {
+    pub(crate) async fn transfer_leadership(&self) {
         let metrics = self.metrics();
-        if metrics.current_leader != Some(self.peers.here()) {
+        if metrics.current_leader != Some(self.peers.local_id()) {
             return;
         }
         let Some(followers) = metrics.replication.as_ref() else { return };
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
         let others =
-            followers.iter().filter(|(node, _)| **node != self.peers.here() && voters.contains(node));
-        let Some((successor, _)) = others.max_by_key(|(_, matched)| matched.as_ref().map(|at| at.index))
+            followers.iter().filter(|(node, _)| **node != self.peers.local_id() && voters.contains(node));
+        let Some((successor, _)) =
+            others.max_by_key(|(_, matched)| matched.as_ref().map(|log_id| log_id.index))
         else {
             return;
         };
@@ -207,22 +214,22 @@ impl Consensus {
             tracing::warn!("cannot transfer leadership: {error}");
             return;
         }
-        let deadline = Instant::now() + HAND_OVER;
-        while self.leads() && Instant::now() < deadline {
-            sleep(LOOK).await;
+        let deadline = Instant::now() + TRANSFER_TIMEOUT;
+        while self.is_leader() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 /// Measures the round-trip time to the voters only, so the cost per node does not grow with the cluster.
-async fn measure(raft: Raft<Types, StateMachine>, peers: Peers) {
+async fn measure_rtt(raft: Raft<Types, StateMachine>, peers: Peers) {
     loop {
         let members = Arc::clone(&raft.metrics().borrow_watched().membership_config);
-        let voters = members.voter_ids().filter(|node| *node != peers.here()).filter_map(|node| {
+        let voters = members.voter_ids().filter(|node| *node != peers.local_id()).filter_map(|node| {
             Some(Target { node, address: members.get_node(&node)?.address.clone(), lane: Lane::Heartbeat })
         });
         let voters: Vec<Target> = voters.collect();
-        tokio::join!(distance::measure(&peers, &voters), sleep(MEASURE_INTERVAL));
+        tokio::join!(rtt::measure(&peers, &voters), sleep(MEASURE_INTERVAL));
     }
 }
 
@@ -231,23 +238,23 @@ async fn measure(raft: Raft<Types, StateMachine>, peers: Peers) {
 fn open_log(data: &Path, name: NodeName) -> Result<SledEngine, OpenError> {
     let owner = Owner { cluster: u128::from_be_bytes(name.cluster.bytes()), node: name.node };
     if data.join(SNAPSHOTS).exists() || data.join(LOG).exists() {
-        SledEngine::open_to_mend(&data.join(LOG), owner)
+        SledEngine::open_for_repair(&data.join(LOG), owner)
     } else {
         SledEngine::create(&data.join(LOG), owner)
     }
 }
 
-fn open_machine(shelf: &Shelf, events: &Events) -> Result<StateMachine, ConsensusError> {
-    let told = events.clone();
+fn open_machine(snapshots: &SnapshotStore, events: &Events) -> Result<StateMachine, ConsensusError> {
+    let publisher = events.clone();
     let setup = MachineSetup {
         seed: rand::random(),
-        listener: Arc::new(move |event| told.tell(event)),
+        listener: Arc::new(move |event| publisher.publish(event)),
         offload: Offload::Threads,
     };
-    let (machine, damaged) =
-        StateMachine::open(shelf.clone(), setup).map_err(|error| ConsensusError::Disk("snapshots", error))?;
-    for one in damaged {
-        tracing::error!("a corrupt snapshot was set aside ({:?}); using an older one", one);
+    let (machine, damaged) = StateMachine::open(snapshots.clone(), setup)
+        .map_err(|error| ConsensusError::Disk("snapshots", error))?;
+    for snapshot in damaged {
+        tracing::error!("a corrupt snapshot was set aside ({:?}); using an older one", snapshot);
     }
     Ok(machine)
 }

@@ -18,12 +18,12 @@ use super::{LogEngine, Record, Slot};
 /// A simulated disk that outlives its engines. Clones share the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
-    platter: Arc<Mutex<Platter>>,
+    state: Arc<Mutex<DiskState>>,
 }
 
 #[derive(Debug, Default)]
-struct Platter {
-    durable: Image,
+struct DiskState {
+    durable: Contents,
     unsynced: Vec<Change>,
     /// The number of simulated power losses.
     crashes: u64,
@@ -34,7 +34,7 @@ struct Platter {
 
 /// The contents of the disk as a reader sees them.
 #[derive(Clone, Debug, Default)]
-struct Image {
+struct Contents {
     entries: BTreeMap<u64, Vec<u8>>,
     /// The last purged index.
     purged: Option<u64>,
@@ -53,46 +53,46 @@ enum Change {
 impl MemoryDisk {
     /// Opens an engine on the disk's contents. Using two engines at the same time mixes their logs.
     pub fn open(&self) -> MemoryEngine {
-        let platter = self.platter();
-        let mut now = platter.durable.clone();
-        platter.unsynced.iter().for_each(|change| now.apply(change));
-        MemoryEngine { now, boot: platter.crashes, disk: self.clone(), failed: false }
+        let state = self.lock_state();
+        let mut current = state.durable.clone();
+        state.unsynced.iter().for_each(|change| current.apply(change));
+        MemoryEngine { current, crashes_at_open: state.crashes, disk: self.clone(), failed: false }
     }
 
     /// The number of changes that a crash could lose. Each entry is one change.
     pub fn unsynced(&self) -> usize {
-        self.platter().unsynced.len()
+        self.lock_state().unsynced.len()
     }
 
     /// Simulates a power loss. Only the first `kept` unsynced changes survive.
     pub fn crash(&self, kept: usize) {
-        let mut platter = self.platter();
-        platter.make_durable(kept);
-        platter.unsynced.clear();
-        platter.crashes += 1;
+        let mut state = self.lock_state();
+        state.make_durable(kept);
+        state.unsynced.clear();
+        state.crashes += 1;
         #[cfg(feature = "planted-faults")]
-        if platter.late.is_some() {
-            platter.late = Some(0);
+        if state.late.is_some() {
+            state.late = Some(0);
         }
     }
 
     /// Makes every later sync fail, as on a full or broken disk. Unsynced changes stay unsynced.
     pub fn fail(&self) {
-        self.platter().failing = true;
+        self.lock_state().failing = true;
     }
 
     /// Plants a fault: a sync returns before its changes are durable. They become durable with the next sync.
     #[cfg(feature = "planted-faults")]
     pub fn acknowledge_before_durable(&self) {
-        self.platter().late = Some(0);
+        self.lock_state().late = Some(0);
     }
 
-    fn platter(&self) -> MutexGuard<'_, Platter> {
-        self.platter.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, DiskState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Platter {
+impl DiskState {
     fn make_durable(&mut self, count: usize) {
         for change in self.unsynced.drain(..count.min(self.unsynced.len())) {
             self.durable.apply(&change);
@@ -114,7 +114,7 @@ impl Platter {
     }
 }
 
-impl Image {
+impl Contents {
     fn apply(&mut self, change: &Change) {
         match change {
             Change::Append(record) => {
@@ -144,86 +144,86 @@ impl Image {
 pub struct MemoryEngine {
     disk: MemoryDisk,
     /// Durable and unsynced changes combined, as readers of this engine see them.
-    now: Image,
+    current: Contents,
     /// The disk's crash count when this engine was opened.
-    boot: u64,
+    crashes_at_open: u64,
     failed: bool,
 }
 
 impl MemoryEngine {
-    fn change(&mut self, change: &Change) -> io::Result<()> {
-        let mut platter = self.alive()?;
-        platter.unsynced.push(change.clone());
-        drop(platter);
-        self.now.apply(change);
+    fn record_change(&mut self, change: &Change) -> io::Result<()> {
+        let mut state = self.lock_if_usable()?;
+        state.unsynced.push(change.clone());
+        drop(state);
+        self.current.apply(change);
         Ok(())
     }
 
-    fn alive(&self) -> io::Result<MutexGuard<'_, Platter>> {
-        let platter = self.disk.platter();
-        if platter.crashes != self.boot {
+    fn lock_if_usable(&self) -> io::Result<MutexGuard<'_, DiskState>> {
+        let state = self.disk.lock_state();
+        if state.crashes != self.crashes_at_open {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the simulated machine has crashed"));
         }
         if self.failed {
             return Err(io::Error::other("the log failed earlier"));
         }
-        Ok(platter)
+        Ok(state)
     }
 }
 
 impl LogEngine for MemoryEngine {
     fn append(&mut self, entries: &[Record]) -> io::Result<()> {
         for record in entries {
-            if let Some(last) = self.now.last().filter(|last| last.checked_add(1) != Some(record.index)) {
+            if let Some(last) = self.current.last().filter(|last| last.checked_add(1) != Some(record.index)) {
                 self.failed = true;
-                let what = format!("expected the entry after {last}, got entry {}", record.index);
-                return Err(io::Error::new(io::ErrorKind::InvalidInput, what));
+                let message = format!("expected the entry after {last}, got entry {}", record.index);
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
             }
-            self.change(&Change::Append(record.clone()))?;
+            self.record_change(&Change::Append(record.clone()))?;
         }
         Ok(())
     }
 
     fn truncate_after(&mut self, last: Option<u64>) -> io::Result<()> {
-        self.change(&Change::TruncateAfter(last))
+        self.record_change(&Change::TruncateAfter(last))
     }
 
     fn purge(&mut self, last: u64) -> io::Result<()> {
-        self.change(&Change::Purge(last))
+        self.record_change(&Change::Purge(last))
     }
 
     fn put(&mut self, slot: Slot, value: &[u8]) -> io::Result<()> {
-        self.change(&Change::Put(slot, value.to_vec()))
+        self.record_change(&Change::Put(slot, value.to_vec()))
     }
 
     fn read(&self, slot: Slot) -> io::Result<Option<Vec<u8>>> {
-        drop(self.alive()?);
-        Ok(self.now.slots.get(&slot).cloned())
+        drop(self.lock_if_usable()?);
+        Ok(self.current.slots.get(&slot).cloned())
     }
 
     fn entries(&self, first: u64, end: u64) -> io::Result<Vec<Record>> {
-        drop(self.alive()?);
+        drop(self.lock_if_usable()?);
         if first >= end {
             return Ok(Vec::new());
         }
-        let found = self.now.entries.range(first..end);
+        let found = self.current.entries.range(first..end);
         Ok(found.map(|(index, body)| Record { index: *index, body: body.clone() }).collect())
     }
 
     fn range(&self) -> io::Result<Option<(u64, u64)>> {
-        drop(self.alive()?);
-        let ends = self.now.entries.first_key_value().zip(self.now.entries.last_key_value());
+        drop(self.lock_if_usable()?);
+        let ends = self.current.entries.first_key_value().zip(self.current.entries.last_key_value());
         Ok(ends.map(|((first, _), (last, _))| (*first, *last)))
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        let mut platter = self.alive()?;
-        if platter.failing {
-            drop(platter);
+        let mut state = self.lock_if_usable()?;
+        if state.failing {
+            drop(state);
             self.failed = true;
             return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full"));
         }
-        platter.sync();
+        state.sync();
         Ok(())
     }
 }

@@ -8,19 +8,19 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, Semaphore, oneshot};
 
 use super::tail::Tail;
-use super::writer::Done;
+use super::writer::SyncCallback;
 use super::{LogEngine, Record, Slot};
 
 /// Queue capacity: one unit per job plus one per KiB of entries. Small enough that all queued entries fit in the tail
 /// cache.
-const ROOM: u32 = 32 << 10;
+const CAPACITY_UNITS: u32 = 32 << 10;
 const UNIT_BYTES: usize = 1 << 10;
 
 /// State shared by the log handles and the writer.
 pub(super) struct Queue {
     state: Mutex<State>,
-    pub(super) asked: Notify,
-    pub(super) room: Semaphore,
+    pub(super) wakeup: Notify,
+    pub(super) capacity: Semaphore,
 }
 
 /// The pending jobs, and the state that the log will have once they are done.
@@ -34,27 +34,27 @@ pub(super) struct State {
 }
 
 pub(super) struct Job {
-    pub(super) ask: Ask,
+    pub(super) operation: Operation,
     /// Called when the job is durable.
-    pub(super) done: Option<Done>,
+    pub(super) done: Option<SyncCallback>,
     pub(super) units: u32,
 }
 
-pub(super) enum Ask {
+pub(super) enum Operation {
     Append(Vec<Record>),
     TruncateAfter(Option<u64>),
     Purge(u64),
     Put(Slot, Vec<u8>),
-    Read { first: u64, end: u64, answer: oneshot::Sender<io::Result<Vec<Record>>> },
+    Read { first: u64, end: u64, reply: oneshot::Sender<io::Result<Vec<Record>>> },
 }
 
 /// The capacity units used by a job of this size.
 pub(super) fn units(bytes: usize) -> u32 {
-    u32::try_from(1 + bytes / UNIT_BYTES).unwrap_or(ROOM).min(ROOM)
+    u32::try_from(1 + bytes / UNIT_BYTES).unwrap_or(CAPACITY_UNITS).min(CAPACITY_UNITS)
 }
 
 impl Queue {
-    pub(super) fn over(engine: &dyn LogEngine) -> io::Result<Self> {
+    pub(super) fn new(engine: &dyn LogEngine) -> io::Result<Self> {
         let mut slots = BTreeMap::new();
         for slot in Slot::ALL {
             if let Some(value) = engine.read(slot)? {
@@ -64,8 +64,8 @@ impl Queue {
         let range = engine.range()?;
         let state =
             State { jobs: Vec::new(), tail: Tail::default(), range, slots, closed: false, failure: None };
-        let room = Semaphore::new(ROOM as usize);
-        Ok(Self { state: Mutex::new(state), asked: Notify::new(), room })
+        let capacity = Semaphore::new(CAPACITY_UNITS as usize);
+        Ok(Self { state: Mutex::new(state), wakeup: Notify::new(), capacity })
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -74,10 +74,10 @@ impl Queue {
     }
 
     /// Locks the state. Fails if the log is closed or has failed.
-    pub(super) fn open(&self) -> io::Result<MutexGuard<'_, State>> {
+    pub(super) fn lock_if_open(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.state();
-        state.failed()?;
-        if state.closed { Err(gone()) } else { Ok(state) }
+        state.check_failure()?;
+        if state.closed { Err(closed_error()) } else { Ok(state) }
     }
 }
 
@@ -90,19 +90,19 @@ impl State {
         }
     }
 
-    pub(super) fn failed(&self) -> io::Result<()> {
+    pub(super) fn check_failure(&self) -> io::Result<()> {
         match &self.failure {
             None => Ok(()),
-            Some((kind, what)) => Err(io::Error::new(*kind, what.clone())),
+            Some((kind, message)) => Err(io::Error::new(*kind, message.clone())),
         }
     }
 }
 
 /// Copies an error for another waiter, because `io::Error` is not `Clone`.
-pub(super) fn copy(error: &io::Error) -> io::Error {
+pub(super) fn clone_error(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }
 
-pub(super) fn gone() -> io::Error {
+pub(super) fn closed_error() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the log is closed")
 }

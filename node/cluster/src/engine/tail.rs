@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use super::Record;
 
 /// Cache size. It exceeds the writer's queue capacity, so all unsynced entries are cached.
-const KEPT_BYTES: usize = 64 << 20;
+const MAX_BYTES: usize = 64 << 20;
 /// Memory overhead per entry, in addition to its body.
-const ENTRY_BYTES: usize = 64;
+const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// Consecutive entries up to the end of the log.
 #[derive(Debug, Default)]
@@ -21,11 +21,11 @@ impl Tail {
     /// Adds entries, evicting the oldest if the cache is full.
     pub(super) fn append(&mut self, entries: &[Record]) {
         for record in entries {
-            self.bytes += ENTRY_BYTES + record.body.len();
+            self.bytes += ENTRY_OVERHEAD_BYTES + record.body.len();
             self.entries.push_back(record.clone());
         }
-        while self.bytes > KEPT_BYTES {
-            self.shift();
+        while self.bytes > MAX_BYTES {
+            self.evict_oldest();
         }
     }
 
@@ -34,14 +34,14 @@ impl Tail {
         while let Some(record) =
             self.entries.pop_back_if(|record| last.is_none_or(|last| record.index > last))
         {
-            self.bytes -= ENTRY_BYTES + record.body.len();
+            self.bytes -= ENTRY_OVERHEAD_BYTES + record.body.len();
         }
     }
 
     /// Removes all entries up to and including `last`.
     pub(super) fn purge(&mut self, last: u64) {
         while self.entries.front().is_some_and(|record| record.index <= last) {
-            self.shift();
+            self.evict_oldest();
         }
     }
 
@@ -58,9 +58,9 @@ impl Tail {
         self.entries.front().map(|record| record.index)
     }
 
-    fn shift(&mut self) {
+    fn evict_oldest(&mut self) {
         if let Some(record) = self.entries.pop_front() {
-            self.bytes -= ENTRY_BYTES + record.body.len();
+            self.bytes -= ENTRY_OVERHEAD_BYTES + record.body.len();
         }
     }
 }

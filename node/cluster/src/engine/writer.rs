@@ -28,15 +28,15 @@ use std::time::{Duration, Instant};
 
 use super::LogEngine;
 pub use super::log::Log;
-use super::queue::{Ask, Job, Queue, copy, gone};
+use super::queue::{Job, Operation, Queue, clone_error, closed_error};
 
 /// The log is idle after this long without a job.
-const REST: Duration = Duration::from_millis(500);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often the engine does its housekeeping under load.
-const HOUSEKEEPING: Duration = Duration::from_secs(1);
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Called when a job has become durable or has failed.
-pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub type SyncCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Owns the engine and executes queued jobs.
 pub struct Writer {
@@ -54,70 +54,70 @@ pub struct WriterThread {
 
 /// Creates a log whose writer runs on a dedicated thread.
 pub fn start(engine: impl LogEngine) -> io::Result<(Log, WriterThread)> {
-    let (log, writer) = over(engine)?;
+    let (log, writer) = without_thread(engine)?;
     let queue = writer.queue.clone();
-    let clock = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let thread = thread::Builder::new().name("raft-log".to_owned());
-    let thread = thread.spawn(move || clock.block_on(writer.serve()))?;
+    let thread = thread.spawn(move || runtime.block_on(writer.serve()))?;
     Ok((log, WriterThread { queue, thread: Some(thread) }))
 }
 
 /// Creates a log and its writer. The caller drives the writer with `Writer::run_batch`.
-pub fn over(engine: impl LogEngine) -> io::Result<(Log, Writer)> {
-    let queue = Arc::new(Queue::over(&engine)?);
+pub fn without_thread(engine: impl LogEngine) -> io::Result<(Log, Writer)> {
+    let queue = Arc::new(Queue::new(&engine)?);
     let writer = Writer { engine: Box::new(engine), queue: queue.clone(), unsynced: false };
     Ok((Log::new(queue), writer))
 }
 
 impl Writer {
     /// Writes all queued jobs as one batch, and syncs once if any of them has a callback.
-    pub fn turn(&mut self) {
+    pub fn run_batch(&mut self) {
         let jobs = mem::take(&mut self.queue.state().jobs);
-        let (mut units, mut asks, mut waiting) = (0, Vec::new(), Vec::new());
-        for Job { ask, done, units: taken } in jobs {
-            units += taken as usize;
-            asks.push(ask);
-            waiting.extend(done);
+        let (mut units, mut operations, mut callbacks) = (0, Vec::new(), Vec::new());
+        for Job { operation, done, units: job_units } in jobs {
+            units += job_units as usize;
+            operations.push(operation);
+            callbacks.extend(done);
         }
-        let awaited = !waiting.is_empty();
+        let awaited = !callbacks.is_empty();
         let outcome = self.guarded(|writer| {
-            asks.into_iter().try_for_each(|ask| writer.carry_out(ask))?;
+            operations.into_iter().try_for_each(|operation| writer.execute(operation))?;
             if awaited { writer.sync() } else { Ok(()) }
         });
-        self.queue.room.add_permits(units);
-        for done in waiting {
-            done(outcome.as_ref().map(drop).map_err(copy));
+        self.queue.capacity.add_permits(units);
+        for done in callbacks {
+            done(outcome.as_ref().map(drop).map_err(clone_error));
         }
     }
 
     /// Writes and syncs all queued jobs, then runs the engine's housekeeping. Call this when the log is idle.
-    pub fn rest(&mut self) {
-        self.turn();
+    pub fn flush_idle(&mut self) {
+        self.run_batch();
         // An error is stored and returned to the next caller.
         drop(self.guarded(Writer::sync));
-        self.keep_house();
+        self.run_housekeeping();
     }
 
     async fn serve(mut self) {
-        let mut kept = Instant::now();
-        let mut resting = true;
+        let mut last_housekeeping = Instant::now();
+        let mut is_flushed = true;
         loop {
-            let quiet = tokio::time::timeout(REST, self.queue.asked.notified()).await.is_err();
+            let timed_out = tokio::time::timeout(IDLE_TIMEOUT, self.queue.wakeup.notified()).await.is_err();
             let (closed, idle) = {
                 let state = self.queue.state();
                 (state.closed, state.jobs.is_empty())
             };
-            if quiet || closed {
-                if !(resting && idle) {
-                    self.rest();
+            if timed_out || closed {
+                if !(is_flushed && idle) {
+                    self.flush_idle();
                 }
-                resting = true;
+                is_flushed = true;
             } else {
-                self.turn();
-                resting = false;
-                if kept.elapsed() >= HOUSEKEEPING {
-                    self.keep_house();
-                    kept = Instant::now();
+                self.run_batch();
+                is_flushed = false;
+                if last_housekeeping.elapsed() >= HOUSEKEEPING_INTERVAL {
+                    self.run_housekeeping();
+                    last_housekeeping = Instant::now();
                 }
             }
             if closed {
@@ -126,18 +126,18 @@ impl Writer {
         }
     }
 
-    fn carry_out(&mut self, ask: Ask) -> io::Result<()> {
-        self.unsynced |= !matches!(ask, Ask::Read { .. });
-        match ask {
-            Ask::Append(entries) => self.engine.append(&entries),
-            Ask::TruncateAfter(last) => self.engine.truncate_after(last),
-            Ask::Purge(last) => self.engine.purge(last),
-            Ask::Put(slot, value) => self.engine.put(slot, &value),
-            Ask::Read { first, end, answer } => {
+    fn execute(&mut self, operation: Operation) -> io::Result<()> {
+        self.unsynced |= !matches!(operation, Operation::Read { .. });
+        match operation {
+            Operation::Append(entries) => self.engine.append(&entries),
+            Operation::TruncateAfter(last) => self.engine.truncate_after(last),
+            Operation::Purge(last) => self.engine.purge(last),
+            Operation::Put(slot, value) => self.engine.put(slot, &value),
+            Operation::Read { first, end, reply } => {
                 let entries = self.engine.entries(first, end);
-                let outcome = entries.as_ref().map(drop).map_err(copy);
+                let outcome = entries.as_ref().map(drop).map_err(clone_error);
                 // The reader may have been cancelled.
-                drop(answer.send(entries));
+                drop(reply.send(entries));
                 outcome
             }
         }
@@ -151,7 +151,7 @@ impl Writer {
         Ok(())
     }
 
-    fn keep_house(&mut self) {
+    fn run_housekeeping(&mut self) {
         if !self.unsynced {
             drop(self.guarded(|writer| writer.engine.sync()));
         }
@@ -159,13 +159,13 @@ impl Writer {
 
     /// Runs `work` unless the engine has already failed. A panic counts as a failure.
     fn guarded(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
-        self.queue.state().failed()?;
+        self.queue.state().check_failure()?;
         let outcome = catch_unwind(AssertUnwindSafe(|| work(self)))
             .unwrap_or_else(|_| Err(io::Error::other("the log engine panicked")));
         if let Err(error) = &outcome {
             self.queue.state().fail(error);
             // Wake the callers that wait for queue capacity.
-            self.queue.room.close();
+            self.queue.capacity.close();
         }
         outcome
     }
@@ -178,9 +178,9 @@ impl Drop for Writer {
             state.closed = true;
             mem::take(&mut state.jobs)
         };
-        self.queue.room.close();
+        self.queue.capacity.close();
         for done in jobs.into_iter().filter_map(|job| job.done) {
-            done(Err(gone()));
+            done(Err(closed_error()));
         }
     }
 }
@@ -188,7 +188,7 @@ impl Drop for Writer {
 impl Drop for WriterThread {
     fn drop(&mut self) {
         self.queue.state().closed = true;
-        self.queue.asked.notify_one();
+        self.queue.wakeup.notify_one();
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
             tracing::error!("the log writer thread panicked");
         }

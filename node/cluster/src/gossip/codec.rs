@@ -22,34 +22,34 @@ use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 /// Far longer than a loopback transfer takes. On timeout, the datagram was lost or was not a chitchat message.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 /// Larger than any UDP payload.
-const DATAGRAM_MOST: usize = 65_536;
+const MAX_DATAGRAM_BYTES: usize = 65_536;
 
 /// The pair of loopback sockets.
 pub(super) struct Codec {
-    chitchats: ChitchatSocket,
-    pub(super) chitchats_at: SocketAddr,
+    chitchat: ChitchatSocket,
+    pub(super) chitchat_addr: SocketAddr,
     plain: UdpSocket,
-    plain_at: SocketAddr,
+    plain_addr: SocketAddr,
     buffer: Box<[u8]>,
 }
 
 impl Codec {
     pub(super) async fn open() -> anyhow::Result<Self> {
-        let anywhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let chitchats = ChitchatSocket::open(anywhere).await?;
-        let chitchats_at = chitchats.local_addr()?;
-        let plain = UdpSocket::bind(anywhere).await.context("binding the gossip codec to loopback")?;
-        let plain_at = plain.local_addr()?;
-        plain.connect(chitchats_at).await.context("connecting the gossip codec")?;
-        Ok(Self { chitchats, chitchats_at, plain, plain_at, buffer: vec![0; DATAGRAM_MOST].into() })
+        let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let chitchat = ChitchatSocket::open(loopback).await?;
+        let chitchat_addr = chitchat.local_addr()?;
+        let plain = UdpSocket::bind(loopback).await.context("binding the gossip codec to loopback")?;
+        let plain_addr = plain.local_addr()?;
+        plain.connect(chitchat_addr).await.context("connecting the gossip codec")?;
+        Ok(Self { chitchat, chitchat_addr, plain, plain_addr, buffer: vec![0; MAX_DATAGRAM_BYTES].into() })
     }
 
     /// Serializes a message. After an error the sockets are replaced, so that a late datagram is not mistaken for the
     /// next one.
     pub(super) async fn encode(&mut self, message: ChitchatEnvelope) -> anyhow::Result<&[u8]> {
-        match self.pass(message).await {
+        match self.transfer(message).await {
             Ok(len) => Ok(&self.buffer[..len]),
             Err(error) => {
                 *self = Self::open().await?;
@@ -58,9 +58,9 @@ impl Codec {
         }
     }
 
-    async fn pass(&mut self, message: ChitchatEnvelope) -> anyhow::Result<usize> {
-        self.chitchats.send(self.plain_at, message).await?;
-        let received = timeout(PATIENCE, self.plain.recv(&mut self.buffer)).await;
+    async fn transfer(&mut self, message: ChitchatEnvelope) -> anyhow::Result<usize> {
+        self.chitchat.send(self.plain_addr, message).await?;
+        let received = timeout(TIMEOUT, self.plain.recv(&mut self.buffer)).await;
         Ok(received.context("the gossip codec timed out encoding a message")??)
     }
 
@@ -71,20 +71,20 @@ impl Codec {
 
     /// Returns the decoded message, or `None` if the bytes were not a valid message. Cancel-safe.
     pub(super) async fn take(&mut self) -> anyhow::Result<Option<ChitchatEnvelope>> {
-        let Ok(received) = timeout(PATIENCE, self.take_ours()).await else {
+        let Ok(received) = timeout(TIMEOUT, self.recv_from_plain()).await else {
             *self = Self::open().await?;
             return Ok(None);
         };
         received.map(Some)
     }
 
-    async fn take_ours(&mut self) -> anyhow::Result<ChitchatEnvelope> {
+    async fn recv_from_plain(&mut self) -> anyhow::Result<ChitchatEnvelope> {
         loop {
-            let received = self.chitchats.recv().await?;
-            if received.from_addr == self.plain_at {
+            let received = self.chitchat.recv().await?;
+            if received.from_addr == self.plain_addr {
                 return Ok(received.envelope);
             }
-            tracing::warn!(from = %received.from_addr, at = %self.chitchats_at, "another local process sent to the gossip codec");
+            tracing::warn!(from = %received.from_addr, at = %self.chitchat_addr, "another local process sent to the gossip codec");
         }
     }
 }

@@ -6,68 +6,68 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::view::{NodeId, View};
 
 /// The maximum lifetime of a report, so that a node with a fast clock cannot disable a backend for long.
-pub const BELIEVED_MOST_MS: u64 = 60_000;
+pub const MAX_REPORT_AGE_MS: u64 = 60_000;
 
 /// The combined reports of other nodes about one backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct HealthReport {
     /// The latest expiry of any report, in Unix milliseconds.
     pub until_ms: u64,
     /// The reporting nodes.
-    pub by: BTreeSet<NodeId>,
+    pub reporters: BTreeSet<NodeId>,
 }
 
 /// Reports by backend name.
-pub type Verdicts = BTreeMap<String, Verdict>;
+pub type HealthReports = BTreeMap<String, HealthReport>;
 
 /// Tracks when each report was first received.
 #[derive(Debug, Default)]
-pub(super) struct Heard {
+pub(super) struct ReportTracker {
     /// By node and backend: the reported expiry, and when it was first received.
-    first: BTreeMap<(NodeId, String), (u64, u64)>,
+    first_seen: BTreeMap<(NodeId, String), (u64, u64)>,
 }
 
-impl Heard {
+impl ReportTracker {
     /// Returns the reports of all nodes except `own` that are valid at `now_ms`. A report is valid until its expiry,
     /// but for at most `MAX_REPORT_AGE_MS` after it was first received.
-    pub(super) fn verdicts(&mut self, view: &View, own: NodeId, now_ms: u64) -> Verdicts {
-        let mut first = BTreeMap::new();
-        let mut verdicts = Verdicts::new();
+    pub(super) fn reports(&mut self, view: &View, own: NodeId, now_ms: u64) -> HealthReports {
+        let mut first_seen = BTreeMap::new();
+        let mut reports = HealthReports::new();
         for (&node, peer) in view.iter().filter(|(node, _)| **node != own) {
-            for (backend, &said_until_ms) in &peer.news.unhealthy {
+            for (backend, &reported_until_ms) in &peer.status.unhealthy {
                 let key = (node, backend.clone());
-                let heard_at_ms = match self.first.get(&key) {
-                    Some((until_ms, at_ms)) if *until_ms == said_until_ms => *at_ms,
+                let received_at_ms = match self.first_seen.get(&key) {
+                    Some((until_ms, at_ms)) if *until_ms == reported_until_ms => *at_ms,
                     Some(_) | None => now_ms,
                 };
-                first.insert(key, (said_until_ms, heard_at_ms));
-                let until_ms = said_until_ms.min(heard_at_ms.saturating_add(BELIEVED_MOST_MS));
+                first_seen.insert(key, (reported_until_ms, received_at_ms));
+                let until_ms = reported_until_ms.min(received_at_ms.saturating_add(MAX_REPORT_AGE_MS));
                 if until_ms > now_ms {
-                    let verdict = verdicts
+                    let report = reports
                         .entry(backend.clone())
-                        .or_insert_with(|| Verdict { until_ms, by: BTreeSet::new() });
-                    verdict.until_ms = verdict.until_ms.max(until_ms);
-                    verdict.by.insert(node);
+                        .or_insert_with(|| HealthReport { until_ms, reporters: BTreeSet::new() });
+                    report.until_ms = report.until_ms.max(until_ms);
+                    report.reporters.insert(node);
                 }
             }
         }
-        self.first = first;
-        verdicts
+        self.first_seen = first_seen;
+        reports
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::view::{About, Duty, News, Peer};
+    use super::super::view::{NodeInfo, NodeStatus, Peer, ServingState};
     use super::*;
 
     fn view(said: &[(NodeId, u64)]) -> View {
         let peer = |until_ms| Peer {
-            about: About::default(),
-            news: News {
-                duty: Duty::Serving,
+            info: NodeInfo::default(),
+            status: NodeStatus {
+                serving_state: ServingState::Serving,
                 unhealthy: [("b".to_owned(), until_ms)].into(),
-                ..News::default()
+                ..NodeStatus::default()
             },
             applied: 0,
             generation: 1,
@@ -82,7 +82,7 @@ mod tests {
         /// At, who says until when, what is believed until when for whom.
         type Step = (u64, &'static [(NodeId, u64)], Option<(u64, &'static [NodeId])>);
         const FAR: u64 = u64::MAX;
-        let mut heard = Heard::default();
+        let mut heard = ReportTracker::default();
         let steps: [Step; 9] = [
             // now   said by, until          believed until, by              why
             (  1_000, &[],                   None),                          // nobody says anything
@@ -96,11 +96,11 @@ mod tests {
             ( 70_000, &[(2, 80_000)],        Some((80_000, &[2]))),          // said anew
         ];
         for (step, (now_ms, said, expected)) in steps.into_iter().enumerate() {
-            let verdicts = heard.verdicts(&view(said), 1, now_ms);
-            let expected = expected.map(|(until_ms, by)| Verdict { until_ms, by: by.iter().copied().collect() });
-            assert_eq!(verdicts.get("b"), expected.as_ref(), "step {step}");
+            let reports = heard.reports(&view(said), 1, now_ms);
+            let expected = expected.map(|(until_ms, by)| HealthReport { until_ms, reporters: by.iter().copied().collect() });
+            assert_eq!(reports.get("b"), expected.as_ref(), "step {step}");
         }
-        assert!(heard.verdicts(&view(&[]), 1, 70_000).is_empty(), "who is dead says nothing");
-        assert!(heard.first.is_empty(), "and is forgotten");
+        assert!(heard.reports(&view(&[]), 1, 70_000).is_empty(), "who is dead says nothing");
+        assert!(heard.first_seen.is_empty(), "and is forgotten");
     }
 }

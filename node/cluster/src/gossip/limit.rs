@@ -4,31 +4,31 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 
 /// Attempts per source address per second. A peer needs one, but several peers may share an address.
-const PER_SOURCE_MOST: u32 = 64;
+const MAX_ATTEMPTS_PER_SOURCE: u32 = 64;
 /// Source addresses tracked per second. Further addresses are rejected for the rest of that second.
-const SOURCES_MOST: usize = 1_024;
+const MAX_SOURCES: usize = 1_024;
 
 /// Attempts per source address, reset every second.
 #[derive(Debug, Default)]
-pub(super) struct Strangers {
+pub(super) struct NewSessionLimiter {
     second: u64,
-    tried: HashMap<IpAddr, u32>,
+    attempts: HashMap<IpAddr, u32>,
 }
 
-impl Strangers {
+impl NewSessionLimiter {
     /// Counts a datagram from `from`, and returns whether it may be decrypted.
     pub(super) fn admit(&mut self, from: IpAddr, now_ms: u64) -> bool {
         let second = now_ms / 1_000;
         if second != self.second {
             self.second = second;
-            self.tried.clear();
+            self.attempts.clear();
         }
-        if self.tried.len() >= SOURCES_MOST && !self.tried.contains_key(&from) {
+        if self.attempts.len() >= MAX_SOURCES && !self.attempts.contains_key(&from) {
             return false;
         }
-        let tried = self.tried.entry(from).or_default();
-        *tried += 1;
-        *tried <= PER_SOURCE_MOST
+        let attempts = self.attempts.entry(from).or_default();
+        *attempts += 1;
+        *attempts <= MAX_ATTEMPTS_PER_SOURCE
     }
 }
 
@@ -36,25 +36,25 @@ impl Strangers {
 mod tests {
     use super::*;
 
-    fn admitted(strangers: &mut Strangers, from: IpAddr, tries: u32) -> u32 {
+    fn admitted(strangers: &mut NewSessionLimiter, from: IpAddr, tries: u32) -> u32 {
         (0..tries).map(|_| u32::from(strangers.admit(from, 5_000))).sum()
     }
 
     #[test]
     fn one_source_does_not_take_the_place_of_another() {
-        let mut strangers = Strangers::default();
-        assert_eq!(admitted(&mut strangers, [10, 0, 0, 1].into(), 1_000), PER_SOURCE_MOST);
+        let mut strangers = NewSessionLimiter::default();
+        assert_eq!(admitted(&mut strangers, [10, 0, 0, 1].into(), 1_000), MAX_ATTEMPTS_PER_SOURCE);
         assert_eq!(admitted(&mut strangers, [10, 0, 0, 2].into(), 1), 1, "another source is heard");
         assert!(strangers.admit([10, 0, 0, 1].into(), 6_000), "and the first one again in the next second");
     }
 
     #[test]
     fn the_table_has_a_bound() {
-        let mut strangers = Strangers::default();
+        let mut strangers = NewSessionLimiter::default();
         for number in 0..10_000_u32 {
             strangers.admit(IpAddr::V4(number.into()), 5_000);
         }
-        assert_eq!(strangers.tried.len(), SOURCES_MOST);
+        assert_eq!(strangers.attempts.len(), MAX_SOURCES);
         assert!(
             strangers.admit(IpAddr::V4(9_999.into()), 6_000),
             "who came too late is heard in the next second"

@@ -29,13 +29,13 @@
 //! - It resolves seed names once a minute. `Gossip::contact` reaches an address immediately.
 
 mod codec;
-mod crowd;
+pub mod decrypt;
+pub mod encrypt;
 pub mod health;
 mod limit;
-pub mod open;
 pub(crate) mod run;
-pub mod seal;
 pub(crate) mod socket;
+mod throttle;
 pub mod view;
 
 use std::collections::BTreeMap;
@@ -50,12 +50,12 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use health::Verdicts;
-use open::Dropped;
-use run::{Outlets, Runner};
-use seal::Keyring;
-use socket::{Sealed, Tally, unix_ms};
-use view::{About, Duty, News, NodeId, TooMuch, View};
+use decrypt::DropReason;
+use encrypt::Keyring;
+use health::HealthReports;
+use run::{Runner, TaskInputs};
+use socket::{EncryptedTransport, SocketStats, unix_ms};
+use view::{InfoTooLarge, NodeId, NodeInfo, NodeStatus, ServingState, View};
 
 /// The gossip configuration of one node.
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ pub struct Config {
     /// The cluster's gossip keys.
     pub keys: Keyring,
     /// Static information about this node.
-    pub about: About,
+    pub info: NodeInfo,
     /// The duration of a gossip round.
     pub interval: Duration,
 }
@@ -91,74 +91,75 @@ pub enum StartError {
     Bind(SocketAddr, io::Error),
     /// The address is a wildcard, so peers cannot use it.
     #[error("gossip listens on the wildcard address {0}: advertise an address that peers can reach")]
-    NoAddress(SocketAddr),
+    WildcardAddress(SocketAddr),
     /// The node's information exceeds the size limit.
     #[error("{0}")]
-    TooMuch(TooMuch),
+    InfoTooLarge(InfoTooLarge),
 }
 
 /// A handle to a node's gossip task. Dropping it stops the task.
 #[derive(Debug)]
 pub struct Gossip {
     address: SocketAddr,
-    outlets: Outlets,
-    tally: Arc<Tally>,
+    inputs: TaskInputs,
+    stats: Arc<SocketStats>,
     keys: watch::Sender<Keyring>,
     peers: watch::Receiver<View>,
-    verdicts: watch::Receiver<Verdicts>,
+    health_reports: watch::Receiver<HealthReports>,
     stop: watch::Sender<()>,
     task: JoinHandle<()>,
 }
 
 /// Binds the socket and starts gossiping.
 pub async fn start(config: Config) -> Result<Gossip, StartError> {
-    start_over(config, |sealed| Box::new(sealed)).await
+    start_with_transport(config, |transport| Box::new(transport)).await
 }
 
 /// Like `start`, but lets the caller wrap the encrypted transport.
-async fn start_over(
+async fn start_with_transport(
     config: Config,
-    carrier: impl FnOnce(Sealed) -> Box<dyn Transport>,
+    wrap: impl FnOnce(EncryptedTransport) -> Box<dyn Transport>,
 ) -> Result<Gossip, StartError> {
-    config.about.check().map_err(StartError::TooMuch)?;
-    let failed = |error| StartError::Bind(config.listen, error);
-    let outside = Arc::new(UdpSocket::bind(config.listen).await.map_err(failed)?);
-    let bound = outside.local_addr().map_err(failed)?;
+    config.info.check().map_err(StartError::InfoTooLarge)?;
+    let bind_error = |error| StartError::Bind(config.listen, error);
+    let udp = Arc::new(UdpSocket::bind(config.listen).await.map_err(bind_error)?);
+    let bound = udp.local_addr().map_err(bind_error)?;
     let address = config.advertise.unwrap_or(bound);
     if address.ip().is_unspecified() {
-        return Err(StartError::NoAddress(address));
+        return Err(StartError::WildcardAddress(address));
     }
 
     let (keys, _) = watch::channel(config.keys.clone());
-    let (news, _) = watch::channel(News::default());
+    let (status, _) = watch::channel(NodeStatus::default());
     let (peers_tx, peers) = watch::channel(View::new());
-    let (verdicts_tx, verdicts) = watch::channel(Verdicts::new());
+    let (health_reports_tx, health_reports) = watch::channel(HealthReports::new());
     let (stop, stopped) = watch::channel(());
-    let outlets = Outlets { news, applied: Arc::new(AtomicU64::new(0)), greetings: watch::Sender::default() };
+    let inputs =
+        TaskInputs { status, applied: Arc::new(AtomicU64::new(0)), contacts: watch::Sender::default() };
     let throttle = Arc::default();
-    let tally = Arc::new(Tally::default());
-    let sealed = Sealed {
-        outside,
+    let stats = Arc::new(SocketStats::default());
+    let transport = EncryptedTransport {
+        udp,
         keys: keys.subscribe(),
         node: config.node,
-        tally: Arc::clone(&tally),
+        stats: Arc::clone(&stats),
         throttle: Arc::clone(&throttle),
     };
     let runner = Runner {
-        transport: carrier(sealed),
+        transport: wrap(transport),
         config,
         address,
-        news: outlets.news.subscribe(),
-        applied: Arc::clone(&outlets.applied),
+        status: inputs.status.subscribe(),
+        applied: Arc::clone(&inputs.applied),
         peers: peers_tx,
-        verdicts: verdicts_tx,
-        heard: health::Heard::default(),
+        health_reports: health_reports_tx,
+        report_tracker: health::ReportTracker::default(),
         stopped,
         throttle,
-        greetings: outlets.greetings.subscribe(),
+        contacts: inputs.contacts.subscribe(),
     };
     let task = tokio::spawn(runner.run());
-    Ok(Gossip { address, outlets, tally, keys, peers, verdicts, stop, task })
+    Ok(Gossip { address, inputs, stats, keys, peers, health_reports, stop, task })
 }
 
 impl Gossip {
@@ -173,51 +174,53 @@ impl Gossip {
     }
 
     /// Backends that other nodes report as unhealthy. Entries are removed when they expire.
-    pub fn unhealthy(&self) -> watch::Receiver<Verdicts> {
-        self.verdicts.clone()
+    pub fn unhealthy(&self) -> watch::Receiver<HealthReports> {
+        self.health_reports.clone()
     }
 
     /// Immediately announces that a backend should be avoided until `until`. Replaces any earlier report for it.
-    pub fn say_unhealthy(&self, backend: &str, until: SystemTime) {
+    pub fn announce_unhealthy(&self, backend: &str, until: SystemTime) {
         let until = until.duration_since(UNIX_EPOCH).unwrap_or_default();
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         let now_ms = unix_ms();
-        self.outlets.news.send_if_modified(|news| {
-            news.unhealthy.retain(|_, until_ms| *until_ms > now_ms);
-            news.unhealthy.insert(backend.to_owned(), until_ms) != Some(until_ms)
+        self.inputs.status.send_if_modified(|status| {
+            status.unhealthy.retain(|_, until_ms| *until_ms > now_ms);
+            status.unhealthy.insert(backend.to_owned(), until_ms) != Some(until_ms)
         });
     }
 
     /// Withdraws a report before it expires.
-    pub fn say_healthy(&self, backend: &str) {
-        self.outlets.news.send_if_modified(|news| news.unhealthy.remove(backend).is_some());
+    pub fn announce_healthy(&self, backend: &str) {
+        self.inputs.status.send_if_modified(|status| status.unhealthy.remove(backend).is_some());
     }
 
     /// Immediately announces whether this node accepts requests.
-    pub fn say_duty(&self, duty: Duty) {
-        self.outlets.news.send_if_modified(|news| std::mem::replace(&mut news.duty, duty) != duty);
+    pub fn announce_serving_state(&self, state: ServingState) {
+        self.inputs
+            .status
+            .send_if_modified(|status| std::mem::replace(&mut status.serving_state, state) != state);
     }
 
     /// Immediately announces this node's regional groups, each with the term in which it leads the group, or 0.
-    pub fn say_groups(&self, groups: &BTreeMap<u32, u64>) {
-        self.outlets
-            .news
-            .send_if_modified(|news| std::mem::replace(&mut news.groups, groups.clone()) != *groups);
+    pub fn announce_groups(&self, groups: &BTreeMap<u32, u64>) {
+        self.inputs
+            .status
+            .send_if_modified(|status| std::mem::replace(&mut status.groups, groups.clone()) != *groups);
     }
 
     /// Gossips once with each of these addresses.
-    pub fn greet(&self, addresses: Vec<SocketAddr>) {
-        self.outlets.greetings.send_replace(addresses);
+    pub fn contact(&self, addresses: Vec<SocketAddr>) {
+        self.inputs.contacts.send_replace(addresses);
     }
 
     /// Total bytes sent.
     pub fn sent_bytes(&self) -> u64 {
-        self.tally.sent_bytes.load(Ordering::Relaxed)
+        self.stats.sent_bytes.load(Ordering::Relaxed)
     }
 
     /// Sets the index of the last applied entry. This is cheap, because the value is published only once per round.
-    pub fn say_applied(&self, index: u64) {
-        self.outlets.applied.store(index, Ordering::Relaxed);
+    pub fn set_applied_index(&self, index: u64) {
+        self.inputs.applied.store(index, Ordering::Relaxed);
     }
 
     /// Switches to new keys. See [`Keyring`] for the order of steps that loses no datagrams.
@@ -226,8 +229,8 @@ impl Gossip {
     }
 
     /// Total datagrams dropped, by reason.
-    pub fn dropped(&self) -> Vec<(Dropped, u64)> {
-        self.tally.dropped()
+    pub fn dropped(&self) -> Vec<(DropReason, u64)> {
+        self.stats.dropped()
     }
 
     /// Stops gossip and waits until the socket is closed.

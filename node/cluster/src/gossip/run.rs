@@ -13,10 +13,10 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::Config;
-use super::crowd::{Pulses, Throttle};
-use super::health::{Heard, Verdicts};
+use super::health::{HealthReports, ReportTracker};
 use super::socket::unix_ms;
-use super::view::{News, View, say, view};
+use super::throttle::{HeartbeatTracker, Throttle};
+use super::view::{NodeStatus, View, build_view, encode_state};
 
 /// A node is dead after this many mean heartbeat intervals. In chitchat, phi is a ratio, not a logarithm.
 const PHI: f64 = 5.0;
@@ -24,16 +24,16 @@ const PHI: f64 = 5.0;
 /// small so that the prior keeps its weight: relayed heartbeats arrive more than once per round, and a short pause on a
 /// busy machine would otherwise look like a failure. At four rounds per second, a failure is detected in 1.1 to 2.1
 /// seconds at any heartbeat rate.
-const WINDOW: usize = 8;
+const SAMPLING_WINDOW: usize = 8;
 /// The failure detector ignores longer intervals.
-const INTERVAL_MOST: Duration = Duration::from_secs(10);
+const MAX_INTERVAL: Duration = Duration::from_secs(10);
 /// How long dead nodes and deleted keys are remembered.
-const GRACE: Duration = Duration::from_mins(15);
+const GRACE_PERIOD: Duration = Duration::from_mins(15);
 /// The number of peers that receive an urgent update immediately. They relay it in the next round.
-const SHOWN_MOST: usize = 64;
+const BROADCAST_FANOUT: usize = 64;
 /// Urgent updates per round. Further updates wait for the next round.
-const URGENT_MOST: u32 = 4;
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
+const MAX_URGENT_PER_ROUND: u32 = 4;
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Counter of gossip restarts.
 pub(crate) const RESTARTS: &str = "tollgate.gossip.restarts";
 /// Gauge of live nodes, including this one.
@@ -41,10 +41,10 @@ pub(crate) const PEERS: &str = "tollgate.gossip.peers";
 
 /// The channels from the `Gossip` handle to the task.
 #[derive(Debug)]
-pub(super) struct Outlets {
-    pub(super) news: watch::Sender<News>,
+pub(super) struct TaskInputs {
+    pub(super) status: watch::Sender<NodeStatus>,
     pub(super) applied: Arc<AtomicU64>,
-    pub(super) greetings: watch::Sender<Vec<SocketAddr>>,
+    pub(super) contacts: watch::Sender<Vec<SocketAddr>>,
 }
 
 /// The state of the gossip task.
@@ -53,14 +53,14 @@ pub(super) struct Runner {
     pub(super) config: Config,
     /// The address at which peers reach this node.
     pub(super) address: SocketAddr,
-    pub(super) news: watch::Receiver<News>,
+    pub(super) status: watch::Receiver<NodeStatus>,
     pub(super) applied: Arc<AtomicU64>,
     pub(super) peers: watch::Sender<View>,
-    pub(super) verdicts: watch::Sender<Verdicts>,
-    pub(super) heard: Heard,
+    pub(super) health_reports: watch::Sender<HealthReports>,
+    pub(super) report_tracker: ReportTracker,
     pub(super) stopped: watch::Receiver<()>,
     pub(super) throttle: Arc<Throttle>,
-    pub(super) greetings: watch::Receiver<Vec<SocketAddr>>,
+    pub(super) contacts: watch::Receiver<Vec<SocketAddr>>,
 }
 
 impl Runner {
@@ -76,7 +76,7 @@ impl Runner {
             let Err(error) = ended else { return };
             tracing::error!(%error, "gossip stopped, restarting it");
             metrics::counter!(RESTARTS).increment(1);
-            if timeout(RESTART_PAUSE, self.stopped.changed()).await.is_ok() {
+            if timeout(RESTART_DELAY, self.stopped.changed()).await.is_ok() {
                 return;
             }
         }
@@ -91,19 +91,19 @@ impl Runner {
             seed_nodes: self.config.seeds.clone(),
             failure_detector_config: FailureDetectorConfig::new(
                 PHI,
-                WINDOW,
-                INTERVAL_MOST,
+                SAMPLING_WINDOW,
+                MAX_INTERVAL,
                 2 * self.config.interval,
-                GRACE,
+                GRACE_PERIOD,
             ),
-            marked_for_deletion_grace_period: GRACE,
+            marked_for_deletion_grace_period: GRACE_PERIOD,
             catchup_callback: None,
             extra_liveness_predicate: None,
             // V1 compresses the digest. Every Tollgate version supports it.
             protocol_version: ProtocolVersion::V1,
         };
-        let said = self.said().into_iter().collect();
-        chitchat::spawn_chitchat(config, said, self.transport.as_ref()).await
+        let entries = self.local_entries().into_iter().collect();
+        chitchat::spawn_chitchat(config, entries, self.transport.as_ref()).await
     }
 
     /// Returns `Ok` when asked to stop, and an error if chitchat stops by itself.
@@ -111,7 +111,7 @@ impl Runner {
         let mut live = chitchat.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
         let mut round = interval(self.config.interval);
         round.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut urgent, mut pulses) = (URGENT_MOST, Pulses::default());
+        let (mut urgent, mut heartbeats) = (MAX_URGENT_PER_ROUND, HeartbeatTracker::default());
         let ended = chitchat.termination_watcher();
         tokio::pin!(ended);
         loop {
@@ -123,97 +123,98 @@ impl Runner {
                 }
                 changed = live.changed() => {
                     changed?;
-                    if self.throttle.stretch() == 1 {
-                        let now = view(&*live.borrow_and_update());
-                        self.publish(now);
+                    if self.throttle.slowdown() == 1 {
+                        let latest = build_view(&*live.borrow_and_update());
+                        self.publish(latest);
                     }
                 }
-                Ok(()) = self.greetings.changed() => {
-                    self.greetings.borrow().iter().for_each(|address| self.begin(&chitchat, *address));
+                Ok(()) = self.contacts.changed() => {
+                    self.contacts.borrow().iter().for_each(|address| self.start_exchange(&chitchat, *address));
                 }
-                Ok(()) = self.news.changed(), if urgent > 0 => {
+                Ok(()) = self.status.changed(), if urgent > 0 => {
                     urgent -= 1;
-                    self.pass_on(&chitchat).await;
-                    self.show(&chitchat);
+                    self.update_local_state(&chitchat).await;
+                    self.broadcast(&chitchat);
                 }
                 _ = round.tick() => {
-                    urgent = URGENT_MOST;
-                    self.pass_on(&chitchat).await;
-                    let stretch = self.throttle.stretch();
-                    match chitchat.with_chitchat(|chitchat| pulses.round(chitchat, stretch)).await {
-                        Some(now) => self.publish(now),
-                        None => self.judge(),
+                    urgent = MAX_URGENT_PER_ROUND;
+                    self.update_local_state(&chitchat).await;
+                    let slowdown = self.throttle.slowdown();
+                    match chitchat.with_chitchat(|chitchat| heartbeats.round(chitchat, slowdown)).await {
+                        Some(latest) => self.publish(latest),
+                        None => self.publish_health(),
                     }
                 }
             }
         }
     }
 
-    fn publish(&mut self, now: View) {
-        self.throttle.follow(now.len());
+    fn publish(&mut self, latest: View) {
+        self.throttle.set_cluster_size(latest.len());
         #[expect(clippy::cast_precision_loss, reason = "node counts are small")]
-        metrics::gauge!(PEERS).set(now.len() as f64);
+        metrics::gauge!(PEERS).set(latest.len() as f64);
         self.peers.send_if_modified(|known| {
-            let changed = *known != now;
-            *known = now;
+            let changed = *known != latest;
+            *known = latest;
             changed
         });
-        self.judge();
+        self.publish_health();
     }
 
     /// Publishes the peers' unexpired backend health reports.
-    fn judge(&mut self) {
-        let now = self.heard.verdicts(&self.peers.borrow(), self.config.node, unix_ms());
-        self.verdicts.send_if_modified(|known| {
-            let changed = *known != now;
-            *known = now;
+    fn publish_health(&mut self) {
+        let latest = self.report_tracker.reports(&self.peers.borrow(), self.config.node, unix_ms());
+        self.health_reports.send_if_modified(|known| {
+            let changed = *known != latest;
+            *known = latest;
             changed
         });
     }
 
     /// Updates this node's state in chitchat, and deletes obsolete keys.
-    async fn pass_on(&mut self, chitchat: &ChitchatHandle) {
-        let said = self.said();
+    async fn update_local_state(&mut self, chitchat: &ChitchatHandle) {
+        let entries = self.local_entries();
         chitchat
             .with_chitchat(|chitchat| {
                 let state = chitchat.self_node_state();
-                let over: Vec<String> = state
+                let obsolete: Vec<String> = state
                     .key_values()
                     .map(|(key, _)| key.to_owned())
-                    .filter(|key| !said.contains_key(key))
+                    .filter(|key| !entries.contains_key(key))
                     .collect();
-                for key in over {
+                for key in obsolete {
                     state.delete(&key);
                 }
-                for (key, value) in &said {
+                for (key, value) in &entries {
                     state.set(key, value);
                 }
             })
             .await;
     }
 
-    fn said(&mut self) -> BTreeMap<String, String> {
-        let mut news = self.news.borrow_and_update().clone();
+    fn local_entries(&mut self) -> BTreeMap<String, String> {
+        let mut status = self.status.borrow_and_update().clone();
         let now_ms = unix_ms();
-        news.unhealthy.retain(|_, until_ms| *until_ms > now_ms);
-        say(&self.config.about, &news, self.applied.load(Ordering::Relaxed))
+        status.unhealthy.retain(|_, until_ms| *until_ms > now_ms);
+        encode_state(&self.config.info, &status, self.applied.load(Ordering::Relaxed))
     }
 
     /// Gossips with live nodes now instead of in the next round. Nodes in this region come first, because they may be
     /// waiting for a group leader.
-    fn show(&self, chitchat: &ChitchatHandle) {
-        let (peers, region) = (self.peers.borrow(), &self.config.about.member.region);
+    fn broadcast(&self, chitchat: &ChitchatHandle) {
+        let (peers, region) = (self.peers.borrow(), &self.config.info.member.region);
         let mut others: Vec<_> = peers.values().filter(|peer| peer.gossip != self.address).collect();
-        others.sort_by_cached_key(|peer| (peer.about.member.region != *region, rand::random::<u32>()));
-        let leads = self.news.borrow().groups.values().any(|term| *term > 0);
-        let most = if leads { 2 * SHOWN_MOST } else { SHOWN_MOST / self.throttle.stretch() as usize };
-        others.iter().take(most).for_each(|peer| self.begin(chitchat, peer.gossip));
+        others.sort_by_cached_key(|peer| (peer.info.member.region != *region, rand::random::<u32>()));
+        let leads = self.status.borrow().groups.values().any(|term| *term > 0);
+        let fanout =
+            if leads { 2 * BROADCAST_FANOUT } else { BROADCAST_FANOUT / self.throttle.slowdown() as usize };
+        others.iter().take(fanout).for_each(|peer| self.start_exchange(chitchat, peer.gossip));
     }
 
-    fn begin(&self, chitchat: &ChitchatHandle, address: SocketAddr) {
+    fn start_exchange(&self, chitchat: &ChitchatHandle, address: SocketAddr) {
         if address != self.address {
-            self.throttle.hurry();
-            let _its_end_is_seen_above = chitchat.gossip(address);
+            self.throttle.exempt_next();
+            let _failure_is_handled_in_serve = chitchat.gossip(address);
         }
     }
 }

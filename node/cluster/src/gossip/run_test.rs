@@ -6,16 +6,16 @@ use async_trait::async_trait;
 use chitchat::ChitchatEnvelope;
 use chitchat::transport::{RecvOutcome, SendOutcome, Socket};
 
-use super::super::health::BELIEVED_MOST_MS;
-use super::super::seal::{Key, Keyring};
-use super::super::socket::Sealed;
-use super::super::view::{About, NodeId};
-use super::super::{Gossip, start, start_over};
+use super::super::encrypt::{Key, Keyring};
+use super::super::health::MAX_REPORT_AGE_MS;
+use super::super::socket::EncryptedTransport;
+use super::super::view::{NodeId, NodeInfo};
+use super::super::{Gossip, start, start_with_transport};
 use super::*;
 
 /// Opens a socket that breaks when it is told to; the next one is whole.
 struct Brittle {
-    sealed: Sealed,
+    sealed: EncryptedTransport,
     broken: Arc<AtomicBool>,
 }
 
@@ -55,8 +55,8 @@ fn config(node: NodeId, seeds: &[SocketAddr]) -> Config {
         listen: ([127, 0, 0, 1], 0).into(),
         advertise: None,
         seeds: seeds.iter().map(ToString::to_string).collect(),
-        keys: Keyring::of(Key::derive(&[5; 32], "cluster-a").unwrap()),
-        about: About::default(),
+        keys: Keyring::single(Key::derive(&[5; 32], "cluster-a").unwrap()),
+        info: NodeInfo::default(),
         interval: Duration::from_millis(50),
     }
 }
@@ -71,19 +71,20 @@ async fn until(what: &str, gossip: &Gossip, condition: impl FnMut(&View) -> bool
 async fn gossip_goes_on_after_its_socket_failed() {
     let broken = Arc::new(AtomicBool::new(false));
     let breaks = Arc::clone(&broken);
-    let first =
-        start_over(config(1, &[]), |sealed| Box::new(Brittle { sealed, broken: breaks })).await.unwrap();
+    let first = start_with_transport(config(1, &[]), |sealed| Box::new(Brittle { sealed, broken: breaks }))
+        .await
+        .unwrap();
     let second = start(config(2, &[first.address()])).await.unwrap();
     until("both", &second, |view| view.len() == 2).await;
-    first.say_unhealthy("b", SystemTime::now() + Duration::from_millis(BELIEVED_MOST_MS));
-    until("what it says", &second, |view| view[&1].news.unhealthy.contains_key("b")).await;
+    first.announce_unhealthy("b", SystemTime::now() + Duration::from_millis(MAX_REPORT_AGE_MS));
+    until("what it says", &second, |view| view[&1].status.unhealthy.contains_key("b")).await;
     let generation = second.peers().borrow()[&1].generation;
 
     broken.store(true, Ordering::Relaxed);
     let anew = |view: &View| view.get(&1).is_some_and(|peer| peer.generation > generation);
     until("its next start", &second, anew).await;
     assert!(!broken.load(Ordering::Relaxed));
-    let said = |view: &View| view.get(&1).is_some_and(|peer| peer.news.unhealthy.contains_key("b"));
+    let said = |view: &View| view.get(&1).is_some_and(|peer| peer.status.unhealthy.contains_key("b"));
     until("what it said before", &second, said).await;
     until("the other one, seen by it", &first, |view| view.contains_key(&2)).await;
 }

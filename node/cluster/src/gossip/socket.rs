@@ -15,15 +15,15 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
 use super::codec::Codec;
-use super::crowd::Throttle;
-use super::open::{Dropped, Opener};
-use super::seal::{Keyring, Sealer, Session};
+use super::decrypt::{Decryptor, DropReason};
+use super::encrypt::{Encryptor, Keyring, Session};
+use super::throttle::Throttle;
 
 /// Larger than any UDP payload.
-const DATAGRAM_MOST: usize = 65_536;
+const MAX_DATAGRAM_BYTES: usize = 65_536;
 /// Most socket errors affect only one datagram. This many in a row mean that the socket has failed.
-const ERRORS_MOST: u32 = 64;
-const ERROR_PAUSE: Duration = Duration::from_millis(50);
+const MAX_CONSECUTIVE_ERRORS: u32 = 64;
+const ERROR_BACKOFF: Duration = Duration::from_millis(50);
 /// Counter of datagrams sent.
 pub(crate) const SENT: &str = "tollgate.gossip.datagrams_sent";
 /// Counter of datagrams that could not be sent.
@@ -39,28 +39,28 @@ pub(super) fn unix_ms() -> u64 {
 }
 
 /// Creates encrypted sockets on top of a UDP socket that is already bound.
-pub(super) struct Sealed {
-    pub(super) outside: Arc<UdpSocket>,
+pub(super) struct EncryptedTransport {
+    pub(super) udp: Arc<UdpSocket>,
     pub(super) keys: watch::Receiver<Keyring>,
     pub(super) node: u64,
-    pub(super) tally: Arc<Tally>,
+    pub(super) stats: Arc<SocketStats>,
     pub(super) throttle: Arc<Throttle>,
 }
 
 /// Totals since the node started: dropped datagrams by reason, failed sends and bytes sent.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
-    dropped: [AtomicU64; Dropped::ALL.len()],
+pub(super) struct SocketStats {
+    dropped: [AtomicU64; DropReason::ALL.len()],
     unsent: AtomicU64,
     pub(super) sent_bytes: AtomicU64,
 }
 
-impl Tally {
-    pub(super) fn dropped(&self) -> Vec<(Dropped, u64)> {
-        Dropped::ALL
+impl SocketStats {
+    pub(super) fn dropped(&self) -> Vec<(DropReason, u64)> {
+        DropReason::ALL
             .iter()
             .zip(&self.dropped)
-            .map(|(why, count)| (*why, count.load(Ordering::Relaxed)))
+            .map(|(drop_reason, count)| (*drop_reason, count.load(Ordering::Relaxed)))
             .collect()
     }
 
@@ -69,31 +69,31 @@ impl Tally {
         metrics::counter!(UNSENT).increment(1);
     }
 
-    fn count(&self, why: Dropped) {
-        if let Some(position) = Dropped::ALL.iter().position(|reason| *reason == why) {
+    fn count_dropped(&self, drop_reason: DropReason) {
+        if let Some(position) = DropReason::ALL.iter().position(|reason| *reason == drop_reason) {
             self.dropped[position].fetch_add(1, Ordering::Relaxed);
         }
-        metrics::counter!(DROPPED, "reason" => why.name()).increment(1);
+        metrics::counter!(DROPPED, "reason" => drop_reason.name()).increment(1);
     }
 }
 
 #[async_trait]
-impl Transport for Sealed {
+impl Transport for EncryptedTransport {
     /// Ignores the address, because the socket is already bound.
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let keys = self.keys.clone();
-        let ring = keys.borrow().clone();
-        let sealer = Sealer::new(&ring.send, self.node, new_session());
-        Ok(Box::new(SealedSocket {
-            outside: Arc::clone(&self.outside),
+        let keyring = keys.borrow().clone();
+        let encryptor = Encryptor::new(&keyring.send, self.node, new_session());
+        Ok(Box::new(EncryptedSocket {
+            udp: Arc::clone(&self.udp),
             codec: Codec::open().await?,
-            opener: Opener::new(ring, sealer.session()),
-            sealer,
+            decryptor: Decryptor::new(keyring, encryptor.session()),
+            encryptor,
             keys,
             node: self.node,
-            tally: Arc::clone(&self.tally),
+            stats: Arc::clone(&self.stats),
             throttle: Arc::clone(&self.throttle),
-            buffer: vec![0; DATAGRAM_MOST].into(),
+            buffer: vec![0; MAX_DATAGRAM_BYTES].into(),
             in_codec: None,
             errors: 0,
         }))
@@ -104,14 +104,14 @@ fn new_session() -> Session {
     rand::random()
 }
 
-struct SealedSocket {
-    outside: Arc<UdpSocket>,
+struct EncryptedSocket {
+    udp: Arc<UdpSocket>,
     codec: Codec,
-    sealer: Sealer,
-    opener: Opener,
+    encryptor: Encryptor,
+    decryptor: Decryptor,
     keys: watch::Receiver<Keyring>,
     node: u64,
-    tally: Arc<Tally>,
+    stats: Arc<SocketStats>,
     throttle: Arc<Throttle>,
     buffer: Box<[u8]>,
     /// The sender and datagram length of the message that the codec is decoding.
@@ -120,21 +120,21 @@ struct SealedSocket {
 }
 
 #[async_trait]
-impl Socket for SealedSocket {
+impl Socket for EncryptedSocket {
     fn local_addr(&self) -> anyhow::Result<SocketAddr> {
-        Ok(self.outside.local_addr()?)
+        Ok(self.udp.local_addr()?)
     }
 
     async fn send(&mut self, to: SocketAddr, envelope: ChitchatEnvelope) -> anyhow::Result<SendOutcome> {
-        if matches!(envelope.message, ChitchatMessage::Syn { .. }) && !self.throttle.admits() {
+        if matches!(envelope.message, ChitchatMessage::Syn { .. }) && !self.throttle.allows_exchange() {
             return Ok(SendOutcome { num_bytes_sent: 0 });
         }
-        self.follow_keys();
+        self.refresh_keys();
         let message = self.codec.encode(envelope).await?;
-        let datagram = self.sealer.seal(message, unix_ms());
-        let sent = self.outside.send_to(&datagram, to).await;
-        let num_bytes_sent = sent.inspect_err(|_error| self.tally.count_unsent())?;
-        self.tally.sent_bytes.fetch_add(num_bytes_sent as u64, Ordering::Relaxed);
+        let datagram = self.encryptor.encrypt(message, unix_ms());
+        let sent = self.udp.send_to(&datagram, to).await;
+        let num_bytes_sent = sent.inspect_err(|_error| self.stats.count_unsent())?;
+        self.stats.sent_bytes.fetch_add(num_bytes_sent as u64, Ordering::Relaxed);
         metrics::counter!(SENT).increment(1);
         Ok(SendOutcome { num_bytes_sent })
     }
@@ -151,8 +151,8 @@ impl Socket for SealedSocket {
                 tracing::debug!(%from_addr, "a peer sent gossip in an unsupported format");
             }
             let (len, from) = self.receive().await?;
-            self.follow_keys();
-            match self.opener.open(&self.buffer[..len], from.ip(), unix_ms()) {
+            self.refresh_keys();
+            match self.decryptor.decrypt(&self.buffer[..len], from.ip(), unix_ms()) {
                 Ok(message) => {
                     metrics::counter!(RECEIVED).increment(1);
                     match self.codec.feed(&message).await {
@@ -161,41 +161,41 @@ impl Socket for SealedSocket {
                         Err(error) => tracing::debug!(%error, "cannot pass a gossip datagram to the codec"),
                     }
                 }
-                Err(why) => {
-                    self.tally.count(why);
-                    tracing::debug!(%from, len, reason = why.name(), "dropped a gossip datagram");
+                Err(drop_reason) => {
+                    self.stats.count_dropped(drop_reason);
+                    tracing::debug!(%from, len, reason = drop_reason.name(), "dropped a gossip datagram");
                 }
             }
         }
     }
 }
 
-impl SealedSocket {
+impl EncryptedSocket {
     async fn receive(&mut self) -> anyhow::Result<(usize, SocketAddr)> {
         loop {
-            match self.outside.recv_from(&mut self.buffer).await {
+            match self.udp.recv_from(&mut self.buffer).await {
                 Ok(received) => {
                     self.errors = 0;
                     return Ok(received);
                 }
                 Err(error) => {
                     self.errors += 1;
-                    if self.errors >= ERRORS_MOST {
+                    if self.errors >= MAX_CONSECUTIVE_ERRORS {
                         return Err(error.into());
                     }
                     tracing::debug!(%error, "cannot receive a gossip datagram");
-                    tokio::time::sleep(ERROR_PAUSE).await;
+                    tokio::time::sleep(ERROR_BACKOFF).await;
                 }
             }
         }
     }
 
     /// Applies a key rotation, if there was one, and starts a new session for the new key.
-    fn follow_keys(&mut self) {
+    fn refresh_keys(&mut self) {
         if self.keys.has_changed().unwrap_or(false) {
-            let ring = self.keys.borrow_and_update().clone();
-            self.sealer = Sealer::new(&ring.send, self.node, new_session());
-            self.opener.renew(ring, self.sealer.session());
+            let keyring = self.keys.borrow_and_update().clone();
+            self.encryptor = Encryptor::new(&keyring.send, self.node, new_session());
+            self.decryptor.rotate(keyring, self.encryptor.session());
         }
     }
 }

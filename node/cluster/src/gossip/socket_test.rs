@@ -7,24 +7,29 @@ use chitchat::{
 };
 use tokio::time::timeout;
 
-use super::super::seal::Key;
+use super::super::encrypt::Key;
 use super::*;
 
 struct Node {
     chitchat: ChitchatHandle,
     address: SocketAddr,
-    tally: Arc<Tally>,
+    tally: Arc<SocketStats>,
 }
 
 async fn node(number: u64, seeds: &[SocketAddr], said: Vec<(String, String)>) -> Node {
     let outside = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
     let address = outside.local_addr().unwrap();
-    let tally = Arc::new(Tally::default());
+    let tally = Arc::new(SocketStats::default());
     let key = Key::derive(&[5; 32], "cluster-a").unwrap();
-    let (keys, kept) = watch::channel(Keyring::of(key));
+    let (keys, kept) = watch::channel(Keyring::single(key));
     drop(keys);
-    let transport =
-        Sealed { outside, keys: kept, node: number, tally: Arc::clone(&tally), throttle: Arc::default() };
+    let transport = EncryptedTransport {
+        udp: outside,
+        keys: kept,
+        node: number,
+        stats: Arc::clone(&tally),
+        throttle: Arc::default(),
+    };
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new(number.to_string(), 1, address),
         cluster_id: "cluster-a".into(),
@@ -79,6 +84,6 @@ async fn the_codec_hears_only_its_own_socket() {
         ChitchatEnvelope { version: ProtocolVersion::V1, message: chitchat::ChitchatMessage::BadCluster };
     let bytes = codec.encode(message).await.unwrap().to_vec();
     let stranger = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    stranger.send_to(&bytes, codec.chitchats_at).await.unwrap();
+    stranger.send_to(&bytes, codec.chitchat_addr).await.unwrap();
     assert!(codec.take().await.unwrap().is_none());
 }

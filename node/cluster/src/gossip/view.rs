@@ -15,13 +15,13 @@ pub type NodeId = u64;
 pub type View = BTreeMap<NodeId, Peer>;
 
 /// The maximum total size of one node's keys and values. A chitchat datagram may carry those of every node.
-pub const SAID_MOST: usize = 1_024;
+pub const MAX_STATE_BYTES: usize = 1_024;
 /// The share for backend health.
-const HEALTH_MOST: usize = 448;
+const MAX_HEALTH_BYTES: usize = 448;
 /// The share for the serving state, the applied index and groups.
-const STATE_MOST: usize = 64;
+const MAX_STATUS_BYTES: usize = 64;
 /// The rest is for static information.
-const ABOUT_MOST: usize = SAID_MOST - HEALTH_MOST - STATE_MOST;
+const MAX_INFO_BYTES: usize = MAX_STATE_BYTES - MAX_HEALTH_BYTES - MAX_STATUS_BYTES;
 
 const NAME: &str = "name";
 const RPC: &str = "rpc";
@@ -31,8 +31,8 @@ const ZONE: &str = "zone";
 const VERSION: &str = "version";
 const LEARNER: &str = "learner";
 /// The value of the `learner` key on a permanent learner. It is empty on other nodes.
-const STAYS: &str = "stays";
-const DUTY: &str = "duty";
+const PERMANENT: &str = "stays";
+const SERVING_STATE: &str = "duty";
 const APPLIED: &str = "applied";
 const HEALTH: &str = "health/";
 const GROUP: &str = "group/";
@@ -40,7 +40,7 @@ const NO_GROUP: &str = "no-group";
 
 /// Information that does not change while a node runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct About {
+pub struct NodeInfo {
     /// The node's entry in the Raft membership.
     pub member: Member,
     /// The admin API address as `host:port`, or empty.
@@ -55,7 +55,7 @@ pub struct About {
 
 /// Whether a node accepts new requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Duty {
+pub enum ServingState {
     /// The node accepts requests.
     #[default]
     Serving,
@@ -67,9 +67,9 @@ pub enum Duty {
 
 /// State that changes while a node runs, and is announced immediately.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct News {
+pub struct NodeStatus {
     /// Whether the node accepts new requests.
-    pub duty: Duty,
+    pub serving_state: ServingState,
     /// Backends whose circuit breaker is open, and until when, in Unix milliseconds.
     pub unhealthy: BTreeMap<String, u64>,
     /// The node's regional groups, each with the term in which the node leads it, or 0.
@@ -80,9 +80,9 @@ pub struct News {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// Static information.
-    pub about: About,
+    pub info: NodeInfo,
     /// The current status.
-    pub news: News,
+    pub status: NodeStatus,
     /// The index of the last log entry that the node applied.
     pub applied: u64,
     /// The node's start time. After a restart, only the highest generation counts.
@@ -93,17 +93,17 @@ pub struct Peer {
 
 /// A node's static information exceeds the gossip size limit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("name, addresses, region, zone and version total {len} bytes; the gossip limit is {ABOUT_MOST}")]
-pub struct TooMuch {
+#[error("name, addresses, region, zone and version total {len} bytes; the gossip limit is {MAX_INFO_BYTES}")]
+pub struct InfoTooLarge {
     /// The total size of the name, addresses, region, zone and version, including their keys.
     pub len: usize,
 }
 
-impl About {
+impl NodeInfo {
     /// Enforces the size limit, because this information takes space in the datagrams of all nodes.
-    pub(super) fn check(&self) -> Result<(), TooMuch> {
+    pub(super) fn check(&self) -> Result<(), InfoTooLarge> {
         let len = self.entries().iter().map(|(key, value)| key.len() + value.len()).sum();
-        if len <= ABOUT_MOST { Ok(()) } else { Err(TooMuch { len }) }
+        if len <= MAX_INFO_BYTES { Ok(()) } else { Err(InfoTooLarge { len }) }
     }
 
     fn entries(&self) -> [(&'static str, &str); 7] {
@@ -114,74 +114,78 @@ impl About {
             (REGION, &self.member.region),
             (ZONE, &self.member.zone),
             (VERSION, &self.version),
-            (LEARNER, if self.stays_learner { STAYS } else { "" }),
+            (LEARNER, if self.stays_learner { PERMANENT } else { "" }),
         ]
     }
 }
 
 /// Encodes the keys and values that a node publishes.
-pub(super) fn say(about: &About, news: &News, applied: u64) -> BTreeMap<String, String> {
-    let mut said: BTreeMap<String, String> =
-        about.entries().into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    said.insert(DUTY.to_owned(), news.duty.name().to_owned());
-    said.insert(APPLIED.to_owned(), applied.to_string());
-    said.extend(about.wants_no_group.then(|| (NO_GROUP.to_owned(), String::new())));
-    said.extend(news.groups.iter().map(|(group, term)| (format!("{GROUP}{group}"), term.to_string())));
-    said.extend(say_health(&news.unhealthy));
-    said
+pub(super) fn encode_state(info: &NodeInfo, status: &NodeStatus, applied: u64) -> BTreeMap<String, String> {
+    let mut entries: BTreeMap<String, String> =
+        info.entries().into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    entries.insert(SERVING_STATE.to_owned(), status.serving_state.name().to_owned());
+    entries.insert(APPLIED.to_owned(), applied.to_string());
+    entries.extend(info.wants_no_group.then(|| (NO_GROUP.to_owned(), String::new())));
+    entries.extend(status.groups.iter().map(|(group, term)| (format!("{GROUP}{group}"), term.to_string())));
+    entries.extend(encode_health(&status.unhealthy));
+    entries
 }
 
 /// Encodes as many reports as fit, latest expiry first. Other nodes detect the remaining failures themselves.
-fn say_health(unhealthy: &BTreeMap<String, u64>) -> Vec<(String, String)> {
+fn encode_health(unhealthy: &BTreeMap<String, u64>) -> Vec<(String, String)> {
     let mut by_end: Vec<_> = unhealthy.iter().collect();
     by_end.sort_by_key(|(_, until_ms)| std::cmp::Reverse(**until_ms));
-    let mut room = HEALTH_MOST;
-    let mut said = Vec::new();
+    let mut remaining = MAX_HEALTH_BYTES;
+    let mut entries = Vec::new();
     for (backend, until_ms) in by_end {
         let (key, value) = (format!("{HEALTH}{backend}"), until_ms.to_string());
-        if let Some(rest) = room.checked_sub(key.len() + value.len()) {
-            room = rest;
-            said.push((key, value));
+        if let Some(rest) = remaining.checked_sub(key.len() + value.len()) {
+            remaining = rest;
+            entries.push((key, value));
         }
     }
-    said
+    entries
 }
 
 /// Builds the view of live nodes. Uses only the newest generation of each node, and skips nodes with incomplete state.
-pub(super) fn view<'a>(live: impl IntoIterator<Item = (&'a ChitchatId, &'a NodeState)>) -> View {
+pub(super) fn build_view<'a>(live: impl IntoIterator<Item = (&'a ChitchatId, &'a NodeState)>) -> View {
     let mut view = View::new();
     for (id, state) in live {
-        if let Some((node, peer)) = peer(id, state) {
+        if let Some((node, peer)) = decode_peer(id, state) {
             view.entry(node).and_modify(|known| known.supersede(&peer)).or_insert(peer);
         }
     }
     view
 }
 
-fn peer(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Peer)> {
+fn decode_peer(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Peer)> {
     let node = id.node_id.parse().ok()?;
     let text = |key| state.get(key).map(str::to_owned);
     let member = Member { name: text(NAME)?, address: text(RPC)?, region: text(REGION)?, zone: text(ZONE)? };
-    let stays_learner = state.get(LEARNER)? == STAYS;
-    let about = About {
+    let stays_learner = state.get(LEARNER)? == PERMANENT;
+    let info = NodeInfo {
         member,
         admin: text(ADMIN)?,
         version: text(VERSION)?,
         stays_learner,
         wants_no_group: state.get(NO_GROUP).is_some(),
     };
-    let unhealthy = numbers(state, HEALTH);
-    let news = News { duty: Duty::from_name(state.get(DUTY)?)?, unhealthy, groups: numbers(state, GROUP) };
+    let unhealthy = decode_numbers(state, HEALTH);
+    let status = NodeStatus {
+        serving_state: ServingState::from_name(state.get(SERVING_STATE)?)?,
+        unhealthy,
+        groups: decode_numbers(state, GROUP),
+    };
     let applied = state.get(APPLIED)?.parse().ok()?;
     Some((
         node,
-        Peer { about, news, applied, generation: id.generation_id, gossip: id.gossip_advertise_addr },
+        Peer { info, status, applied, generation: id.generation_id, gossip: id.gossip_advertise_addr },
     ))
 }
 
-fn numbers<K: Ord + std::str::FromStr>(state: &NodeState, prefix: &str) -> BTreeMap<K, u64> {
+fn decode_numbers<K: Ord + std::str::FromStr>(state: &NodeState, prefix: &str) -> BTreeMap<K, u64> {
     let all = state.iter_prefix(prefix);
-    all.filter_map(|(key, said)| Some((key.strip_prefix(prefix)?.parse().ok()?, said.value.parse().ok()?)))
+    all.filter_map(|(key, entry)| Some((key.strip_prefix(prefix)?.parse().ok()?, entry.value.parse().ok()?)))
         .collect()
 }
 
@@ -193,7 +197,7 @@ impl Peer {
     }
 }
 
-impl Duty {
+impl ServingState {
     /// The name used in gossip and shown to operators.
     pub fn name(self) -> &'static str {
         match self {
@@ -204,7 +208,7 @@ impl Duty {
     }
 
     fn from_name(name: &str) -> Option<Self> {
-        [Self::Serving, Self::Draining, Self::Leaving].into_iter().find(|duty| duty.name() == name)
+        [Self::Serving, Self::Draining, Self::Leaving].into_iter().find(|state| state.name() == name)
     }
 }
 

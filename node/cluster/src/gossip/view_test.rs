@@ -2,9 +2,9 @@
 
 use super::*;
 
-fn about() -> About {
+fn about() -> NodeInfo {
     let member = Member { name: "n1".into(), address: "n1:1".into(), region: "eu".into(), zone: "a".into() };
-    About {
+    NodeInfo {
         member,
         admin: String::new(),
         version: "0.1.0".into(),
@@ -28,17 +28,17 @@ fn id(node: &str, generation: u64) -> ChitchatId {
 #[test]
 fn what_is_said_is_understood() {
     let unhealthy = [("eu/openai".to_owned(), 5), ("eu/azure/2".to_owned(), 6)].into();
-    let news = News { duty: Duty::Draining, unhealthy, groups: [(4, 2)].into() };
-    let live: BTreeMap<_, _> = [(id("3", 7), state(&say(&about(), &news, 42)))].into();
+    let news = NodeStatus { serving_state: ServingState::Draining, unhealthy, groups: [(4, 2)].into() };
+    let live: BTreeMap<_, _> = [(id("3", 7), state(&encode_state(&about(), &news, 42)))].into();
     let gossip = ([127, 0, 0, 1], 9).into();
-    let peer = Peer { about: about(), news, applied: 42, generation: 7, gossip };
-    assert_eq!(view(&live), [(3, peer)].into());
+    let peer = Peer { info: about(), status: news, applied: 42, generation: 7, gossip };
+    assert_eq!(build_view(&live), [(3, peer)].into());
 }
 
 #[test]
 #[rustfmt::skip]
 fn who_does_not_say_enough_does_not_count() {
-    let full = say(&about(), &News::default(), 1);
+    let full = encode_state(&about(), &NodeStatus::default(), 1);
     let without = |key: &str| { let mut said = full.clone(); said.remove(key); said };
     let with = |key: &str, value: &str| { let mut said = full.clone(); said.insert(key.into(), value.into()); said };
     let cases = [
@@ -59,15 +59,15 @@ fn who_does_not_say_enough_does_not_count() {
         ("3",          with("applied", "many"),  false),
     ];
     for (number, (node, said, counts)) in cases.into_iter().enumerate() {
-        assert_eq!(view([(&id(node, 1), &state(&said))]).len(), usize::from(counts), "case {number}");
+        assert_eq!(build_view([(&id(node, 1), &state(&said))]).len(), usize::from(counts), "case {number}");
     }
 }
 
 #[test]
 fn the_last_start_of_a_node_is_the_node() {
-    let said = |applied| state(&say(&about(), &News::default(), applied));
+    let said = |applied| state(&encode_state(&about(), &NodeStatus::default(), applied));
     let applied = |live: &[(ChitchatId, NodeState)]| -> Vec<_> {
-        view(&live.iter().cloned().collect::<BTreeMap<_, _>>())
+        build_view(&live.iter().cloned().collect::<BTreeMap<_, _>>())
             .into_iter()
             .map(|(node, peer)| (node, peer.applied))
             .collect()
@@ -88,10 +88,13 @@ fn a_node_says_little() {
     assert!(crowded.to_string().contains(&crowded.len.to_string()));
     longest.member.name = "n".repeat(440);
     longest.check().unwrap();
-    let said =
-        say(&longest, &News { duty: Duty::Draining, unhealthy, groups: [(4_000, 9_000)].into() }, u64::MAX);
+    let said = encode_state(
+        &longest,
+        &NodeStatus { serving_state: ServingState::Draining, unhealthy, groups: [(4_000, 9_000)].into() },
+        u64::MAX,
+    );
     let len: usize = said.iter().map(|(key, value)| key.len() + value.len()).sum();
-    assert!(len <= SAID_MOST, "{len} bytes");
+    assert!(len <= MAX_STATE_BYTES, "{len} bytes");
     assert!(said.contains_key("health/region/backend-099"), "what lasts longest is said first");
     assert!(!said.contains_key("health/region/backend-000"));
 }

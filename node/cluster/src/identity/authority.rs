@@ -17,12 +17,12 @@ use super::{ClusterId, NodeName};
 
 const DAY_HOURS: u64 = 24;
 /// A node certificate is valid for one year.
-pub const LEAF_LIFE: Duration = Duration::from_hours(365 * DAY_HOURS);
+pub const LEAF_LIFETIME: Duration = Duration::from_hours(365 * DAY_HOURS);
 /// It is renewed after three fifths of its lifetime, which leaves over four months to notice a problem.
 pub const RENEW_AFTER: Duration = Duration::from_hours(219 * DAY_HOURS);
-const AUTHORITY_LIFE: Duration = Duration::from_hours(20 * 365 * DAY_HOURS);
+const AUTHORITY_LIFETIME: Duration = Duration::from_hours(20 * 365 * DAY_HOURS);
 /// Certificates are backdated, because the verifier's clock may be behind.
-const BACKDATED: Duration = Duration::from_hours(DAY_HOURS);
+const BACKDATE_BY: Duration = Duration::from_hours(DAY_HOURS);
 
 /// The CA certificate and its private key (ECDSA P-256).
 pub struct Authority {
@@ -35,7 +35,7 @@ impl Authority {
     /// Creates the CA of a new cluster.
     pub fn create(cluster: ClusterId, now: SystemTime) -> Self {
         let key = new_key();
-        let certificate = written(parameters(cluster, now).self_signed(&key));
+        let certificate = into_der(parameters(cluster, now).self_signed(&key));
         Self { cluster, certificate, issuer: Issuer::new(parameters(cluster, now), key) }
     }
 
@@ -43,18 +43,18 @@ impl Authority {
     pub fn open(
         cluster: ClusterId,
         certificate: &[u8],
-        sealed_key: &[u8],
+        encrypted_key: &[u8],
         secret: &ClusterSecret,
     ) -> Result<Self, AuthorityError> {
         let key = secret
-            .open(cluster, Purpose::Authority, sealed_key)
-            .map_err(|why| AuthorityError::Key(why.to_string()))?;
-        let key = KeyPair::try_from(key).map_err(|why| AuthorityError::Key(why.to_string()))?;
+            .decrypt(cluster, Purpose::Authority, encrypted_key)
+            .map_err(|error| AuthorityError::Key(error.to_string()))?;
+        let key = KeyPair::try_from(key).map_err(|error| AuthorityError::Key(error.to_string()))?;
         let certificate = CertificateDer::from(certificate.to_vec());
         let parsed = ParsedCertificate::try_from(&certificate)
-            .map_err(|why| AuthorityError::Certificate(why.to_string()))?;
+            .map_err(|error| AuthorityError::Certificate(error.to_string()))?;
         if parsed.subject_public_key_info().as_ref() != key.subject_public_key_info() {
-            return Err(AuthorityError::OfAnotherKey);
+            return Err(AuthorityError::KeyMismatch);
         }
         // A certificate identifies its issuer by subject and key, so the time in these parameters does not matter.
         Ok(Self { cluster, certificate, issuer: Issuer::new(parameters(cluster, UNIX_EPOCH), key) })
@@ -71,8 +71,8 @@ impl Authority {
     }
 
     /// The private key, encrypted for storage in the replicated state.
-    pub fn sealed_key(&self, secret: &ClusterSecret) -> Vec<u8> {
-        secret.seal(self.cluster, Purpose::Authority, self.issuer.key().serialized_der())
+    pub fn encrypted_key(&self, secret: &ClusterSecret) -> Vec<u8> {
+        secret.encrypt(self.cluster, Purpose::Authority, self.issuer.key().serialized_der())
     }
 
     /// Issues a node certificate. `public_key` is an uncompressed P-256 point.
@@ -95,8 +95,8 @@ impl Authority {
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         leaf.use_authority_key_identifier_extension = true;
         leaf.serial_number = Some(serial_number());
-        limit(&mut leaf, now, LEAF_LIFE);
-        Ok(written(leaf.signed_by(&Point(public_key), &self.issuer)))
+        set_validity(&mut leaf, now, LEAF_LIFETIME);
+        Ok(into_der(leaf.signed_by(&RawPublicKey(public_key), &self.issuer)))
     }
 }
 
@@ -105,7 +105,7 @@ pub(super) fn new_key() -> KeyPair {
     KeyPair::generate().expect("the operating system provides randomness")
 }
 
-fn written(signed: Result<Certificate, rcgen::Error>) -> CertificateDer<'static> {
+fn into_der(signed: Result<Certificate, rcgen::Error>) -> CertificateDer<'static> {
     signed.expect("the parameters are always encodable as DER").der().clone()
 }
 
@@ -114,9 +114,9 @@ fn host_name(name: NodeName) -> SanType {
 }
 
 /// A raw P-256 public key.
-struct Point<'a>(&'a [u8]);
+struct RawPublicKey<'a>(&'a [u8]);
 
-impl PublicKeyData for Point<'_> {
+impl PublicKeyData for RawPublicKey<'_> {
     fn der_bytes(&self) -> &[u8] {
         self.0
     }
@@ -133,7 +133,7 @@ fn parameters(cluster: ClusterId, now: SystemTime) -> CertificateParams {
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     parameters.serial_number = Some(serial_number());
-    limit(&mut parameters, now, AUTHORITY_LIFE);
+    set_validity(&mut parameters, now, AUTHORITY_LIFETIME);
     parameters
 }
 
@@ -151,11 +151,11 @@ fn serial_number() -> SerialNumber {
 }
 
 /// Sets the validity period. rcgen uses types of the `time` crate, so the dates are built as offsets from 1970.
-fn limit(parameters: &mut CertificateParams, now: SystemTime, life: Duration) {
-    let since = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
+fn set_validity(parameters: &mut CertificateParams, now: SystemTime, lifetime: Duration) {
+    let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    parameters.not_before = epoch + since.saturating_sub(BACKDATED);
-    parameters.not_after = epoch + since + life;
+    parameters.not_before = epoch + since_epoch.saturating_sub(BACKDATE_BY);
+    parameters.not_after = epoch + since_epoch + lifetime;
 }
 
 impl fmt::Debug for Authority {
@@ -175,7 +175,7 @@ pub enum AuthorityError {
     Certificate(String),
     /// The certificate does not match the private key.
     #[error("the cluster CA certificate does not match its key")]
-    OfAnotherKey,
+    KeyMismatch,
     /// The key to certify is not a P-256 public key.
     #[error("expected an uncompressed P-256 public key (65 bytes), got {bytes} bytes")]
     PublicKey {

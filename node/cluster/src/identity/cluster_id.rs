@@ -12,19 +12,19 @@ use super::decode_hex;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId([u8; 16]);
 
-const LETTER: u8 = 0xc0;
+const LETTER_BITS: u8 = 0xc0;
 
 impl ClusterId {
     /// Generates a new ID.
     pub fn random() -> Self {
         let mut bytes: [u8; 16] = rand::random();
-        bytes[0] |= LETTER;
+        bytes[0] |= LETTER_BITS;
         Self(bytes)
     }
 
     /// Returns `None` if the bytes are not a valid ID.
     pub fn from_bytes(bytes: [u8; 16]) -> Option<Self> {
-        (bytes[0] & LETTER == LETTER).then_some(Self(bytes))
+        (bytes[0] & LETTER_BITS == LETTER_BITS).then_some(Self(bytes))
     }
 
     /// The ID as bytes.

@@ -31,7 +31,7 @@ pub struct CertificateFiles {
 
 /// The contents of the operator's certificate files.
 #[derive(Clone, Debug, PartialEq)]
-pub struct OwnCertificates {
+pub struct OperatorCertificates {
     /// The certificate that the node presents.
     pub leaf: Leaf,
     /// Additional trusted roots.
@@ -40,21 +40,22 @@ pub struct OwnCertificates {
 
 impl CertificateFiles {
     /// Reads the files. The certificate must be issued for `name`.
-    pub fn read(&self, name: NodeName) -> Result<OwnCertificates, FileError> {
-        let chain = certificates(&self.certificate)?;
-        let found = NodeName::of(&chain[0]).map_err(|why| FileError::new(&self.certificate, why))?;
+    pub fn read(&self, name: NodeName) -> Result<OperatorCertificates, FileError> {
+        let chain = read_certificates(&self.certificate)?;
+        let found = NodeName::from_certificate(&chain[0])
+            .map_err(|reason| FileError::new(&self.certificate, reason))?;
         if found != name {
-            let why = format!("expected a certificate for {name}, got one for {found}");
-            return Err(FileError::new(&self.certificate, why));
+            let reason = format!("expected a certificate for {name}, got one for {found}");
+            return Err(FileError::new(&self.certificate, reason));
         }
-        let key = PrivateKeyDer::from_pem_slice(&content(&self.key)?)
-            .map_err(|why| FileError::new(&self.key, why.to_string()))?;
-        Ok(OwnCertificates { leaf: Leaf { chain, key }, roots: certificates(&self.roots)? })
+        let key = PrivateKeyDer::from_pem_slice(&read_file(&self.key)?)
+            .map_err(|reason| FileError::new(&self.key, reason.to_string()))?;
+        Ok(OperatorCertificates { leaf: Leaf { chain, key }, roots: read_certificates(&self.roots)? })
     }
 
     /// Creates the error for files that could not be read at all.
-    pub(crate) fn unreadable(&self, why: &impl fmt::Display) -> FileError {
-        FileError::new(&self.certificate, why.to_string())
+    pub(crate) fn unreadable(&self, reason: &impl fmt::Display) -> FileError {
+        FileError::new(&self.certificate, reason.to_string())
     }
 }
 
@@ -64,31 +65,31 @@ impl Clone for Leaf {
     }
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&content(path)?).collect();
-    let certificates = certificates.map_err(|why| FileError::new(path, why.to_string()))?;
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read_file(path)?).collect();
+    let certificates = certificates.map_err(|reason| FileError::new(path, reason.to_string()))?;
     if certificates.is_empty() {
         return Err(FileError::new(path, "the file contains no PEM certificate".to_owned()));
     }
     Ok(certificates)
 }
 
-fn content(path: &Path) -> Result<Vec<u8>, FileError> {
-    fs::read(path).map_err(|why| FileError::new(path, why.to_string()))
+fn read_file(path: &Path) -> Result<Vec<u8>, FileError> {
+    fs::read(path).map_err(|reason| FileError::new(path, reason.to_string()))
 }
 
 /// A certificate or key file that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{path}: {why}")]
+#[error("{path}: {reason}")]
 pub struct FileError {
     /// The file's path.
     pub path: PathBuf,
     /// The cause.
-    pub why: String,
+    pub reason: String,
 }
 
 impl FileError {
-    fn new(path: &Path, why: String) -> Self {
-        Self { path: path.to_owned(), why }
+    fn new(path: &Path, reason: String) -> Self {
+        Self { path: path.to_owned(), reason }
     }
 }

@@ -16,31 +16,31 @@ pub struct Folder {
 
 const LOCK: &str = "lock";
 /// The size limit for reading a file. Tollgate never writes a larger one.
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 impl Folder {
     /// Locks the folder, creating it if necessary.
     pub fn open(path: &Path) -> Result<Self, FolderError> {
-        let failed = |what| move |source| FolderError::io(what, path, source);
-        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed("create"))?;
+        let io_error = |action| move |source| FolderError::io(action, path, source);
+        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io_error("create"))?;
         let file = path.join(LOCK);
         let options =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&file);
-        let mut lock = options.map_err(failed("lock"))?;
+        let mut lock = options.map_err(io_error("lock"))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
                 let mut pid = String::new();
                 // Best effort: the PID only helps to find the other process.
                 let _unread = lock.read_to_string(&mut pid);
-                return Err(FolderError::Used { path: path.to_owned(), pid: pid.trim().parse().ok() });
+                return Err(FolderError::InUse { path: path.to_owned(), pid: pid.trim().parse().ok() });
             }
             Err(TryLockError::Error(source)) => return Err(FolderError::io("lock", path, source)),
         }
         let pid = format!("{}\n", std::process::id());
         lock.set_len(0)
             .and_then(|()| lock.write_all(pid.as_bytes()))
-            .map_err(failed("write the lock file in"))?;
+            .map_err(io_error("write the lock file in"))?;
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
@@ -58,23 +58,23 @@ impl Folder {
             Err(source) => return Err(FolderError::io("read", &path, source)),
         };
         let mut content = Vec::new();
-        let read = file.take(MOST_BYTES + 1).read_to_end(&mut content);
+        let read = file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content);
         read.map_err(|source| FolderError::io("read", &path, source))?;
-        if content.len() as u64 > MOST_BYTES {
-            return Err(self.damaged(name, format!("the file is larger than {MOST_BYTES} bytes")));
+        if content.len() as u64 > MAX_FILE_BYTES {
+            return Err(self.corrupt(name, format!("the file is larger than {MAX_FILE_BYTES} bytes")));
         }
         Ok(Some(content))
     }
 
     /// Replaces a file atomically. The new content is durable when this returns.
     pub(crate) fn replace(&self, name: &str, content: &[u8]) -> Result<(), FolderError> {
-        let (path, draft) = (self.path.join(name), self.path.join(format!("{name}.new")));
+        let (path, temporary) = (self.path.join(name), self.path.join(format!("{name}.new")));
         let write = || {
             let mut file =
-                OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
+                OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
             file.write_all(content)?;
             file.sync_all()?;
-            fs::rename(&draft, &path)?;
+            fs::rename(&temporary, &path)?;
             File::open(&self.path)?.sync_all()
         };
         write().map_err(|source| FolderError::io("write", &path, source))
@@ -90,8 +90,8 @@ impl Folder {
         }
     }
 
-    pub(crate) fn damaged(&self, name: &str, why: impl Into<String>) -> FolderError {
-        FolderError::Damaged { path: self.path.join(name), why: why.into() }
+    pub(crate) fn corrupt(&self, name: &str, reason: impl Into<String>) -> FolderError {
+        FolderError::Corrupt { path: self.path.join(name), reason: reason.into() }
     }
 }
 
@@ -103,17 +103,17 @@ pub enum FolderError {
         "{path}: the data folder is in use by {}",
         .pid.map_or("another process".to_owned(), |pid| format!("process {pid}"))
     )]
-    Used {
+    InUse {
         /// The folder's path.
         path: PathBuf,
         /// The other process's ID, if known.
         pid: Option<u32>,
     },
     /// An I/O operation failed.
-    #[error("cannot {what} {path}: {source}")]
+    #[error("cannot {action} {path}: {source}")]
     Io {
         /// The operation, as a verb.
-        what: &'static str,
+        action: &'static str,
         /// The file or folder.
         path: PathBuf,
         /// The underlying error.
@@ -121,31 +121,31 @@ pub enum FolderError {
     },
     /// A file is corrupt.
     #[error(
-        "{path} is corrupt: {why}. Restore it from a backup, or start as a new node with an empty folder"
+        "{path} is corrupt: {reason}. Restore it from a backup, or start as a new node with an empty folder"
     )]
-    Damaged {
+    Corrupt {
         /// The file's path.
         path: PathBuf,
         /// What is wrong with the file.
-        why: String,
+        reason: String,
     },
     /// A file was written by a newer version of Tollgate.
     #[error(
-        "{path} has format {got}, but this version supports up to {known}: run the newer Tollgate that wrote it"
+        "{path} has format {got}, but this version supports up to {supported}: run the newer Tollgate that wrote it"
     )]
     Newer {
         /// The file's path.
         path: PathBuf,
         /// The newest supported format version.
-        known: u32,
+        supported: u32,
         /// The file's format version.
         got: u32,
     },
 }
 
 impl FolderError {
-    fn io(what: &'static str, path: &Path, source: io::Error) -> Self {
-        Self::Io { what, path: path.to_owned(), source }
+    fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
+        Self::Io { action, path: path.to_owned(), source }
     }
 }
 

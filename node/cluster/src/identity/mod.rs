@@ -20,17 +20,17 @@ pub mod authority;
 mod cluster_id;
 pub mod files;
 pub mod folder;
-pub mod home;
+mod joining;
 mod name;
-mod newcomer;
+pub mod node_identity;
 mod record;
 pub mod secret;
 pub mod token;
 
 pub use self::cluster_id::ClusterId;
+pub use self::joining::{Admitted, JoinGrant, JoiningNode};
 pub use self::name::NodeName;
-pub(crate) use self::name::{cluster_asked_for, reception};
-pub use self::newcomer::{Admission, Admitted, Newcomer};
+pub(crate) use self::name::{join_server_name, requested_cluster};
 
 /// Decodes exactly `N` bytes. Rejects uppercase digits, so that an id or a token has only one spelling.
 fn decode_hex<const N: usize>(text: &str) -> Option<[u8; N]> {

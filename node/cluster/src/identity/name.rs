@@ -19,11 +19,11 @@ pub struct NodeName {
 
 impl NodeName {
     /// Returns the first node name in a certificate. Does not verify the certificate.
-    pub fn of(certificate: &CertificateDer<'_>) -> Result<Self, String> {
+    pub fn from_certificate(certificate: &CertificateDer<'_>) -> Result<Self, String> {
         let parsed = EndEntityCert::try_from(certificate).map_err(|error| format!("certificate: {error}"))?;
         let names: Vec<&str> = parsed.valid_dns_names().collect();
-        let ours = names.iter().find_map(|name| name.parse().ok());
-        ours.ok_or_else(|| {
+        let node_name = names.iter().find_map(|name| name.parse().ok());
+        node_name.ok_or_else(|| {
             format!("expected a certificate for `node-<id>.<cluster>`, got one for [{}]", names.join(", "))
         })
     }
@@ -35,12 +35,12 @@ impl NodeName {
 }
 
 /// The server name that a joining node requests. Any node of the cluster accepts it.
-pub(crate) fn reception(cluster: ClusterId) -> ServerName<'static> {
+pub(crate) fn join_server_name(cluster: ClusterId) -> ServerName<'static> {
     dns_name(format!("join.{cluster}"))
 }
 
 /// Extracts the cluster ID from a node name or a join server name.
-pub(crate) fn cluster_asked_for(name: &str) -> Option<ClusterId> {
+pub(crate) fn requested_cluster(name: &str) -> Option<ClusterId> {
     name.split_once('.')?.1.parse().ok()
 }
 
@@ -60,13 +60,15 @@ impl FromStr for NodeName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("expected `node-<id>.<cluster>`, got `{text}`");
+        let invalid = || format!("expected `node-<id>.<cluster>`, got `{text}`");
         let (node, cluster) =
-            text.strip_prefix("node-").and_then(|rest| rest.split_once('.')).ok_or_else(wrong)?;
-        let name =
-            Self { node: node.parse().map_err(|_| wrong())?, cluster: cluster.parse().map_err(|_| wrong())? };
+            text.strip_prefix("node-").and_then(|rest| rest.split_once('.')).ok_or_else(invalid)?;
+        let name = Self {
+            node: node.parse().map_err(|_| invalid())?,
+            cluster: cluster.parse().map_err(|_| invalid())?,
+        };
         // Accept only the canonical spelling, so that `node-007` is rejected.
-        if name.to_string() == text { Ok(name) } else { Err(wrong()) }
+        if name.to_string() == text { Ok(name) } else { Err(invalid()) }
     }
 }
 
@@ -100,8 +102,8 @@ mod tests {
         for _ in 0..200 {
             let name = NodeName { node: u64::MAX, cluster: ClusterId::random() };
             assert_eq!(name.server_name().to_str(), name.to_string());
-            assert_eq!(cluster_asked_for(&name.to_string()), Some(name.cluster));
-            assert_eq!(cluster_asked_for(&reception(name.cluster).to_str()), Some(name.cluster));
+            assert_eq!(requested_cluster(&name.to_string()), Some(name.cluster));
+            assert_eq!(requested_cluster(&join_server_name(name.cluster).to_str()), Some(name.cluster));
         }
     }
 }

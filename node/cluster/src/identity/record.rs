@@ -6,40 +6,44 @@ use serde::de::DeserializeOwned;
 use super::folder::{Folder, FolderError};
 
 /// Describes one type of file.
-pub(super) struct Form {
+pub(super) struct FileFormat {
     pub(super) name: &'static str,
     /// The first bytes, which identify the file type.
     pub(super) magic: [u8; 4],
     pub(super) format: u32,
 }
 
-const HEAD: usize = 12;
+const HEADER_BYTES: usize = 12;
 
-impl Form {
+impl FileFormat {
     /// Reads and verifies the file. Returns `None` if it does not exist.
     pub(super) fn read<T: DeserializeOwned>(&self, folder: &Folder) -> Result<Option<T>, FolderError> {
         let Some(content) = folder.read(self.name)? else { return Ok(None) };
-        let damaged = |why: String| folder.damaged(self.name, why);
-        let Some((head, body)) = content.split_first_chunk::<HEAD>() else {
-            return Err(damaged(format!("expected at least {HEAD} bytes, got {}", content.len())));
+        let corrupt = |reason: String| folder.corrupt(self.name, reason);
+        let Some((header, body)) = content.split_first_chunk::<HEADER_BYTES>() else {
+            return Err(corrupt(format!("expected at least {HEADER_BYTES} bytes, got {}", content.len())));
         };
-        if head[..4] != self.magic {
-            return Err(damaged(format!("expected the magic bytes {:?}, got {:?}", self.magic, &head[..4])));
+        if header[..4] != self.magic {
+            return Err(corrupt(format!(
+                "expected the magic bytes {:?}, got {:?}",
+                self.magic,
+                &header[..4]
+            )));
         }
-        let number = |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("four bytes"));
-        let (format, checksum) = (number(4), number(8));
+        let read_u32 = |at: usize| u32::from_le_bytes(header[at..at + 4].try_into().expect("four bytes"));
+        let (format, checksum) = (read_u32(4), read_u32(8));
         if format > self.format {
             let path = folder.path().join(self.name);
-            return Err(FolderError::Newer { path, known: self.format, got: format });
+            return Err(FolderError::Newer { path, supported: self.format, got: format });
         }
         let found = self.checksum(format, body);
         if checksum != found {
-            return Err(damaged(format!("expected checksum {checksum:08x}, got {found:08x}")));
+            return Err(corrupt(format!("expected checksum {checksum:08x}, got {found:08x}")));
         }
         match postcard::take_from_bytes(body) {
             Ok((value, [])) => Ok(Some(value)),
-            Ok((_, rest)) => Err(damaged(format!("{} unexpected trailing bytes", rest.len()))),
-            Err(why) => Err(damaged(why.to_string())),
+            Ok((_, rest)) => Err(corrupt(format!("{} unexpected trailing bytes", rest.len()))),
+            Err(reason) => Err(corrupt(reason.to_string())),
         }
     }
 

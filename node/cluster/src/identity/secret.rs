@@ -36,44 +36,56 @@ impl ClusterSecret {
 
     /// Derives the key for a purpose, using HKDF-SHA256 (RFC 5869) with the cluster ID as salt.
     pub fn key(&self, cluster: ClusterId, purpose: Purpose) -> [u8; 32] {
-        expanded(&hkdf::Salt::new(hkdf::HKDF_SHA256, &cluster.bytes()).extract(&self.0), purpose)
+        expand_key(&hkdf::Salt::new(hkdf::HKDF_SHA256, &cluster.bytes()).extract(&self.0), purpose)
     }
 
     /// Encrypts with a random nonce, so equal inputs give different outputs.
-    pub fn seal(&self, cluster: ClusterId, purpose: Purpose, plain: &[u8]) -> Vec<u8> {
-        self.seal_as(cluster, purpose, (plain, ""))
+    pub fn encrypt(&self, cluster: ClusterId, purpose: Purpose, plain: &[u8]) -> Vec<u8> {
+        self.encrypt_named(cluster, purpose, (plain, ""))
     }
 
     /// Decrypts data that `encrypt` produced with the same secret and purpose.
-    pub fn open(&self, cluster: ClusterId, purpose: Purpose, sealed: &[u8]) -> Result<Vec<u8>, Unsealable> {
-        self.open_as(cluster, purpose, (sealed, ""))
+    pub fn decrypt(
+        &self,
+        cluster: ClusterId,
+        purpose: Purpose,
+        encrypted: &[u8],
+    ) -> Result<Vec<u8>, DecryptError> {
+        self.decrypt_named(cluster, purpose, (encrypted, ""))
     }
 
     /// Encrypts data and binds it to `name`. Decryption with another name fails.
-    pub fn seal_as(&self, cluster: ClusterId, purpose: Purpose, (plain, name): (&[u8], &str)) -> Vec<u8> {
+    pub fn encrypt_named(
+        &self,
+        cluster: ClusterId,
+        purpose: Purpose,
+        (plain, name): (&[u8], &str),
+    ) -> Vec<u8> {
         let nonce: [u8; aead::NONCE_LEN] = rand::random();
-        let body = sealed(&self.cipher(cluster, purpose), nonce, &associated(purpose, name), plain);
+        let body =
+            encrypt_with_nonce(&self.cipher(cluster, purpose), nonce, &associated_data(purpose, name), plain);
         [&[FORMAT][..], &nonce, &body].concat()
     }
 
     /// Decrypts data that `encrypt_named` produced for the same name.
-    pub fn open_as(
+    pub fn decrypt_named(
         &self,
         cluster: ClusterId,
         purpose: Purpose,
-        (sealed, name): (&[u8], &str),
-    ) -> Result<Vec<u8>, Unsealable> {
-        let (format, rest) = sealed.split_first().ok_or(Unsealable::Short { bytes: 0 })?;
+        (encrypted, name): (&[u8], &str),
+    ) -> Result<Vec<u8>, DecryptError> {
+        let (format, rest) = encrypted.split_first().ok_or(DecryptError::TooShort { bytes: 0 })?;
         if *format != FORMAT {
-            return Err(Unsealable::Format { known: FORMAT, got: *format });
+            return Err(DecryptError::UnsupportedFormat { supported: FORMAT, got: *format });
         }
-        let (nonce, body) = rest.split_first_chunk().ok_or(Unsealable::Short { bytes: sealed.len() })?;
+        let (nonce, body) =
+            rest.split_first_chunk().ok_or(DecryptError::TooShort { bytes: encrypted.len() })?;
         let mut body = body.to_vec();
-        let associated = associated(purpose, name);
+        let aad = associated_data(purpose, name);
         let plain = self
             .cipher(cluster, purpose)
-            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&associated[..]), &mut body)
-            .map_err(|_| Unsealable::OtherKey { purpose })?
+            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&aad[..]), &mut body)
+            .map_err(|_| DecryptError::AuthenticationFailed { purpose })?
             .len();
         body.truncate(plain);
         Ok(body)
@@ -96,7 +108,7 @@ impl Purpose {
     }
 }
 
-fn expanded(extracted: &hkdf::Prk, purpose: Purpose) -> [u8; 32] {
+fn expand_key(extracted: &hkdf::Prk, purpose: Purpose) -> [u8; 32] {
     let info = [purpose.label().as_bytes()];
     let mut key = [0; 32];
     let filled = extracted.expand(&info, hkdf::HKDF_SHA256).and_then(|okm| okm.fill(&mut key));
@@ -104,16 +116,21 @@ fn expanded(extracted: &hkdf::Prk, purpose: Purpose) -> [u8; 32] {
     key
 }
 
-fn sealed(cipher: &LessSafeKey, nonce: [u8; aead::NONCE_LEN], associated: &[u8], plain: &[u8]) -> Vec<u8> {
+fn encrypt_with_nonce(
+    cipher: &LessSafeKey,
+    nonce: [u8; aead::NONCE_LEN],
+    aad: &[u8],
+    plain: &[u8],
+) -> Vec<u8> {
     let mut body = plain.to_vec();
     cipher
-        .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(associated), &mut body)
+        .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut body)
         .expect("the data is far below the limit of 256 GiB per nonce");
     body
 }
 
 /// Builds the associated data. Labels contain no zero byte, so the encoding is unambiguous.
-fn associated(purpose: Purpose, name: &str) -> Vec<u8> {
+fn associated_data(purpose: Purpose, name: &str) -> Vec<u8> {
     let label = purpose.label().as_bytes();
     if name.is_empty() { label.to_vec() } else { [label, &[0], name.as_bytes()].concat() }
 }
@@ -126,24 +143,24 @@ impl fmt::Debug for ClusterSecret {
 
 /// An error from decrypting data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unsealable {
+pub enum DecryptError {
     /// The data is too short.
     #[error("the encrypted data is too short ({bytes} bytes)")]
-    Short {
+    TooShort {
         /// The data's length.
         bytes: usize,
     },
     /// The data has an unsupported format version.
-    #[error("the encrypted data has format {got}, but this version supports {known}")]
-    Format {
+    #[error("the encrypted data has format {got}, but this version supports {supported}")]
+    UnsupportedFormat {
         /// The supported version.
-        known: u8,
+        supported: u8,
         /// The data's version.
         got: u8,
     },
     /// The data was modified, or was encrypted by another cluster or for another purpose.
     #[error("cannot decrypt {purpose:?} data: it was modified or encrypted with another key")]
-    OtherKey {
+    AuthenticationFailed {
         /// The expected purpose.
         purpose: Purpose,
     },
@@ -156,38 +173,45 @@ mod tests {
     #[test]
     fn only_the_same_key_opens() {
         let (secret, cluster) = (ClusterSecret::random(), ClusterId::random());
-        let sealed = secret.seal(cluster, Purpose::Authority, b"key");
-        assert_eq!(secret.open(cluster, Purpose::Authority, &sealed).unwrap(), b"key");
-        assert_ne!(sealed, secret.seal(cluster, Purpose::Authority, b"key"), "a nonce came twice");
+        let encrypted = secret.encrypt(cluster, Purpose::Authority, b"key");
+        assert_eq!(secret.decrypt(cluster, Purpose::Authority, &encrypted).unwrap(), b"key");
+        assert_ne!(encrypted, secret.encrypt(cluster, Purpose::Authority, b"key"), "a nonce came twice");
 
-        let other = Err(Unsealable::OtherKey { purpose: Purpose::Authority });
-        assert_eq!(ClusterSecret::random().open(cluster, Purpose::Authority, &sealed), other);
-        assert_eq!(secret.open(ClusterId::random(), Purpose::Authority, &sealed), other);
-        assert!(secret.open(cluster, Purpose::Resources, &sealed).is_err());
-        for at in 1..sealed.len() {
-            let mut flipped = sealed.clone();
+        let other = Err(DecryptError::AuthenticationFailed { purpose: Purpose::Authority });
+        assert_eq!(ClusterSecret::random().decrypt(cluster, Purpose::Authority, &encrypted), other);
+        assert_eq!(secret.decrypt(ClusterId::random(), Purpose::Authority, &encrypted), other);
+        assert!(secret.decrypt(cluster, Purpose::Resources, &encrypted).is_err());
+        for at in 1..encrypted.len() {
+            let mut flipped = encrypted.clone();
             flipped[at] ^= 1;
-            assert_eq!(secret.open(cluster, Purpose::Authority, &flipped), other, "byte {at}");
+            assert_eq!(secret.decrypt(cluster, Purpose::Authority, &flipped), other, "byte {at}");
         }
-        for length in 0..sealed.len() {
-            assert!(secret.open(cluster, Purpose::Authority, &sealed[..length]).is_err(), "{length} bytes");
+        for length in 0..encrypted.len() {
+            assert!(
+                secret.decrypt(cluster, Purpose::Authority, &encrypted[..length]).is_err(),
+                "{length} bytes"
+            );
         }
     }
 
     #[test]
     fn what_is_sealed_for_a_name_opens_under_no_other() {
         let (secret, cluster) = (ClusterSecret::random(), ClusterId::random());
-        let sealed = secret.seal_as(cluster, Purpose::Resources, (b"key", "default/a"));
-        let open = |name| secret.open_as(cluster, Purpose::Resources, (&sealed, name));
+        let encrypted = secret.encrypt_named(cluster, Purpose::Resources, (b"key", "default/a"));
+        let open = |name| secret.decrypt_named(cluster, Purpose::Resources, (&encrypted, name));
         assert_eq!(open("default/a").unwrap(), b"key");
         for name in ["default/b", "", "default/"] {
-            assert_eq!(open(name), Err(Unsealable::OtherKey { purpose: Purpose::Resources }), "{name}");
+            assert_eq!(
+                open(name),
+                Err(DecryptError::AuthenticationFailed { purpose: Purpose::Resources }),
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn a_newer_seal_is_named() {
-        let opened = ClusterSecret::random().open(ClusterId::random(), Purpose::Resources, &[9; 40]);
-        assert_eq!(opened, Err(Unsealable::Format { known: 1, got: 9 }));
+        let opened = ClusterSecret::random().decrypt(ClusterId::random(), Purpose::Resources, &[9; 40]);
+        assert_eq!(opened, Err(DecryptError::UnsupportedFormat { supported: 1, got: 9 }));
     }
 }

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{ClusterId, decode_hex};
 
 /// The environment variable that may contain a token.
-pub const VARIABLE: &str = "TOLLGATE_JOIN_TOKEN";
+pub const ENV_VAR: &str = "TOLLGATE_JOIN_TOKEN";
 const PREFIX: &str = "tollgate-join-v1";
 
 /// The token that an operator gives to a joining node.
@@ -29,7 +29,7 @@ pub struct JoinToken {
     /// The fingerprint of the cluster's CA certificate.
     pub fingerprint: Fingerprint,
     /// The secret that authenticates the joining node.
-    pub pass: Pass,
+    pub secret: JoinSecret,
 }
 
 /// The SHA-256 of a certificate.
@@ -38,7 +38,7 @@ pub struct Fingerprint(pub [u8; 32]);
 
 /// The secret part of a token. A joining node sends it only after it has authenticated the server.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pass {
+pub struct JoinSecret {
     secret: [u8; 32],
     /// The expiry time in Unix seconds, or 0 if the token does not expire.
     expires_s: u64,
@@ -50,7 +50,7 @@ pub struct TokenHash(pub [u8; 32]);
 
 /// The reason why a join token was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Barred {
+pub enum TokenRejection {
     /// The token is not the cluster's current token.
     Unknown,
     /// The token has expired.
@@ -63,24 +63,24 @@ pub enum Barred {
 impl JoinToken {
     /// Generates a token with an optional expiry time.
     pub fn new(cluster: ClusterId, fingerprint: Fingerprint, expires: Option<SystemTime>) -> Self {
-        let expires_s = expires.map_or(0, seconds);
-        Self { cluster, fingerprint, pass: Pass { secret: rand::random(), expires_s } }
+        let expires_s = expires.map_or(0, unix_seconds);
+        Self { cluster, fingerprint, secret: JoinSecret { secret: rand::random(), expires_s } }
     }
 
     /// Loads the token from `file` if given, or else from `variable`, the value of `TOLLGATE_JOIN_TOKEN`.
-    pub fn given(variable: Option<&str>, file: Option<&Path>) -> Result<Option<Self>, String> {
+    pub fn load(variable: Option<&str>, file: Option<&Path>) -> Result<Option<Self>, String> {
         if let Some(path) = file {
-            let text =
-                fs::read_to_string(path).map_err(|why| format!("join token {}: {why}", path.display()))?;
-            return text.parse().map(Some).map_err(|why| format!("{}: {why}", path.display()));
+            let text = fs::read_to_string(path)
+                .map_err(|error| format!("join token {}: {error}", path.display()))?;
+            return text.parse().map(Some).map_err(|error| format!("{}: {error}", path.display()));
         }
         let token = variable.filter(|text| !text.trim().is_empty()).map(str::parse).transpose();
-        token.map_err(|why: String| format!("{VARIABLE}: {why}"))
+        token.map_err(|error: String| format!("{ENV_VAR}: {error}"))
     }
 
     /// The hash for the cluster to store.
     pub fn hash(&self) -> TokenHash {
-        self.pass.hash(self.cluster)
+        self.secret.hash(self.cluster)
     }
 }
 
@@ -93,19 +93,24 @@ impl Fingerprint {
 
 impl TokenHash {
     /// Checks in constant time that the secret is valid for `cluster`, then that it has not expired.
-    pub fn admits(&self, pass: &Pass, cluster: ClusterId, now: SystemTime) -> Result<(), Barred> {
+    pub fn verify(
+        &self,
+        secret: &JoinSecret,
+        cluster: ClusterId,
+        now: SystemTime,
+    ) -> Result<(), TokenRejection> {
         // Verifying an HMAC with a random key is how ring offers constant-time comparison.
         let key = hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>());
-        let shown = hmac::sign(&key, &pass.hash(cluster).0);
-        hmac::verify(&key, &self.0, shown.as_ref()).map_err(|_| Barred::Unknown)?;
-        if pass.expires_s != 0 && seconds(now) > pass.expires_s {
-            return Err(Barred::Expired { expires_s: pass.expires_s });
+        let presented = hmac::sign(&key, &secret.hash(cluster).0);
+        hmac::verify(&key, &self.0, presented.as_ref()).map_err(|_| TokenRejection::Unknown)?;
+        if secret.expires_s != 0 && unix_seconds(now) > secret.expires_s {
+            return Err(TokenRejection::Expired { expires_s: secret.expires_s });
         }
         Ok(())
     }
 }
 
-impl Pass {
+impl JoinSecret {
     fn hash(&self, cluster: ClusterId) -> TokenHash {
         let parts = [PREFIX.as_bytes(), &cluster.bytes(), &self.expires_s.to_be_bytes(), &self.secret];
         TokenHash(sha256(&parts))
@@ -120,13 +125,13 @@ fn sha256(parts: &[&[u8]]) -> [u8; 32] {
     context.finish().as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-fn seconds(at: SystemTime) -> u64 {
+fn unix_seconds(at: SystemTime) -> u64 {
     at.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs()
 }
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cluster, fingerprint, pass: Pass { secret, expires_s } } = self;
+        let Self { cluster, fingerprint, secret: JoinSecret { secret, expires_s } } = self;
         let (fingerprint, secret) = (hex::encode(fingerprint.0), hex::encode(secret));
         let text = format!("{PREFIX}.{cluster}.{fingerprint}.{expires_s}.{secret}");
         write!(f, "{text}.{:08x}", crc32fast::hash(text.as_bytes()))
@@ -140,23 +145,23 @@ impl FromStr for JoinToken {
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let parts: Vec<&str> = text.split('.').collect();
-        let [prefix, cluster, fingerprint, expires, secret, check] = parts[..] else {
+        let [prefix, cluster, fingerprint, expires, secret, checksum] = parts[..] else {
             return Err(format!("expected a join token (`{PREFIX}.…`, 6 parts), got {} parts", parts.len()));
         };
         if prefix != PREFIX {
             return Err(format!("the join token does not start with `{PREFIX}.`"));
         }
-        let body = &text[..text.len() - check.len() - 1];
-        if check != format!("{:08x}", crc32fast::hash(body.as_bytes())) {
+        let body = &text[..text.len() - checksum.len() - 1];
+        if checksum != format!("{:08x}", crc32fast::hash(body.as_bytes())) {
             return Err("the join token was modified or truncated: its checksum does not match".to_owned());
         }
-        let wrong = |part: &str| format!("the join token has an invalid {part}");
+        let invalid = |part: &str| format!("the join token has an invalid {part}");
         Ok(Self {
-            cluster: cluster.parse().map_err(|_| wrong("cluster ID"))?,
-            fingerprint: Fingerprint(decode_hex(fingerprint).ok_or_else(|| wrong("fingerprint"))?),
-            pass: Pass {
-                secret: decode_hex(secret).ok_or_else(|| wrong("secret"))?,
-                expires_s: expires.parse().map_err(|_| wrong("expiry time"))?,
+            cluster: cluster.parse().map_err(|_| invalid("cluster ID"))?,
+            fingerprint: Fingerprint(decode_hex(fingerprint).ok_or_else(|| invalid("fingerprint"))?),
+            secret: JoinSecret {
+                secret: decode_hex(secret).ok_or_else(|| invalid("secret"))?,
+                expires_s: expires.parse().map_err(|_| invalid("expiry time"))?,
             },
         })
     }
@@ -168,13 +173,13 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-impl fmt::Debug for Pass {
+impl fmt::Debug for JoinSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "JoinSecret(expires_s: {}, ..)", self.expires_s)
     }
 }
 
-impl fmt::Display for Barred {
+impl fmt::Display for TokenRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unknown => {
@@ -219,31 +224,31 @@ mod tests {
         let (one, other, path) = (token(None), token(None), folder.path().join("token"));
         fs::write(&path, format!("{one}\n")).unwrap();
         let variable = other.to_string();
-        assert_eq!(JoinToken::given(Some(&variable), Some(&path)), Ok(Some(one)));
-        assert_eq!(JoinToken::given(Some(&variable), None), Ok(Some(other)));
-        assert_eq!(JoinToken::given(Some(" "), None), Ok(None));
-        assert_eq!(JoinToken::given(None, None), Ok(None));
-        assert!(JoinToken::given(Some("x"), None).unwrap_err().starts_with(VARIABLE));
-        assert!(JoinToken::given(None, Some(&folder.path().join("none"))).unwrap_err().contains("none"));
+        assert_eq!(JoinToken::load(Some(&variable), Some(&path)), Ok(Some(one)));
+        assert_eq!(JoinToken::load(Some(&variable), None), Ok(Some(other)));
+        assert_eq!(JoinToken::load(Some(" "), None), Ok(None));
+        assert_eq!(JoinToken::load(None, None), Ok(None));
+        assert!(JoinToken::load(Some("x"), None).unwrap_err().starts_with(ENV_VAR));
+        assert!(JoinToken::load(None, Some(&folder.path().join("none"))).unwrap_err().contains("none"));
     }
 
     #[test]
     fn who_is_let_in() {
         let (ours, other) = (token(Some(NOON)), token(None));
         let at = |since| UNIX_EPOCH + since;
-        let moved = Pass { expires_s: 0, ..ours.pass.clone() };
+        let moved = JoinSecret { expires_s: 0, ..ours.secret.clone() };
         let second = Duration::from_secs(1);
         #[rustfmt::skip]
         let cases = [
             // pass         cluster        now                result                 why
-            (&ours.pass,  ours.cluster,  at(NOON),          Ok(())),               // its last second
-            (&ours.pass,  ours.cluster,  at(NOON + second), Err(Barred::Expired { expires_s: NOON.as_secs() })),
-            (&other.pass, ours.cluster,  at(NOON),          Err(Barred::Unknown)), // another secret
-            (&ours.pass,  other.cluster, at(NOON),          Err(Barred::Unknown)), // for another cluster
-            (&moved,      ours.cluster,  at(NOON),          Err(Barred::Unknown)), // its last day was taken away
+            (&ours.secret,  ours.cluster,  at(NOON),          Ok(())),               // its last second
+            (&ours.secret,  ours.cluster,  at(NOON + second), Err(TokenRejection::Expired { expires_s: NOON.as_secs() })),
+            (&other.secret, ours.cluster,  at(NOON),          Err(TokenRejection::Unknown)), // another secret
+            (&ours.secret,  other.cluster, at(NOON),          Err(TokenRejection::Unknown)), // for another cluster
+            (&moved,      ours.cluster,  at(NOON),          Err(TokenRejection::Unknown)), // its last day was taken away
         ];
         for (pass, cluster, now, result) in cases {
-            assert_eq!(ours.hash().admits(pass, cluster, now), result);
+            assert_eq!(ours.hash().verify(pass, cluster, now), result);
         }
     }
 }

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Course, Follower, Health, Membership, NodeId, Place, Replication, Standing};
-use crate::gossip::view::{Duty, View};
+use super::{Follower, Health, Intent, Location, MemberStatus, Membership, NodeId, Replication};
+use crate::gossip::view::{ServingState, View};
 
 /// The thresholds used to classify nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Patience {
+pub struct Thresholds {
     /// A node is responsive if it responded within this time.
-    pub answer: Duration,
+    pub response: Duration,
     /// A follower is caught up if it lags by fewer entries than this.
     pub lag: u64,
     /// A node is ready after it has been caught up for this long.
@@ -24,10 +24,10 @@ pub struct Patience {
     pub drain: Duration,
 }
 
-impl Default for Patience {
+impl Default for Thresholds {
     fn default() -> Self {
         Self {
-            answer: Duration::from_secs(2),
+            response: Duration::from_secs(2),
             lag: 100,
             ready: Duration::from_secs(3),
             lost: Duration::from_mins(10),
@@ -38,7 +38,7 @@ impl Default for Patience {
 
 /// The leader's observations at one point in time.
 #[derive(Clone, Copy, Debug)]
-pub struct Sight<'a> {
+pub struct Observation<'a> {
     /// The live nodes according to gossip.
     pub view: &'a View,
     /// The current membership.
@@ -52,68 +52,78 @@ pub struct Sight<'a> {
 /// How long each node has been in its current condition.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    patience: Patience,
-    nodes: BTreeMap<NodeId, Since>,
+    thresholds: Thresholds,
+    nodes: BTreeMap<NodeId, ConditionStarts>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Since {
-    close: Option<Duration>,
-    gone: Option<Duration>,
+struct ConditionStarts {
+    caught_up: Option<Duration>,
+    unreachable: Option<Duration>,
     draining: Option<Duration>,
 }
 
 impl History {
     /// Creates an empty history.
-    pub fn new(patience: Patience) -> Self {
-        Self { patience, nodes: BTreeMap::new() }
+    pub fn new(thresholds: Thresholds) -> Self {
+        Self { thresholds, nodes: BTreeMap::new() }
     }
 
     /// Records an observation and returns each member's status. `now` is measured from any fixed point in time.
-    pub fn observe(&mut self, sight: Sight<'_>, now: Duration) -> BTreeMap<NodeId, Standing> {
-        let members = &sight.membership.nodes;
+    pub fn observe(&mut self, observation: Observation<'_>, now: Duration) -> BTreeMap<NodeId, MemberStatus> {
+        let members = &observation.membership.nodes;
         self.nodes.retain(|node, _| members.contains_key(node));
-        members.iter().map(|(&node, place)| (node, self.standing(node, place, sight, now))).collect()
+        members
+            .iter()
+            .map(|(&node, location)| (node, self.status_of(node, location, observation, now)))
+            .collect()
     }
 
-    fn standing(&mut self, node: NodeId, place: &Place, sight: Sight<'_>, now: Duration) -> Standing {
-        let Patience { answer, lag, ready, lost, drain } = self.patience;
-        let leads = node == sight.replication.leader;
-        let follower = sight.replication.followers.get(&node).copied().unwrap_or_default();
-        let Follower { matched, answered } = follower;
-        let answers = leads || answered.is_some_and(|ago| ago <= answer);
-        let peer = sight.view.get(&node);
-        let close =
-            leads || answers && peer.is_some() && sight.replication.last.saturating_sub(matched) < lag;
-        let gone = !answers && peer.is_none();
-        let duty = peer.map_or(Duty::Serving, |peer| peer.news.duty);
-        let draining = duty == Duty::Draining;
+    fn status_of(
+        &mut self,
+        node: NodeId,
+        location: &Location,
+        observation: Observation<'_>,
+        now: Duration,
+    ) -> MemberStatus {
+        let Thresholds { response, lag, ready, lost, drain } = self.thresholds;
+        let leads = node == observation.replication.leader;
+        let follower = observation.replication.followers.get(&node).copied().unwrap_or_default();
+        let Follower { matched, last_response } = follower;
+        let is_responsive = leads || last_response.is_some_and(|ago| ago <= response);
+        let peer = observation.view.get(&node);
+        let caught_up = leads
+            || is_responsive && peer.is_some() && observation.replication.last.saturating_sub(matched) < lag;
+        let unreachable = !is_responsive && peer.is_none();
+        let serving_state = peer.map_or(ServingState::Serving, |peer| peer.status.serving_state);
+        let draining = serving_state == ServingState::Draining;
 
         let since = self.nodes.entry(node).or_default();
-        since.close = close.then(|| since.close.unwrap_or(now));
-        since.gone = gone.then(|| since.gone.unwrap_or(now));
+        since.caught_up = caught_up.then(|| since.caught_up.unwrap_or(now));
+        since.unreachable = unreachable.then(|| since.unreachable.unwrap_or(now));
         since.draining = draining.then(|| since.draining.unwrap_or(now));
-        let held =
-            |since: Option<Duration>, long| since.is_some_and(|since| now.saturating_sub(since) >= long);
-        let health = if leads || held(since.close, ready) {
+        let lasted = |since: Option<Duration>, minimum| {
+            since.is_some_and(|since| now.saturating_sub(since) >= minimum)
+        };
+        let health = if leads || lasted(since.caught_up, ready) {
             Health::Ready
-        } else if answers {
+        } else if is_responsive {
             Health::Behind
-        } else if held(since.gone, lost) {
+        } else if lasted(since.unreachable, lost) {
             Health::Lost
         } else {
-            Health::Silent
+            Health::Unresponsive
         };
-        let course = if sight.leaving.contains(&node) || duty == Duty::Leaving {
-            Course::Leaves
-        } else if held(since.draining, drain) {
-            Course::Drains
-        } else if peer.is_some_and(|peer| peer.about.stays_learner) {
-            Course::Serves
+        let intent = if observation.leaving.contains(&node) || serving_state == ServingState::Leaving {
+            Intent::Leave
+        } else if lasted(since.draining, drain) {
+            Intent::Drain
+        } else if peer.is_some_and(|peer| peer.info.stays_learner) {
+            Intent::LearnerOnly
         } else {
-            Course::Stays
+            Intent::Stay
         };
-        Standing { place: place.clone(), health, course }
+        MemberStatus { location: location.clone(), health, intent }
     }
 }
 

@@ -44,13 +44,13 @@ pub struct Revision {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
     /// The revision of this membership.
-    pub at: Revision,
+    pub revision: Revision,
     /// Whether this membership is committed.
     pub phase: Phase,
     /// The voter sets: one, or two during joint consensus.
     pub voters: Vec<BTreeSet<NodeId>>,
     /// All voters and learners, with their locations.
-    pub nodes: BTreeMap<NodeId, Place>,
+    pub nodes: BTreeMap<NodeId, Location>,
 }
 
 /// Whether the last membership change is committed.
@@ -65,7 +65,7 @@ pub enum Phase {
 
 /// A node's failure domains.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct Location {
     /// The region.
     pub region: String,
     /// The zone within the region.
@@ -89,18 +89,18 @@ pub struct Follower {
     /// The index of the last entry that the follower is known to have.
     pub matched: u64,
     /// The time since its last response, or `None` if it has not responded to this leader.
-    pub answered: Option<Duration>,
+    pub last_response: Option<Duration>,
 }
 
 /// The controller's assessment of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct MemberStatus {
     /// The node's region and zone.
-    pub place: Place,
+    pub location: Location,
     /// The node's health.
     pub health: Health,
     /// The role that the node or an operator requests.
-    pub course: Course,
+    pub intent: Intent,
 }
 
 /// A node's health, ordered from best to worst.
@@ -111,29 +111,29 @@ pub enum Health {
     /// Responsive, but lagging or only recently caught up.
     Behind,
     /// Unresponsive, possibly only temporarily.
-    Silent,
+    Unresponsive,
     /// Unresponsive and absent from gossip for so long that it should be replaced.
     Lost,
 }
 
 /// Whether a node should vote and remain a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Course {
+pub enum Intent {
     /// The node stays and may vote.
-    Stays,
+    Stay,
     /// The node has been draining for a while and should not vote.
-    Drains,
+    Drain,
     /// The node was started as a permanent learner.
-    Serves,
+    LearnerOnly,
     /// The node was told to leave permanently, or was forgotten.
-    Leaves,
+    Leave,
 }
 
 /// A conditional membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The revision that the change is based on. The change fails if this is not the latest revision.
-    pub on: Revision,
+    pub based_on: Revision,
     /// The action to take.
     pub step: Step,
 }
@@ -142,19 +142,19 @@ pub struct Change {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Makes these nodes the voters. Former voters become learners.
-    Vote(BTreeSet<NodeId>),
+    SetVoters(BTreeSet<NodeId>),
     /// Transfers leadership to this voter.
-    Lead(NodeId),
+    TransferLeader(NodeId),
     /// Removes this learner from the cluster.
     Remove(NodeId),
 }
 
 impl Health {
     /// Whether the node currently counts towards a quorum.
-    pub fn answers(self) -> bool {
+    pub fn is_responsive(self) -> bool {
         match self {
             Self::Ready | Self::Behind => true,
-            Self::Silent | Self::Lost => false,
+            Self::Unresponsive | Self::Lost => false,
         }
     }
 }
@@ -162,11 +162,11 @@ impl Health {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Vote(voters) => {
+            Self::SetVoters(voters) => {
                 let ids: Vec<_> = voters.iter().map(ToString::to_string).collect();
                 write!(f, "set the voters to {}", ids.join(", "))
             }
-            Self::Lead(node) => write!(f, "transfer leadership to node {node}"),
+            Self::TransferLeader(node) => write!(f, "transfer leadership to node {node}"),
             Self::Remove(node) => write!(f, "remove node {node}"),
         }
     }

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeId, Place, Standing};
+use super::{Location, MemberStatus, NodeId};
 
 /// The number of excess voters in the fullest region and in the fullest zone. At 0, a quorum survives the loss of any
 /// one region or zone. Lower is better, and regions are compared first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Crowding {
+pub(super) struct Concentration {
     regions: usize,
     zones: usize,
 }
@@ -19,17 +19,17 @@ pub(super) struct Neighbours {
     in_zone: usize,
 }
 
-impl Crowding {
-    pub(super) fn of(voters: &BTreeSet<NodeId>, standings: &BTreeMap<NodeId, Standing>) -> Self {
+impl Concentration {
+    pub(super) fn of(voters: &BTreeSet<NodeId>, statuses: &BTreeMap<NodeId, MemberStatus>) -> Self {
         let mut regions: BTreeMap<&str, usize> = BTreeMap::new();
-        let mut zones: BTreeMap<&Place, usize> = BTreeMap::new();
-        for place in voters.iter().filter_map(|node| standings.get(node)).map(|standing| &standing.place) {
-            *regions.entry(&place.region).or_default() += 1;
-            *zones.entry(place).or_default() += 1;
+        let mut zones: BTreeMap<&Location, usize> = BTreeMap::new();
+        for location in voters.iter().filter_map(|node| statuses.get(node)).map(|status| &status.location) {
+            *regions.entry(&location.region).or_default() += 1;
+            *zones.entry(location).or_default() += 1;
         }
         let may_fail = voters.len().saturating_sub(1) / 2;
-        let beyond = |most: Option<usize>| most.unwrap_or(0).saturating_sub(may_fail);
-        Self { regions: beyond(regions.into_values().max()), zones: beyond(zones.into_values().max()) }
+        let excess = |largest: Option<usize>| largest.unwrap_or(0).saturating_sub(may_fail);
+        Self { regions: excess(regions.into_values().max()), zones: excess(zones.into_values().max()) }
     }
 }
 
@@ -37,14 +37,14 @@ impl Neighbours {
     pub(super) fn of(
         node: NodeId,
         voters: &BTreeSet<NodeId>,
-        standings: &BTreeMap<NodeId, Standing>,
+        statuses: &BTreeMap<NodeId, MemberStatus>,
     ) -> Self {
         let mut neighbours = Self { in_region: 0, in_zone: 0 };
-        let Some(place) = standings.get(&node).map(|standing| &standing.place) else { return neighbours };
-        let others = voters.iter().filter(|other| **other != node).filter_map(|other| standings.get(other));
-        for other in others.filter(|other| other.place.region == place.region) {
+        let Some(location) = statuses.get(&node).map(|status| &status.location) else { return neighbours };
+        let others = voters.iter().filter(|other| **other != node).filter_map(|other| statuses.get(other));
+        for other in others.filter(|other| other.location.region == location.region) {
             neighbours.in_region += 1;
-            neighbours.in_zone += usize::from(other.place.zone == place.zone);
+            neighbours.in_zone += usize::from(other.location.zone == location.zone);
         }
         neighbours
     }

@@ -10,7 +10,7 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftStateMachine;
 
-use super::types::Kind;
+use super::types::RaftTypes;
 
 /// The log index that this node must reach before it takes part in elections. Clones share the value.
 #[derive(Clone, Debug, Default)]
@@ -23,17 +23,17 @@ impl Abstention {
     }
 
     /// Returns the number of entries that are still missing, or `None` if the node may vote.
-    pub fn lacks<C: Kind, M: RaftStateMachine<C>>(&self, raft: &Raft<C, M>) -> Option<u64> {
+    pub fn missing_entries<C: RaftTypes, M: RaftStateMachine<C>>(&self, raft: &Raft<C, M>) -> Option<u64> {
         let last = raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
         let missing = self.0.load(Ordering::Relaxed).saturating_sub(last);
         if missing == 0 {
-            self.end(); // A later truncation by a leader is not data loss.
+            self.clear(); // A later truncation by a leader is not data loss.
         }
         (missing > 0).then_some(missing)
     }
 
     /// Stops abstaining, even if entries are still missing.
-    pub fn end(&self) {
+    pub fn clear(&self) {
         self.0.store(0, Ordering::Relaxed);
     }
 }

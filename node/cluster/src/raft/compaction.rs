@@ -13,39 +13,42 @@ use tokio::time::{Instant, sleep};
 use super::state_machine::StateMachine;
 use super::types::Types;
 use crate::engine::log::Log;
-use crate::snapshots::Shelf;
+use crate::snapshots::SnapshotStore;
 
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The overhead of an entry in addition to its body. Entries written before this process started count only this much.
-const ENTRY_BYTES: u64 = 128;
+const ENTRY_OVERHEAD_BYTES: u64 = 128;
 /// The minimum log growth that triggers a snapshot on a busy node.
-const BUSY_BYTES: u64 = 4 << 20;
+const BUSY_THRESHOLD_BYTES: u64 = 4 << 20;
 /// The minimum log growth and snapshot age that trigger a snapshot on a quiet node, so that its memory and disk usage
 /// stabilize within minutes.
-const QUIET: (u64, Duration) = (64 << 10, Duration::from_mins(1));
+const QUIET_THRESHOLD: (u64, Duration) = (64 << 10, Duration::from_mins(1));
 
 /// Runs until Raft stops.
-pub(crate) async fn keep(raft: Raft<Types, StateMachine>, log: Log, shelf: Shelf) {
+pub(crate) async fn run(raft: Raft<Types, StateMachine>, log: Log, snapshots: SnapshotStore) {
     let (mut newest, mut size) = (None, 0);
-    let (mut since, mut appended) = (Instant::now(), 0);
+    let (mut snapshot_at, mut appended) = (Instant::now(), 0);
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         let [snapshot, applied] = {
             let metrics = raft.metrics();
             let metrics = metrics.borrow_watched();
             [metrics.snapshot, metrics.last_applied].map(|at| at.map(|at| at.index))
         };
         if snapshot != newest {
-            (newest, since, appended) = (snapshot, Instant::now(), log.appended_bytes());
-            let places = shelf.places().unwrap_or_default();
-            size = places.first().and_then(|at| shelf.snapshot(*at).ok()).map_or(0, |file| file.length());
-            if let Some(before) = places.get(1) {
-                _ = raft.trigger().purge_log(before.index).await;
+            (newest, snapshot_at, appended) = (snapshot, Instant::now(), log.appended_bytes());
+            let stored = snapshots.list().unwrap_or_default();
+            size = stored.first().and_then(|at| snapshots.snapshot(*at).ok()).map_or(0, |file| file.length());
+            if let Some(previous) = stored.get(1) {
+                _ = raft.trigger().purge_log(previous.index).await;
             }
         }
         let entries = applied.unwrap_or(0).saturating_sub(snapshot.unwrap_or(0));
-        let grown = log.appended_bytes() - appended + entries * ENTRY_BYTES;
-        if entries > 0 && is_due(grown, size, since.elapsed()) && raft.trigger().snapshot().await.is_err() {
+        let grown_bytes = log.appended_bytes() - appended + entries * ENTRY_OVERHEAD_BYTES;
+        if entries > 0
+            && is_due(grown_bytes, size, snapshot_at.elapsed())
+            && raft.trigger().snapshot().await.is_err()
+        {
             return;
         }
     }
@@ -53,8 +56,8 @@ pub(crate) async fn keep(raft: Raft<Types, StateMachine>, log: Log, shelf: Shelf
 
 /// Whether a snapshot is due. `grown_bytes` is the log growth since the last snapshot, which has the given `size` and
 /// `age`.
-fn is_due(grown: u64, size: u64, since: Duration) -> bool {
-    grown >= size.max(if since >= QUIET.1 { QUIET.0 } else { BUSY_BYTES })
+fn is_due(grown_bytes: u64, size: u64, age: Duration) -> bool {
+    grown_bytes >= size.max(if age >= QUIET_THRESHOLD.1 { QUIET_THRESHOLD.0 } else { BUSY_THRESHOLD_BYTES })
 }
 
 #[cfg(test)]

@@ -23,14 +23,14 @@ use crate::transport::refusal::Leader;
 use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target};
 
 /// Delay between two attempts to find the leader. Shorter than an election.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// After this many failed attempts, one goes to another member. That member knows the leader even if this node has a
 /// new address and therefore receives no heartbeats.
-const ELSEWHERE: usize = 8;
+const OTHER_MEMBER_EVERY: usize = 8;
 /// Base timeout of one attempt of an idempotent request. A healthy cluster responds much faster.
-const TURN: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Round trips added to `ATTEMPT_TIMEOUT`, for connecting, sending the request and reaching a quorum.
-const TURN_TRIPS: u32 = 5;
+const ATTEMPT_ROUND_TRIPS: u32 = 5;
 
 /// Runs writes and linearizable reads on the leader, whether that is this node or another.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub struct Forward {
     peers: Peers,
     /// The term and leader reported by gossip. Most nodes of a region are not members of its group and receive no
     /// heartbeats.
-    rumour: Arc<Mutex<Option<(u64, Leader)>>>,
+    gossiped_leader: Arc<Mutex<Option<(u64, Leader)>>>,
 }
 
 /// The result of an applied proposal.
@@ -53,14 +53,14 @@ pub struct Written {
 
 /// Registers the handlers for requests that other nodes forward.
 pub fn serve(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
-    let write_here = raft.clone();
-    handlers.once(Method::Write, move |_caller, message| {
-        let raft = write_here.clone();
+    let write_raft = raft.clone();
+    handlers.unary(Method::Write, move |_caller, message| {
+        let raft = write_raft.clone();
         async move { Ok(pack(&write(&raft, unpack(&message)?).await?)) }
     });
-    let read_here = raft.clone();
-    handlers.once(Method::ReadIndex, move |_caller, message| {
-        let raft = read_here.clone();
+    let read_raft = raft.clone();
+    handlers.unary(Method::ReadIndex, move |_caller, message| {
+        let raft = read_raft.clone();
         async move {
             let () = unpack(&message)?;
             Ok(pack(&read_index(&raft).await?))
@@ -71,12 +71,12 @@ pub fn serve(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
 impl Forward {
     /// Creates a forwarder that reaches a remote leader through `peers`.
     pub fn new(raft: Raft<Types, StateMachine>, peers: Peers) -> Self {
-        Self { raft, peers, rumour: Arc::default() }
+        Self { raft, peers, gossiped_leader: Arc::default() }
     }
 
     /// Stores the term and leader reported by gossip.
-    pub(crate) fn hear_of(&self, leader: Option<(u64, Leader)>) {
-        *self.rumour.lock().unwrap_or_else(PoisonError::into_inner) = leader;
+    pub(crate) fn set_gossiped_leader(&self, leader: Option<(u64, Leader)>) {
+        *self.gossiped_leader.lock().unwrap_or_else(PoisonError::into_inner) = leader;
     }
 
     /// Returns the leader known to Raft, or the one reported by gossip if Raft knows none or has an older term.
@@ -86,26 +86,26 @@ impl Forward {
         let own = metrics.current_leader.and_then(|node| {
             Some(Leader { node, member: metrics.membership_config.membership().get_node(&node)?.clone() })
         });
-        let rumour = self.rumour.lock().unwrap_or_else(PoisonError::into_inner);
-        let newer = rumour.as_ref().filter(|(term, _)| own.is_none() || *term > metrics.current_term);
+        let gossiped = self.gossiped_leader.lock().unwrap_or_else(PoisonError::into_inner);
+        let newer = gossiped.as_ref().filter(|(term, _)| own.is_none() || *term > metrics.current_term);
         newer.map(|(_, leader)| leader.clone()).or(own)
     }
 
     /// Whether this is a regional group whose Raft has stopped on this node.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn has_left_group(&self) -> bool {
         self.peers.group().is_some() && self.raft.metrics().borrow_watched().running_state.is_err()
     }
 
     /// Submits a proposal and waits until the leader has applied it. Retries until the timeout, but only after errors
     /// that guarantee that it was not applied. Other errors are returned; see `CallError::is_definite_failure`.
     pub async fn write(&self, proposal: Proposal, within: Duration) -> Result<Written, CallError> {
-        self.write_as(proposal, Repeat::IfNotDone, within).await
+        self.write_with_retry(proposal, RetryMode::IfNotApplied, within).await
     }
 
     /// Like [`Self::write`], for an idempotent proposal. Also retries when the outcome is unknown, which hides a leader
     /// failover from the caller.
-    pub async fn write_again(&self, proposal: Proposal, within: Duration) -> Result<Written, CallError> {
-        self.write_as(proposal, Repeat::Always, within).await
+    pub async fn write_idempotent(&self, proposal: Proposal, within: Duration) -> Result<Written, CallError> {
+        self.write_with_retry(proposal, RetryMode::Always, within).await
     }
 
     /// Submits a proposal only if this node is still the leader of `term`. The proposal is applied before any entry of
@@ -116,26 +116,30 @@ impl Forward {
         term: u64,
         within: Duration,
     ) -> Result<Written, CallError> {
-        in_time(within, write_in(&self.raft, stamped(proposal), term)).await
+        with_timeout(within, write_in_term(&self.raft, with_leader_time(proposal), term)).await
     }
 
-    async fn write_as(
+    async fn write_with_retry(
         &self,
         proposal: Proposal,
-        repeat: Repeat,
+        retry: RetryMode,
         within: Duration,
     ) -> Result<Written, CallError> {
         let message = pack(&proposal);
-        let mut search = self.search(repeat, within);
+        let mut search = self.start_search(retry, within);
         loop {
-            let answer = match &search.leader {
-                Place::Here => in_time(search.turn(), write(&self.raft, proposal.clone())).await,
-                Place::There(leader) => self.ask(leader, Method::Write, message.clone(), search.turn()).await,
-                Place::Unknown => Err(Refusal::NotLeader { leader: None }.into()),
+            let response = match &search.leader {
+                LeaderLocation::Local => {
+                    with_timeout(search.next_timeout(), write(&self.raft, proposal.clone())).await
+                }
+                LeaderLocation::Remote(leader) => {
+                    self.call_leader(leader, Method::Write, message.clone(), search.next_timeout()).await
+                }
+                LeaderLocation::Unknown => Err(Refusal::NotLeader { leader: None }.into()),
             };
-            match answer {
+            match response {
                 Ok(written) => return Ok(written),
-                Err(error) => self.go_on(&mut search, error).await?,
+                Err(error) => self.prepare_retry(&mut search, error).await?,
             }
         }
     }
@@ -145,126 +149,144 @@ impl Forward {
         if planted(Planted::StaleRead) {
             return Ok(());
         }
-        let mut search = self.search(Repeat::Always, within);
+        let mut search = self.start_search(RetryMode::Always, within);
         let position: ReadLogId<Types> = loop {
-            let answer = match &search.leader {
-                Place::Here => in_time(search.turn(), read_index(&self.raft)).await,
-                Place::There(leader) => self.ask(leader, Method::ReadIndex, pack(&()), search.turn()).await,
-                Place::Unknown => Err(Refusal::NotLeader { leader: None }.into()),
+            let response = match &search.leader {
+                LeaderLocation::Local => with_timeout(search.next_timeout(), read_index(&self.raft)).await,
+                LeaderLocation::Remote(leader) => {
+                    self.call_leader(leader, Method::ReadIndex, pack(&()), search.next_timeout()).await
+                }
+                LeaderLocation::Unknown => Err(Refusal::NotLeader { leader: None }.into()),
             };
-            match answer {
+            match response {
                 Ok(position) => break position,
-                Err(error) => self.go_on(&mut search, error).await?,
+                Err(error) => self.prepare_retry(&mut search, error).await?,
             }
         };
         // `None` (nothing applied) is only the initial value: the linearizer waits for the actual applied index.
-        let linearizer = Linearizer::new(self.peers.here(), position, None);
-        match linearizer.try_await_ready(&self.raft, Some(search.left())).await.map_err(Refusal::failed)? {
+        let linearizer = Linearizer::new(self.peers.local_id(), position, None);
+        match linearizer
+            .try_await_ready(&self.raft, Some(search.remaining()))
+            .await
+            .map_err(Refusal::failed)?
+        {
             Ok(_state) => Ok(()),
-            Err(_behind) => Err(search.told(CallError::TimedOut { within })),
+            Err(_behind) => Err(search.with_total_wait(CallError::TimedOut { within })),
         }
     }
 
-    async fn ask<A: for<'a> Deserialize<'a>>(
+    async fn call_leader<A: for<'a> Deserialize<'a>>(
         &self,
         leader: &Target,
         method: Method,
         message: Bytes,
         within: Duration,
     ) -> Result<A, CallError> {
-        let answer = self.peers.call(leader, method, message, within).await?;
-        unpack(&answer).map_err(|why| CallError::Broken { why: why.to_string() })
+        let response = self.peers.call(leader, method, message, within).await?;
+        unpack(&response).map_err(|error| CallError::Broken { reason: error.to_string() })
     }
 
-    fn search(&self, repeat: Repeat, within: Duration) -> Search {
-        let began = Instant::now();
-        let turn = TURN + TURN_TRIPS * self.peers.distances().farthest();
-        Search { leader: self.leader(), repeat, turn, began, deadline: began + within, failures: 0 }
+    fn start_search(&self, retry: RetryMode, within: Duration) -> LeaderSearch {
+        let started = Instant::now();
+        let attempt_timeout = ATTEMPT_TIMEOUT + ATTEMPT_ROUND_TRIPS * self.peers.round_trips().farthest();
+        LeaderSearch {
+            leader: self.leader(),
+            retry,
+            attempt_timeout,
+            started,
+            deadline: started + within,
+            failures: 0,
+        }
     }
 
     /// After a retryable error, waits briefly and selects the node to try next. Returns the error if it is permanent or
     /// the deadline has passed.
-    async fn go_on(&self, search: &mut Search, error: CallError) -> Result<(), CallError> {
-        let again = match search.repeat {
-            Repeat::IfNotDone => may_pass(&error),
-            Repeat::Always => may_pass(&error) || !error.is_certain(),
+    async fn prepare_retry(&self, search: &mut LeaderSearch, error: CallError) -> Result<(), CallError> {
+        let should_retry = match search.retry {
+            RetryMode::IfNotApplied => is_retryable(&error),
+            RetryMode::Always => is_retryable(&error) || !error.is_definite_failure(),
         };
-        if !again || search.left() <= PAUSE {
-            return Err(search.told(error));
+        if !should_retry || search.remaining() <= RETRY_DELAY {
+            return Err(search.with_total_wait(error));
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
         search.failures += 1;
         search.leader = match error {
             CallError::Refused(Refusal::NotLeader { leader: Some(Leader { node, member }) }) => {
-                self.place(node, member)
+                self.locate(node, member)
             }
             CallError::Refused(_)
             | CallError::Unreachable { .. }
             | CallError::TooLarge { .. }
             | CallError::TimedOut { .. }
             | CallError::Broken { .. } => match self.leader() {
-                Place::Here => Place::Here,
-                Place::There(_) | Place::Unknown if search.failures.is_multiple_of(ELSEWHERE) => {
-                    self.somebody(search.failures / ELSEWHERE)
+                LeaderLocation::Local => LeaderLocation::Local,
+                LeaderLocation::Remote(_) | LeaderLocation::Unknown
+                    if search.failures.is_multiple_of(OTHER_MEMBER_EVERY) =>
+                {
+                    self.other_member(search.failures / OTHER_MEMBER_EVERY)
                 }
-                as_known @ (Place::There(_) | Place::Unknown) => as_known,
+                known @ (LeaderLocation::Remote(_) | LeaderLocation::Unknown) => known,
             },
         };
         Ok(())
     }
 
     /// Selects another member in round-robin order.
-    fn somebody(&self, turn: usize) -> Place {
+    fn other_member(&self, round: usize) -> LeaderLocation {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let members = metrics.membership_config.membership();
-        let others: Vec<_> = members.nodes().filter(|(node, _)| **node != self.peers.here()).collect();
-        let chosen = turn.checked_rem(others.len()).map(|at| others[at]);
-        chosen.map_or(Place::Unknown, |(node, member)| self.place(*node, member.clone()))
+        let others: Vec<_> = members.nodes().filter(|(node, _)| **node != self.peers.local_id()).collect();
+        let chosen = round.checked_rem(others.len()).map(|index| others[index]);
+        chosen.map_or(LeaderLocation::Unknown, |(node, member)| self.locate(*node, member.clone()))
     }
 
-    fn leader(&self) -> Place {
+    fn leader(&self) -> LeaderLocation {
         if self.raft.metrics().borrow_watched().running_state.is_err() {
-            return Place::Unknown; // A stopped Raft may still report itself as the leader. Ask other nodes.
+            return LeaderLocation::Unknown; // A stopped Raft may still report itself as the leader. Ask other nodes.
         }
-        self.known_leader().map_or(Place::Unknown, |Leader { node, member }| self.place(node, member))
+        self.known_leader()
+            .map_or(LeaderLocation::Unknown, |Leader { node, member }| self.locate(node, member))
     }
 
-    fn place(&self, node: u64, member: Member) -> Place {
-        if node == self.peers.here() {
-            return Place::Here;
+    fn locate(&self, node: u64, member: Member) -> LeaderLocation {
+        if node == self.peers.local_id() {
+            return LeaderLocation::Local;
         }
-        Place::There(Target { node, address: member.address, lane: Lane::Control })
+        LeaderLocation::Remote(Target { node, address: member.address, lane: Lane::Control })
     }
 }
 
-enum Place {
-    Here,
-    There(Target),
+enum LeaderLocation {
+    Local,
+    Remote(Target),
     Unknown,
 }
 
 /// Which failed attempts are retried.
 #[derive(Clone, Copy)]
-enum Repeat {
-    IfNotDone,
+enum RetryMode {
+    IfNotApplied,
     Always,
 }
 
-struct Search {
-    leader: Place,
-    repeat: Repeat,
-    turn: Duration,
-    began: Instant,
+struct LeaderSearch {
+    leader: LeaderLocation,
+    retry: RetryMode,
+    attempt_timeout: Duration,
+    started: Instant,
     deadline: Instant,
     failures: usize,
 }
 
-impl Search {
+impl LeaderSearch {
     /// Makes a timeout error report the caller's total wait instead of the timeout of the last attempt.
-    fn told(&self, error: CallError) -> CallError {
+    fn with_total_wait(&self, error: CallError) -> CallError {
         match error {
-            CallError::TimedOut { .. } => CallError::TimedOut { within: in_ms(self.began.elapsed()) },
+            CallError::TimedOut { .. } => {
+                CallError::TimedOut { within: truncate_to_ms(self.started.elapsed()) }
+            }
             CallError::Refused(_)
             | CallError::Unreachable { .. }
             | CallError::TooLarge { .. }
@@ -272,26 +294,26 @@ impl Search {
         }
     }
 
-    fn left(&self) -> Duration {
+    fn remaining(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
     /// The timeout of the next attempt.
-    fn turn(&self) -> Duration {
-        match self.repeat {
-            Repeat::IfNotDone => self.left(),
-            Repeat::Always => self.left().min(self.turn),
+    fn next_timeout(&self) -> Duration {
+        match self.retry {
+            RetryMode::IfNotApplied => self.remaining(),
+            RetryMode::Always => self.remaining().min(self.attempt_timeout),
         }
     }
 }
 
 /// Truncates to whole milliseconds, for display.
-fn in_ms(time: Duration) -> Duration {
+fn truncate_to_ms(time: Duration) -> Duration {
     Duration::from_millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// Whether the request was definitely not applied and a leader may be available soon.
-fn may_pass(error: &CallError) -> bool {
+fn is_retryable(error: &CallError) -> bool {
     match error {
         CallError::Unreachable { .. } => true,
         CallError::Refused(refusal) => {
@@ -302,34 +324,34 @@ fn may_pass(error: &CallError) -> bool {
 }
 
 /// Adds a timeout to a call to the local Raft, which would otherwise wait for a quorum indefinitely.
-async fn in_time<T>(
+async fn with_timeout<T>(
     within: Duration,
-    answer: impl Future<Output = Result<T, Refusal>>,
+    response: impl Future<Output = Result<T, Refusal>>,
 ) -> Result<T, CallError> {
-    let answer = timeout(within, answer).await;
-    answer.map_err(|_elapsed| CallError::TimedOut { within })?.map_err(CallError::from)
+    let response = timeout(within, response).await;
+    response.map_err(|_elapsed| CallError::TimedOut { within })?.map_err(CallError::from)
 }
 
 async fn write(raft: &Raft<Types, StateMachine>, proposal: Proposal) -> Result<Written, Refusal> {
-    written(raft.client_write(stamped(proposal)).await)
+    to_write_result(raft.client_write(with_leader_time(proposal)).await)
 }
 
-async fn write_in(
+async fn write_in_term(
     raft: &Raft<Types, StateMachine>,
     proposal: Proposal,
     term: u64,
 ) -> Result<Written, Refusal> {
-    let (responder, answer) = ProgressResponder::complete_only();
+    let (responder, response) = ProgressResponder::complete_only();
     let sent = raft.write(proposal).with_leader(term).responder(responder).await;
     sent.map_err(|stopped| Refusal::OutcomeUnknown { why: stopped.to_string() })?;
     let lost = |_| Refusal::OutcomeUnknown { why: "Raft stopped".to_owned() };
-    written(answer.await.map_err(lost)?.map_err(RaftError::APIError))
+    to_write_result(response.await.map_err(lost)?.map_err(RaftError::APIError))
 }
 
-fn written(
-    answer: Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>,
+fn to_write_result(
+    response: Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>,
 ) -> Result<Written, Refusal> {
-    match answer {
+    match response {
         Ok(written) => Ok(Written { index: written.log_id.index, applied: written.data }),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => Err(not_leader(to)),
         Err(RaftError::APIError(error @ ClientWriteError::LogEntryDiscarded(_))) => {
@@ -344,7 +366,7 @@ fn written(
 }
 
 /// Replaces the proposer's timestamp with the leader's.
-fn stamped(mut proposal: Proposal) -> Proposal {
+fn with_leader_time(mut proposal: Proposal) -> Proposal {
     match &mut proposal {
         Proposal::Quota { at, .. } => *at = stamp(),
         Proposal::Forget(farewell) => farewell.at = stamp(),

@@ -20,7 +20,7 @@ use crate::engine::log::Log;
 use crate::engine::{Record, Slot};
 
 /// Maximum size of the entries in one message to a follower. Below gRPC's default message limit of 4 MiB.
-const MOST_BYTES: usize = 2 << 20;
+const MAX_BATCH_BYTES: usize = 2 << 20;
 
 /// The log storage for openraft. Generic so that the simulator can use its own runtime. Clones share the log.
 pub struct LogStore<C> {
@@ -44,15 +44,15 @@ where
     /// Wraps a newly opened log and completes a purge that a crash interrupted. Fails if committed entries are missing.
     pub async fn open(log: Log) -> io::Result<Self> {
         let store = Self { log, types: PhantomData };
-        if let Some(purged) = store.slot::<LogIdOf<C>>(Slot::Purged)? {
+        if let Some(purged) = store.read_slot::<LogIdOf<C>>(Slot::Purged)? {
             // The purged id is written before the entries are deleted, so they may still exist after a crash.
             store.log.purge(purged.index()).await?;
         }
         let last = store.state().await?.last_log_id;
-        match store.slot::<LogIdOf<C>>(Slot::Committed)? {
+        match store.read_slot::<LogIdOf<C>>(Slot::Committed)? {
             Some(committed) if last.as_ref().is_none_or(|last| last.index() < committed.index()) => {
                 let found = last.map_or("none".to_owned(), |last| last.to_string());
-                Err(damage(format!(
+                Err(corruption(format!(
                     "expected entries up to the committed entry {committed}, but the last entry is {found}"
                 )))
             }
@@ -61,19 +61,19 @@ where
     }
 
     async fn state(&self) -> io::Result<LogState<C>> {
-        let last_purged_log_id = self.slot(Slot::Purged)?;
+        let last_purged_log_id = self.read_slot(Slot::Purged)?;
         let last = match self.log.range()? {
             Some((_, last)) => self.log.entries(last, last.saturating_add(1)).await?.pop(),
             None => None,
         };
-        let last = last.map(|record| entry::<C>(&record)).transpose()?.map(|entry| entry.log_id());
+        let last = last.map(|record| decode_entry::<C>(&record)).transpose()?.map(|entry| entry.log_id());
         Ok(LogState { last_log_id: last.or_else(|| last_purged_log_id.clone()), last_purged_log_id })
     }
 
-    fn slot<T: DeserializeOwned>(&self, slot: Slot) -> io::Result<Option<T>> {
+    fn read_slot<T: DeserializeOwned>(&self, slot: Slot) -> io::Result<Option<T>> {
         let bytes = self.log.read(slot)?;
         let parsed = bytes.map(|bytes| postcard::from_bytes(&bytes)).transpose();
-        parsed.map_err(|error| damage(format!("{slot:?}: {error}")))
+        parsed.map_err(|error| corruption(format!("{slot:?}: {error}")))
     }
 }
 
@@ -98,22 +98,22 @@ where
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
-        self.log.entries(first, end).await?.iter().map(entry::<C>).collect()
+        self.log.entries(first, end).await?.iter().map(decode_entry::<C>).collect()
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<C::Entry>, io::Error> {
         let records = self.log.entries(start, end).await?;
-        let mut room = MOST_BYTES;
+        let mut remaining = MAX_BATCH_BYTES;
         let fitting = records.iter().enumerate().take_while(|(position, record)| {
-            let fits = *position == 0 || record.body.len() <= room;
-            room = room.saturating_sub(record.body.len());
+            let fits = *position == 0 || record.body.len() <= remaining;
+            remaining = remaining.saturating_sub(record.body.len());
             fits
         });
-        fitting.map(|(_, record)| entry::<C>(record)).collect()
+        fitting.map(|(_, record)| decode_entry::<C>(record)).collect()
     }
 
     async fn read_vote(&mut self) -> Result<Option<VoteOf<C>>, io::Error> {
-        self.slot(Slot::Vote)
+        self.read_slot(Slot::Vote)
     }
 }
 
@@ -135,18 +135,18 @@ where
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<(), io::Error> {
-        self.log.save(Slot::Vote, bytes(vote)?).await
+        self.log.save(Slot::Vote, encode(vote)?).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> Result<(), io::Error> {
         match committed {
-            Some(committed) => self.log.note(Slot::Committed, bytes(&committed)?).await,
+            Some(committed) => self.log.save_unsynced(Slot::Committed, encode(&committed)?).await,
             None => Ok(()),
         }
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogIdOf<C>>, io::Error> {
-        self.slot(Slot::Committed)
+        self.read_slot(Slot::Committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<C>) -> Result<(), io::Error>
@@ -155,7 +155,7 @@ where
         I::IntoIter: OptionalSend,
     {
         let records =
-            entries.into_iter().map(|entry| Ok(Record { index: entry.index(), body: bytes(&entry)? }));
+            entries.into_iter().map(|entry| Ok(Record { index: entry.index(), body: encode(&entry)? }));
         let records = records.collect::<io::Result<Vec<_>>>()?;
         self.log.append(records, Box::new(move |outcome| callback.io_completed(outcome))).await
     }
@@ -165,28 +165,28 @@ where
     }
 
     async fn purge(&mut self, log_id: LogIdOf<C>) -> Result<(), io::Error> {
-        self.log.note(Slot::Purged, bytes(&log_id)?).await?;
+        self.log.save_unsynced(Slot::Purged, encode(&log_id)?).await?;
         self.log.purge(log_id.index()).await
     }
 }
 
-fn bytes<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
+fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     postcard::to_stdvec(value).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))
 }
 
-fn entry<C: RaftTypeConfig>(record: &Record) -> io::Result<EntryOf<C>>
+fn decode_entry<C: RaftTypeConfig>(record: &Record) -> io::Result<EntryOf<C>>
 where
     EntryOf<C>: DeserializeOwned,
 {
     let entry: EntryOf<C> = postcard::from_bytes(&record.body)
-        .map_err(|error| damage(format!("entry {}: {error}", record.index)))?;
+        .map_err(|error| corruption(format!("entry {}: {error}", record.index)))?;
     if entry.index() == record.index {
         Ok(entry)
     } else {
-        Err(damage(format!("expected entry {}, found entry {}", record.index, entry.index())))
+        Err(corruption(format!("expected entry {}, found entry {}", record.index, entry.index())))
     }
 }
 
-fn damage(what: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn corruption(message: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }

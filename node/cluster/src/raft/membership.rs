@@ -12,28 +12,28 @@ use openraft::{ChangeMembers, EntryPayload, Instant, Raft, Vote};
 use tokio::time::timeout;
 
 use super::types::{LogEntry, LogPosition, Member, Types};
-use crate::members::{Change, Follower, Membership, Phase, Place, Replication, Revision, Step};
+use crate::members::{Change, Follower, Location, Membership, Phase, Replication, Revision, Step};
 
 /// How long the controller waits for a change to commit. A change needs a quorum of both the old and the new voters,
 /// which may have failed in the meantime.
-pub const COMMIT_MOST: Duration = Duration::from_secs(10);
+pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a membership change was not applied. The controller plans again from the next metrics.
 #[derive(Debug, thiserror::Error)]
-pub enum Undone {
+pub enum ChangeError {
     /// The leader or the membership has changed, or the previous change is still in progress.
     #[error("the membership was not changed: {0}")]
     Superseded(ClientWriteError<Types>),
     /// The change did not commit within `COMMIT_TIMEOUT`. It may still commit later.
-    #[error("the membership change did not commit within {COMMIT_MOST:?}")]
-    NotInTime,
+    #[error("the membership change did not commit within {COMMIT_TIMEOUT:?}")]
+    TimedOut,
     /// Raft has stopped on this node.
     #[error("Raft has stopped: {0}")]
-    Ended(Fatal<Types>),
+    Stopped(Fatal<Types>),
 }
 
 /// Returns the membership and the replication progress, or `None` if this node is not the leader.
-pub fn seen<M>(raft: &Raft<Types, M>) -> Option<(Membership, Replication)>
+pub fn leader_status<M>(raft: &Raft<Types, M>) -> Option<(Membership, Replication)>
 where
     M: RaftStateMachine<Types>,
 {
@@ -42,18 +42,24 @@ where
     let (matched, answered) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
     let last = &metrics.membership_config;
     let committed = last.log_id() == metrics.committed_membership_config.log_id();
-    let place = |member: &Member| Place { region: member.region.clone(), zone: member.zone.clone() };
+    let location = |member: &Member| Location { region: member.region.clone(), zone: member.zone.clone() };
     let membership = Membership {
-        at: last.log_id().map(revision).unwrap_or_default(),
+        revision: last.log_id().map(revision).unwrap_or_default(),
         phase: if committed { Phase::Committed } else { Phase::Proposed },
         voters: last.get_joint_config().clone(),
-        nodes: last.nodes().map(|(node, member)| (*node, place(member))).collect(),
+        nodes: last.nodes().map(|(node, member)| (*node, location(member))).collect(),
     };
     let followers: BTreeMap<u64, Follower> = matched
         .iter()
         .map(|(node, matched)| {
             let answered = answered.get(node).and_then(Option::as_ref).map(|at| at.elapsed());
-            (*node, Follower { matched: matched.as_ref().map_or(0, |position| position.index), answered })
+            (
+                *node,
+                Follower {
+                    matched: matched.as_ref().map_or(0, |position| position.index),
+                    last_response: answered,
+                },
+            )
         })
         .collect();
     let last = metrics.last_log_index.unwrap_or(0);
@@ -61,55 +67,61 @@ where
 }
 
 /// Applies a change that the controller planned, unless the membership has changed since then.
-pub async fn carry_out<M>(raft: &Raft<Types, M>, change: &Change) -> Result<(), Undone>
+pub async fn apply_change<M>(raft: &Raft<Types, M>, change: &Change) -> Result<(), ChangeError>
 where
     M: RaftStateMachine<Types>,
 {
     let members = match &change.step {
-        Step::Vote(voters) => ChangeMembers::ReplaceAllVoters(voters.clone()),
+        Step::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(voters.clone()),
         Step::Remove(node) => ChangeMembers::RemoveNodes([*node].into()),
         // Not a membership change, so no precondition: the target may refuse, and retrying is harmless.
-        Step::Lead(node) => return raft.trigger().transfer_leader(*node).await.map_err(Undone::Ended),
+        Step::TransferLeader(node) => {
+            return raft.trigger().transfer_leader(*node).await.map_err(ChangeError::Stopped);
+        }
     };
-    let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: Some(position(change.on)) };
+    let unchanged =
+        Precondition::LastMembershipLogId { last_membership_log_id: Some(position(change.based_on)) };
     // `true` retains removed voters as learners.
-    match timeout(COMMIT_MOST, raft.change_membership_if(members, true, [unchanged])).await {
+    match timeout(COMMIT_TIMEOUT, raft.change_membership_if(members, true, [unchanged])).await {
         Ok(Ok(_done)) => Ok(()),
-        Ok(Err(RaftError::APIError(why))) => Err(Undone::Superseded(why)),
-        Ok(Err(RaftError::Fatal(why))) => Err(Undone::Ended(why)),
-        Err(_elapsed) => Err(Undone::NotInTime),
+        Ok(Err(RaftError::APIError(error))) => Err(ChangeError::Superseded(error)),
+        Ok(Err(RaftError::Fatal(error))) => Err(ChangeError::Stopped(error)),
+        Err(_elapsed) => Err(ChangeError::TimedOut),
     }
 }
 
 /// Makes this node the only voter among `members`, without a quorum. Used when the quorum is permanently lost. The
 /// entry is appended to the local log as if a leader of a much later term had sent it, so that no surviving node has a
 /// newer log.
-pub async fn seize<M>(raft: &Raft<Types, M>, members: BTreeMap<u64, Member>) -> Result<(), String>
+pub async fn force_single_voter<M>(
+    raft: &Raft<Types, M>,
+    members: BTreeMap<u64, Member>,
+) -> Result<(), String>
 where
     M: RaftStateMachine<Types>,
 {
     /// No node has this id.
-    const NOBODY: u64 = 0;
+    const UNUSED_NODE_ID: u64 = 0;
     const TERMS_AHEAD: u64 = 1_000;
-    let here = raft.metrics().borrow_watched().id;
+    let local_id = raft.metrics().borrow_watched().id;
     let known =
         raft.with_raft_state(|state| (state.vote_ref().leader_id().term, state.log_ids.last().copied()));
     let (term, last) = known.await.map_err(|error| error.to_string())?;
     let term = term + TERMS_AHEAD;
     let members =
-        openraft::Membership::new(vec![[here].into()], members).map_err(|error| error.to_string())?;
+        openraft::Membership::new(vec![[local_id].into()], members).map_err(|error| error.to_string())?;
     let log_id = position(Revision { term, index: last.map_or(0, |last| last.index + 1) });
     let request = AppendEntriesRequest {
-        vote: Vote::new_committed(term, NOBODY),
+        vote: Vote::new_committed(term, UNUSED_NODE_ID),
         prev_log_id: last,
         entries: vec![LogEntry { log_id, payload: EntryPayload::Membership(members) }],
         leader_commit: None,
     };
-    let answer = raft.append_entries(request).await.map_err(|error| error.to_string())?;
-    if answer.is_success() {
+    let response = raft.append_entries(request).await.map_err(|error| error.to_string())?;
+    if response.is_success() {
         Ok(())
     } else {
-        Err(format!("the Raft log rejected the membership entry: {answer}"))
+        Err(format!("the Raft log rejected the membership entry: {response}"))
     }
 }
 

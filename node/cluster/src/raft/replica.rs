@@ -10,79 +10,79 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use openraft::EntryPayload;
 
-use super::types::{LogEntry, LogPosition, Memberships, SnapshotHead};
+use super::types::{LogEntry, LogPosition, Memberships, SnapshotMetadata};
 use crate::state::{Applied, Effect, State};
 
 /// A handle to this node's copy of the replicated state.
 #[derive(Clone)]
 pub struct Replica {
-    held: Arc<RwLock<Held>>,
+    inner: Arc<RwLock<AppliedState>>,
 }
 
 /// The state with its last applied log id and membership.
 #[derive(Clone)]
-pub(super) struct Held {
+pub(super) struct AppliedState {
     pub(super) state: State,
-    pub(super) head: SnapshotHead,
+    pub(super) meta: SnapshotMetadata,
 }
 
 impl Replica {
-    pub(super) fn new(held: Held) -> Self {
-        Self { held: Arc::new(RwLock::new(held)) }
+    pub(super) fn new(applied: AppliedState) -> Self {
+        Self { inner: Arc::new(RwLock::new(applied)) }
     }
 
     /// Calls `read` with the state as of the last applied entry. Keep it short: no entry is applied while it runs.
-    pub fn look<T>(&self, at: impl FnOnce(&State) -> T) -> T {
-        at(&self.read().state)
+    pub fn with_state<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.read().state)
     }
 
     /// Returns the id of the last applied entry and the membership at that entry.
     pub fn position(&self) -> (Option<LogPosition>, Memberships) {
-        let held = self.read();
-        (held.head.last_log_id, held.head.last_membership.clone())
+        let applied = self.read();
+        (applied.meta.last_log_id, applied.meta.last_membership.clone())
     }
 
     /// Applies an entry. An error is fatal: this version does not support the entry.
     pub(super) fn apply(&self, entry: LogEntry) -> io::Result<Effect> {
         let LogEntry { log_id, payload } = entry;
-        let mut held = self.write();
+        let mut applied = self.write();
         let effect = match payload {
-            EntryPayload::Blank => nothing(),
+            EntryPayload::Blank => no_effect(),
             EntryPayload::Normal(proposal) => {
-                held.state.apply(log_id.index, &proposal).map_err(io::Error::other)?
+                applied.state.apply(log_id.index, &proposal).map_err(io::Error::other)?
             }
             EntryPayload::Membership(members) => {
-                held.head.last_membership = Memberships::new(Some(log_id), members);
-                nothing()
+                applied.meta.last_membership = Memberships::new(Some(log_id), members);
+                no_effect()
             }
         };
-        held.head.last_log_id = Some(log_id);
+        applied.meta.last_log_id = Some(log_id);
         Ok(effect)
     }
 
     /// Copies the state, so that a snapshot can be written while further entries are applied. Takes about 250 ms for a
     /// million buckets, half as long as writing them.
-    pub(super) fn copy(&self) -> Held {
+    pub(super) fn copy(&self) -> AppliedState {
         self.read().clone()
     }
 
     /// Replaces the entire state.
-    pub(super) fn replace(&self, held: Held) {
-        let before = std::mem::replace(&mut *self.write(), held);
-        drop(before); // The old state may be large, so drop it outside the lock.
+    pub(super) fn replace(&self, applied: AppliedState) {
+        let previous = std::mem::replace(&mut *self.write(), applied);
+        drop(previous); // The old state may be large, so drop it outside the lock.
     }
 
     // Poisoning is ignored. `State::apply` should never panic; if it does, the Raft task ends and this node accepts no
     // more proposals, but readers can still inspect the state.
-    fn read(&self) -> RwLockReadGuard<'_, Held> {
-        self.held.read().unwrap_or_else(PoisonError::into_inner)
+    fn read(&self) -> RwLockReadGuard<'_, AppliedState> {
+        self.inner.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Held> {
-        self.held.write().unwrap_or_else(PoisonError::into_inner)
+    fn write(&self) -> RwLockWriteGuard<'_, AppliedState> {
+        self.inner.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-const fn nothing() -> Effect {
-    Effect { applied: Applied::Nothing, nudges: Vec::new(), changed: None }
+const fn no_effect() -> Effect {
+    Effect { applied: Applied::Nothing, notifications: Vec::new(), changed: None }
 }

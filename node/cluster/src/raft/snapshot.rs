@@ -9,41 +9,41 @@ use openraft::RaftSnapshotBuilder;
 use openraft::storage::Snapshot;
 use openraft::type_config::TypeConfigExt;
 
-use super::replica::Held;
+use super::replica::AppliedState;
 use super::state_machine::Offload;
-use super::types::{Kind, SnapshotHead, SnapshotOfState};
-use crate::snapshots::{Place, Shelf, SnapshotFile};
+use super::types::{RaftTypes, SnapshotMetadata, StateSnapshot};
+use crate::snapshots::{SnapshotFile, SnapshotPosition, SnapshotStore};
 use crate::state::State;
 use crate::state::snapshot::{RestoreError, Restored};
 
 /// Delay between two attempts to write a snapshot. A full disk usually stays full for a while.
-const AGAIN: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Writes a snapshot of the state as it was when the builder was created.
 pub struct SnapshotBuilder {
-    pub(super) copy: Arc<Held>,
-    pub(super) shelf: Shelf,
-    pub(super) newest: Newest,
+    pub(super) copy: Arc<AppliedState>,
+    pub(super) snapshots: SnapshotStore,
+    pub(super) newest: LatestSnapshot,
     pub(super) offload: Offload,
 }
 
-impl<C: Kind> RaftSnapshotBuilder<C> for SnapshotBuilder {
+impl<C: RaftTypes> RaftSnapshotBuilder<C> for SnapshotBuilder {
     type SnapshotData = SnapshotFile;
 
-    async fn build_snapshot(&mut self) -> io::Result<SnapshotOfState> {
+    async fn build_snapshot(&mut self) -> io::Result<StateSnapshot> {
         loop {
-            let (copy, onto) = (Arc::clone(&self.copy), self.shelf.clone());
-            let written = offload::<C, _>(self.offload, move || write(&copy, &onto)).await;
+            let (copy, snapshots) = (Arc::clone(&self.copy), self.snapshots.clone());
+            let written = offload::<C, _>(self.offload, move || write(&copy, &snapshots)).await;
             match written {
                 Ok((meta, snapshot)) => {
-                    self.newest.raise(&meta);
+                    self.newest.advance(&meta);
                     return Ok(Snapshot { meta, snapshot });
                 }
                 // Returning an error would stop Raft on this node permanently. A missing snapshot only makes the log
                 // longer.
                 Err(error) if self.offload == Offload::Threads => {
                     tracing::error!(%error, "cannot write a snapshot; retrying");
-                    C::sleep(AGAIN).await;
+                    C::sleep(RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -51,94 +51,95 @@ impl<C: Kind> RaftSnapshotBuilder<C> for SnapshotBuilder {
     }
 }
 
-fn write(held: &Held, shelf: &Shelf) -> io::Result<(SnapshotHead, SnapshotFile)> {
-    let position = postcard::to_stdvec(&held.head).map_err(io::Error::other)?;
-    let part = held.state.write(position, shelf.begin()?).map_err(io::Error::other)?;
-    let at = place(&held.head);
-    shelf.keep(part.finish()?, at)?;
-    Ok((held.head.clone(), shelf.snapshot(at)?))
+fn write(applied: &AppliedState, snapshots: &SnapshotStore) -> io::Result<(SnapshotMetadata, SnapshotFile)> {
+    let position = postcard::to_stdvec(&applied.meta).map_err(io::Error::other)?;
+    let writer = applied.state.write(position, snapshots.begin()?).map_err(io::Error::other)?;
+    let snapshot_position = position_of(&applied.meta);
+    snapshots.commit(writer.finish()?, snapshot_position)?;
+    Ok((applied.meta.clone(), snapshots.snapshot(snapshot_position)?))
 }
 
 /// The installation of a snapshot received from another node.
 pub(super) struct Install {
     /// The metadata that the sender announced.
-    pub(super) head: SnapshotHead,
+    pub(super) meta: SnapshotMetadata,
     /// The id of the cluster that the snapshot must belong to. All zeros accepts any cluster.
     pub(super) cluster: [u8; 16],
-    pub(super) shelf: Shelf,
+    pub(super) snapshots: SnapshotStore,
     pub(super) seed: u64,
 }
 
 impl Install {
     /// Verifies and stores the snapshot, and returns its state. On an error, nothing changes.
-    pub(super) fn take(self, file: SnapshotFile) -> io::Result<Held> {
-        let at = place(&self.head);
-        let mut file = self.shelf.adopt(file)?;
-        let held = read(&mut file, self.seed).map_err(|why| failed(at, &why))?;
-        let cluster = held.state.cluster_id();
+    pub(super) fn run(self, file: SnapshotFile) -> io::Result<AppliedState> {
+        let snapshot_position = position_of(&self.meta);
+        let mut file = self.snapshots.adopt(file)?;
+        let applied = read(&mut file, self.seed).map_err(|error| restore_error(snapshot_position, &error))?;
+        let cluster = applied.state.cluster_id();
         if self.cluster != [0; 16] && self.cluster != cluster {
             let [ours, theirs] = [self.cluster, cluster].map(u128::from_be_bytes);
             let text =
                 format!("expected a snapshot of cluster {ours:032x}, got one of cluster {theirs:032x}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
-        if held.head != self.head {
-            let text = format!("expected a snapshot of {}, got one of {}", self.head, held.head);
+        if applied.meta != self.meta {
+            let text = format!("expected a snapshot of {}, got one of {}", self.meta, applied.meta);
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
-        self.shelf.keep(file, at)?;
-        Ok(held)
+        self.snapshots.commit(file, snapshot_position)?;
+        Ok(applied)
     }
 }
 
 /// Reads a complete snapshot.
-pub(super) fn read(file: impl io::Read, seed: u64) -> Result<Held, RestoreError> {
+pub(super) fn read(file: impl io::Read, seed: u64) -> Result<AppliedState, RestoreError> {
     let Restored { state, position } = State::read(file, seed)?;
-    let head = postcard::from_bytes(&position).map_err(|_| RestoreError::NoHead)?;
-    Ok(Held { state, head })
+    let meta = postcard::from_bytes(&position).map_err(|_| RestoreError::MissingMetadata)?;
+    Ok(AppliedState { state, meta })
 }
 
 /// The metadata of the newest stored snapshot.
 #[derive(Clone)]
-pub(super) struct Newest(Arc<Mutex<Option<SnapshotHead>>>);
+pub(super) struct LatestSnapshot(Arc<Mutex<Option<SnapshotMetadata>>>);
 
-impl Newest {
-    pub(super) fn new(head: Option<SnapshotHead>) -> Self {
-        Self(Arc::new(Mutex::new(head)))
+impl LatestSnapshot {
+    pub(super) fn new(meta: Option<SnapshotMetadata>) -> Self {
+        Self(Arc::new(Mutex::new(meta)))
     }
 
-    pub(super) fn head(&self) -> Option<SnapshotHead> {
+    pub(super) fn meta(&self) -> Option<SnapshotMetadata> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Stores `meta` unless it is older, which happens if a newer snapshot was installed while this one was built.
-    pub(super) fn raise(&self, head: &SnapshotHead) {
+    pub(super) fn advance(&self, meta: &SnapshotMetadata) {
         let mut newest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if newest.as_ref().is_none_or(|newest| newest.last_log_id <= head.last_log_id) {
-            *newest = Some(head.clone());
+        if newest.as_ref().is_none_or(|newest| newest.last_log_id <= meta.last_log_id) {
+            *newest = Some(meta.clone());
         }
     }
 }
 
 /// Returns the position that identifies a snapshot in the snapshot store. An empty snapshot sorts before all others.
-pub(super) fn place(head: &SnapshotHead) -> Place {
+pub(super) fn position_of(meta: &SnapshotMetadata) -> SnapshotPosition {
     let term = |position: &super::types::LogPosition| position.committed_leader_id().term;
-    head.last_log_id
-        .as_ref()
-        .map_or(Place { index: 0, term: 0 }, |last| Place { index: last.index, term: term(last) })
+    meta.last_log_id.as_ref().map_or(SnapshotPosition { index: 0, term: 0 }, |last| SnapshotPosition {
+        index: last.index,
+        term: term(last),
+    })
 }
 
-pub(super) fn failed(at: Place, why: &RestoreError) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("{at}: {why}"))
+pub(super) fn restore_error(snapshot_position: SnapshotPosition, error: &RestoreError) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("{snapshot_position}: {error}"))
 }
 
 /// Runs blocking work where `offload` specifies.
-pub(super) async fn offload<C: Kind, T: Send + 'static>(
+pub(super) async fn offload<C: RaftTypes, T: Send + 'static>(
     offload: Offload,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     match offload {
         Offload::Threads => C::spawn_blocking(work).await?,
-        Offload::Nowhere => work(),
+        Offload::Inline => work(),
     }
 }

@@ -7,20 +7,20 @@ use std::sync::Arc;
 use futures_util::{Stream, TryStreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
-use tollgate_ratelimit::ledger::outcome::Nudge;
+use tollgate_ratelimit::ledger::outcome::LeaseNotification;
 
-use super::replica::{Held, Replica};
-use super::snapshot::{self, Install, Newest, SnapshotBuilder};
-use super::types::{Kind, LogPosition, Memberships, SnapshotHead, SnapshotOfState};
-use crate::snapshots::{Place, Shelf, SnapshotFile};
+use super::replica::{AppliedState, Replica};
+use super::snapshot::{self, Install, LatestSnapshot, SnapshotBuilder};
+use super::types::{LogPosition, Memberships, RaftTypes, SnapshotMetadata, StateSnapshot};
+use crate::snapshots::{SnapshotFile, SnapshotPosition, SnapshotStore};
 use crate::state::snapshot::RestoreError;
 use crate::state::{Part, State};
 
 /// A node's state machine.
 pub struct StateMachine {
     replica: Replica,
-    shelf: Shelf,
-    newest: Newest,
+    snapshots: SnapshotStore,
+    newest: LatestSnapshot,
     setup: Setup,
 }
 
@@ -41,7 +41,7 @@ pub enum Offload {
     /// On the blocking thread pool.
     Threads,
     /// On the calling thread. Used by the single-threaded simulator.
-    Nowhere,
+    Inline,
 }
 
 /// An event that the state machine reports to its listener.
@@ -49,7 +49,7 @@ pub enum Offload {
 pub enum Event {
     /// Lease notifications for sessions on any node. Every node receives all of them and delivers them to the wallets
     /// connected to it.
-    Nudges(Vec<Nudge>),
+    Notifications(Vec<LeaseNotification>),
     /// A part of the state changed.
     Changed(Part),
     /// A snapshot from another node replaced the entire state.
@@ -58,36 +58,36 @@ pub enum Event {
 
 /// A corrupt snapshot that was set aside at startup in favor of an older one.
 #[derive(Debug)]
-pub struct Damaged {
+pub struct CorruptSnapshot {
     /// The snapshot's position in the store.
-    pub place: Place,
+    pub position: SnapshotPosition,
     /// The error from reading the snapshot.
-    pub why: RestoreError,
+    pub error: RestoreError,
 }
 
 impl StateMachine {
     /// Restores the newest intact snapshot, or starts with an empty state. Skips corrupt snapshots. A snapshot in a
     /// newer format or an I/O error fails the call instead, because that snapshot may be intact.
-    pub fn open(shelf: Shelf, setup: Setup) -> io::Result<(Self, Vec<Damaged>)> {
-        let mut damaged = Vec::new();
+    pub fn open(snapshots: SnapshotStore, setup: Setup) -> io::Result<(Self, Vec<CorruptSnapshot>)> {
+        let mut corrupt = Vec::new();
         let mut start = None;
-        for place in shelf.places()? {
-            match snapshot::read(shelf.snapshot(place)?, setup.seed) {
-                Ok(held) => {
-                    start = Some(held);
+        for position in snapshots.list()? {
+            match snapshot::read(snapshots.snapshot(position)?, setup.seed) {
+                Ok(applied) => {
+                    start = Some(applied);
                     break;
                 }
-                Err(why) if why.may_be_whole() => return Err(snapshot::failed(place, &why)),
-                Err(why) => {
-                    shelf.set_aside(place)?;
-                    damaged.push(Damaged { place, why });
+                Err(error) if error.may_be_intact() => return Err(snapshot::restore_error(position, &error)),
+                Err(error) => {
+                    snapshots.quarantine(position)?;
+                    corrupt.push(CorruptSnapshot { position, error });
                 }
             }
         }
-        let newest = Newest::new(start.as_ref().map(|held| held.head.clone()));
-        let nothing = || Held { state: State::new(setup.seed), head: SnapshotHead::default() };
-        let replica = Replica::new(start.unwrap_or_else(nothing));
-        Ok((Self { replica, shelf, newest, setup }, damaged))
+        let newest = LatestSnapshot::new(start.as_ref().map(|applied| applied.meta.clone()));
+        let empty = || AppliedState { state: State::new(setup.seed), meta: SnapshotMetadata::default() };
+        let replica = Replica::new(start.unwrap_or_else(empty));
+        Ok((Self { replica, snapshots, newest, setup }, corrupt))
     }
 
     /// Returns a handle for reading the state.
@@ -96,16 +96,16 @@ impl StateMachine {
     }
 
     /// Returns the snapshot store, into which the network layer writes received snapshots before they are installed.
-    pub fn shelf(&self) -> Shelf {
-        self.shelf.clone()
+    pub fn snapshots(&self) -> SnapshotStore {
+        self.snapshots.clone()
     }
 
-    fn tell(&self, event: Event) {
+    fn emit(&self, event: Event) {
         (self.setup.listener)(event);
     }
 }
 
-impl<C: Kind> RaftStateMachine<C> for StateMachine {
+impl<C: RaftTypes> RaftStateMachine<C> for StateMachine {
     type SnapshotData = SnapshotFile;
     type SnapshotBuilder = SnapshotBuilder;
 
@@ -122,11 +122,11 @@ impl<C: Kind> RaftStateMachine<C> for StateMachine {
             if let Some(responder) = responder {
                 responder.send(effect.applied);
             }
-            if !effect.nudges.is_empty() {
-                self.tell(Event::Nudges(effect.nudges));
+            if !effect.notifications.is_empty() {
+                self.emit(Event::Notifications(effect.notifications));
             }
             if let Some(part) = effect.changed {
-                self.tell(Event::Changed(part));
+                self.emit(Event::Changed(part));
             }
         }
         Ok(())
@@ -135,29 +135,29 @@ impl<C: Kind> RaftStateMachine<C> for StateMachine {
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
             copy: Arc::new(self.replica.copy()),
-            shelf: self.shelf.clone(),
+            snapshots: self.snapshots.clone(),
             newest: self.newest.clone(),
             offload: self.setup.offload,
         }
     }
 
-    async fn install_snapshot(&mut self, head: &SnapshotHead, file: SnapshotFile) -> io::Result<()> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMetadata, file: SnapshotFile) -> io::Result<()> {
         let install = Install {
-            head: head.clone(),
-            cluster: self.replica.look(State::cluster_id),
-            shelf: self.shelf.clone(),
+            meta: meta.clone(),
+            cluster: self.replica.with_state(State::cluster_id),
+            snapshots: self.snapshots.clone(),
             seed: self.setup.seed,
         };
-        let taken = snapshot::offload::<C, _>(self.setup.offload, move || install.take(file)).await?;
-        self.newest.raise(&taken.head);
-        self.replica.replace(taken);
-        self.tell(Event::Replaced);
+        let installed = snapshot::offload::<C, _>(self.setup.offload, move || install.run(file)).await?;
+        self.newest.advance(&installed.meta);
+        self.replica.replace(installed);
+        self.emit(Event::Replaced);
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOfState>> {
-        let Some(meta) = self.newest.head() else { return Ok(None) };
-        let snapshot = self.shelf.snapshot(snapshot::place(&meta))?;
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<StateSnapshot>> {
+        let Some(meta) = self.newest.meta() else { return Ok(None) };
+        let snapshot = self.snapshots.snapshot(snapshot::position_of(&meta))?;
         Ok(Some(Snapshot { meta, snapshot }))
     }
 }

@@ -11,19 +11,19 @@ use super::super::types::{LogEntry, Member, Types};
 use super::*;
 use crate::snapshots::folder::Disk;
 use crate::state::Proposal;
-use crate::state::cluster::{FORMAT, Founding, Secrets};
+use crate::state::cluster::{Bootstrap, FORMAT, Secrets};
 use crate::state::nodes::Registration;
 
 type Committed = openraft::alias::CommittedLeaderIdOf<Types>;
 
 struct Node {
     machine: StateMachine,
-    damaged: Vec<Damaged>,
+    damaged: Vec<CorruptSnapshot>,
     heard: Arc<Mutex<Vec<Event>>>,
 }
 
 fn open(folder: &Path) -> io::Result<Node> {
-    let shelf = Shelf::open(Arc::new(Disk::open(folder.to_owned())?))?;
+    let shelf = SnapshotStore::open(Arc::new(Disk::open(folder.to_owned())?))?;
     let heard = Arc::new(Mutex::new(Vec::new()));
     let events = Arc::clone(&heard);
     let listener = Arc::new(move |event| events.lock().expect("no panic").push(event));
@@ -42,7 +42,7 @@ fn position(index: u64) -> LogPosition {
 
 fn founding(cluster: u8) -> EntryPayload<Proposal, u64, Member> {
     let (first, secrets) = (member("n1"), Secrets::default());
-    let founding = Founding { cluster: [cluster; 16], format: FORMAT, first, voters: 1, secrets };
+    let founding = Bootstrap { cluster: [cluster; 16], format: FORMAT, first, voters: 1, secrets };
     EntryPayload::Normal(Proposal::Found(Box::new(founding)))
 }
 
@@ -58,21 +58,21 @@ impl Node {
         RaftStateMachine::<Types>::apply(&mut self.machine, entries).await.expect("known");
     }
 
-    async fn snapshot(&mut self) -> SnapshotOfState {
+    async fn snapshot(&mut self) -> StateSnapshot {
         let mut builder = RaftStateMachine::<Types>::get_snapshot_builder(&mut self.machine).await;
         RaftSnapshotBuilder::<Types>::build_snapshot(&mut builder).await.expect("room")
     }
 
-    async fn install(&mut self, head: &SnapshotHead, file: SnapshotFile) -> io::Result<()> {
+    async fn install(&mut self, head: &SnapshotMetadata, file: SnapshotFile) -> io::Result<()> {
         RaftStateMachine::<Types>::install_snapshot(&mut self.machine, head, file).await
     }
 
-    async fn current(&mut self) -> Option<SnapshotOfState> {
+    async fn current(&mut self) -> Option<StateSnapshot> {
         RaftStateMachine::<Types>::get_current_snapshot(&mut self.machine).await.expect("readable")
     }
 
     fn bytes(&self) -> Vec<u8> {
-        self.machine.replica().look(|state| state.write(Vec::new(), Vec::new()).expect("memory"))
+        self.machine.replica().with_state(|state| state.write(Vec::new(), Vec::new()).expect("memory"))
     }
 
     /// A copy of a snapshot, as if it had come over the network.
@@ -80,7 +80,7 @@ impl Node {
         let mut bytes = Vec::new();
         io::Read::read_to_end(&mut file, &mut bytes).expect("readable");
         change(&mut bytes);
-        let mut part = self.machine.shelf().begin().expect("room");
+        let mut part = self.machine.snapshots().begin().expect("room");
         io::Write::write_all(&mut part, &bytes).expect("room");
         part.finish().expect("room")
     }
@@ -123,7 +123,7 @@ async fn it_starts_with_its_newest_whole_snapshot() {
     std::fs::write(&newest, bytes).expect("room");
     let node = open(folder.path()).expect("there is an older one");
     assert_eq!(node.bytes(), old);
-    assert_eq!(node.damaged.iter().map(|one| one.place.index).collect::<Vec<_>>(), [3]);
+    assert_eq!(node.damaged.iter().map(|one| one.position.index).collect::<Vec<_>>(), [3]);
     assert!(folder.path().join("snapshot-3-3.damaged").exists(), "people may look at it");
 }
 
@@ -157,7 +157,7 @@ async fn a_snapshot_is_installed_whole_or_not_at_all() {
     assert!(why.to_string().contains("checksum"), "{why}");
     let file = leader.current().await.expect("there").snapshot;
     let file = node.received(file, |_| ());
-    let wrong = SnapshotHead { last_log_id: Some(position(9)), ..head.clone() };
+    let wrong = SnapshotMetadata { last_log_id: Some(position(9)), ..head.clone() };
     let why = node.install(&wrong, file).await.expect_err("it is not what it is said to be");
     assert!(why.to_string().starts_with("expected a snapshot of"), "{why}");
     let foreign = other.snapshot().await;
@@ -192,5 +192,5 @@ async fn a_snapshot_is_of_the_moment_when_it_was_asked_for() {
     assert_eq!(snapshot.meta.last_log_id, Some(position(2)));
     drop(node);
     let node = open(folder.path()).expect("as it was left");
-    assert_eq!(node.machine.replica().look(|state| state.nodes().all().count()), 1);
+    assert_eq!(node.machine.replica().with_state(|state| state.nodes().all().count()), 1);
 }

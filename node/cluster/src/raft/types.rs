@@ -20,7 +20,7 @@ openraft::declare_raft_types!(
 );
 
 /// The types that production and the simulator share. The two differ only in the async runtime.
-pub trait Kind:
+pub trait RaftTypes:
     RaftTypeConfig<
         D = Proposal,
         R = Applied,
@@ -34,7 +34,7 @@ pub trait Kind:
 {
 }
 
-impl<C> Kind for C where
+impl<C> RaftTypes for C where
     C: RaftTypeConfig<
             D = Proposal,
             R = Applied,
@@ -55,6 +55,6 @@ pub type LogPosition = LogIdOf<Types>;
 /// A membership with the id of the entry that set it.
 pub type Memberships = StoredMembershipOf<Types>;
 /// The metadata of a snapshot: its last log id and membership.
-pub type SnapshotHead = SnapshotMetaOf<Types>;
+pub type SnapshotMetadata = SnapshotMetaOf<Types>;
 /// A snapshot file with its metadata.
-pub type SnapshotOfState = SnapshotOf<Types, SnapshotFile>;
+pub type StateSnapshot = SnapshotOf<Types, SnapshotFile>;

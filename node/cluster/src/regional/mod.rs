@@ -7,7 +7,7 @@
 //!  group leader    voters: selects three nodes of the region · relay: forwards notices and reports
 //! ```
 
-pub(crate) mod founding;
+pub(crate) mod lifecycle;
 mod relay;
 mod voters;
 
@@ -25,7 +25,7 @@ use tollgate_ratelimit::ledger::regions::{Borrower, Group, Phase};
 
 use crate::consensus::{Consensus, ConsensusError};
 use crate::gossip::Gossip;
-use crate::identity::home::Home;
+use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::types::Member;
@@ -37,22 +37,22 @@ use crate::wallet::NodeWallet;
 const FOLDER: &str = "groups";
 /// The number of voters in a group, and the minimum number of nodes that a region needs for one.
 const VOTERS: usize = 3;
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before retrying a failed start.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a stopping leader waits for the global ledger to confirm its usage rows.
-const LAST_ROWS: Duration = Duration::from_secs(2);
+const ROWS_CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of the node that regional groups use.
 pub(crate) struct Setup {
     pub(crate) data: PathBuf,
-    pub(crate) home: Arc<Mutex<Home>>,
+    pub(crate) identity: Arc<Mutex<NodeIdentity>>,
     pub(crate) member: Member,
     pub(crate) peers: Peers,
     pub(crate) handlers: GroupHandlers,
     pub(crate) gossip: Arc<Gossip>,
-    pub(crate) world: Replica,
-    pub(crate) to_world: Forward,
+    pub(crate) global: Replica,
+    pub(crate) global_forward: Forward,
 }
 
 /// The groups that this node takes part in: that of its region, and that of a previous region if the node has moved.
@@ -62,12 +62,12 @@ pub(crate) struct Groups {
 }
 
 struct Running {
-    part: Arc<Part>,
+    group: Arc<LocalGroup>,
     tasks: JoinSet<()>,
 }
 
 /// This node's instance of one regional group.
-pub(crate) struct Part {
+pub(crate) struct LocalGroup {
     id: SessionId,
     setup: Arc<Setup>,
     consensus: Consensus,
@@ -81,23 +81,24 @@ impl Groups {
     }
 
     /// Starts and removes local groups according to the global state, for as long as the node runs.
-    pub(crate) async fn keep(this: Weak<Self>) {
-        let mut wanted = this.upgrade().map(|this| this.setup.kept()).unwrap_or_default();
+    pub(crate) async fn run(this: Weak<Self>) {
+        let mut wanted = this.upgrade().map(|this| this.setup.stored_groups()).unwrap_or_default();
         let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
         while let Some(this) = this.upgrade() {
-            let Setup { world, member, .. } = &*this.setup;
+            let Setup { global, member, .. } = &*this.setup;
             let is_ours = |group: &Group| group.region == member.region && group.phase != Phase::Lost;
-            world.look(|state| {
-                wanted
-                    .extend(state.quota().groups().iter().filter(|(_, one)| is_ours(one)).map(|(id, _)| *id));
+            global.with_state(|state| {
+                wanted.extend(
+                    state.quota().groups().iter().filter(|(_, record)| is_ours(record)).map(|(id, _)| *id),
+                );
             });
             for id in wanted.clone() {
-                if world.look(|state| state.quota().is_over(id)) {
+                if global.with_state(|state| state.quota().is_group_ended(id)) {
                     this.remove(id).await;
                     wanted.remove(&id);
                     tried_at.remove(&id);
                 } else if !this.running().contains_key(&id)
-                    && tried_at.get(&id).is_none_or(|at| at.elapsed() >= AGAIN)
+                    && tried_at.get(&id).is_none_or(|at| at.elapsed() >= RETRY_DELAY)
                 {
                     tried_at.insert(id, Instant::now());
                     if let Err(error) = Box::pin(this.start(id)).await {
@@ -108,76 +109,77 @@ impl Groups {
                     }
                 }
             }
-            this.gossip();
+            this.sync_gossip();
             drop(this);
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    pub(crate) fn parts(&self) -> Vec<Arc<Part>> {
-        self.running().values().map(|running| Arc::clone(&running.part)).collect()
+    pub(crate) fn local_groups(&self) -> Vec<Arc<LocalGroup>> {
+        self.running().values().map(|running| Arc::clone(&running.group)).collect()
     }
 
     pub(crate) fn failure(&self) -> Option<String> {
-        self.parts()
+        self.local_groups()
             .iter()
-            .find_map(|part| part.consensus.failure())
-            .map(|why| format!("regional group: {why}"))
+            .find_map(|local_group| local_group.consensus.failure())
+            .map(|error| format!("regional group: {error}"))
     }
 
     /// Before a graceful shutdown, waits for usage rows to be confirmed and transfers leadership of each group.
-    pub(crate) async fn hand_over(&self) {
-        let deadline = Instant::now() + LAST_ROWS;
-        for part in self.parts() {
-            while part.consensus.leads()
-                && part.borrower(Borrower::untold_rows) > Some(0)
+    pub(crate) async fn transfer_leadership(&self) {
+        let deadline = Instant::now() + ROWS_CONFIRM_TIMEOUT;
+        for local_group in self.local_groups() {
+            while local_group.consensus.is_leader()
+                && local_group.with_borrower(Borrower::unconfirmed_rows) > Some(0)
                 && Instant::now() < deadline
             {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
-            part.consensus.hand_over().await;
+            local_group.consensus.transfer_leadership().await;
         }
     }
 
     pub(crate) async fn stop(&self) {
-        for part in self.parts() {
-            self.end(part.id).await;
+        for local_group in self.local_groups() {
+            self.stop_group(local_group.id).await;
         }
     }
 
     async fn start(&self, id: SessionId) -> Result<(), ConsensusError> {
         let (setup, folder) = (Arc::clone(&self.setup), self.setup.folder(id));
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-        made.and_then(|()| folder.ancestors().take(3).try_for_each(|one| File::open(one)?.sync_all()))
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+        created
+            .and_then(|()| folder.ancestors().take(3).try_for_each(|path| File::open(path)?.sync_all()))
             .map_err(|error| ConsensusError::Disk("the group's folder", error))?;
         let (name, mut handlers) =
-            (setup.home.lock().unwrap_or_else(PoisonError::into_inner).name(), Handlers::default());
+            (setup.identity.lock().unwrap_or_else(PoisonError::into_inner).name(), Handlers::default());
         let consensus =
-            Consensus::open(&folder, (name, &setup.member), setup.peers.of_group(id.0), &mut handlers)
+            Consensus::open(&folder, (name, &setup.member), setup.peers.for_group(id.0), &mut handlers)
                 .await?;
         setup.handlers.lock().insert(id.0, handlers);
-        let (part, mut tasks) =
-            (Arc::new(Part { id, setup, consensus, wallet: OnceLock::new() }), JoinSet::new());
-        tasks.spawn(voters::keep(Arc::clone(&part)));
-        tasks.spawn(relay::keep(Arc::clone(&part)));
-        tasks.spawn(Arc::clone(&part).open_wallet());
-        self.running().insert(id, Running { part, tasks });
+        let (local_group, mut tasks) =
+            (Arc::new(LocalGroup { id, setup, consensus, wallet: OnceLock::new() }), JoinSet::new());
+        tasks.spawn(voters::run(Arc::clone(&local_group)));
+        tasks.spawn(relay::run(Arc::clone(&local_group)));
+        tasks.spawn(Arc::clone(&local_group).open_wallet());
+        self.running().insert(id, Running { group: local_group, tasks });
         Ok(())
     }
 
-    async fn end(&self, id: SessionId) {
+    async fn stop_group(&self, id: SessionId) {
         self.setup.handlers.lock().remove(&id.0);
-        let Some(Running { part, mut tasks }) = self.running().remove(&id) else { return };
+        let Some(Running { group: local_group, mut tasks }) = self.running().remove(&id) else { return };
         tasks.shutdown().await;
-        if let Some(wallet) = part.wallet.get() {
-            wallet.dismiss();
+        if let Some(wallet) = local_group.wallet.get() {
+            wallet.start_drain();
             wallet.abandon().await;
         }
-        part.consensus.stop().await;
+        local_group.consensus.stop().await;
     }
 
     async fn remove(&self, id: SessionId) {
-        self.end(id).await;
+        self.stop_group(id).await;
         match fs::remove_dir_all(self.setup.folder(id)) {
             Ok(()) => tracing::info!(group = id.0, "the regional group has ended"),
             Err(error) => tracing::warn!(group = id.0, "cannot remove the folder of an ended group: {error}"),
@@ -186,18 +188,25 @@ impl Groups {
 
     /// Publishes this node's leader term in each group (0 if it is not the leader), and learns each group's leader from
     /// gossip.
-    fn gossip(&self) {
-        let (view, mut said) = (self.setup.gossip.peers(), BTreeMap::new());
-        for part in self.parts() {
-            said.insert(part.id.0, part.consensus.raft.as_leader().map_or(0, |leader| leader.term()));
+    fn sync_gossip(&self) {
+        let (view, mut terms) = (self.setup.gossip.peers(), BTreeMap::new());
+        for local_group in self.local_groups() {
+            terms.insert(
+                local_group.id.0,
+                local_group.consensus.raft.as_leader().map_or(0, |leader| leader.term()),
+            );
             let view = view.borrow();
-            let claims =
-                view.iter().filter_map(|(node, peer)| Some((*peer.news.groups.get(&part.id.0)?, *node)));
+            let claims = view
+                .iter()
+                .filter_map(|(node, peer)| Some((*peer.status.groups.get(&local_group.id.0)?, *node)));
             let newest = claims.max().filter(|(term, _)| *term > 0);
-            let leader = |node| Leader { node, member: view[&node].about.member.clone() };
-            part.consensus.forward.hear_of(newest.map(|(term, node)| (term, leader(node))));
+            let leader = |node| Leader { node, member: view[&node].info.member.clone() };
+            local_group
+                .consensus
+                .forward
+                .set_gossiped_leader(newest.map(|(term, node)| (term, leader(node))));
         }
-        self.setup.gossip.say_groups(&said);
+        self.setup.gossip.announce_groups(&terms);
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<SessionId, Running>> {
@@ -211,44 +220,49 @@ impl Setup {
     }
 
     /// Returns the groups that have a folder from an earlier run.
-    fn kept(&self) -> BTreeSet<SessionId> {
+    fn stored_groups(&self) -> BTreeSet<SessionId> {
         let entries = fs::read_dir(self.data.join(FOLDER)).into_iter().flatten().flatten();
         entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).map(SessionId).collect()
     }
 }
 
-impl Part {
+impl LocalGroup {
     /// Whether this group should pay for this node's requests. Once the wallet is open, `false` is final.
     pub(crate) fn is_wanted(&self) -> bool {
-        self.in_world(|group| group.phase == Phase::Open && group.region == self.setup.member.region)
-            == Some(true)
+        self.with_global_record(|group| {
+            group.phase == Phase::Open && group.region == self.setup.member.region
+        }) == Some(true)
     }
 
     /// Opens the wallet even if the group is closing, because an earlier run may have left unreported usage.
     async fn open_wallet(self: Arc<Self>) {
-        while self.in_world(|group| group.phase).is_none_or(|phase| phase == Phase::Forming) {
-            sleep(LOOK).await;
+        while self.with_global_record(|group| group.phase).is_none_or(|phase| phase == Phase::Forming) {
+            sleep(POLL_INTERVAL).await;
         }
         loop {
-            match self.consensus.open_wallet(Arc::clone(&self.setup.home), &self.setup.folder(self.id)).await
+            match self
+                .consensus
+                .open_wallet(Arc::clone(&self.setup.identity), &self.setup.folder(self.id))
+                .await
             {
                 Ok(wallet) => return drop(self.wallet.set(wallet)),
                 Err(error) => tracing::warn!(group = self.id.0, "cannot open a regional session: {error}"),
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    fn is_founder(&self) -> bool {
-        self.in_world(|group| group.reports == 0 && group.voters == [NodeId(self.setup.peers.here())])
-            == Some(true)
+    fn is_bootstrap_node(&self) -> bool {
+        self.with_global_record(|group| {
+            group.reports == 0 && group.voters == [NodeId(self.setup.peers.local_id())]
+        }) == Some(true)
     }
 
-    fn in_world<T>(&self, look: impl FnOnce(&Group) -> T) -> Option<T> {
-        self.setup.world.look(|state| state.quota().groups().get(&self.id).map(look))
+    fn with_global_record<T>(&self, read: impl FnOnce(&Group) -> T) -> Option<T> {
+        self.setup.global.with_state(|state| state.quota().groups().get(&self.id).map(read))
     }
 
-    fn borrower<T>(&self, look: impl FnOnce(&Borrower) -> T) -> Option<T> {
-        self.consensus.replica.look(|state| state.quota().borrower().map(look))
+    fn with_borrower<T>(&self, read: impl FnOnce(&Borrower) -> T) -> Option<T> {
+        self.consensus.replica.with_state(|state| state.quota().borrower().map(read))
     }
 }

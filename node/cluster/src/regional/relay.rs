@@ -10,58 +10,67 @@ use tollgate_ratelimit::Command;
 use tollgate_ratelimit::ledger::command::NodeId;
 use tollgate_ratelimit::ledger::regions::{Notices, RegionCommand};
 
-use super::{Part, VOTERS};
+use super::{LocalGroup, VOTERS};
 use crate::clock::stamp;
 use crate::raft::forward::Forward;
-use crate::state::cluster::{Founding, Secrets};
+use crate::state::cluster::{Bootstrap, Secrets};
 use crate::state::quota::REGIONS_FORMAT;
 use crate::state::{Proposal, State};
 
-const BEAT: Duration = Duration::from_millis(10);
-const FOLLOWER_BEAT: Duration = Duration::from_millis(100);
-const FORGET_BEAT: Duration = Duration::from_secs(1);
-const WRITE: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const FORGET_INTERVAL: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs for as long as this node takes part in the group.
-pub(super) async fn keep(part: Arc<Part>) {
-    tokio::join!(notices(&part), reports(&part), forget(&part));
+pub(super) async fn run(local_group: Arc<LocalGroup>) {
+    tokio::join!(relay_notices(&local_group), relay_reports(&local_group), forget_nodes(&local_group));
 }
 
-async fn notices(part: &Part) {
-    let (replica, forward) = (&part.consensus.replica, &part.consensus.forward);
+async fn relay_notices(local_group: &LocalGroup) {
+    let (replica, forward) = (&local_group.consensus.replica, &local_group.consensus.forward);
     loop {
-        leading(part, BEAT).await;
-        if replica.look(|state| state.cluster().is_none()) {
-            let (cluster, first) = (part.setup.world.look(State::cluster_id), part.setup.member.clone());
+        wait_until_leader(local_group, POLL_INTERVAL).await;
+        if replica.with_state(|state| state.cluster().is_none()) {
+            let (cluster, first) =
+                (local_group.setup.global.with_state(State::cluster_id), local_group.setup.member.clone());
             let founding =
-                Founding { cluster, format: REGIONS_FORMAT, first, voters: 3, secrets: Secrets::default() };
-            let _tried_again = forward.write(Proposal::Found(Box::new(founding)), WRITE).await;
+                Bootstrap { cluster, format: REGIONS_FORMAT, first, voters: 3, secrets: Secrets::default() };
+            let _retried = forward.write(Proposal::Found(Box::new(founding)), WRITE_TIMEOUT).await;
             continue;
         }
-        let now = stamp().max(replica.look(|state| state.quota().now()));
-        let (heard, is_due) =
-            part.borrower(|borrower| (borrower.heard, borrower.is_due(now))).unwrap_or((0, true));
-        let run = part.in_world(|group| group.notices(heard)).flatten().unwrap_or(Notices::none(heard));
-        if is_due || !run.notices.is_empty() {
-            write(forward, RegionCommand::Hear(run).into()).await;
+        let now = stamp().max(replica.with_state(|state| state.quota().now()));
+        let (received, is_due) =
+            local_group.with_borrower(|borrower| (borrower.heard, borrower.is_due(now))).unwrap_or((0, true));
+        let pending = local_group
+            .with_global_record(|group| group.notices(received))
+            .flatten()
+            .unwrap_or(Notices::none(received));
+        if is_due || !pending.notices.is_empty() {
+            write(forward, RegionCommand::Hear(pending).into()).await;
         }
     }
 }
 
-async fn reports(part: &Part) {
+async fn relay_reports(local_group: &LocalGroup) {
     let mut sent = 0;
     loop {
-        leading(part, BEAT).await;
-        let report = part
-            .borrower(|borrower| borrower.report.as_ref().filter(|report| report.sequence > sent).cloned());
+        wait_until_leader(local_group, POLL_INTERVAL).await;
+        let report = local_group.with_borrower(|borrower| {
+            borrower.report.as_ref().filter(|report| report.sequence > sent).cloned()
+        });
         let Some(report) = report.flatten() else { continue };
-        let voters: Vec<NodeId> = part.consensus.replica.position().1.voter_ids().map(NodeId).collect();
+        let voters: Vec<NodeId> =
+            local_group.consensus.replica.position().1.voter_ids().map(NodeId).collect();
         let sequence = report.sequence;
         // The first report earns the group its advances. Delay it until all voters exist, so that advances are never
         // stored on only one node.
         if (sequence > 1 || voters.len() >= VOTERS)
-            && write(&part.setup.to_world, RegionCommand::Report { group: part.id, voters, report }.into())
-                .await
+            && write(
+                &local_group.setup.global_forward,
+                RegionCommand::Report { group: local_group.id, voters, report }.into(),
+            )
+            .await
         {
             sent = sequence;
         }
@@ -69,28 +78,32 @@ async fn reports(part: &Part) {
 }
 
 /// Removes nodes from the group's ledger once the global state has forgotten them.
-async fn forget(part: &Part) {
+async fn forget_nodes(local_group: &LocalGroup) {
     loop {
-        leading(part, FORGET_BEAT).await;
-        let mut nodes: Vec<NodeId> =
-            part.consensus.replica.look(|state| state.quota().sessions().map(|(_, node, ..)| node).collect());
-        part.setup.world.look(|state| nodes.retain(|node| state.nodes().is_forgotten(node.0)));
+        wait_until_leader(local_group, FORGET_INTERVAL).await;
+        let mut nodes: Vec<NodeId> = local_group
+            .consensus
+            .replica
+            .with_state(|state| state.quota().sessions().map(|(_, node, ..)| node).collect());
+        local_group.setup.global.with_state(|state| nodes.retain(|node| state.nodes().is_forgotten(node.0)));
         for node in nodes {
-            write(&part.consensus.forward, Command::ForgetNode { node }).await;
+            write(&local_group.consensus.forward, Command::ForgetNode { node }).await;
         }
     }
 }
 
 /// Sleeps for `pause`, then waits until this node is the group's leader.
-async fn leading(part: &Part, pause: Duration) {
+async fn wait_until_leader(local_group: &LocalGroup, pause: Duration) {
     sleep(pause).await;
-    while !part.consensus.leads() {
-        sleep(FOLLOWER_BEAT).await;
+    while !local_group.consensus.is_leader() {
+        sleep(FOLLOWER_POLL_INTERVAL).await;
     }
 }
 
 /// Proposes an idempotent command. Returns `true` if it is known to have been applied.
 async fn write(forward: &Forward, command: Command) -> bool {
-    let written = forward.write_again(Proposal::Quota { at: stamp(), commands: vec![command] }, WRITE).await;
+    let written = forward
+        .write_idempotent(Proposal::Quota { at: stamp(), commands: vec![command] }, WRITE_TIMEOUT)
+        .await;
     written.inspect_err(|error| tracing::info!("cannot relay a regional group command: {error}")).is_ok()
 }

@@ -7,90 +7,101 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Part, VOTERS};
-use crate::gossip::view::{Duty, Peer, View};
+use super::{LocalGroup, VOTERS};
+use crate::gossip::view::{Peer, ServingState, View};
 use crate::members::Membership;
-use crate::members::history::{History, Patience, Sight};
-use crate::members::plan::{Scene, plan};
-use crate::raft::membership::{COMMIT_MOST, carry_out, seen};
+use crate::members::history::{History, Observation, Thresholds};
+use crate::members::plan::{PlanInput, plan};
+use crate::raft::membership::{COMMIT_TIMEOUT, apply_change, leader_status};
 
-const BEAT: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A group's state is small and its nodes are close together, so voters are replaced much sooner than in the global
 /// group.
-const READY: Duration = Duration::from_secs(1);
-const LOST: Duration = Duration::from_secs(15);
+const READY_AFTER: Duration = Duration::from_secs(1);
+const LOST_AFTER: Duration = Duration::from_secs(15);
 
 /// Runs for as long as this node takes part in the group.
-pub(super) async fn keep(part: Arc<Part>) {
-    let (raft, begin, mut history) = (&part.consensus.raft, Instant::now(), None);
+pub(super) async fn run(local_group: Arc<LocalGroup>) {
+    let (raft, started, mut history) = (&local_group.consensus.raft, Instant::now(), None);
     loop {
-        if part.is_founder() && raft.is_initialized().await == Ok(false) {
-            let _tried_again =
-                raft.initialize(BTreeMap::from([(part.setup.peers.here(), part.setup.member.clone())])).await;
+        if local_group.is_bootstrap_node() && raft.is_initialized().await == Ok(false) {
+            let _retried = raft
+                .initialize(BTreeMap::from([(
+                    local_group.setup.peers.local_id(),
+                    local_group.setup.member.clone(),
+                )]))
+                .await;
         }
-        sleep(BEAT).await;
+        sleep(POLL_INTERVAL).await;
         let Some(((membership, replication), region)) =
-            seen(raft).zip(part.in_world(|group| group.region.clone()))
+            leader_status(raft).zip(local_group.with_global_record(|group| group.region.clone()))
         else {
             history = None;
             continue;
         };
-        let mut view = part.setup.gossip.peers().borrow().clone();
-        view.retain(|_, peer| peer.news.groups.contains_key(&part.id.0));
-        let mut leaving: BTreeSet<u64> = part.setup.world.look(|state| {
+        let mut view = local_group.setup.gossip.peers().borrow().clone();
+        view.retain(|_, peer| peer.status.groups.contains_key(&local_group.id.0));
+        let mut leaving: BTreeSet<u64> = local_group.setup.global.with_state(|state| {
             let moved =
                 state.nodes().all().filter(|(_, node)| node.member.region != region).map(|(id, _)| id);
             moved.chain(state.nodes().forgotten().map(|(id, _)| id)).collect()
         });
-        let may_vote = |peer: &Peer| !peer.about.stays_learner && peer.news.duty == Duty::Serving;
-        let fit = view
+        let may_vote =
+            |peer: &Peer| !peer.info.stays_learner && peer.status.serving_state == ServingState::Serving;
+        let eligible = view
             .iter()
             .filter(|(id, peer)| may_vote(peer) && !leaving.contains(id))
             .map(|(id, _)| *id)
             .collect();
-        if let Some(node) = newcomer(&membership, &fit, &view) {
+        if let Some(node) = next_learner(&membership, &eligible, &view) {
             let added =
-                timeout(COMMIT_MOST, raft.add_learner(node, view[&node].about.member.clone(), false)).await;
+                timeout(COMMIT_TIMEOUT, raft.add_learner(node, view[&node].info.member.clone(), false)).await;
             if matches!(added, Ok(Ok(_))) {
                 continue;
             }
         }
-        leaving.extend(surplus(&membership, &fit));
-        let sight =
-            Sight { view: &view, membership: &membership, replication: &replication, leaving: &leaving };
-        let patience = Patience { ready: READY, lost: LOST, ..Patience::default() };
-        let standings = history.get_or_insert_with(|| History::new(patience)).observe(sight, begin.elapsed());
-        let (leader, membership, standings) = (replication.leader, &membership, &standings);
-        if let Some(change) = plan(Scene { leader, membership, standings, wanted: VOTERS, preferred: &[] })
-            && carry_out(raft, &change).await.is_ok()
+        leaving.extend(surplus_learners(&membership, &eligible));
+        let observation = Observation {
+            view: &view,
+            membership: &membership,
+            replication: &replication,
+            leaving: &leaving,
+        };
+        let thresholds = Thresholds { ready: READY_AFTER, lost: LOST_AFTER, ..Thresholds::default() };
+        let statuses =
+            history.get_or_insert_with(|| History::new(thresholds)).observe(observation, started.elapsed());
+        let (leader, membership, statuses) = (replication.leader, &membership, &statuses);
+        if let Some(change) =
+            plan(PlanInput { leader, membership, statuses, voter_count: VOTERS, preferred: &[] })
+            && apply_change(raft, &change).await.is_ok()
         {
-            tracing::info!(group = part.id.0, "regional group membership: {}", change.step);
+            tracing::info!(group = local_group.id.0, "regional group membership: {}", change.step);
         }
     }
 }
 
 /// Returns the oldest node of the zone with the fewest members, if the group needs more members, or if two members
 /// share a zone and that zone has none.
-fn newcomer(membership: &Membership, fit: &BTreeSet<u64>, view: &View) -> Option<u64> {
+fn next_learner(membership: &Membership, eligible: &BTreeSet<u64>, view: &View) -> Option<u64> {
     let (members, others): (Vec<u64>, Vec<u64>) =
-        fit.iter().partition(|node| membership.nodes.contains_key(node));
-    let zone = |node: &u64| &view[node].about.member.zone;
-    let neighbours = |node: &u64| members.iter().filter(|member| zone(member) == zone(node)).count();
-    let is_crowded = members.len() == VOTERS && members.iter().any(|member| neighbours(member) > 1);
+        eligible.iter().partition(|node| membership.nodes.contains_key(node));
+    let zone = |node: &u64| &view[node].info.member.zone;
+    let members_in_zone = |node: &u64| members.iter().filter(|member| zone(member) == zone(node)).count();
+    let is_crowded = members.len() == VOTERS && members.iter().any(|member| members_in_zone(member) > 1);
     others
         .into_iter()
-        .min_by_key(neighbours)
-        .filter(|best| members.len() < VOTERS || is_crowded && neighbours(best) == 0)
+        .min_by_key(members_in_zone)
+        .filter(|best| members.len() < VOTERS || is_crowded && members_in_zone(best) == 0)
 }
 
 /// Returns the learners that are ineligible or not needed as voters.
-fn surplus(membership: &Membership, fit: &BTreeSet<u64>) -> Vec<u64> {
+fn surplus_learners(membership: &Membership, eligible: &BTreeSet<u64>) -> Vec<u64> {
     let voters: BTreeSet<u64> = membership.voters.iter().flatten().copied().collect();
     let zones: BTreeSet<_> = voters.iter().filter_map(|voter| membership.nodes.get(voter)).collect();
-    let is_whole = voters.intersection(fit).count() >= VOTERS;
+    let is_complete = voters.intersection(eligible).count() >= VOTERS;
     let learners = membership.nodes.iter().filter(|(node, _)| !voters.contains(node));
-    let idle = learners.filter(|(node, place)| {
-        !fit.contains(node) || is_whole && (zones.len() >= VOTERS || zones.contains(place))
+    let idle = learners.filter(|(node, location)| {
+        !eligible.contains(node) || is_complete && (zones.len() >= VOTERS || zones.contains(location))
     });
     idle.map(|(node, _)| *node).collect()
 }

@@ -49,7 +49,7 @@ impl FormatUpgrade {
             if !is_leader || !self.inquiry.is_ready() {
                 continue;
             }
-            let outdated_revision = self.replica.look(|state| {
+            let outdated_revision = self.replica.with_state(|state| {
                 state.cluster().filter(|cluster| cluster.format < self.format).map(|cluster| cluster.revision)
             });
             let Some(revision) = outdated_revision else { continue };
@@ -67,20 +67,20 @@ impl FormatUpgrade {
     /// Upgrades the format if all nodes accept it and the cluster's settings are still at revision `expects`.
     async fn attempt(&self, expects: u64) -> Result<(), String> {
         let format = self.format;
-        let responses = self.inquiry.clone().ask(Bytes::from_static(FORMAT_QUERY), TIMEOUT).await;
+        let responses = self.inquiry.clone().query_all(Bytes::from_static(FORMAT_QUERY), TIMEOUT).await;
         let peers = responses.into_iter().filter_map(|response| {
-            let accepted: u32 = str::from_utf8(&response.answer.ok()?).ok()?.parse().ok()?;
+            let accepted: u32 = str::from_utf8(&response.response.ok()?).ok()?.parse().ok()?;
             (accepted >= format).then_some(response.node)
         });
         let accepting: BTreeSet<u64> = peers.chain([self.node]).collect();
         self.forward.catch_up(TIMEOUT).await.map_err(|error| error.to_string())?;
-        if !self.replica.look(|state| state.nodes().all().all(|(node, _)| accepting.contains(&node))) {
+        if !self.replica.with_state(|state| state.nodes().all().all(|(node, _)| accepting.contains(&node))) {
             return Ok(());
         }
         let change = Proposal::Change(Box::new(Change { expects, setting: Setting::Format(format) }));
         let written = self.forward.write(change, TIMEOUT).await.map_err(|error| error.to_string())?;
-        if let Applied::Refused(why) = written.applied {
-            return Err(why.to_string());
+        if let Applied::Refused(reason) = written.applied {
+            return Err(reason.to_string());
         }
         tracing::info!("all nodes support data format {format}: the cluster uses it from now on");
         Ok(())

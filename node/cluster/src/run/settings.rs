@@ -8,7 +8,7 @@ use crate::identity::token::JoinToken;
 use crate::state::cluster::FORMAT;
 
 /// Maximum number of retries to find a port that is free for both TCP and UDP.
-const MOST_TRIES: usize = 32;
+const MAX_BIND_RETRIES: usize = 32;
 
 /// The startup settings of a node.
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub struct Settings {
     /// The folder for the node's durable data.
     pub data: PathBuf,
     /// The listener for connections from other nodes.
-    pub door: Door,
+    pub listener: ClusterListener,
     /// Nodes of the cluster to join, as `host:port`. If empty, the node bootstraps a new cluster. An existing member
     /// uses these addresses only to discover peers.
     pub join: Vec<String>,
@@ -51,42 +51,42 @@ impl Settings {
 
 /// The bound cluster port: TCP for RPCs. Gossip binds the UDP port with the same number.
 #[derive(Debug)]
-pub struct Door {
-    pub(super) listener: TcpListener,
+pub struct ClusterListener {
+    pub(super) tcp: TcpListener,
     pub(super) listen: SocketAddr,
     pub(super) advertise: Option<String>,
 }
 
-impl Door {
+impl ClusterListener {
     /// Binds the port; 0 selects a free one. `advertise` is the `host:port` that peers connect to, if it differs from
     /// `listen`.
-    pub fn open(listen: SocketAddr, advertise: Option<String>) -> io::Result<Self> {
-        let mut tries = 0;
+    pub fn bind(listen: SocketAddr, advertise: Option<String>) -> io::Result<Self> {
+        let mut retries = 0;
         loop {
             let listener = TcpListener::bind(listen)?;
             let bound = listener.local_addr()?;
             match UdpSocket::bind(bound) {
                 Ok(_free) => {
                     listener.set_nonblocking(true)?;
-                    return Ok(Self { listener, listen: bound, advertise });
+                    return Ok(Self { tcp: listener, listen: bound, advertise });
                 }
-                Err(_taken) if listen.port() == 0 && tries < MOST_TRIES => tries += 1,
+                Err(_in_use) if listen.port() == 0 && retries < MAX_BIND_RETRIES => retries += 1,
                 Err(error) => return Err(error),
             }
         }
     }
 
     /// Returns the `host:port` that peers connect to.
-    pub fn address(&self) -> Result<String, NotReachable> {
+    pub fn address(&self) -> Result<String, MissingAdvertiseAddress> {
         match &self.advertise {
             Some(address) => Ok(address.clone()),
-            None if self.listen.ip().is_unspecified() => Err(NotReachable { listen: self.listen }),
+            None if self.listen.ip().is_unspecified() => Err(MissingAdvertiseAddress { listen: self.listen }),
             None => Ok(self.listen.to_string()),
         }
     }
 
     /// Whether the listener is bound to a loopback address.
-    pub fn is_local(&self) -> bool {
+    pub fn is_loopback(&self) -> bool {
         self.listen.ip().is_loopback()
     }
 }
@@ -97,6 +97,6 @@ impl Door {
     "{listen} is a wildcard address: set the address that other nodes connect to, for example --advertise 10.0.0.1:{}",
     .listen.port()
 )]
-pub struct NotReachable {
+pub struct MissingAdvertiseAddress {
     listen: SocketAddr,
 }

@@ -9,35 +9,35 @@ use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
 use super::inquiry::Inquiry;
-use super::reception::reception;
-use super::settings::{NotReachable, Settings};
+use super::join_hooks::join_hooks;
+use super::settings::{MissingAdvertiseAddress, Settings};
 use crate::consensus::{Consensus, ConsensusError};
 use crate::identity::folder::{Folder, FolderError};
-use crate::identity::home::{Found, Home};
-use crate::identity::{Admitted, Newcomer};
+use crate::identity::node_identity::{NodeIdentity, OpenedFolder};
+use crate::identity::{Admitted, JoiningNode};
 use crate::planted;
 use crate::raft::types::Member;
-use crate::state::cluster::{self, FORMAT, Founding, Secrets};
+use crate::state::ciphertext::Ciphertext;
+use crate::state::cluster::{self, Bootstrap, FORMAT, Secrets};
 use crate::state::nodes::FIRST_NODE;
-use crate::state::sealed::Sealed;
 use crate::state::{Applied, Proposal};
 use crate::transport::handlers::GroupHandlers;
 use crate::transport::join::{JoinError, join};
 use crate::transport::{Credentials, Handlers, Keys, Peers, Server, Setup, detour};
 
 /// Timeout for writing a new cluster's first entries, which needs disk syncs but no network.
-const FOUND: Duration = Duration::from_secs(30);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to retry joining. Long enough for nodes that start together to find each other.
-const JOIN: Duration = Duration::from_mins(2);
+const JOIN_TIMEOUT: Duration = Duration::from_mins(2);
 /// Delay between two rounds of join attempts.
-const JOIN_PAUSE: Duration = Duration::from_millis(500);
+const JOIN_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// A node whose Raft instance and server are running.
 pub(super) struct Started {
-    pub(super) home: Arc<Mutex<Home>>,
+    pub(super) identity: Arc<Mutex<NodeIdentity>>,
     pub(super) member: Member,
     pub(super) keys: Keys,
-    pub(super) world: Consensus,
+    pub(super) global: Consensus,
     pub(super) inquiry: Inquiry,
     pub(super) group_handlers: GroupHandlers,
     pub(super) server: Server,
@@ -63,7 +63,7 @@ pub enum StartError {
     NoToken,
     /// The listen address cannot be advertised to peers.
     #[error("{0}")]
-    NotReachable(NotReachable),
+    MissingAdvertiseAddress(MissingAdvertiseAddress),
     /// Gossip did not start.
     #[error("{0}")]
     Gossip(crate::gossip::StartError),
@@ -76,102 +76,106 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
     planted::plant();
     let member = Member {
         name: settings.name.clone(),
-        address: settings.door.address().map_err(StartError::NotReachable)?,
+        address: settings.listener.address().map_err(StartError::MissingAdvertiseAddress)?,
         region: settings.region.clone(),
         zone: settings.zone.clone(),
     };
     let folder = Folder::open(&settings.data).map_err(StartError::Folder)?;
-    match Home::open(folder).map_err(StartError::Folder)? {
-        Found::Known(home) => {
-            let founder = home.sealed_authority().is_some();
-            let started = run(*home, member, settings, listener).await?;
+    match NodeIdentity::open(folder).map_err(StartError::Folder)? {
+        OpenedFolder::Existing(identity) => {
+            let is_bootstrap_node = identity.encrypted_authority_key().is_some();
+            let started = start_services(*identity, member, settings, listener).await?;
             // The previous run may have stopped before it wrote the first entry.
-            if founder && started.world.replica.look(|state| state.cluster().is_none()) {
-                found(&started, settings.voters).await?;
+            if is_bootstrap_node && started.global.replica.with_state(|state| state.cluster().is_none()) {
+                bootstrap(&started, settings.voters).await?;
             }
             Ok(started)
         }
-        Found::Nobody(folder) if settings.join.is_empty() => {
-            let home = Home::found(folder, FIRST_NODE, SystemTime::now()).map_err(StartError::Folder)?;
-            let started = run(home, member, settings, listener).await?;
-            found(&started, settings.voters).await?;
+        OpenedFolder::Empty(folder) if settings.join.is_empty() => {
+            let identity =
+                NodeIdentity::bootstrap(folder, FIRST_NODE, SystemTime::now()).map_err(StartError::Folder)?;
+            let started = start_services(identity, member, settings, listener).await?;
+            bootstrap(&started, settings.voters).await?;
             Ok(started)
         }
-        Found::Nobody(folder) => {
-            let admitted = ask_in(settings, &folder, &member).await?;
-            let home = Home::joined(folder, admitted, SystemTime::now()).map_err(StartError::Folder)?;
-            run(home, member, settings, listener).await
+        OpenedFolder::Empty(folder) => {
+            let admitted = join_cluster(settings, &folder, &member).await?;
+            let identity =
+                NodeIdentity::joined(folder, admitted, SystemTime::now()).map_err(StartError::Folder)?;
+            start_services(identity, member, settings, listener).await
         }
     }
 }
 
 /// Joins the cluster. Retries until `JOIN_TIMEOUT`, because the other nodes may be starting too.
-async fn ask_in(settings: &Settings, folder: &Folder, member: &Member) -> Result<Admitted, StartError> {
+async fn join_cluster(settings: &Settings, folder: &Folder, member: &Member) -> Result<Admitted, StartError> {
     let token = settings.token.as_ref().ok_or(StartError::NoToken)?;
-    let deadline = Instant::now() + JOIN;
-    let mut last = String::new();
+    let deadline = Instant::now() + JOIN_TIMEOUT;
+    let mut last_message = String::new();
     loop {
-        let newcomer = Newcomer::of(folder).map_err(StartError::Folder)?;
-        match join(&settings.join, token, newcomer, member.clone()).await {
+        let joining_node = JoiningNode::load_or_create(folder).map_err(StartError::Folder)?;
+        match join(&settings.join, token, joining_node, member.clone()).await {
             Ok(admitted) => return Ok(admitted),
-            Err(error @ JoinError::Nobody { .. }) if Instant::now() + JOIN_PAUSE < deadline => {
-                let why = error.to_string();
-                if why != last {
-                    tracing::info!("waiting to join the cluster: {why}");
-                    last = why;
+            Err(error @ JoinError::Unavailable { .. }) if Instant::now() + JOIN_RETRY_DELAY < deadline => {
+                let message = error.to_string();
+                if message != last_message {
+                    tracing::info!("waiting to join the cluster: {message}");
+                    last_message = message;
                 }
-                sleep(JOIN_PAUSE).await;
+                sleep(JOIN_RETRY_DELAY).await;
             }
             Err(error) => return Err(StartError::Join(error)),
         }
     }
 }
 
-async fn run(
-    home: Home,
+async fn start_services(
+    identity: NodeIdentity,
     member: Member,
     settings: &Settings,
     listener: TcpListener,
 ) -> Result<Started, StartError> {
-    let name = home.name();
+    let name = identity.name();
     let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
-    let keys = Keys::new(&Credentials::of(&home)).map_err(|error| failed(&error))?;
+    let keys = Keys::new(&Credentials::from_identity(&identity)).map_err(|error| failed(&error))?;
     let peers = Peers::new(keys.clone());
 
     let mut handlers = Handlers::default();
-    let world = Consensus::open(&settings.data, (name, &member), peers, &mut handlers)
+    let global = Consensus::open(&settings.data, (name, &member), peers, &mut handlers)
         .await
         .map_err(StartError::Consensus)?;
-    let Consensus { peers, replica, forward, .. } = &world;
-    let (home, group_handlers) = (Arc::new(Mutex::new(home)), handlers.groups().clone());
+    let Consensus { peers, replica, forward, .. } = &global;
+    let (identity, group_handlers) = (Arc::new(Mutex::new(identity)), handlers.groups().clone());
     let inquiry = Inquiry::new(peers.clone(), replica.clone());
     inquiry.serve(&mut handlers, settings.max_format());
     detour::serve(&mut handlers, peers);
     let known = replica.clone();
     // Check "not forgotten" instead of "registered": a new node knows no members until the leader has replicated to it.
-    let belongs = Arc::new(move |node| known.look(|state| !state.nodes().is_forgotten(node)));
-    let reception = Some(reception(replica.clone(), forward.clone(), Arc::clone(&home)));
-    let server = Server::start(listener, Setup { keys: keys.clone(), handlers, belongs, reception })
-        .map_err(|error| failed(&error))?;
-    Ok(Started { home, member, keys, world, inquiry, group_handlers, server })
+    let is_member = Arc::new(move |node| known.with_state(|state| !state.nodes().is_forgotten(node)));
+    let hooks = Some(join_hooks(replica.clone(), forward.clone(), Arc::clone(&identity)));
+    let server =
+        Server::start(listener, Setup { keys: keys.clone(), handlers, is_member, join_hooks: hooks })
+            .map_err(|error| failed(&error))?;
+    Ok(Started { identity, member, keys, global, inquiry, group_handlers, server })
 }
 
 /// Bootstraps a cluster with this node as its only member.
-async fn found(started: &Started, voters: Option<u8>) -> Result<(), StartError> {
-    let Started { home, member, world: Consensus { raft, forward, .. }, .. } = started;
+async fn bootstrap(started: &Started, voters: Option<u8>) -> Result<(), StartError> {
+    let Started { identity, member, global: Consensus { raft, forward, .. }, .. } = started;
     let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
     let founding = {
-        let home = home.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        let token = home.token().map_err(StartError::Folder)?;
-        let key = home.sealed_authority().ok_or_else(|| failed(&"the data folder has no CA key"))?;
+        let identity = identity.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let token = identity.token().map_err(StartError::Folder)?;
+        let key =
+            identity.encrypted_authority_key().ok_or_else(|| failed(&"the data folder has no CA key"))?;
         let authority =
-            cluster::Authority { certificate: home.authority().to_vec(), key: Sealed(key.to_vec()) };
+            cluster::Authority { certificate: identity.authority().to_vec(), key: Ciphertext(key.to_vec()) };
         let join_token = token.map(|token| token.hash().0);
-        Founding {
-            cluster: home.name().cluster.bytes(),
+        Bootstrap {
+            cluster: identity.name().cluster.bytes(),
             format: FORMAT,
             first: member.clone(),
-            voters: voters.unwrap_or(WANTED_VOTERS),
+            voters: voters.unwrap_or(DEFAULT_VOTERS),
             secrets: Secrets { join_token, authority: Some(authority), gossip_keys: Vec::new() },
         }
     };
@@ -179,8 +183,8 @@ async fn found(started: &Started, voters: Option<u8>) -> Result<(), StartError> 
     if !raft.is_initialized().await.map_err(|error| failed(&error))? {
         raft.initialize(members).await.map_err(|error| failed(&error))?;
     }
-    let founded = forward.write_again(Proposal::Found(Box::new(founding)), FOUND).await;
-    let applied = founded.map_err(|error| failed(&error))?.applied;
+    let result = forward.write_idempotent(Proposal::Found(Box::new(founding)), BOOTSTRAP_TIMEOUT).await;
+    let applied = result.map_err(|error| failed(&error))?.applied;
     if applied == Applied::Founded {
         return Ok(());
     }
@@ -188,4 +192,4 @@ async fn found(started: &Started, voters: Option<u8>) -> Result<(), StartError> 
 }
 
 /// With three voters, a cluster survives the loss of one node.
-const WANTED_VOTERS: u8 = 3;
+const DEFAULT_VOTERS: u8 = 3;

@@ -18,16 +18,16 @@ use crate::clock;
 use crate::regional::Groups;
 use crate::wallet::{NodeWallet, NodeWalletStats};
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a group may be unresponsive before the global wallet prepares (first value) and takes over (second value).
 /// An election takes less time.
-const SILENCE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
+const FAILOVER_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
 /// A wallet that is no longer needed is drained after it has been unused for this long.
-const UNUSED: Duration = Duration::from_secs(1);
+const DRAIN_AFTER_IDLE: Duration = Duration::from_secs(1);
 
 /// A node's global and regional wallets.
 pub struct Wallets {
-    world: NodeWallet,
+    global: NodeWallet,
     groups: Arc<Groups>,
     current: Mutex<NodeWallet>,
     changes: AtomicU64,
@@ -36,10 +36,14 @@ pub struct Wallets {
 impl Wallets {
     /// Opens the global wallet. Returns once the global ledger has opened a session.
     pub async fn start(node: &Node, data: &Path) -> io::Result<Arc<Self>> {
-        let (world, groups) = (node.open_wallet(data).await?, Arc::clone(&node.groups));
-        let wallets =
-            Arc::new(Self { current: Mutex::new(world.clone()), world, groups, changes: AtomicU64::new(0) });
-        tokio::spawn(keep(Arc::downgrade(&wallets)));
+        let (global, groups) = (node.open_wallet(data).await?, Arc::clone(&node.groups));
+        let wallets = Arc::new(Self {
+            current: Mutex::new(global.clone()),
+            global,
+            groups,
+            changes: AtomicU64::new(0),
+        });
+        tokio::spawn(run(Arc::downgrade(&wallets)));
         Ok(wallets)
     }
 
@@ -61,7 +65,7 @@ impl Wallets {
     /// Whether the current wallet is regional and its group is responsive.
     pub fn is_regional(&self) -> bool {
         let current = self.current();
-        !current.is(&self.world) && answers(&current, SILENCE.1)
+        !current.ptr_eq(&self.global) && is_responsive(&current, FAILOVER_DELAYS.1)
     }
 
     /// Returns the error that prevents this node from admitting requests, if any.
@@ -73,7 +77,7 @@ impl Wallets {
     pub fn stats(&self) -> NodeWalletStats {
         let current = self.current();
         self.all()
-            .filter(|other| !other.is(&current))
+            .filter(|other| !other.ptr_eq(&current))
             .fold(current.stats(), |sum, other| sum.plus(&other.stats()))
     }
 
@@ -90,23 +94,33 @@ impl Wallets {
 
     fn all(&self) -> impl Iterator<Item = NodeWallet> {
         self.groups
-            .parts()
+            .local_groups()
             .into_iter()
-            .filter_map(|part| part.wallet.get().cloned())
-            .chain([self.world.clone()])
+            .filter_map(|local_group| local_group.wallet.get().cloned())
+            .chain([self.global.clone()])
     }
 
     /// Selects the current wallet. If neither ledger responds, keeps the current one, which holds the leases.
-    fn choose(&self) {
-        let parts = self.groups.parts();
-        let regional = parts.iter().filter(|part| part.is_wanted()).find_map(|part| part.wallet.get());
-        let rests = regional.is_some_and(|wallet| answers(wallet, SILENCE.0));
-        self.world.leases().beat(if rests { Heartbeats::WithLeases } else { Heartbeats::Always });
-        let best = regional.into_iter().chain([&self.world]).find(|wallet| answers(wallet, SILENCE.1));
-        if let Some(best) = best.filter(|best| !best.is(&self.current())) {
+    fn select_current(&self) {
+        let local_groups = self.groups.local_groups();
+        let regional = local_groups
+            .iter()
+            .filter(|local_group| local_group.is_wanted())
+            .find_map(|local_group| local_group.wallet.get());
+        let is_global_idle = regional.is_some_and(|wallet| is_responsive(wallet, FAILOVER_DELAYS.0));
+        self.global.leases().set_heartbeats(if is_global_idle {
+            Heartbeats::WithLeases
+        } else {
+            Heartbeats::Always
+        });
+        let best = regional
+            .into_iter()
+            .chain([&self.global])
+            .find(|wallet| is_responsive(wallet, FAILOVER_DELAYS.1));
+        if let Some(best) = best.filter(|best| !best.ptr_eq(&self.current())) {
             tracing::info!(
                 "leases come from the {}",
-                if best.is(&self.world) { "cluster's leader" } else { "regional group" }
+                if best.ptr_eq(&self.global) { "cluster's leader" } else { "regional group" }
             );
             *self.current.lock().unwrap_or_else(PoisonError::into_inner) = best.clone();
             self.changes.fetch_add(1, Ordering::Release);
@@ -114,20 +128,23 @@ impl Wallets {
     }
 }
 
-async fn keep(wallets: Weak<Wallets>) {
+async fn run(wallets: Weak<Wallets>) {
     let mut used_at = Instant::now();
     while let Some(wallets) = wallets.upgrade() {
-        wallets.choose();
-        let parts = wallets.groups.parts().into_iter();
-        let unwanted: Vec<_> =
-            parts.filter_map(|part| part.wallet.get().filter(|_| !part.is_wanted()).cloned()).collect();
+        wallets.select_current();
+        let local_groups = wallets.groups.local_groups().into_iter();
+        let unwanted: Vec<_> = local_groups
+            .filter_map(|local_group| local_group.wallet.get().filter(|_| !local_group.is_wanted()).cloned())
+            .collect();
         if unwanted.is_empty()
-            || unwanted.iter().any(|one| one.is(&wallets.current()) || one.leases().is_in_use())
+            || unwanted
+                .iter()
+                .any(|candidate| candidate.ptr_eq(&wallets.current()) || candidate.leases().is_in_use())
         {
             used_at = Instant::now();
-        } else if used_at.elapsed() >= UNUSED {
+        } else if used_at.elapsed() >= DRAIN_AFTER_IDLE {
             for wallet in unwanted {
-                wallet.dismiss();
+                wallet.start_drain();
                 if wallet.leases().drained() {
                     wallet.drain(Duration::ZERO).await; // Closes the wallet's session.
                 }
@@ -135,12 +152,12 @@ async fn keep(wallets: Weak<Wallets>) {
             used_at = Instant::now();
         }
         drop(wallets);
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-fn answers(wallet: &NodeWallet, within: Duration) -> bool {
-    wallet.leases().is_valid(clock::now()) && wallet.unanswered() < within
+fn is_responsive(wallet: &NodeWallet, within: Duration) -> bool {
+    wallet.leases().is_valid(clock::now()) && wallet.pending_for() < within
 }
 
 impl NodeWalletStats {
@@ -153,7 +170,7 @@ impl NodeWalletStats {
         self.wallet.rejected += other.wallet.rejected;
         self.wallet.unsure_rows += other.wallet.unsure_rows;
         self.batches += other.batches;
-        self.copies += other.copies;
+        self.resends += other.resends;
         self.items += other.items;
         self.waits += other.waits;
         self.refused += other.refused;

@@ -16,21 +16,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use self::folder::{File, Folder};
 
 /// The previous snapshot is kept as a fallback in case the newest becomes unreadable.
-const KEPT: usize = 2;
-const UNFINISHED: &str = ".part";
-const DAMAGED: &str = ".damaged";
+const RETAINED_SNAPSHOTS: usize = 2;
+const UNFINISHED_SUFFIX: &str = ".part";
+const DAMAGED_SUFFIX: &str = ".damaged";
 const PREFIX: &str = "snapshot-";
 
 /// The stored snapshots of one node.
 #[derive(Clone)]
-pub struct Shelf {
+pub struct SnapshotStore {
     folder: Arc<dyn Folder>,
-    begun: Arc<AtomicU64>,
+    next_number: Arc<AtomicU64>,
 }
 
 /// The log position of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct SnapshotPosition {
     /// The index of the last entry that the snapshot includes.
     pub index: u64,
     /// The term of that entry.
@@ -38,10 +38,10 @@ pub struct Place {
 }
 
 /// A snapshot that is being written or received. Dropping it deletes the file.
-pub struct Part {
+pub struct SnapshotWriter {
     /// `None` once finished.
     file: Option<Box<dyn File>>,
-    shelf: Shelf,
+    store: SnapshotStore,
     name: String,
 }
 
@@ -50,36 +50,36 @@ pub struct SnapshotFile {
     input: BufReader<Box<dyn Read + Send>>,
     bytes: u64,
     name: String,
-    shelf: Shelf,
-    kept: bool,
+    store: SnapshotStore,
+    is_committed: bool,
 }
 
-impl Shelf {
+impl SnapshotStore {
     /// Opens the store in `folder`, and removes unfinished files.
     pub fn open(folder: Arc<dyn Folder>) -> io::Result<Self> {
-        for name in folder.names()?.iter().filter(|name| name.ends_with(UNFINISHED)) {
+        for name in folder.names()?.iter().filter(|name| name.ends_with(UNFINISHED_SUFFIX)) {
             folder.remove(name)?;
         }
-        Ok(Self { folder, begun: Arc::default() })
+        Ok(Self { folder, next_number: Arc::default() })
     }
 
     /// Starts writing a snapshot.
-    pub fn begin(&self) -> io::Result<Part> {
-        let number = self.begun.fetch_add(1, Ordering::Relaxed);
-        let name = format!("{number}{UNFINISHED}");
+    pub fn begin(&self) -> io::Result<SnapshotWriter> {
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        let name = format!("{number}{UNFINISHED_SUFFIX}");
         let file = self.folder.create(&name)?;
-        Ok(Part { file: Some(file), shelf: self.clone(), name })
+        Ok(SnapshotWriter { file: Some(file), store: self.clone(), name })
     }
 
     /// Commits a finished snapshot and removes old ones. It is durable when this returns.
-    pub fn keep(&self, mut snapshot: SnapshotFile, place: Place) -> io::Result<()> {
-        if snapshot.kept {
+    pub fn commit(&self, mut snapshot: SnapshotFile, position: SnapshotPosition) -> io::Result<()> {
+        if snapshot.is_committed {
             return Ok(()); // It is already in the store.
         }
-        self.folder.rename(&snapshot.name, &place.to_string())?;
-        snapshot.kept = true;
+        self.folder.rename(&snapshot.name, &position.to_string())?;
+        snapshot.is_committed = true;
         self.folder.sync()?;
-        for older in self.places()?.into_iter().skip(KEPT) {
+        for older in self.list()?.into_iter().skip(RETAINED_SNAPSHOTS) {
             self.folder.remove(&older.to_string())?;
         }
         Ok(())
@@ -87,52 +87,59 @@ impl Shelf {
 
     /// Returns the snapshot as a file of this store, copying it if it belongs to another store.
     pub(crate) fn adopt(&self, mut snapshot: SnapshotFile) -> io::Result<SnapshotFile> {
-        if Arc::ptr_eq(&self.folder, &snapshot.shelf.folder) {
+        if Arc::ptr_eq(&self.folder, &snapshot.store.folder) {
             return Ok(snapshot);
         }
-        let mut part = self.begin()?;
-        io::copy(&mut snapshot, &mut part)?;
-        part.finish()
+        let mut writer = self.begin()?;
+        io::copy(&mut snapshot, &mut writer)?;
+        writer.finish()
     }
 
     /// Lists the stored snapshots, newest first.
-    pub fn places(&self) -> io::Result<Vec<Place>> {
-        let mut places: Vec<_> = self.folder.names()?.iter().filter_map(|name| Place::named(name)).collect();
-        places.sort_unstable_by(|one, other| other.cmp(one));
-        Ok(places)
+    pub fn list(&self) -> io::Result<Vec<SnapshotPosition>> {
+        let mut positions: Vec<_> =
+            self.folder.names()?.iter().filter_map(|name| SnapshotPosition::from_file_name(name)).collect();
+        positions.sort_unstable_by(|one, other| other.cmp(one));
+        Ok(positions)
     }
 
     /// Opens a stored snapshot.
-    pub fn snapshot(&self, place: Place) -> io::Result<SnapshotFile> {
-        let name = place.to_string();
+    pub fn snapshot(&self, position: SnapshotPosition) -> io::Result<SnapshotFile> {
+        let name = position.to_string();
         let (input, bytes) = self.folder.open(&name)?;
-        Ok(SnapshotFile { input: BufReader::new(input), bytes, name, shelf: self.clone(), kept: true })
+        Ok(SnapshotFile {
+            input: BufReader::new(input),
+            bytes,
+            name,
+            store: self.clone(),
+            is_committed: true,
+        })
     }
 
     /// Renames an unreadable snapshot, so that it is no longer used but can still be inspected.
-    pub fn set_aside(&self, place: Place) -> io::Result<()> {
-        let name = place.to_string();
-        self.folder.rename(&name, &format!("{name}{DAMAGED}"))?;
+    pub fn quarantine(&self, position: SnapshotPosition) -> io::Result<()> {
+        let name = position.to_string();
+        self.folder.rename(&name, &format!("{name}{DAMAGED_SUFFIX}"))?;
         self.folder.sync()
     }
 }
 
-impl Part {
+impl SnapshotWriter {
     /// Syncs the file and opens it for reading. It survives a power loss only after it is committed.
     pub fn finish(mut self) -> io::Result<SnapshotFile> {
         if let Some(mut file) = self.file.take() {
             file.flush()?;
             file.sync()?;
         }
-        let (input, bytes) = self.shelf.folder.open(&self.name)?;
+        let (input, bytes) = self.store.folder.open(&self.name)?;
         // From here on, the `SnapshotFile` is responsible for deleting the file.
         let name = std::mem::take(&mut self.name);
         let input = BufReader::new(input);
-        Ok(SnapshotFile { input, bytes, name, shelf: self.shelf.clone(), kept: false })
+        Ok(SnapshotFile { input, bytes, name, store: self.store.clone(), is_committed: false })
     }
 }
 
-impl Write for Part {
+impl Write for SnapshotWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file.as_mut().map_or(Ok(0), |file| file.write(bytes))
     }
@@ -142,10 +149,10 @@ impl Write for Part {
     }
 }
 
-impl Drop for Part {
+impl Drop for SnapshotWriter {
     fn drop(&mut self) {
         if !self.name.is_empty() {
-            _ = self.shelf.folder.remove(&self.name); // On failure, the next startup removes it.
+            _ = self.store.folder.remove(&self.name); // On failure, the next startup removes it.
         }
     }
 }
@@ -165,8 +172,8 @@ impl Read for SnapshotFile {
 
 impl Drop for SnapshotFile {
     fn drop(&mut self) {
-        if !self.kept {
-            _ = self.shelf.folder.remove(&self.name); // On failure, the next startup removes it.
+        if !self.is_committed {
+            _ = self.store.folder.remove(&self.name); // On failure, the next startup removes it.
         }
     }
 }
@@ -177,14 +184,14 @@ impl fmt::Debug for SnapshotFile {
     }
 }
 
-impl Place {
-    fn named(name: &str) -> Option<Self> {
+impl SnapshotPosition {
+    fn from_file_name(name: &str) -> Option<Self> {
         let (index, term) = name.strip_prefix(PREFIX)?.split_once('-')?;
         Some(Self { index: index.parse().ok()?, term: term.parse().ok()? })
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SnapshotPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{PREFIX}{}-{}", self.index, self.term)
     }

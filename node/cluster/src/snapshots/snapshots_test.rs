@@ -5,8 +5,8 @@ use std::path::Path;
 use super::folder::Disk;
 use super::*;
 
-fn shelf(folder: &Path) -> Shelf {
-    Shelf::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a shelf")
+fn shelf(folder: &Path) -> SnapshotStore {
+    SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a shelf")
 }
 
 fn names(folder: &Path) -> Vec<String> {
@@ -17,10 +17,10 @@ fn names(folder: &Path) -> Vec<String> {
     names
 }
 
-fn put(shelf: &Shelf, index: u64) {
+fn put(shelf: &SnapshotStore, index: u64) {
     let mut part = shelf.begin().expect("room");
     part.write_all(format!("up to {index}").as_bytes()).expect("room");
-    shelf.keep(part.finish().expect("room"), Place { index, term: 1 }).expect("room");
+    shelf.commit(part.finish().expect("room"), SnapshotPosition { index, term: 1 }).expect("room");
 }
 
 #[test]
@@ -31,10 +31,10 @@ fn the_last_two_are_kept() {
     for index in [5, 9, 100, 20] {
         put(&shelf, index);
     }
-    assert_eq!(shelf.places().expect("names").iter().map(|place| place.index).collect::<Vec<_>>(), [100, 20]);
+    assert_eq!(shelf.list().expect("names").iter().map(|place| place.index).collect::<Vec<_>>(), [100, 20]);
     assert_eq!(names(&folder), ["snapshot-100-1", "snapshot-20-1"], "numbers are compared as numbers");
 
-    let mut newest = shelf.snapshot(Place { index: 100, term: 1 }).expect("there");
+    let mut newest = shelf.snapshot(SnapshotPosition { index: 100, term: 1 }).expect("there");
     put(&shelf, 101);
     put(&shelf, 102);
     let mut text = String::new();
@@ -62,10 +62,10 @@ fn what_was_not_kept_was_never_there() {
     std::mem::forget(died);
     put(&shelf, 7);
     assert_eq!(names(folder), ["2.part", "snapshot-7-1"], "a process that died");
-    let again =
-        super::Shelf::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a shelf");
+    let again = super::SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder")))
+        .expect("a shelf");
     assert_eq!(names(folder), ["snapshot-7-1"], "is swept up after by the next");
-    assert_eq!(again.places().expect("names").len(), 1);
+    assert_eq!(again.list().expect("names").len(), 1);
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn what_is_set_aside_is_no_snapshot_any_more() {
     let shelf = shelf(folder.path());
     put(&shelf, 7);
     put(&shelf, 8);
-    shelf.set_aside(Place { index: 8, term: 1 }).expect("renamed");
+    shelf.quarantine(SnapshotPosition { index: 8, term: 1 }).expect("renamed");
     assert_eq!(names(folder.path()), ["snapshot-7-1", "snapshot-8-1.damaged"]);
-    assert_eq!(shelf.places().expect("names"), [Place { index: 7, term: 1 }]);
+    assert_eq!(shelf.list().expect("names"), [SnapshotPosition { index: 7, term: 1 }]);
 }

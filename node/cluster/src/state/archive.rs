@@ -14,7 +14,7 @@ use tollgate_ratelimit::Ledger;
 use tollgate_ratelimit::ledger::rows::Rows;
 
 /// Enough for ten volumes per day for 270 years.
-const MOST_VOLUMES: usize = 1_000_000;
+const MAX_VOLUMES: usize = 1_000_000;
 
 /// The SHA-256 of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -76,7 +76,7 @@ impl Archive {
     }
 
     pub(super) fn step(&mut self, ledger: &mut Ledger, number: usize, step: Step) {
-        if number != self.volumes.len() || number >= MOST_VOLUMES {
+        if number != self.volumes.len() || number >= MAX_VOLUMES {
             return;
         }
         match (step, &mut self.closing) {

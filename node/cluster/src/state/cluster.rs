@@ -2,25 +2,25 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::ciphertext::Ciphertext;
 use super::nodes::Member;
-use super::refused::{Refused, fits};
-use super::sealed::Sealed;
-use super::{Applied, TooNew};
+use super::refused::{Refused, check_size};
+use super::{Applied, UnsupportedFormat};
 
 /// The newest data format (proposals, state and snapshots) that this version supports. A cluster uses the format that
 /// it was created with or upgraded to, and every node must support it.
 pub const FORMAT: u32 = 3;
 
 /// The maximum size of a certificate or an encrypted secret.
-pub const MOST_SECRET_BYTES: usize = 16 << 10;
+pub const MAX_SECRET_BYTES: usize = 16 << 10;
 /// The maximum number of preferred voters, which is also the maximum number of voters.
-pub const MOST_PREFERRED: usize = 5;
+pub const MAX_PREFERRED: usize = 5;
 /// The number of gossip keys kept: the current key and the previous one.
-pub const MOST_GOSSIP_KEYS: usize = 2;
+pub const MAX_GOSSIP_KEYS: usize = 2;
 
 /// The first proposal of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Founding {
+pub struct Bootstrap {
     /// The random cluster ID.
     pub cluster: [u8; 16],
     /// The initial data format.
@@ -41,7 +41,7 @@ pub struct Secrets {
     /// The CA that signs node certificates, if the cluster has its own.
     pub authority: Option<Authority>,
     /// The gossip keys, oldest first. The last one is used for sending.
-    pub gossip_keys: Vec<Sealed>,
+    pub gossip_keys: Vec<Ciphertext>,
 }
 
 /// The cluster's own certificate authority.
@@ -50,7 +50,7 @@ pub struct Authority {
     /// The CA certificate, in DER.
     pub certificate: Vec<u8>,
     /// The encrypted private key.
-    pub key: Sealed,
+    pub key: Ciphertext,
 }
 
 /// A conditional change to one cluster setting.
@@ -70,7 +70,7 @@ pub enum Setting {
     /// Replaces or removes the join token hash.
     JoinToken(Option<[u8; 32]>),
     /// Replaces the gossip keys, oldest first.
-    GossipKeys(Vec<Sealed>),
+    GossipKeys(Vec<Ciphertext>),
     /// Replaces or removes the certificate authority.
     Authority(Option<Authority>),
     /// Upgrades the data format. Every node must already support it.
@@ -97,8 +97,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn found(index: u64, founding: &Founding) -> Result<Self, Refused> {
-        let Founding { cluster, format, first: _, voters, secrets } = founding;
+    pub(super) fn bootstrap(index: u64, bootstrap: &Bootstrap) -> Result<Self, Refused> {
+        let Bootstrap { cluster, format, first: _, voters, secrets } = bootstrap;
         check_voters(*voters)?;
         secrets.check()?;
         Ok(Self {
@@ -129,8 +129,8 @@ impl Cluster {
                 return Err(Refused::invalid("format", "one that is not older", format));
             }
             Setting::Format(format) => self.format = *format,
-            Setting::Preferred(nodes) if nodes.len() > MOST_PREFERRED => {
-                return Err(Refused::full("preferred voters", MOST_PREFERRED));
+            Setting::Preferred(nodes) if nodes.len() > MAX_PREFERRED => {
+                return Err(Refused::full("preferred voters", MAX_PREFERRED));
             }
             Setting::Preferred(nodes) => self.preferred.clone_from(nodes),
         }
@@ -143,21 +143,21 @@ impl Cluster {
 
 impl Secrets {
     fn check(&self) -> Result<(), Refused> {
-        if self.gossip_keys.len() > MOST_GOSSIP_KEYS {
-            return Err(Refused::full("keys of gossip", MOST_GOSSIP_KEYS));
+        if self.gossip_keys.len() > MAX_GOSSIP_KEYS {
+            return Err(Refused::full("keys of gossip", MAX_GOSSIP_KEYS));
         }
         let keys = self.gossip_keys.iter().chain(self.authority.iter().map(|authority| &authority.key));
         for key in keys {
-            fits("a sealed key", key.0.len(), MOST_SECRET_BYTES)?;
+            check_size("a sealed key", key.0.len(), MAX_SECRET_BYTES)?;
         }
         let certificate = self.authority.as_ref().map_or(0, |authority| authority.certificate.len());
-        fits("the authority's certificate", certificate, MOST_SECRET_BYTES)
+        check_size("the authority's certificate", certificate, MAX_SECRET_BYTES)
     }
 }
 
 /// Fails if this version does not support `format`. The node must then stop, because other nodes may apply the entry.
-pub(super) fn expect_known(format: u32) -> Result<(), TooNew> {
-    if format > FORMAT { Err(TooNew { known: FORMAT, got: format }) } else { Ok(()) }
+pub(super) fn check_supported(format: u32) -> Result<(), UnsupportedFormat> {
+    if format > FORMAT { Err(UnsupportedFormat { supported: FORMAT, got: format }) } else { Ok(()) }
 }
 
 fn check_voters(voters: u8) -> Result<(), Refused> {

@@ -12,22 +12,22 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wire::snapshot::{Chunk, SnapshotError, Writer};
 
 use super::archive::{Archive, Step, Volume};
-use super::warnings::{Level, Warning, Warnings, Watched};
+use super::warnings::{BucketWindow, Level, Warning, Warnings};
 
 /// The first data format that has a history.
 pub const SINCE_FORMAT: u32 = 2;
 /// The size of the audit log. The oldest entries are evicted.
-const MOST_AUDITED: usize = 10_000;
+const MAX_AUDIT_ENTRIES: usize = 10_000;
 /// Longer strings in an audit entry are truncated.
-const MOST_TEXT_BYTES: usize = 600;
+const MAX_TEXT_BYTES: usize = 600;
 
 /// Snapshot section numbers, which must never change.
 const VOLUMES: u8 = 106;
 const CLOSING: u8 = 107;
 const AUDIT: u8 = 108;
-const BURNS: u8 = 109;
+const SPENDING: u8 = 109;
 const CROSSED: u8 = 110;
-const WAITING: u8 = 111;
+const PENDING_WARNINGS: u8 = 111;
 /// The rows of the closing volume use sections 120 to 123.
 const ROWS_SHIFT: u8 = 100;
 
@@ -37,9 +37,9 @@ pub enum Record {
     /// A step for the volume with this number.
     Volume(usize, Step),
     /// An operator action other than a resource edit.
-    Audit(Audited),
+    Audit(AuditEntry),
     /// The amounts that buckets have spent so far.
-    Samples(Vec<(Watched, Amount)>),
+    Samples(Vec<(BucketWindow, Amount)>),
     /// Thresholds that buckets have reached.
     Levels(Vec<Level>),
     /// All warnings up to and including this ID were delivered.
@@ -48,7 +48,7 @@ pub enum Record {
 
 /// An audit log entry for an operator's change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Audited {
+pub struct AuditEntry {
     /// The time, according to the node that received the change.
     pub at: Timestamp,
     /// The operator and the source of the request.
@@ -67,18 +67,18 @@ pub struct History {
     /// Rows that were moved out of the ledger's table.
     pub archive: Archive,
     /// The audit log, oldest first.
-    pub audit: VecDeque<Arc<Audited>>,
+    pub audit: VecDeque<Arc<AuditEntry>>,
     /// Budget warnings.
     pub warnings: Warnings,
 }
 
-impl Audited {
+impl AuditEntry {
     /// Truncates the strings to the length that the state stores.
     #[must_use]
-    pub fn shortened(mut self) -> Self {
+    pub fn truncated(mut self) -> Self {
         for text in [&mut self.by, &mut self.action, &mut self.resource, &mut self.detail] {
-            if text.len() > MOST_TEXT_BYTES {
-                *text = format!("{}…", &text[..text.floor_char_boundary(MOST_TEXT_BYTES - '…'.len_utf8())]);
+            if text.len() > MAX_TEXT_BYTES {
+                *text = format!("{}…", &text[..text.floor_char_boundary(MAX_TEXT_BYTES - '…'.len_utf8())]);
             }
         }
         self
@@ -91,14 +91,14 @@ impl History {
             Record::Volume(number, step) => self.archive.step(ledger, *number, *step),
             Record::Audit(change) => self.audit(change),
             Record::Samples(samples) => self.warnings.sample(ledger.now(), samples),
-            Record::Levels(levels) => self.warnings.reach(index, ledger.now(), levels),
-            Record::Delivered(last) => self.warnings.waiting.retain(|warning| warning.id > *last),
+            Record::Levels(levels) => self.warnings.record_levels(index, ledger.now(), levels),
+            Record::Delivered(last) => self.warnings.pending.retain(|warning| warning.id > *last),
         }
     }
 
-    pub(super) fn audit(&mut self, change: &Audited) {
-        self.audit.push_back(Arc::new(change.clone().shortened()));
-        if self.audit.len() > MOST_AUDITED {
+    pub(super) fn audit(&mut self, change: &AuditEntry) {
+        self.audit.push_back(Arc::new(change.clone().truncated()));
+        if self.audit.len() > MAX_AUDIT_ENTRIES {
             self.audit.pop_front();
         }
     }
@@ -107,7 +107,7 @@ impl History {
         let Self {
             archive: Archive { volumes, closing },
             audit,
-            warnings: Warnings { burns, waiting, crossed },
+            warnings: Warnings { spending: burns, pending: waiting, crossed },
         } = self;
         volumes.iter().try_for_each(|volume| out.item(VOLUMES, volume))?;
         if let Some(closing) = closing {
@@ -115,25 +115,25 @@ impl History {
             closing.rows.write_shifted(out, ROWS_SHIFT)?;
         }
         audit.iter().try_for_each(|change| out.item(AUDIT, change))?;
-        burns.iter().try_for_each(|burn| out.item(BURNS, &burn))?;
+        burns.iter().try_for_each(|burn| out.item(SPENDING, &burn))?;
         crossed.iter().try_for_each(|level| out.item(CROSSED, &level))?;
-        waiting.iter().try_for_each(|warning| out.item(WAITING, warning))
+        waiting.iter().try_for_each(|warning| out.item(PENDING_WARNINGS, warning))
     }
 
-    pub(super) fn take(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
+    pub(super) fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         let Archive { volumes, closing } = &mut self.archive;
         match chunk.section {
             VOLUMES => Arc::make_mut(volumes).extend(chunk.items::<Volume>()?),
             CLOSING => {
                 closing.get_or_insert_default().offered = chunk.items::<Option<Volume>>()?.pop().flatten();
             }
-            AUDIT => self.audit.extend(chunk.items::<Arc<Audited>>()?),
-            BURNS => self.warnings.burns.extend(chunk.items()?),
+            AUDIT => self.audit.extend(chunk.items::<Arc<AuditEntry>>()?),
+            SPENDING => self.warnings.spending.extend(chunk.items()?),
             CROSSED => self.warnings.crossed.extend(chunk.items()?),
-            WAITING => self.warnings.waiting.extend(chunk.items::<Warning>()?),
+            PENDING_WARNINGS => self.warnings.pending.extend(chunk.items::<Warning>()?),
             _ => {
                 let closing = closing.as_mut().ok_or_else(|| chunk.unknown())?;
-                Arc::make_mut(&mut closing.rows).take_shifted(chunk, ROWS_SHIFT)?;
+                Arc::make_mut(&mut closing.rows).restore_shifted(chunk, ROWS_SHIFT)?;
             }
         }
         Ok(())

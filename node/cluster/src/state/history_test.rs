@@ -8,7 +8,7 @@ use tollgate_ratelimit::wire::snapshot::Reader;
 use super::*;
 use crate::raft::types::Member;
 use crate::state::archive::Digest;
-use crate::state::cluster::{Change, Founding, Secrets, Setting};
+use crate::state::cluster::{Bootstrap, Change, Secrets, Setting};
 use crate::state::{Applied, Proposal, State};
 
 fn bytes(state: &State) -> Vec<u8> {
@@ -25,7 +25,7 @@ fn apply(state: &mut State, index: u64, proposal: &Proposal) -> Applied {
 
 fn founded(format: u32) -> State {
     let first = Member { name: "a".to_owned(), address: "a:1".to_owned(), ..Member::default() };
-    let founding = Founding { cluster: [1; 16], format, first, voters: 1, secrets: Secrets::default() };
+    let founding = Bootstrap { cluster: [1; 16], format, first, voters: 1, secrets: Secrets::default() };
     let mut state = State::new(0);
     apply(&mut state, 2, &Proposal::Found(Box::new(founding)));
     state
@@ -101,7 +101,7 @@ fn a_crossing_is_one_warning() {
     let mut state = founded(2);
     for (index, (record, want, why)) in (3..).zip(steps) {
         apply(&mut state, index, &Proposal::Record(record));
-        let waiting: Vec<u8> = state.history.warnings.waiting.iter().map(|one| one.level.percent).collect();
+        let waiting: Vec<u8> = state.history.warnings.pending.iter().map(|one| one.level.percent).collect();
         assert_eq!(waiting, want, "{why}");
     }
 }

@@ -12,6 +12,7 @@
 //! panics. The same proposals produce the same [`snapshot`] bytes on every node.
 
 pub mod archive;
+pub mod ciphertext;
 pub mod cluster;
 pub mod history;
 pub mod nodes;
@@ -19,17 +20,16 @@ mod proposal;
 pub mod quota;
 pub mod refused;
 pub mod resources;
-pub mod sealed;
 pub mod snapshot;
 pub mod warnings;
 
 use tollgate_ratelimit::ledger::command::NodeId;
-use tollgate_ratelimit::ledger::outcome::Nudge;
+use tollgate_ratelimit::ledger::outcome::LeaseNotification;
 use tollgate_ratelimit::{Command, Ledger};
 
-use self::cluster::{Cluster, Founding};
+use self::cluster::{Bootstrap, Cluster};
 use self::history::History;
-use self::nodes::{Farewell, Nodes, Registration};
+use self::nodes::{NodeRemoval, Nodes, Registration};
 use self::quota::Commands;
 use self::resources::Resources;
 
@@ -52,7 +52,7 @@ pub struct Effect {
     /// The outcome to return to the proposer.
     pub applied: Applied,
     /// Notifications for sessions on any node. They are hints: losing one causes a delay, never an incorrect result.
-    pub nudges: Vec<Nudge>,
+    pub notifications: Vec<LeaseNotification>,
     /// The part that changed, not counting quotas, which change all the time.
     pub changed: Option<Part>,
 }
@@ -71,10 +71,10 @@ pub enum Part {
 /// The cluster uses a data format that this version does not support. The node must stop, because rejecting an entry
 /// that other nodes apply would make its state diverge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the cluster uses data format {got}, but this version supports up to {known}: upgrade Tollgate")]
-pub struct TooNew {
+#[error("the cluster uses data format {got}, but this version supports up to {supported}: upgrade Tollgate")]
+pub struct UnsupportedFormat {
     /// The newest supported format.
-    pub known: u32,
+    pub supported: u32,
     /// The cluster's format.
     pub got: u32,
 }
@@ -93,11 +93,11 @@ impl State {
     }
 
     /// Applies the log entry at `index`.
-    pub fn apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, TooNew> {
+    pub fn apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, UnsupportedFormat> {
         match proposal {
-            Proposal::Found(founding) => cluster::expect_known(founding.format)?,
+            Proposal::Found(bootstrap) => cluster::check_supported(bootstrap.format)?,
             Proposal::Change(change) => match change.setting {
-                cluster::Setting::Format(format) => cluster::expect_known(format)?,
+                cluster::Setting::Format(format) => cluster::check_supported(format)?,
                 cluster::Setting::Voters(_)
                 | cluster::Setting::JoinToken(_)
                 | cluster::Setting::GossipKeys(_)
@@ -112,56 +112,60 @@ impl State {
             | Proposal::AuditedEdit(..)
             | Proposal::Record(_) => {}
         }
-        Ok(self.decide(index, proposal).unwrap_or_else(|refused| Effect::of(Applied::Refused(refused), None)))
+        Ok(self
+            .try_apply(index, proposal)
+            .unwrap_or_else(|refused| Effect::new(Applied::Refused(refused), None)))
     }
 
-    fn decide(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, Refused> {
+    fn try_apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, Refused> {
         if self.cluster.is_none() && !matches!(proposal, Proposal::Found(_)) {
             return Err(Refused::NotFounded);
         }
         let (applied, part) = match proposal {
             Proposal::Quota { commands, .. }
-                if !self.knows_regions() && commands.iter().any(|one| matches!(one, Command::Region(_))) =>
+                if !self.supports_regions()
+                    && commands.iter().any(|command| matches!(command, Command::Region(_))) =>
             {
                 return Err(Refused::invalid("format", "one that knows regions", "an older one"));
             }
             Proposal::Quota { at, commands } => {
-                let asked = Commands { at: *at, commands };
-                let (outcomes, nudges) = quota::apply(&mut self.quota, &self.nodes, asked)?;
-                return Ok(Effect { applied: Applied::Quota(outcomes), nudges, changed: None });
+                let request = Commands { at: *at, commands };
+                let (outcomes, notifications) = quota::apply(&mut self.quota, &self.nodes, request)?;
+                return Ok(Effect { applied: Applied::Quota(outcomes), notifications, changed: None });
             }
-            Proposal::Forget(farewell) => return self.forget(*farewell),
-            Proposal::Found(founding) => (self.found(index, founding)?, Part::Cluster),
+            Proposal::Forget(removal) => return self.forget(*removal),
+            Proposal::Found(bootstrap) => (self.bootstrap(index, bootstrap)?, Part::Cluster),
             Proposal::Change(change) => {
                 let cluster = self.cluster.as_mut().ok_or(Refused::NotFounded)?;
                 (cluster.change(index, change)?, Part::Cluster)
             }
-            Proposal::Register(asked) => (self.nodes.register(index, asked)?, Part::Nodes),
-            Proposal::Arrive(arrival) => (self.nodes.arrive(arrival)?, Part::Nodes),
+            Proposal::Register(request) => (self.nodes.register(index, request)?, Part::Nodes),
+            Proposal::Arrive(arrival) => (self.nodes.record_start(arrival)?, Part::Nodes),
             Proposal::Edit(edits) => (self.resources.edit(index, edits)?, Part::Resources),
             Proposal::AuditedEdit(..) | Proposal::Record(_) if !self.keeps_history() => {
                 return Err(Refused::invalid("format", "one that keeps a history", "an older one"));
             }
-            Proposal::AuditedEdit(edits, audited) => {
+            Proposal::AuditedEdit(edits, audit_entries) => {
                 let applied = self.resources.edit(index, edits)?;
-                for change in audited {
+                for change in audit_entries {
                     self.history.audit(change);
                 }
                 (applied, Part::Resources)
             }
             Proposal::Record(record) => {
                 self.history.record(index, &mut self.quota, record);
-                return Ok(Effect::of(Applied::Nothing, None));
+                return Ok(Effect::new(Applied::Nothing, None));
             }
         };
-        self.inform_ledger();
-        Ok(Effect::of(applied, Some(part)))
+        self.configure_ledger();
+        Ok(Effect::new(applied, Some(part)))
     }
 
     /// Passes the node regions and the archiving mode to the ledger, which does not persist them.
-    fn inform_ledger(&mut self) {
-        self.quota
-            .place(self.nodes.all().map(|(id, node)| (NodeId(id), node.member.region.clone())).collect());
+    fn configure_ledger(&mut self) {
+        self.quota.set_node_regions(
+            self.nodes.all().map(|(id, node)| (NodeId(id), node.member.region.clone())).collect(),
+        );
         if self.keeps_history() {
             self.quota.archive_rows();
         }
@@ -173,7 +177,7 @@ impl State {
     }
 
     /// Whether the cluster's data format has regional groups and reserves.
-    pub fn knows_regions(&self) -> bool {
+    pub fn supports_regions(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::REGIONS_FORMAT)
     }
 
@@ -183,24 +187,24 @@ impl State {
     }
 
     /// Idempotent, because the proposal is retried if its response is lost.
-    fn found(&mut self, index: u64, founding: &Founding) -> Result<Applied, Refused> {
+    fn bootstrap(&mut self, index: u64, bootstrap: &Bootstrap) -> Result<Applied, Refused> {
         match &self.cluster {
-            Some(known) if known.id == founding.cluster => return Ok(Applied::Founded),
+            Some(known) if known.id == bootstrap.cluster => return Ok(Applied::Founded),
             Some(known) => return Err(Refused::AlreadyFounded { cluster: known.id }),
             None => {}
         }
-        let founded = Cluster::found(index, founding)?;
-        let first = Registration { request: founding.cluster, member: founding.first.clone() };
+        let created = Cluster::bootstrap(index, bootstrap)?;
+        let first = Registration { request: bootstrap.cluster, member: bootstrap.first.clone() };
         self.nodes.register(nodes::FIRST_NODE, &first)?;
-        self.cluster = Some(founded);
+        self.cluster = Some(created);
         Ok(Applied::Founded)
     }
 
-    fn forget(&mut self, farewell: Farewell) -> Result<Effect, Refused> {
-        let applied = self.nodes.forget(farewell)?;
-        let nudges = quota::forget(&mut self.quota, farewell.node, farewell.at);
-        self.inform_ledger();
-        Ok(Effect { applied, nudges, changed: Some(Part::Nodes) })
+    fn forget(&mut self, removal: NodeRemoval) -> Result<Effect, Refused> {
+        let applied = self.nodes.forget(removal)?;
+        let notifications = quota::forget(&mut self.quota, removal.node, removal.at);
+        self.configure_ledger();
+        Ok(Effect { applied, notifications, changed: Some(Part::Nodes) })
     }
 
     /// The cluster settings, or `None` before bootstrap.
@@ -225,8 +229,8 @@ impl State {
 }
 
 impl Effect {
-    const fn of(applied: Applied, changed: Option<Part>) -> Self {
-        Self { applied, nudges: Vec::new(), changed }
+    const fn new(applied: Applied, changed: Option<Part>) -> Self {
+        Self { applied, notifications: Vec::new(), changed }
     }
 }
 

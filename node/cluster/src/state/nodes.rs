@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::time::Timestamp;
 
 use super::Applied;
-use super::refused::{Refused, fits};
+use super::refused::{Refused, check_size};
 
 /// The ID of the bootstrap node. No registration has this index, because the first entries are Raft's own.
 pub const FIRST_NODE: u64 = 1;
 /// The maximum number of registered nodes.
-pub const MOST_NODES: usize = 1_000;
+pub const MAX_NODES: usize = 1_000;
 /// The number of forgotten nodes that are remembered by name. Older ones are still rejected, as unknown.
-pub const MOST_FORGOTTEN: usize = 10_000;
+pub const MAX_FORGOTTEN: usize = 10_000;
 /// The maximum length of a name, address, region or zone: enough for a host name and a port.
-pub const MOST_TEXT_BYTES: usize = 260;
+pub const MAX_TEXT_BYTES: usize = 260;
 
 /// A node's entry in the membership. The cluster assigns its ID separately.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +48,7 @@ pub struct Registration {
 
 /// Announces that a node's process has started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Arrival {
+pub struct NodeStart {
     /// The node ID.
     pub node: u64,
     /// The number of this run, greater than all earlier ones. Repeating an announcement has no effect.
@@ -59,7 +59,7 @@ pub struct Arrival {
 
 /// Permanently removes a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Farewell {
+pub struct NodeRemoval {
     /// The node ID.
     pub node: u64,
     /// The leader's time. If it went backwards, the previous time is used.
@@ -116,26 +116,28 @@ impl Nodes {
         self.forgotten.contains_key(&id)
     }
 
-    pub(super) fn register(&mut self, id: u64, asked: &Registration) -> Result<Applied, Refused> {
-        check(&asked.member)?;
-        if let Some((id, _)) = self.known.iter().find(|(_, node)| node.request == asked.request) {
+    pub(super) fn register(&mut self, id: u64, registration: &Registration) -> Result<Applied, Refused> {
+        check(&registration.member)?;
+        if let Some((id, _)) = self.known.iter().find(|(_, node)| node.request == registration.request) {
             return Ok(Applied::Registered { node: *id });
         }
-        if let Some((id, gone)) = self.forgotten.iter().find(|(_, node)| node.request == asked.request) {
-            return Err(Refused::ForgottenNode { node: *id, name: gone.name.clone() });
+        if let Some((id, removed)) =
+            self.forgotten.iter().find(|(_, node)| node.request == registration.request)
+        {
+            return Err(Refused::ForgottenNode { node: *id, name: removed.name.clone() });
         }
-        if self.known.len() >= MOST_NODES {
-            return Err(Refused::full("nodes", MOST_NODES));
+        if self.known.len() >= MAX_NODES {
+            return Err(Refused::full("nodes", MAX_NODES));
         }
-        let Registration { request, member } = asked.clone();
+        let Registration { request, member } = registration.clone();
         self.known.insert(id, Node { request, member, incarnation: 0 });
         Ok(Applied::Registered { node: id })
     }
 
-    pub(super) fn arrive(&mut self, arrival: &Arrival) -> Result<Applied, Refused> {
-        let Arrival { node: id, incarnation, member } = arrival;
+    pub(super) fn record_start(&mut self, start: &NodeStart) -> Result<Applied, Refused> {
+        let NodeStart { node: id, incarnation, member } = start;
         check(member)?;
-        self.expect_known(*id)?;
+        self.check_registered(*id)?;
         let node = self.known.get_mut(id).ok_or(Refused::UnknownNode { node: *id })?;
         let same = *incarnation == node.incarnation && *member == node.member;
         if *incarnation <= node.incarnation && !same {
@@ -148,26 +150,26 @@ impl Nodes {
     }
 
     /// Removes a node permanently. Idempotent.
-    pub(super) fn forget(&mut self, farewell: Farewell) -> Result<Applied, Refused> {
-        let Farewell { node: id, at } = farewell;
+    pub(super) fn forget(&mut self, removal: NodeRemoval) -> Result<Applied, Refused> {
+        let NodeRemoval { node: id, at } = removal;
         if self.forgotten.contains_key(&id) {
             return Ok(Applied::Forgotten);
         }
         let Node { request, member, .. } = self.known.remove(&id).ok_or(Refused::UnknownNode { node: id })?;
         self.forgotten.insert(id, Forgotten { request, name: member.name, at });
-        if self.forgotten.len() > MOST_FORGOTTEN {
+        if self.forgotten.len() > MAX_FORGOTTEN {
             self.forgotten.pop_first();
         }
         Ok(Applied::Forgotten)
     }
 
     /// Fails if the ID is unknown or its node was forgotten.
-    pub fn expect_known(&self, id: u64) -> Result<(), Refused> {
+    pub fn check_registered(&self, id: u64) -> Result<(), Refused> {
         if self.known.contains_key(&id) {
             return Ok(());
         }
         Err(match self.forgotten.get(&id) {
-            Some(gone) => Refused::ForgottenNode { node: id, name: gone.name.clone() },
+            Some(removed) => Refused::ForgottenNode { node: id, name: removed.name.clone() },
             None => Refused::UnknownNode { node: id },
         })
     }
@@ -183,12 +185,12 @@ impl Nodes {
 
 fn check(member: &Member) -> Result<(), Refused> {
     let Member { name, address, region, zone } = member;
-    for (what, text) in [("name", name), ("address", address), ("region", region), ("zone", zone)] {
-        fits(what, text.len(), MOST_TEXT_BYTES)?;
+    for (field, text) in [("name", name), ("address", address), ("region", region), ("zone", zone)] {
+        check_size(field, text.len(), MAX_TEXT_BYTES)?;
     }
-    for (what, text) in [("name", name), ("address", address)] {
+    for (field, text) in [("name", name), ("address", address)] {
         if text.is_empty() {
-            return Err(Refused::invalid(what, "not to be empty", "nothing"));
+            return Err(Refused::invalid(field, "not to be empty", "nothing"));
         }
     }
     Ok(())

@@ -8,9 +8,9 @@ use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::Outcome;
 use tollgate_ratelimit::time::Timestamp;
 
-use super::cluster::{Change, Founding};
-use super::history::{Audited, Record};
-use super::nodes::{Arrival, Farewell, Registration};
+use super::cluster::{Bootstrap, Change};
+use super::history::{AuditEntry, Record};
+use super::nodes::{NodeRemoval, NodeStart, Registration};
 use super::refused::Refused;
 use super::resources::Edit;
 
@@ -25,19 +25,19 @@ pub enum Proposal {
         commands: Vec<Command>,
     },
     /// Bootstraps the cluster. This must be the first proposal.
-    Found(Box<Founding>),
+    Found(Box<Bootstrap>),
     /// Changes a cluster setting.
     Change(Box<Change>),
     /// Assigns an ID to a node.
     Register(Box<Registration>),
     /// Records that a node's process has started.
-    Arrive(Box<Arrival>),
+    Arrive(Box<NodeStart>),
     /// Permanently removes a node.
-    Forget(Farewell),
+    Forget(NodeRemoval),
     /// Changes resources atomically.
     Edit(Vec<Edit>),
     /// Like `Edit`, but also adds audit log entries. Since format 2.
-    AuditedEdit(Vec<Edit>, Vec<Audited>),
+    AuditedEdit(Vec<Edit>, Vec<AuditEntry>),
     /// Updates the history. Since format 2.
     Record(Record),
 }
@@ -46,13 +46,13 @@ impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Quota { at, commands } => write!(f, "{} quota commands at {}", commands.len(), at.0),
-            Self::Found(founding) => write!(f, "cluster bootstrap by {}", founding.first),
+            Self::Found(bootstrap) => write!(f, "cluster bootstrap by {}", bootstrap.first),
             Self::Change(change) => write!(f, "a change to revision {} of the cluster", change.expects),
-            Self::Register(asked) => write!(f, "registration of {}", asked.member),
-            Self::Arrive(arrival) => {
-                write!(f, "incarnation {} of node {}", arrival.incarnation, arrival.node)
+            Self::Register(registration) => write!(f, "registration of {}", registration.member),
+            Self::Arrive(start) => {
+                write!(f, "incarnation {} of node {}", start.incarnation, start.node)
             }
-            Self::Forget(farewell) => write!(f, "removal of node {}", farewell.node),
+            Self::Forget(removal) => write!(f, "removal of node {}", removal.node),
             Self::Record(_) => f.write_str("a history record"),
             Self::Edit(edits) | Self::AuditedEdit(edits, _) => write!(f, "{} resource edits", edits.len()),
         }

@@ -2,7 +2,7 @@
 //! else.
 
 use tollgate_ratelimit::ledger::command::{Command, NodeId};
-use tollgate_ratelimit::ledger::outcome::{Nudge, Outcome, Rejected};
+use tollgate_ratelimit::ledger::outcome::{LeaseNotification, Outcome, Rejected};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Ledger, ledger};
 
@@ -10,7 +10,7 @@ use super::nodes::Nodes;
 use super::refused::Refused;
 
 /// The maximum number of commands per entry. Each command has its own size limits.
-pub const MOST_COMMANDS: usize = 10_000;
+pub const MAX_COMMANDS: usize = 10_000;
 
 /// The first data format with regional groups and reserves.
 pub const REGIONS_FORMAT: u32 = 3;
@@ -26,34 +26,35 @@ pub(super) struct Commands<'a> {
 pub(super) fn apply(
     ledger: &mut Ledger,
     nodes: &Nodes,
-    asked: Commands<'_>,
-) -> Result<(Vec<Outcome>, Vec<Nudge>), Refused> {
-    if asked.commands.len() > MOST_COMMANDS {
-        return Err(Refused::full("commands in one entry", MOST_COMMANDS));
+    entry: Commands<'_>,
+) -> Result<(Vec<Outcome>, Vec<LeaseNotification>), Refused> {
+    if entry.commands.len() > MAX_COMMANDS {
+        return Err(Refused::full("commands in one entry", MAX_COMMANDS));
     }
-    let mut nudges = Vec::new();
-    let outcomes = asked.commands.iter().map(|command| {
-        if let Some(rejected) = not_for_the_ledger(command, nodes).filter(|_| ledger.borrower().is_none()) {
+    let mut notifications = Vec::new();
+    let outcomes = entry.commands.iter().map(|command| {
+        if let Some(rejected) = check_against_registry(command, nodes).filter(|_| ledger.borrower().is_none())
+        {
             return Outcome::Rejected(rejected);
         }
-        let applied = ledger.apply(command, asked.at);
-        nudges.extend(applied.nudges);
+        let applied = ledger.apply(command, entry.at);
+        notifications.extend(applied.notifications);
         applied.outcome
     });
-    Ok((outcomes.collect(), nudges))
+    Ok((outcomes.collect(), notifications))
 }
 
 /// Closes the sessions of a removed node.
-pub(super) fn forget(ledger: &mut Ledger, node: u64, at: Timestamp) -> Vec<Nudge> {
+pub(super) fn forget(ledger: &mut Ledger, node: u64, at: Timestamp) -> Vec<LeaseNotification> {
     // The outcome is ignored: if the node never opened a session, the ledger does not know it and has nothing to close.
-    let ledger::outcome::Applied { outcome: _, nudges } =
+    let ledger::outcome::Applied { outcome: _, notifications } =
         ledger.apply(&Command::ForgetNode { node: NodeId(node) }, at);
-    nudges
+    notifications
 }
 
 /// Rejects commands that the global ledger must not see: sessions for unregistered nodes, and a `ForgetNode` that
 /// bypasses the node registry.
-fn not_for_the_ledger(command: &Command, nodes: &Nodes) -> Option<Rejected> {
+fn check_against_registry(command: &Command, nodes: &Nodes) -> Option<Rejected> {
     match command {
         Command::OpenSession { node, .. } if nodes.node(node.0).is_none() => Some(Rejected::UnknownNode),
         Command::ForgetNode { .. } => Some(Rejected::Invalid {

@@ -87,15 +87,15 @@ impl Refused {
         Self::Invalid { field: field.to_owned(), expected: expected.to_owned(), got: got.to_string() }
     }
 
-    pub(super) fn full(what: &str, most: usize) -> Self {
-        Self::Full { what: what.to_owned(), most: most as u64 }
+    pub(super) fn full(what: &str, max: usize) -> Self {
+        Self::Full { what: what.to_owned(), most: max as u64 }
     }
 }
 
 /// Fails if `bytes` exceeds `max`.
-pub(super) fn fits(what: &str, bytes: usize, most: usize) -> Result<(), Refused> {
-    if bytes <= most {
+pub(super) fn check_size(what: &str, bytes: usize, max: usize) -> Result<(), Refused> {
+    if bytes <= max {
         return Ok(());
     }
-    Err(Refused::TooLong { what: what.to_owned(), bytes: bytes as u64, most: most as u64 })
+    Err(Refused::TooLong { what: what.to_owned(), bytes: bytes as u64, most: max as u64 })
 }

@@ -9,17 +9,17 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Applied;
-use super::refused::{Refused, fits};
-use super::sealed::Sealed;
+use super::ciphertext::Ciphertext;
+use super::refused::{Refused, check_size};
 
 /// The maximum number of resources.
-pub const MOST_RESOURCES: usize = 50_000;
+pub const MAX_RESOURCES: usize = 50_000;
 /// The maximum size of a manifest. Together with its key, it fits in one snapshot chunk.
-pub const MOST_MANIFEST_BYTES: usize = (1 << 20) - 4_096;
+pub const MAX_MANIFEST_BYTES: usize = (1 << 20) - 4_096;
 /// The maximum total size of all manifests.
-pub const MOST_BYTES: u64 = 256 << 20;
+pub const MAX_TOTAL_BYTES: u64 = 256 << 20;
 /// The maximum length of each part of a key, as in Kubernetes.
-pub const MOST_NAME_BYTES: usize = 253;
+pub const MAX_NAME_BYTES: usize = 253;
 
 /// Identifies a resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ pub enum Manifest {
     /// Unencrypted text.
     Plain(Vec<u8>),
     /// Encrypted text, for a resource that contains secrets.
-    Sealed(Sealed),
+    Sealed(Ciphertext),
 }
 
 /// A stored resource.
@@ -102,20 +102,20 @@ impl Resources {
     pub(super) fn edit(&mut self, index: u64, edits: &[Edit]) -> Result<Applied, Refused> {
         self.check(edits)?;
         for edit in edits {
-            let there = self.all.get(&edit.key);
-            if there.map(|resource| &resource.manifest) == edit.manifest.as_ref() {
+            let existing = self.all.get(&edit.key);
+            if existing.map(|resource| &resource.manifest) == edit.manifest.as_ref() {
                 continue; // An unchanged resource keeps its revision.
             }
             self.revision = index;
             let before = match &edit.manifest {
                 Some(manifest) => {
-                    self.bytes += manifest.bytes();
+                    self.bytes += manifest.size();
                     let resource = Resource { revision: index, manifest: manifest.clone() };
                     self.all.insert(edit.key.clone(), Arc::new(resource))
                 }
                 None => self.all.remove(&edit.key),
             };
-            self.bytes -= before.map_or(0, |resource| resource.manifest.bytes());
+            self.bytes -= before.map_or(0, |resource| resource.manifest.size());
         }
         Ok(Applied::ResourcesEdited { revision: self.revision })
     }
@@ -129,28 +129,28 @@ impl Resources {
             if !seen.insert(key) {
                 return Err(Refused::invalid("edits", "one edit of each resource", format!("two of {key}")));
             }
-            let there = self.all.get(key);
-            expects.check(key, there.map_or(0, |resource| resource.revision))?;
+            let existing = self.all.get(key);
+            expects.check(key, existing.map_or(0, |resource| resource.revision))?;
             if let Some(manifest) = manifest {
-                fits(&format!("{key}"), manifest.slice().len(), MOST_MANIFEST_BYTES)?;
-                count += usize::from(there.is_none());
-                bytes += manifest.bytes();
+                check_size(&format!("{key}"), manifest.as_bytes().len(), MAX_MANIFEST_BYTES)?;
+                count += usize::from(existing.is_none());
+                bytes += manifest.size();
             } else {
-                count -= usize::from(there.is_some());
+                count -= usize::from(existing.is_some());
             }
-            bytes -= there.map_or(0, |resource| resource.manifest.bytes());
+            bytes -= existing.map_or(0, |resource| resource.manifest.size());
         }
-        if count > MOST_RESOURCES {
-            return Err(Refused::full("resources", MOST_RESOURCES));
+        if count > MAX_RESOURCES {
+            return Err(Refused::full("resources", MAX_RESOURCES));
         }
-        if bytes > MOST_BYTES {
-            return Err(Refused::TooLong { what: "all manifests".to_owned(), bytes, most: MOST_BYTES });
+        if bytes > MAX_TOTAL_BYTES {
+            return Err(Refused::TooLong { what: "all manifests".to_owned(), bytes, most: MAX_TOTAL_BYTES });
         }
         Ok(())
     }
 
     pub(super) fn restore(&mut self, key: ResourceKey, resource: Resource) {
-        self.bytes += resource.manifest.bytes();
+        self.bytes += resource.manifest.size();
         self.all.insert(key, Arc::new(resource));
     }
 
@@ -171,27 +171,27 @@ impl Expected {
 }
 
 impl Manifest {
-    fn slice(&self) -> &[u8] {
+    fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Plain(text) => text,
             Self::Sealed(sealed) => &sealed.0,
         }
     }
 
-    fn bytes(&self) -> u64 {
-        self.slice().len() as u64
+    fn size(&self) -> u64 {
+        self.as_bytes().len() as u64
     }
 }
 
 impl ResourceKey {
     fn check(&self) -> Result<(), Refused> {
         let Self { group, kind, namespace, name } = self;
-        for (what, text) in [("group", group), ("kind", kind), ("namespace", namespace), ("name", name)] {
-            fits(what, text.len(), MOST_NAME_BYTES)?;
+        for (field, text) in [("group", group), ("kind", kind), ("namespace", namespace), ("name", name)] {
+            check_size(field, text.len(), MAX_NAME_BYTES)?;
         }
-        for (what, text) in [("kind", kind), ("name", name)] {
+        for (field, text) in [("kind", kind), ("name", name)] {
             if text.is_empty() {
-                return Err(Refused::invalid(what, "not to be empty", "nothing"));
+                return Err(Refused::invalid(field, "not to be empty", "nothing"));
             }
         }
         Ok(())

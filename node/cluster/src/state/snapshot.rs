@@ -9,16 +9,16 @@
 use std::io::{Read, Write};
 
 use serde::{Deserialize, Serialize};
-use tollgate_ratelimit::ledger::{Restoring, SECTIONS, Violation};
-use tollgate_ratelimit::wire::snapshot::{Chunk, Reader, SnapshotError, Why, Writer};
+use tollgate_ratelimit::ledger::{LedgerRestorer, SECTIONS, Violation};
+use tollgate_ratelimit::wire::snapshot::{Chunk, Reader, SnapshotError, SnapshotErrorKind, Writer};
 
 use super::cluster::{self, Cluster, FORMAT};
 use super::nodes::{Forgotten, Node};
 use super::resources::{Resource, ResourceKey};
-use super::{State, TooNew};
+use super::{State, UnsupportedFormat};
 
 /// Section numbers in write order, which must never change. Lower numbers belong to the ledger.
-const HEAD: u8 = SECTIONS;
+const METADATA: u8 = SECTIONS;
 const CLUSTER: u8 = 101;
 const NODES: u8 = 102;
 const FORGOTTEN: u8 = 103;
@@ -27,7 +27,7 @@ const REVISION: u8 = 105;
 
 /// The first section, so that a newer format is detected before the rest is parsed.
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct Metadata {
     format: u32,
     position: Vec<u8>,
 }
@@ -48,13 +48,13 @@ pub enum RestoreError {
     Unreadable(SnapshotError),
     /// The snapshot has a newer data format.
     #[error("{0}")]
-    TooNew(TooNew),
+    UnsupportedFormat(UnsupportedFormat),
     /// The metadata section is missing or has more than one item.
     #[error("the snapshot does not start with exactly one metadata item")]
-    NoHead,
+    MissingMetadata,
     /// The header and the contents name different clusters.
     #[error("the snapshot's header and contents name different clusters")]
-    OtherCluster,
+    ClusterMismatch,
     /// The snapshot is intact, but its ledger violates an invariant.
     #[error("the snapshot's ledger is inconsistent: {}", .0.0)]
     Inconsistent(Violation),
@@ -63,11 +63,13 @@ pub enum RestoreError {
 impl RestoreError {
     /// Whether a newer version or a working disk might read the snapshot. If so, the node should stop instead of using
     /// an older one.
-    pub const fn may_be_whole(&self) -> bool {
+    pub const fn may_be_intact(&self) -> bool {
         match self {
-            Self::TooNew(_) => true,
-            Self::Unreadable(error) => matches!(error.why, Why::Io(_) | Why::Version { .. }),
-            Self::NoHead | Self::OtherCluster | Self::Inconsistent(_) => false,
+            Self::UnsupportedFormat(_) => true,
+            Self::Unreadable(error) => {
+                matches!(error.kind, SnapshotErrorKind::Io(_) | SnapshotErrorKind::Version { .. })
+            }
+            Self::MissingMetadata | Self::ClusterMismatch | Self::Inconsistent(_) => false,
         }
     }
 }
@@ -78,7 +80,7 @@ impl State {
         let Self { cluster, nodes, quota, resources, history } = self;
         let mut out = Writer::begin(self.cluster_id(), output)?;
         let format = cluster.as_ref().map_or(FORMAT, |cluster| cluster.format);
-        out.item(HEAD, &Head { format, position })?;
+        out.item(METADATA, &Metadata { format, position })?;
         cluster.iter().try_for_each(|cluster| out.item(CLUSTER, cluster))?;
         nodes.all().try_for_each(|node| out.item(NODES, &node))?;
         nodes.forgotten().try_for_each(|node| out.item(FORGOTTEN, &node))?;
@@ -93,24 +95,25 @@ impl State {
     pub fn read<R: Read>(input: R, seed: u64) -> Result<Restored, RestoreError> {
         let mut reader = Reader::begin(input)?;
         let mut state = Self::new(seed);
-        let mut quota = Restoring::new(seed);
-        let head = reader.chunk()?.filter(|chunk| chunk.section == HEAD).ok_or(RestoreError::NoHead)?;
-        let [Head { format, position }] =
-            <[Head; 1]>::try_from(head.items()?).map_err(|_| RestoreError::NoHead)?;
-        cluster::expect_known(format).map_err(RestoreError::TooNew)?;
+        let mut quota = LedgerRestorer::new(seed);
+        let metadata =
+            reader.chunk()?.filter(|chunk| chunk.section == METADATA).ok_or(RestoreError::MissingMetadata)?;
+        let [Metadata { format, position }] =
+            <[Metadata; 1]>::try_from(metadata.items()?).map_err(|_| RestoreError::MissingMetadata)?;
+        cluster::check_supported(format).map_err(RestoreError::UnsupportedFormat)?;
         while let Some(chunk) = reader.chunk()? {
-            if chunk.section < SECTIONS { quota.take(&chunk)? } else { state.take(&chunk)? }
+            if chunk.section < SECTIONS { quota.restore(&chunk)? } else { state.restore_chunk(&chunk)? }
         }
         state.quota = quota.finish().map_err(RestoreError::Inconsistent)?;
-        state.inform_ledger();
+        state.configure_ledger();
         if reader.cluster() == state.cluster_id() {
             Ok(Restored { state, position })
         } else {
-            Err(RestoreError::OtherCluster)
+            Err(RestoreError::ClusterMismatch)
         }
     }
 
-    fn take(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
+    fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         match chunk.section {
             CLUSTER => self.cluster = chunk.items::<Cluster>()?.pop(),
             NODES => {
@@ -128,7 +131,7 @@ impl State {
                 let revision = chunk.items::<u64>()?.pop().unwrap_or_default();
                 self.resources.restore_revision(revision);
             }
-            _ => self.history.take(chunk)?,
+            _ => self.history.restore_chunk(chunk)?,
         }
         Ok(())
     }

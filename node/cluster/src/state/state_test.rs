@@ -4,11 +4,11 @@ use tollgate_ratelimit::ledger::command::{Command, NodeId};
 use tollgate_ratelimit::ledger::outcome::{Outcome, Rejected};
 use tollgate_ratelimit::time::Timestamp;
 
-use super::cluster::{Authority, Change, FORMAT, Founding, MOST_SECRET_BYTES, Secrets, Setting};
+use super::ciphertext::Ciphertext;
+use super::cluster::{Authority, Bootstrap, Change, FORMAT, MAX_SECRET_BYTES, Secrets, Setting};
 use super::nodes::Member;
-use super::nodes::{Arrival, FIRST_NODE, Farewell, Registration};
-use super::resources::{Edit, Expected, MOST_MANIFEST_BYTES, Manifest, ResourceKey};
-use super::sealed::Sealed;
+use super::nodes::{FIRST_NODE, NodeRemoval, NodeStart, Registration};
+use super::resources::{Edit, Expected, MAX_MANIFEST_BYTES, Manifest, ResourceKey};
 use super::snapshot::RestoreError;
 use super::*;
 
@@ -18,17 +18,17 @@ fn member(name: &str) -> Member {
     Member { name: name.to_owned(), address: format!("{name}:7000"), ..Member::default() }
 }
 
-fn founding() -> Founding {
-    Founding {
+fn founding() -> Bootstrap {
+    Bootstrap {
         cluster: CLUSTER,
         format: FORMAT,
         first: member("n1"),
         voters: 3,
-        secrets: Secrets { gossip_keys: vec![Sealed(vec![1; 48])], ..Secrets::default() },
+        secrets: Secrets { gossip_keys: vec![Ciphertext(vec![1; 48])], ..Secrets::default() },
     }
 }
 
-fn found(change: impl FnOnce(&mut Founding)) -> Proposal {
+fn found(change: impl FnOnce(&mut Bootstrap)) -> Proposal {
     let mut founding = founding();
     change(&mut founding);
     Proposal::Found(Box::new(founding))
@@ -43,11 +43,11 @@ fn register(request: u8, name: &str) -> Proposal {
 }
 
 fn arrive(node: u64, incarnation: u64, name: &str) -> Proposal {
-    Proposal::Arrive(Box::new(Arrival { node, incarnation, member: member(name) }))
+    Proposal::Arrive(Box::new(NodeStart { node, incarnation, member: member(name) }))
 }
 
 fn forget(node: u64) -> Proposal {
-    Proposal::Forget(Farewell { node, at: Timestamp(50) })
+    Proposal::Forget(NodeRemoval { node, at: Timestamp(50) })
 }
 
 fn key(name: &str) -> ResourceKey {
@@ -107,8 +107,8 @@ fn a_cluster_is_founded_once_and_before_all_else() {
     let other = found(|founding| founding.cluster = [9; 16]);
     let even = found(|founding| founding.voters = 4);
     let nameless = found(|founding| founding.first.name.clear());
-    let large = Authority { certificate: vec![0; MOST_SECRET_BYTES + 1], key: Sealed(vec![]) };
-    let (bytes, most) = (MOST_SECRET_BYTES as u64 + 1, MOST_SECRET_BYTES as u64);
+    let large = Authority { certificate: vec![0; MAX_SECRET_BYTES + 1], key: Ciphertext(vec![]) };
+    let (bytes, most) = (MAX_SECRET_BYTES as u64 + 1, MAX_SECRET_BYTES as u64);
     let too_long = refused(Refused::TooLong { what: "the authority's certificate".to_owned(), bytes, most });
     let changed = |revision| Applied::ClusterChanged { revision };
     #[rustfmt::skip]
@@ -125,7 +125,7 @@ fn a_cluster_is_founded_once_and_before_all_else() {
         (change(6, Setting::Voters(3)),          conflict("the cluster", 6, 10), "the second of two who saw the same"),
         (change(10, Setting::Voters(2)),         voters("2"),                  "an even number"),
         (change(10, Setting::Authority(Some(large))), too_long,                "limits are kept later, too"),
-        (change(10, Setting::GossipKeys(vec![Sealed(vec![]); 3])),
+        (change(10, Setting::GossipKeys(vec![Ciphertext(vec![]); 3])),
                             refused(Refused::full("keys of gossip", 2)),       "one old key at most"),
         (change(10, Setting::Format(0)),
                             refused(Refused::invalid("format", "one that is not older", 0)), "never back"),
@@ -142,7 +142,7 @@ fn a_cluster_is_founded_once_and_before_all_else() {
 
 #[test]
 fn a_newer_format_stops_the_node_and_is_not_refused() {
-    let too_new = Err(TooNew { known: FORMAT, got: FORMAT + 1 });
+    let too_new = Err(UnsupportedFormat { supported: FORMAT, got: FORMAT + 1 });
     let mut state = State::new(1);
     assert_eq!(state.apply(2, &found(|founding| founding.format = FORMAT + 1)), too_new);
     state.apply(3, &found(|_| ())).expect("known");
@@ -208,9 +208,9 @@ fn sessions_are_for_nodes_that_are_known() {
 #[test]
 fn an_entry_has_a_bound_of_commands() {
     let mut state = after(&[found(|_| ())]);
-    let commands = vec![Command::Tick; quota::MOST_COMMANDS + 1];
+    let commands = vec![Command::Tick; quota::MAX_COMMANDS + 1];
     let effect = state.apply(3, &Proposal::Quota { at: Timestamp(99), commands }).expect("known");
-    let expected = Refused::full("commands in one entry", quota::MOST_COMMANDS);
+    let expected = Refused::full("commands in one entry", quota::MAX_COMMANDS);
     assert_eq!(effect.applied, Applied::Refused(expected));
     assert_eq!(state.quota().now(), Timestamp(0), "none of them was applied");
 }
@@ -220,8 +220,8 @@ fn resources_change_together_or_not_at_all() {
     use Expected::{Absent, Any, Revision};
     let edited = |revision| Applied::ResourcesEdited { revision };
     let budget = |name: &str| key(name).to_string();
-    let long = "x".repeat(MOST_MANIFEST_BYTES + 1);
-    let (bytes, most) = (long.len() as u64, MOST_MANIFEST_BYTES as u64);
+    let long = "x".repeat(MAX_MANIFEST_BYTES + 1);
+    let (bytes, most) = (long.len() as u64, MAX_MANIFEST_BYTES as u64);
     let twice = Refused::invalid("edits", "one edit of each resource", format!("two of {}", key("a")));
     #[rustfmt::skip]
     let steps = [
@@ -251,7 +251,7 @@ fn resources_change_together_or_not_at_all() {
 /// Something of everything.
 fn full() -> State {
     let sealed =
-        Edit { manifest: Some(Manifest::Sealed(Sealed(vec![9; 99]))), ..edit("s", Expected::Any, None) };
+        Edit { manifest: Some(Manifest::Sealed(Ciphertext(vec![9; 99]))), ..edit("s", Expected::Any, None) };
     after(&[
         found(|_| ()),
         register(2, "n2"),
@@ -290,7 +290,7 @@ fn a_snapshot_that_was_cut_or_changed_is_refused() {
     let bytes = written(&full());
     for length in 0..bytes.len() {
         let why = State::read(&bytes[..length], 1).map(|_| ()).expect_err("cut");
-        assert!(!why.may_be_whole(), "cut at {length}: {why}");
+        assert!(!why.may_be_intact(), "cut at {length}: {why}");
     }
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
@@ -304,8 +304,11 @@ fn a_snapshot_of_a_newer_format_is_refused_by_its_name() {
     let mut state = full();
     state.cluster.as_mut().expect("founded").format = FORMAT + 1;
     let why = State::read(written(&state).as_slice(), 1).map(|_| ()).expect_err("newer");
-    assert_eq!(why, RestoreError::TooNew(TooNew { known: FORMAT, got: FORMAT + 1 }));
-    assert!(why.may_be_whole(), "an older snapshot is no way around");
+    assert_eq!(
+        why,
+        RestoreError::UnsupportedFormat(UnsupportedFormat { supported: FORMAT, got: FORMAT + 1 })
+    );
+    assert!(why.may_be_intact(), "an older snapshot is no way around");
     assert_eq!(
         why.to_string(),
         "the cluster uses data format 4, but this version supports up to 3: upgrade Tollgate"

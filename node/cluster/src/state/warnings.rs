@@ -5,27 +5,27 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::budget::BucketName;
-use tollgate_ratelimit::burn::Burn;
+use tollgate_ratelimit::spend_history::SpendHistory;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 
 /// The percentages of a bucket that trigger a warning.
 pub const THRESHOLDS: [u8; 3] = [50, 80, 100];
 /// The maximum number of buckets with a spending history. The least recently sampled one is evicted.
-const MOST_BURNS: usize = 500;
+const MAX_SAMPLED_BUCKETS: usize = 500;
 /// The maximum number of buckets that are above a threshold in their current window.
-const MOST_CROSSED: usize = 200_000;
+const MAX_CROSSED: usize = 200_000;
 /// The maximum number of undelivered warnings. Further crossings are recorded once there is capacity again.
-const MOST_WAITING: usize = 10_000;
+const MAX_PENDING: usize = 10_000;
 
 /// A bucket in one window, ordered by the window's end.
-pub type Watched = (Timestamp, BucketName);
+pub type BucketWindow = (Timestamp, BucketName);
 
 /// The observed usage of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Level {
     /// The bucket and its window.
-    pub bucket: Watched,
+    pub bucket: BucketWindow,
     /// The highest threshold reached, or 0.
     pub percent: u8,
     /// The amount spent.
@@ -49,59 +49,62 @@ pub struct Warning {
 #[derive(Clone, Debug, Default)]
 pub struct Warnings {
     /// The spending history of the buckets that are closest to their limits.
-    pub burns: BTreeMap<Watched, Burn>,
+    pub spending: BTreeMap<BucketWindow, SpendHistory>,
     /// Undelivered warnings, oldest first.
-    pub waiting: VecDeque<Warning>,
+    pub pending: VecDeque<Warning>,
     /// For each bucket, the highest threshold that triggered a warning, and the limit at that time.
-    pub(super) crossed: BTreeMap<Watched, (u8, Amount)>,
+    pub(super) crossed: BTreeMap<BucketWindow, (u8, Amount)>,
 }
 
 impl Warnings {
     /// Whether proposing `level` would change the state. A bucket whose limit was raised can cross a threshold again.
-    pub fn is_news(&self, level: &Level) -> bool {
-        self.waiting.len() < MOST_WAITING
+    pub fn is_change(&self, level: &Level) -> bool {
+        self.pending.len() < MAX_PENDING
             && match self.crossed.get(&level.bucket) {
                 Some((percent, allowed)) => level.percent > *percent || level.allowed != *allowed,
-                None => level.percent > 0 && self.crossed.len() < MOST_CROSSED,
+                None => level.percent > 0 && self.crossed.len() < MAX_CROSSED,
             }
     }
 
-    pub(super) fn reach(&mut self, index: u64, at: Timestamp, levels: &[Level]) {
+    pub(super) fn record_levels(&mut self, index: u64, at: Timestamp, levels: &[Level]) {
         self.expire(at);
-        let mut place = 0;
+        let mut sequence = 0;
         for level in levels {
-            if level.bucket.0 <= at || !self.is_news(level) {
+            if level.bucket.0 <= at || !self.is_change(level) {
                 continue;
             }
             let before = self.crossed.insert(level.bucket.clone(), (level.percent, level.allowed));
             let before = before.map_or(0, |(percent, _)| percent);
-            for percent in THRESHOLDS.into_iter().filter(|one| before < *one && *one <= level.percent) {
-                self.waiting.push_back(Warning {
-                    id: (index, place),
+            for percent in
+                THRESHOLDS.into_iter().filter(|threshold| before < *threshold && *threshold <= level.percent)
+            {
+                self.pending.push_back(Warning {
+                    id: (index, sequence),
                     at,
                     level: Level { percent, ..level.clone() },
                 });
-                place += 1;
+                sequence += 1;
             }
         }
     }
 
-    pub(super) fn sample(&mut self, at: Timestamp, samples: &[(Watched, Amount)]) {
+    pub(super) fn sample(&mut self, at: Timestamp, samples: &[(BucketWindow, Amount)]) {
         self.expire(at);
-        for (bucket, spent) in samples.iter().take(MOST_BURNS) {
-            self.burns.entry(bucket.clone()).or_default().add(at, *spent);
-            if self.burns.len() > MOST_BURNS
-                && let Some((oldest, _)) = self.burns.iter().min_by_key(|(_, burn)| burn.points().last())
+        for (bucket, spent) in samples.iter().take(MAX_SAMPLED_BUCKETS) {
+            self.spending.entry(bucket.clone()).or_default().add(at, *spent);
+            if self.spending.len() > MAX_SAMPLED_BUCKETS
+                && let Some((oldest, _)) =
+                    self.spending.iter().min_by_key(|(_, history)| history.points().last())
             {
-                self.burns.remove(&oldest.clone());
+                self.spending.remove(&oldest.clone());
             }
         }
     }
 
     fn expire(&mut self, now: Timestamp) {
-        self.burns.retain(|(end, _), _| *end > now);
-        while let Some(over) = self.crossed.first_entry().filter(|first| first.key().0 <= now) {
-            over.remove();
+        self.spending.retain(|(end, _), _| *end > now);
+        while let Some(expired) = self.crossed.first_entry().filter(|first| first.key().0 <= now) {
+            expired.remove();
         }
     }
 }

@@ -7,24 +7,24 @@ use tonic::Status;
 
 use super::connect::DialError;
 use super::refusal::Refusal;
-use super::verify::NOT_OURS;
+use super::verify::ALERT_HINT;
 
 /// The error of a call to another node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The connection failed, so nothing was sent.
-    #[error("{why}")]
+    #[error("{reason}")]
     Unreachable {
         /// The connection error.
-        why: String,
+        reason: String,
     },
     /// The message exceeds the method's size limit, so nothing was sent.
-    #[error("the message has {bytes} bytes, but the limit is {most}")]
+    #[error("the message has {bytes} bytes, but the limit is {max}")]
     TooLarge {
         /// The message size in bytes.
         bytes: usize,
         /// The limit in bytes.
-        most: usize,
+        max: usize,
     },
     /// The other node refused the call.
     #[error("refused: {0}")]
@@ -36,16 +36,16 @@ pub enum CallError {
         within: Duration,
     },
     /// The connection broke, or the response was malformed.
-    #[error("the call failed: {why}")]
+    #[error("the call failed: {reason}")]
     Broken {
         /// The underlying error.
-        why: String,
+        reason: String,
     },
 }
 
 impl CallError {
     /// Whether the call definitely had no effect.
-    pub fn is_certain(&self) -> bool {
+    pub fn is_definite_failure(&self) -> bool {
         match self {
             Self::Refused(refusal) => !matches!(refusal, Refusal::OutcomeUnknown { .. }),
             Self::Unreachable { .. } | Self::TooLarge { .. } => true,
@@ -53,26 +53,26 @@ impl CallError {
         }
     }
 
-    pub(super) fn of(status: &Status) -> Self {
+    pub(super) fn from_status(status: &Status) -> Self {
         if let Some(refusal) = Refusal::from_status(status) {
             return Self::Refused(refusal);
         }
         let causes = || std::iter::successors(status.source(), |&error| error.source());
         if let Some(dial) = causes().find_map(|cause| cause.downcast_ref::<DialError>()) {
-            return Self::Unreachable { why: dial.to_string() };
+            return Self::Unreachable { reason: dial.to_string() };
         }
-        let mut why = status.message().to_owned();
+        let mut reason = status.message().to_owned();
         for cause in causes() {
             let cause = cause.to_string();
-            if !why.contains(&cause) {
-                why = format!("{why}: {cause}");
+            if !reason.contains(&cause) {
+                reason = format!("{reason}: {cause}");
             }
         }
         // hyper hides TLS errors that occur after the handshake, except for the alert's name.
-        if why.contains("received fatal alert") {
-            why = format!("{why}: {NOT_OURS}");
+        if reason.contains("received fatal alert") {
+            reason = format!("{reason}: {ALERT_HINT}");
         }
-        Self::Broken { why }
+        Self::Broken { reason }
     }
 }
 

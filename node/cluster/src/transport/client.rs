@@ -15,20 +15,20 @@ use tonic::{Request, Status, Streaming};
 
 use super::Method;
 use super::call::CallError;
-use super::codec::Raw;
-use super::connect::{Dial, Unheard};
+use super::codec::RawCodec;
+use super::connect::{Connector, MissingNodes};
 use super::detour::Detours;
-use super::distance::Distances;
-use super::envelope::{Call, GROUP};
+use super::envelope::{CallHeader, GROUP_HEADER};
 use super::lane::{Lane, Target};
-use super::method::MOST_ANSWER_BYTES;
-use super::server::{CONNECTION_WINDOW, PING_EVERY, PING_WAIT, STREAM_WINDOW};
+use super::method::MAX_RESPONSE_BYTES;
+use super::rtt::RoundTripTimes;
+use super::server::{CONNECTION_WINDOW, PING_INTERVAL, PING_TIMEOUT, STREAM_WINDOW};
 use super::tls::Keys;
 
 /// Timeout of one connection attempt.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of calls queued on one connection.
-const MOST_WAITING: usize = 1024;
+const MAX_QUEUED_CALLS: usize = 1024;
 
 /// The RPC client for other nodes. Clones share their connections.
 #[derive(Clone)]
@@ -37,8 +37,8 @@ pub struct Peers {
     channels: Arc<Mutex<Channels>>,
     /// Tunnels to nodes that cannot be reached directly.
     detours: Option<Arc<Detours>>,
-    distances: Arc<Distances>,
-    unheard: Unheard,
+    round_trips: Arc<RoundTripTimes>,
+    missing: MissingNodes,
     /// The regional group that calls are addressed to, or `None` for the global group.
     group: Option<u32>,
 }
@@ -46,8 +46,8 @@ pub struct Peers {
 #[derive(Default)]
 struct Channels {
     open: BTreeMap<(u64, Lane), (String, Channel)>,
-    seen_at: BTreeMap<u64, String>,
-    neighbours: Vec<u64>,
+    addresses: BTreeMap<u64, String>,
+    nearby: Vec<u64>,
 }
 
 impl Peers {
@@ -57,8 +57,8 @@ impl Peers {
             keys,
             channels: Arc::default(),
             detours: None,
-            distances: Arc::default(),
-            unheard: Unheard::default(),
+            round_trips: Arc::default(),
+            missing: MissingNodes::default(),
             group: None,
         };
         Self { channels: Arc::default(), detours: Some(Arc::new(Detours::new(members.clone()))), ..members }
@@ -66,8 +66,8 @@ impl Peers {
 
     /// Returns a client that shares these connections and addresses its calls to a regional group.
     #[must_use]
-    pub fn of_group(&self, group: u32) -> Self {
-        Self { group: Some(group), distances: Arc::default(), ..self.clone() }
+    pub fn for_group(&self, group: u32) -> Self {
+        Self { group: Some(group), round_trips: Arc::default(), ..self.clone() }
     }
 
     /// Returns the regional group that calls are addressed to, or `None` for the global group.
@@ -76,28 +76,28 @@ impl Peers {
     }
 
     /// Sets the nodes that gossip does not see. After prolonged connection failures, these are dialed less often.
-    pub fn unheard(&self, nodes: BTreeSet<u64>) {
-        *self.unheard.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
+    pub fn set_missing(&self, nodes: BTreeSet<u64>) {
+        *self.missing.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
     }
 
     /// Sets the nodes in this region that gossip sees and that have applied entries.
-    pub fn seen_nearby(&self, nodes: Vec<u64>) {
-        self.lock().neighbours = nodes;
+    pub fn set_nearby(&self, nodes: Vec<u64>) {
+        self.lock().nearby = nodes;
     }
 
     /// Returns the nodes set by `set_nearby`. Empty for a regional group: all its nodes are nearby, and few have its
     /// state.
-    pub fn neighbours(&self) -> Vec<u64> {
-        if self.group.is_some() { Vec::new() } else { self.lock().neighbours.clone() }
+    pub fn nearby(&self) -> Vec<u64> {
+        if self.group.is_some() { Vec::new() } else { self.lock().nearby.clone() }
     }
 
     /// Returns the measured round-trip times to the voters.
-    pub fn distances(&self) -> &Distances {
-        &self.distances
+    pub fn round_trips(&self) -> &RoundTripTimes {
+        &self.round_trips
     }
 
     /// Returns this node's id.
-    pub fn here(&self) -> u64 {
+    pub fn local_id(&self) -> u64 {
         self.keys.current().name.node
     }
 
@@ -107,17 +107,17 @@ impl Peers {
             detours.members().forget(node);
         }
         let mut channels = self.lock();
-        channels.open.retain(|(of, _), _| *of != node);
-        channels.seen_at.remove(&node);
+        channels.open.retain(|(peer, _), _| *peer != node);
+        channels.addresses.remove(&node);
     }
 
     /// Sets the latest known addresses. They override the addresses in the Raft membership, which are stale for a node
     /// that moved while there was no leader. A wrong address is harmless, because TLS verifies the peer's identity.
-    pub fn seen_at(&self, addresses: BTreeMap<u64, String>) {
+    pub fn set_addresses(&self, addresses: BTreeMap<u64, String>) {
         if let Some(detours) = &self.detours {
-            detours.members().seen_at(addresses.clone());
+            detours.members().set_addresses(addresses.clone());
         }
-        self.lock().seen_at = addresses;
+        self.lock().addresses = addresses;
     }
 
     #[cfg(test)]
@@ -127,7 +127,7 @@ impl Peers {
 
     /// Returns the addresses set by `set_addresses`.
     pub(super) fn addresses(&self) -> BTreeMap<u64, String> {
-        self.lock().seen_at.clone()
+        self.lock().addresses.clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, Channels> {
@@ -142,24 +142,24 @@ impl Peers {
         message: Bytes,
         within: Duration,
     ) -> Result<Bytes, CallError> {
-        if message.len() > method.most_bytes() {
-            return Err(CallError::TooLarge { bytes: message.len(), most: method.most_bytes() });
+        if message.len() > method.max_request_bytes() {
+            return Err(CallError::TooLarge { bytes: message.len(), max: method.max_request_bytes() });
         }
-        let mut request = self.addressed(target, message);
+        let mut request = self.build_request(target, message);
         request.set_timeout(within);
         let mut grpc = self.grpc(target, method);
-        let answer = async {
+        let response = async {
             grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            grpc.unary(request, PathAndQuery::from_static(method.path()), Raw).await
+            grpc.unary(request, PathAndQuery::from_static(method.path()), RawCodec).await
         };
         let started = tokio::time::Instant::now();
-        match timeout(within, answer).await {
-            Ok(Ok(answer)) => Ok(answer.into_inner()),
+        match timeout(within, response).await {
+            Ok(Ok(response)) => Ok(response.into_inner()),
             // gRPC's own timer has the same duration and may fire first.
             Ok(Err(status)) if status.code() == tonic::Code::Cancelled && started.elapsed() >= within => {
                 Err(CallError::TimedOut { within })
             }
-            Ok(Err(status)) => Err(CallError::of(&status)),
+            Ok(Err(status)) => Err(CallError::from_status(&status)),
             Err(_elapsed) => Err(CallError::TimedOut { within }),
         }
     }
@@ -172,39 +172,40 @@ impl Peers {
         method: Method,
         messages: impl Stream<Item = Bytes> + Send + 'static,
         within: Duration,
-    ) -> Result<Answers, CallError> {
-        let request = self.addressed(target, messages);
+    ) -> Result<ResponseStream, CallError> {
+        let request = self.build_request(target, messages);
         let mut grpc = self.grpc(target, method);
-        let answers = async {
+        let responses = async {
             grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
-            grpc.streaming(request, PathAndQuery::from_static(method.path()), Raw).await
+            grpc.streaming(request, PathAndQuery::from_static(method.path()), RawCodec).await
         };
-        match timeout(within, answers).await {
-            Ok(Ok(answers)) => Ok(read(answers.into_inner())),
-            Ok(Err(status)) => Err(CallError::of(&status)),
+        match timeout(within, responses).await {
+            Ok(Ok(responses)) => Ok(response_stream(responses.into_inner())),
+            Ok(Err(status)) => Err(CallError::from_status(&status)),
             Err(_elapsed) => Err(CallError::TimedOut { within }),
         }
     }
 
-    fn addressed<T>(&self, target: &Target, message: T) -> Request<T> {
-        let here = self.keys.current().name;
+    fn build_request<T>(&self, target: &Target, message: T) -> Request<T> {
+        let local_name = self.keys.current().name;
         let mut request = Request::new(message);
-        Call { cluster: here.cluster, from: here.node, to: target.node }.write(request.metadata_mut());
+        CallHeader { cluster: local_name.cluster, from: local_name.node, to: target.node }
+            .write(request.metadata_mut());
         if let Some(group) = self.group {
-            request.metadata_mut().insert(GROUP, group.into());
+            request.metadata_mut().insert(GROUP_HEADER, group.into());
         }
         request
     }
 
     fn grpc(&self, target: &Target, method: Method) -> Grpc<Channel> {
         Grpc::new(self.channel(target))
-            .max_decoding_message_size(MOST_ANSWER_BYTES)
-            .max_encoding_message_size(method.most_bytes())
+            .max_decoding_message_size(MAX_RESPONSE_BYTES)
+            .max_encoding_message_size(method.max_request_bytes())
     }
 
     fn channel(&self, target: &Target) -> Channel {
         let mut channels = self.lock();
-        let address = channels.seen_at.get(&target.node).unwrap_or(&target.address).clone();
+        let address = channels.addresses.get(&target.node).unwrap_or(&target.address).clone();
         match channels.open.get(&(target.node, target.lane)) {
             Some((known, channel)) if *known == address => channel.clone(),
             _ => {
@@ -217,42 +218,42 @@ impl Peers {
 
     /// Creates a channel that connects on the first call.
     fn open(&self, target: &Target, address: String) -> Channel {
-        let dial = Dial {
+        let connector = Connector {
             keys: self.keys.clone(),
             node: target.node,
             lane: target.lane,
             address,
             detours: self.detours.clone(),
-            complaint: Arc::default(),
-            unheard: Arc::clone(&self.unheard),
-            distances: Arc::clone(&self.distances),
-            tries: Arc::default(),
+            last_error: Arc::default(),
+            missing: Arc::clone(&self.missing),
+            round_trips: Arc::clone(&self.round_trips),
+            attempts: Arc::default(),
         };
         // The URI is a placeholder: `Connector` has the address and performs TLS, so tonic must see "http".
         Endpoint::from_static("http://node")
-            .connect_timeout(CONNECT)
-            .buffer_size(MOST_WAITING)
-            .http2_keep_alive_interval(PING_EVERY)
-            .keep_alive_timeout(PING_WAIT)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .buffer_size(MAX_QUEUED_CALLS)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
-            .connect_with_connector_lazy(dial)
+            .connect_with_connector_lazy(connector)
     }
 }
 
 /// The responses of a streaming call. The stream ends after the first error.
-pub(crate) type Answers = stream::BoxStream<'static, Result<Bytes, CallError>>;
+pub(crate) type ResponseStream = stream::BoxStream<'static, Result<Bytes, CallError>>;
 
-fn read(answers: Streaming<Bytes>) -> Answers {
-    let answers = stream::unfold(Some(answers), |answers| async move {
-        let mut answers = answers?;
-        match answers.message().await.transpose()? {
-            Ok(answer) => Some((Ok(answer), Some(answers))),
-            Err(status) => Some((Err(CallError::of(&status)), None)),
+fn response_stream(responses: Streaming<Bytes>) -> ResponseStream {
+    let responses = stream::unfold(Some(responses), |responses| async move {
+        let mut responses = responses?;
+        match responses.message().await.transpose()? {
+            Ok(response) => Some((Ok(response), Some(responses))),
+            Err(status) => Some((Err(CallError::from_status(&status)), None)),
         }
     });
-    answers.boxed()
+    responses.boxed()
 }
 
 impl fmt::Debug for Peers {

@@ -8,10 +8,10 @@ use tokio::sync::watch;
 
 use super::super::Refusal;
 use super::super::handlers::{Caller, Handlers, Messages};
-use super::super::testing::{Cluster, Logged, serve, target};
+use super::super::testing::{Cluster, LogRecorder, serve, target};
 use super::super::tls::Credentials;
 use super::*;
-use crate::identity::files::{Leaf, OwnCertificates};
+use crate::identity::files::{Leaf, OperatorCertificates};
 use crate::identity::{ClusterId, NodeName};
 
 const SOON: Duration = Duration::from_secs(10);
@@ -19,11 +19,11 @@ const SOON: Duration = Duration::from_secs(10);
 /// Handlers that return the caller's id, echo streams, and never respond to proposals.
 fn handlers() -> Handlers {
     let mut handlers = Handlers::default();
-    handlers.once(Method::ReadIndex, async |Caller { node }: Caller, _: Bytes| {
+    handlers.unary(Method::ReadIndex, async |Caller { node }: Caller, _: Bytes| {
         Ok(Bytes::from(format!("{node}")))
     });
-    handlers.once(Method::Write, async |_: Caller, _: Bytes| std::future::pending().await);
-    handlers.streamed(Method::Wallet, async |_: Caller, messages: Messages| Ok(messages));
+    handlers.unary(Method::Write, async |_: Caller, _: Bytes| std::future::pending().await);
+    handlers.streaming(Method::Wallet, async |_: Caller, messages: Messages| Ok(messages));
     handlers
 }
 
@@ -49,15 +49,15 @@ async fn a_call_says_who_it_is_from_and_for() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let other = ClusterId::random();
-    let call = Call { cluster: cluster.id, from: 2, to: 1 };
+    let call = CallHeader { cluster: cluster.id, from: 2, to: 1 };
     #[rustfmt::skip]
     let cases = [
         // certificate  call                        expected
         (2,  Some(call),                            None),
-        (2,  Some(Call { from: 3, ..call }),        Some(Refusal::NotYourName { certificate: 2, claimed: 3 })),
-        (2,  Some(Call { to: 4, ..call }),          Some(Refusal::OtherNode { here: 1, asked: 4 })),
-        (2,  Some(Call { cluster: other, ..call }), Some(Refusal::OtherCluster { here: cluster.id, asked: other })),
-        (13, Some(Call { from: 13, ..call }),       Some(Refusal::Forgotten { node: 13 })),
+        (2,  Some(CallHeader { from: 3, ..call }),        Some(Refusal::NotYourName { certificate: 2, claimed: 3 })),
+        (2,  Some(CallHeader { to: 4, ..call }),          Some(Refusal::OtherNode { here: 1, asked: 4 })),
+        (2,  Some(CallHeader { cluster: other, ..call }), Some(Refusal::OtherCluster { here: cluster.id, asked: other })),
+        (13, Some(CallHeader { from: 13, ..call }),       Some(Refusal::Forgotten { node: 13 })),
         (2,  None, Some(Refusal::Malformed { why: "missing header `tollgate-call-bin`".to_owned() })),
     ];
     for (certificate, call, expected) in cases {
@@ -68,7 +68,7 @@ async fn a_call_says_who_it_is_from_and_for() {
         }
         let mut grpc = peers.grpc(&target(1, server.address()), Method::ReadIndex);
         grpc.ready().await.unwrap();
-        let answer = grpc.unary(request, PathAndQuery::from_static(Method::ReadIndex.path()), Raw).await;
+        let answer = grpc.unary(request, PathAndQuery::from_static(Method::ReadIndex.path()), RawCodec).await;
         let refusal = answer.err().map(|status| Refusal::from_status(&status).expect("one of ours"));
         assert_eq!(refusal, expected, "certificate of {certificate}, {call:?}");
     }
@@ -84,9 +84,10 @@ async fn what_there_is_not_is_refused() {
     for path in ["/tollgate.Join/Join", "/", "/x/y"] {
         let mut grpc = peers.grpc(&one, Method::ReadIndex);
         grpc.ready().await.unwrap();
-        let answer =
-            grpc.unary(peers.addressed(&one, Bytes::new()), PathAndQuery::from_static(path), Raw).await;
-        let refusal = CallError::of(&answer.unwrap_err());
+        let answer = grpc
+            .unary(peers.build_request(&one, Bytes::new()), PathAndQuery::from_static(path), RawCodec)
+            .await;
+        let refusal = CallError::from_status(&answer.unwrap_err());
         assert_eq!(refusal, CallError::Refused(Refusal::NoSuchCall { path: path.to_owned() }));
     }
 }
@@ -100,16 +101,16 @@ async fn a_node_with_anothers_certificate_is_not_that_node() {
     let peers = Peers::new(Keys::new(&lying).unwrap());
     let refused = hello(&peers, &target(1, server.address())).await.unwrap_err();
     assert_eq!(refused, CallError::Refused(Refusal::NotYourName { certificate: 2, claimed: 3 }));
-    assert!(refused.is_certain());
+    assert!(refused.is_definite_failure());
 }
 
 #[tokio::test]
 async fn a_node_of_another_cluster_is_told_so_and_both_sides_log_it() {
-    let (logged, _listening) = Logged::listen();
+    let (logged, _listening) = LogRecorder::start();
     let (ours, theirs) = (Cluster::new(), Cluster::new());
     let server = ours.serve(1, handlers()).await;
     let refused = hello(&theirs.peers(2), &target(1, server.address())).await.unwrap_err();
-    assert!(refused.is_certain(), "{refused}");
+    assert!(refused.is_definite_failure(), "{refused}");
     let text = refused.to_string();
     assert!(text.contains(&format!("another cluster, {}", ours.id)), "{text}");
     assert!(text.contains(&format!("belongs to cluster {}", theirs.id)), "{text}");
@@ -126,7 +127,7 @@ async fn a_node_of_another_cluster_is_told_so_and_both_sides_log_it() {
 
 #[tokio::test]
 async fn a_forged_certificate_opens_nothing() {
-    let (logged, _listening) = Logged::listen();
+    let (logged, _listening) = LogRecorder::start();
     let (ours, rogue) = (Cluster::new(), Cluster::new());
     let server = ours.serve(1, handlers()).await;
     // The forger knows the cluster id and the CA certificate, which are public, but not the CA key.
@@ -150,9 +151,10 @@ async fn a_forged_certificate_opens_nothing() {
 
 #[tokio::test]
 async fn a_root_that_two_clusters_trust_does_not_make_them_one() {
-    let (logged, _listening) = Logged::listen();
+    let (logged, _listening) = LogRecorder::start();
     let (ours, theirs) = (Cluster::new(), Cluster::new());
-    let own = OwnCertificates { leaf: ours.leaf(1), roots: vec![theirs.authority.certificate().clone()] };
+    let own =
+        OperatorCertificates { leaf: ours.leaf(1), roots: vec![theirs.authority.certificate().clone()] };
     let credentials = Credentials { own: Some(Arc::new(own)), ..ours.credentials(1) };
     let server = serve(Keys::new(&credentials).unwrap(), handlers(), None).await;
     // Node 2 of the other cluster knows our name and trusts our authority.
@@ -174,7 +176,7 @@ async fn an_address_that_is_another_nodes_now_is_noticed() {
 
 #[tokio::test]
 async fn noise_does_no_harm() {
-    let (logged, _listening) = Logged::listen();
+    let (logged, _listening) = LogRecorder::start();
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let noises: [&[u8]; 4] =
@@ -201,7 +203,7 @@ async fn a_server_that_does_not_answer_is_given_up() {
     let slow = cluster.serve(1, handlers()).await;
     for address in [mute.local_addr().unwrap(), slow.address()] {
         let error = peers.call(&target(1, address), Method::Write, Bytes::new(), within).await.unwrap_err();
-        assert!(!error.is_certain(), "{error}");
+        assert!(!error.is_definite_failure(), "{error}");
         assert!(matches!(error, CallError::TimedOut { within: limit } if limit == within), "{error:?}");
     }
     // Nothing listens at this address.
@@ -223,8 +225,8 @@ async fn a_silent_partition_ends_a_stream_and_calls_go_again_afterwards() {
     assert_eq!(answers.next().await.unwrap().unwrap(), "x");
 
     frozen.send_replace(true);
-    let ended = timeout(PING_EVERY + PING_WAIT + SOON, answers.next()).await.expect("pings notice it");
-    assert!(!ended.unwrap().unwrap_err().is_certain());
+    let ended = timeout(PING_INTERVAL + PING_TIMEOUT + SOON, answers.next()).await.expect("pings notice it");
+    assert!(!ended.unwrap().unwrap_err().is_definite_failure());
     frozen.send_replace(false);
     assert_eq!(hello(&peers, &one).await.unwrap(), "2");
 }
@@ -254,14 +256,14 @@ async fn what_is_too_large_is_not_sent() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let (peers, one) = (cluster.peers(2), target(1, server.address()));
-    let (most, message) = (Method::ReadIndex.most_bytes(), Bytes::from(vec![0; 5000]));
+    let (most, message) = (Method::ReadIndex.max_request_bytes(), Bytes::from(vec![0; 5000]));
     let error = peers.call(&one, Method::ReadIndex, message.clone(), SOON).await.unwrap_err();
-    assert_eq!(error, CallError::TooLarge { bytes: 5000, most });
+    assert_eq!(error, CallError::TooLarge { bytes: 5000, max: most });
     // The server also enforces the limit, for senders that ignore it.
     let mut grpc = Grpc::new(peers.channel(&one));
     grpc.ready().await.unwrap();
     let path = PathAndQuery::from_static(Method::ReadIndex.path());
-    let refused = grpc.unary(peers.addressed(&one, message), path, Raw).await.unwrap_err();
+    let refused = grpc.unary(peers.build_request(&one, message), path, RawCodec).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::OutOfRange, "{refused}");
 }
 
@@ -277,7 +279,7 @@ async fn certificates_are_replaced_without_a_restart() {
         let key = rcgen::KeyPair::generate().unwrap();
         let certificate = signed.issue(1, key.public_key_raw(), std::time::SystemTime::now()).unwrap();
         let key = rustls::pki_types::PrivatePkcs8KeyDer::from(key.serialize_der()).into();
-        OwnCertificates {
+        OperatorCertificates {
             leaf: Leaf { chain: vec![certificate], key },
             roots: vec![signed.certificate().clone()],
         }
@@ -292,7 +294,7 @@ async fn certificates_are_replaced_without_a_restart() {
     assert!(error.to_string().contains("the peer claims to be node 1 of this cluster"), "{error}");
 
     // A client that also trusts the operator's root succeeds. The server still accepts the cluster's own certificates.
-    let roots = OwnCertificates { leaf: cluster.leaf(2), roots: own.roots.clone() };
+    let roots = OperatorCertificates { leaf: cluster.leaf(2), roots: own.roots.clone() };
     let trusting = Credentials { own: Some(Arc::new(roots)), ..cluster.credentials(2) };
     assert_eq!(hello(&Peers::new(Keys::new(&trusting).unwrap()), &one).await.unwrap(), "2");
 

@@ -21,10 +21,10 @@ use tokio_util::either::Either;
 use tonic::codegen::{Service, http::Uri};
 
 use super::detour::Detours;
-use super::distance::Distances;
 use super::lane::Lane;
+use super::rtt::RoundTripTimes;
 use super::tls::Keys;
-use super::verify::explained;
+use super::verify::describe_handshake_error;
 use crate::identity::NodeName;
 
 /// How long a direct connection is tried alone, in addition to two round trips. After that, a detour is tried in
@@ -33,33 +33,34 @@ const HEAD_START: Duration = Duration::from_millis(300);
 
 /// Backoff for a node that gossip does not see: after failing for the first duration, it is dialed once per second
 /// duration.
-const GONE: (Duration, Duration) = (Duration::from_mins(1), Duration::from_secs(30));
+const MISSING_BACKOFF: (Duration, Duration) = (Duration::from_mins(1), Duration::from_secs(30));
 
 /// The nodes that gossip does not see.
-pub(super) type Unheard = Arc<Mutex<BTreeSet<u64>>>;
+pub(super) type MissingNodes = Arc<Mutex<BTreeSet<u64>>>;
 
 /// The times of the first and the latest attempt since the last successful connection.
 #[derive(Debug, Default)]
-pub(super) struct Tries(Option<(Instant, Instant)>);
+pub(super) struct Attempts(Option<(Instant, Instant)>);
 
-impl Tries {
+impl Attempts {
     /// Returns whether an attempt is allowed now, and records it if so.
-    fn begin(&mut self, now: Instant, is_unheard: impl FnOnce() -> bool) -> bool {
+    fn try_start(&mut self, now: Instant, is_missing: impl FnOnce() -> bool) -> bool {
         let (first, last) = self.0.get_or_insert((now, now));
-        let rests = *last - *first >= GONE.0 && now - *last < GONE.1 && is_unheard();
-        if !rests {
+        let is_backing_off =
+            *last - *first >= MISSING_BACKOFF.0 && now - *last < MISSING_BACKOFF.1 && is_missing();
+        if !is_backing_off {
             *last = now;
         }
-        !rests
+        !is_backing_off
     }
 }
 
 /// A direct TCP connection, or a detour through another member.
-pub(super) type Way = Either<TcpStream, DuplexStream>;
+pub(super) type PeerStream = Either<TcpStream, DuplexStream>;
 
 /// Connects to one node whenever its channel needs a connection, using the current DNS records and credentials.
 #[derive(Clone)]
-pub(super) struct Dial {
+pub(super) struct Connector {
     pub(super) keys: Keys,
     pub(super) node: u64,
     pub(super) lane: Lane,
@@ -67,23 +68,23 @@ pub(super) struct Dial {
     /// `None` for the first hop of a detour.
     pub(super) detours: Option<Arc<Detours>>,
     /// The last logged error, so that an unreachable node is logged once instead of on every attempt.
-    pub(super) complaint: Arc<Mutex<Option<String>>>,
-    pub(super) distances: Arc<Distances>,
-    pub(super) unheard: Unheard,
-    pub(super) tries: Arc<Mutex<Tries>>,
+    pub(super) last_error: Arc<Mutex<Option<String>>>,
+    pub(super) round_trips: Arc<RoundTripTimes>,
+    pub(super) missing: MissingNodes,
+    pub(super) attempts: Arc<Mutex<Attempts>>,
 }
 
 /// A failed connection attempt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{whom}: {why}")]
+#[error("{peer}: {reason}")]
 pub(super) struct DialError {
-    pub(super) who: Answerer,
-    whom: String,
-    why: String,
+    pub(super) kind: DialErrorKind,
+    peer: String,
+    reason: String,
 }
 
-impl Service<Uri> for Dial {
-    type Response = TokioIo<TlsStream<Way>>;
+impl Service<Uri> for Connector {
+    type Response = TokioIo<TlsStream<PeerStream>>;
     type Error = DialError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, DialError>> + Send>>;
 
@@ -92,23 +93,23 @@ impl Service<Uri> for Dial {
     }
 
     fn call(&mut self, _uri: Uri) -> Self::Future {
-        let dial = self.clone();
+        let connector = self.clone();
         Box::pin(async move {
-            let tries = || dial.tries.lock().unwrap_or_else(PoisonError::into_inner);
-            let is_unheard =
-                || dial.unheard.lock().unwrap_or_else(PoisonError::into_inner).contains(&dial.node);
-            if !tries().begin(Instant::now(), is_unheard) {
+            let attempts = || connector.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+            let is_missing =
+                || connector.missing.lock().unwrap_or_else(PoisonError::into_inner).contains(&connector.node);
+            if !attempts().try_start(Instant::now(), is_missing) {
                 return Err(unreachable(
-                    &dial.asked().0,
-                    &dial.address,
+                    &connector.tls_params().0,
+                    &connector.address,
                     &io::Error::other("the node has been unreachable for a while; backing off"),
                 ));
             }
-            let connected = dial.reach_node().await;
+            let connected = connector.connect_node().await;
             if connected.is_ok() {
-                *tries() = Tries::default();
+                *attempts() = Attempts::default();
             }
-            dial.complain(connected.as_ref().err());
+            connector.log_change(connected.as_ref().err());
             connected.map(TokioIo::new)
         })
     }
@@ -116,59 +117,60 @@ impl Service<Uri> for Dial {
 
 /// The cause of a failed connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answerer {
+pub(super) enum DialErrorKind {
     /// Nothing responded, or the connection broke.
-    Nobody,
+    Unreachable,
     /// TLS failed: the peer is not the expected node, or it rejected this node.
-    Another,
+    WrongPeer,
 }
 
-impl Dial {
+impl Connector {
     /// Connects directly, or through another member if that fails or takes too long.
-    async fn reach_node(&self) -> Result<TlsStream<Way>, DialError> {
-        let mut directly = pin!(self.directly());
-        match timeout(HEAD_START + 2 * self.distances.farthest(), &mut directly).await {
+    async fn connect_node(&self) -> Result<TlsStream<PeerStream>, DialError> {
+        let mut direct = pin!(self.connect_direct());
+        match timeout(HEAD_START + 2 * self.round_trips.farthest(), &mut direct).await {
             Ok(Ok(connection)) => Ok(connection),
-            Ok(Err(error)) => self.around().await.ok_or(error),
-            Err(_late) => match select(directly, pin!(self.around())).await {
+            Ok(Err(error)) => self.connect_by_detour().await.ok_or(error),
+            Err(_elapsed) => match select(direct, pin!(self.connect_by_detour())).await {
                 First::Left((Ok(connection), _)) | First::Right((Some(connection), _)) => Ok(connection),
-                First::Left((Err(error), around)) => around.await.ok_or(error),
-                First::Right((None, directly)) => directly.await,
+                First::Left((Err(error), detour)) => detour.await.ok_or(error),
+                First::Right((None, direct)) => direct.await,
             },
         }
     }
 
-    async fn directly(&self) -> Result<TlsStream<Way>, DialError> {
-        let (name, config) = self.asked();
-        let stream = reach(&self.address).await.map_err(|error| unreachable(&name, &self.address, &error))?;
-        secure(Either::Left(stream), (&self.address, name), config).await
+    async fn connect_direct(&self) -> Result<TlsStream<PeerStream>, DialError> {
+        let (name, config) = self.tls_params();
+        let stream =
+            connect_tcp(&self.address).await.map_err(|error| unreachable(&name, &self.address, &error))?;
+        tls_handshake(Either::Left(stream), (&self.address, name), config).await
     }
 
-    async fn around(&self) -> Option<TlsStream<Way>> {
+    async fn connect_by_detour(&self) -> Option<TlsStream<PeerStream>> {
         let stream = self.detours.as_ref()?.open((self.node, self.lane), &self.address).await?;
-        let (name, config) = self.asked();
-        let secured = secure(Either::Right(stream), (&self.address, name), config).await;
-        secured.inspect_err(|error| tracing::debug!("cannot connect through another member: {error}")).ok()
+        let (name, config) = self.tls_params();
+        let result = tls_handshake(Either::Right(stream), (&self.address, name), config).await;
+        result.inspect_err(|error| tracing::debug!("cannot connect through another member: {error}")).ok()
     }
 
     /// Returns the TLS server name that the node must have, and the client configuration.
-    fn asked(&self) -> (ServerName<'static>, Arc<ClientConfig>) {
+    fn tls_params(&self) -> (ServerName<'static>, Arc<ClientConfig>) {
         let tls = self.keys.current();
         let name = NodeName { node: self.node, cluster: tls.name.cluster };
         (name.server_name(), Arc::clone(&tls.client))
     }
 
-    fn complain(&self, error: Option<&DialError>) {
-        let complaint = error.map(|error| error.why.clone());
-        let before = {
-            let mut last = self.complaint.lock().unwrap_or_else(PoisonError::into_inner);
-            std::mem::replace(&mut *last, complaint.clone())
+    fn log_change(&self, error: Option<&DialError>) {
+        let current = error.map(|error| error.reason.clone());
+        let previous = {
+            let mut last = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
+            std::mem::replace(&mut *last, current.clone())
         };
         let node = self.node;
-        match (before, complaint) {
+        match (previous, current) {
             (Some(_), None) => tracing::info!(node, address = self.address, "reconnected"),
-            (before, Some(why)) if before.as_ref() != Some(&why) => {
-                tracing::warn!(node, address = self.address, "no connection: {why}");
+            (previous, Some(reason)) if previous.as_ref() != Some(&reason) => {
+                tracing::warn!(node, address = self.address, "no connection: {reason}");
             }
             (_, _) => {}
         }
@@ -181,33 +183,33 @@ pub(super) async fn connect(
     name: ServerName<'static>,
     config: Arc<ClientConfig>,
 ) -> Result<TlsStream<TcpStream>, DialError> {
-    let stream = reach(address).await.map_err(|error| unreachable(&name, address, &error))?;
-    secure(stream, (address, name), config).await
+    let stream = connect_tcp(address).await.map_err(|error| unreachable(&name, address, &error))?;
+    tls_handshake(stream, (address, name), config).await
 }
 
-async fn secure<S: AsyncRead + AsyncWrite + Unpin>(
+async fn tls_handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     (address, name): (&str, ServerName<'static>),
     config: Arc<ClientConfig>,
 ) -> Result<TlsStream<S>, DialError> {
-    let secured = TlsConnector::from(config).connect(name.clone(), stream).await;
-    secured.map_err(|error| {
-        let disproved = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()).is_some();
-        let who = if disproved { Answerer::Another } else { Answerer::Nobody };
-        DialError { who, whom: whom(&name, address), why: explained(&error) }
+    let result = TlsConnector::from(config).connect(name.clone(), stream).await;
+    result.map_err(|error| {
+        let is_tls_error = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()).is_some();
+        let kind = if is_tls_error { DialErrorKind::WrongPeer } else { DialErrorKind::Unreachable };
+        DialError { kind, peer: describe_peer(&name, address), reason: describe_handshake_error(&error) }
     })
 }
 
 fn unreachable(name: &ServerName<'_>, address: &str, error: &io::Error) -> DialError {
-    let why = format!("cannot connect: {error}");
-    DialError { who: Answerer::Nobody, whom: whom(name, address), why }
+    let reason = format!("cannot connect: {error}");
+    DialError { kind: DialErrorKind::Unreachable, peer: describe_peer(name, address), reason }
 }
 
-fn whom(name: &ServerName<'_>, address: &str) -> String {
+fn describe_peer(name: &ServerName<'_>, address: &str) -> String {
     format!("{} at {address}", name.to_str())
 }
 
-pub(super) async fn reach(address: &str) -> io::Result<TcpStream> {
+pub(super) async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
     for address in lookup_host(address).await? {
         match TcpStream::connect(address).await {
@@ -227,8 +229,8 @@ mod tests {
 
     #[test]
     fn a_node_that_is_gone_is_dialled_seldom() {
-        let (start, mut tries) = (Instant::now(), Tries::default());
-        for (second, is_unheard, is_tried, why) in [
+        let (start, mut attempts) = (Instant::now(), Attempts::default());
+        for (second, is_missing, is_tried, why) in [
             (0, true, true, "the first"),
             (1, true, true, "it may be starting"),
             (60, true, true, "the last of these"),
@@ -237,7 +239,11 @@ mod tests {
             (91, true, false, "it was not"),
             (92, false, true, "it is back"),
         ] {
-            assert_eq!(tries.begin(start + Duration::from_secs(second), || is_unheard), is_tried, "{why}");
+            assert_eq!(
+                attempts.try_start(start + Duration::from_secs(second), || is_missing),
+                is_tried,
+                "{why}"
+            );
         }
     }
 }

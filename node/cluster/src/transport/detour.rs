@@ -23,36 +23,36 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::io::ReaderStream;
 
-use super::client::Answers;
-use super::connect::reach;
+use super::client::ResponseStream;
+use super::connect::connect_tcp;
 use super::envelope::{pack, unpack};
 use super::handlers::{Handlers, Messages};
 use super::lane::{Lane, Target};
 use super::{CallError, Method, Peers, Refusal};
 
 /// Timeout for the intermediate member's connection to the target.
-const PATIENCE: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of members that are asked for a detour in parallel.
-const MOST_ASKED: usize = 3;
+const MAX_CANDIDATES: usize = 3;
 /// If no member can reach the target, it is probably down, and no detour is tried for this long.
-const AGAIN: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Time between two checks whether a direct connection is possible again.
-const LOOK: Duration = Duration::from_secs(10);
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of detours through one member.
-const MOST_DETOURS: usize = 256;
+const MAX_DETOURS: usize = 256;
 /// Maximum size of a forwarded chunk.
-pub(super) const MOST_BYTES: usize = 64 << 10;
+pub(super) const MAX_CHUNK_BYTES: usize = 64 << 10;
 
 /// Opens detours through other members.
 pub(super) struct Detours {
     /// The client for intermediate members. It uses direct connections only.
     members: Peers,
-    none_at: Mutex<BTreeMap<u64, Instant>>,
+    failed_at: Mutex<BTreeMap<u64, Instant>>,
 }
 
 impl Detours {
     pub(super) fn new(members: Peers) -> Self {
-        Self { members, none_at: Mutex::default() }
+        Self { members, failed_at: Mutex::default() }
     }
 
     pub(super) const fn members(&self) -> &Peers {
@@ -62,63 +62,64 @@ impl Detours {
     /// Opens a detour to `node` through the first member that reaches it. `address` is probed to detect when the direct
     /// connection recovers.
     pub(super) async fn open(&self, (node, lane): (u64, Lane), address: &str) -> Option<DuplexStream> {
-        if self.none_at().get(&node).is_some_and(|at| at.elapsed() < AGAIN) {
+        if self.failed_at().get(&node).is_some_and(|at| at.elapsed() < RETRY_DELAY) {
             return None;
         }
         let others = self.members.addresses().into_iter().filter(|(member, _)| *member != node);
-        let asked: Vec<_> = others
-            .sample(&mut rand::rng(), MOST_ASKED)
+        let attempts: Vec<_> = others
+            .sample(&mut rand::rng(), MAX_CANDIDATES)
             .into_iter()
-            .map(|(member, address)| self.ask(Target { node: member, address, lane }, node).boxed())
+            .map(|(member, address)| self.open_through(Target { node: member, address, lane }, node).boxed())
             .collect();
-        let found = if asked.is_empty() { None } else { select_ok(asked).await.ok() };
-        let Some(((through, answers, here, far), _others)) = found else {
-            self.none_at().insert(node, Instant::now());
+        let found = if attempts.is_empty() { None } else { select_ok(attempts).await.ok() };
+        let Some(((through, responses, local_end, remote_end), _others)) = found else {
+            self.failed_at().insert(node, Instant::now());
             return None;
         };
-        self.none_at().remove(&node);
+        self.failed_at().remove(&node);
         tracing::info!(node, through, "no direct connection: connected through another member");
-        tokio::spawn(hear(answers, far, address.to_owned()));
-        Some(here)
+        tokio::spawn(forward_responses(responses, remote_end, address.to_owned()));
+        Some(local_end)
     }
 
-    async fn ask(&self, member: Target, node: u64) -> Result<Opened, CallError> {
-        let (here, far) = duplex(MOST_BYTES);
-        let (said, heard) = split(far);
-        let said = ReaderStream::with_capacity(said, MOST_BYTES).filter_map(|read| ready(read.ok()));
-        let messages = stream::once(ready(pack(&node))).chain(said);
-        let answers = self.members.stream(&member, Method::Detour, messages, 2 * PATIENCE).await?;
-        Ok((member.node, answers, here, heard))
+    async fn open_through(&self, member: Target, node: u64) -> Result<OpenTunnel, CallError> {
+        let (local_end, remote_end) = duplex(MAX_CHUNK_BYTES);
+        let (outgoing, incoming) = split(remote_end);
+        let outgoing =
+            ReaderStream::with_capacity(outgoing, MAX_CHUNK_BYTES).filter_map(|read| ready(read.ok()));
+        let messages = stream::once(ready(pack(&node))).chain(outgoing);
+        let responses = self.members.stream(&member, Method::Detour, messages, 2 * CONNECT_TIMEOUT).await?;
+        Ok((member.node, responses, local_end, incoming))
     }
 
-    fn none_at(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
-        self.none_at.lock().unwrap_or_else(PoisonError::into_inner)
+    fn failed_at(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
+        self.failed_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The intermediate member's id, its responses, the local end of the tunnel, and the writer that feeds that end.
-type Opened = (u64, Answers, DuplexStream, WriteHalf<DuplexStream>);
+type OpenTunnel = (u64, ResponseStream, DuplexStream, WriteHalf<DuplexStream>);
 
 /// Copies responses into the tunnel until either side closes it or a direct connection is possible again.
-async fn hear(mut answers: Answers, mut to: WriteHalf<DuplexStream>, address: String) {
-    let passed = async {
-        while let Some(Ok(bytes)) = answers.next().await {
+async fn forward_responses(mut responses: ResponseStream, mut to: WriteHalf<DuplexStream>, address: String) {
+    let copy = async {
+        while let Some(Ok(bytes)) = responses.next().await {
             if to.write_all(&bytes).await.is_err() {
                 return;
             }
         }
     };
     tokio::select! {
-        () = passed => {}
-        () = direct(&address) => tracing::info!(address, "the direct connection is restored"),
+        () = copy => {}
+        () = wait_for_direct(&address) => tracing::info!(address, "the direct connection is restored"),
     }
-    let _the_end_is_gone = to.shutdown().await;
+    let _already_closed = to.shutdown().await;
 }
 
-async fn direct(address: &str) {
+async fn wait_for_direct(address: &str) {
     loop {
-        sleep(LOOK).await;
-        if let Ok(Ok(_reached)) = timeout(PATIENCE, reach(address)).await {
+        sleep(PROBE_INTERVAL).await;
+        if let Ok(Ok(_reached)) = timeout(CONNECT_TIMEOUT, connect_tcp(address)).await {
             return;
         }
     }
@@ -126,40 +127,40 @@ async fn direct(address: &str) {
 
 /// Registers the handler that makes this node an intermediate member for detours.
 pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
-    let (peers, places) = (peers.clone(), Arc::new(Semaphore::new(MOST_DETOURS)));
-    handlers.streamed(Method::Detour, move |_caller, mut messages: Messages| {
-        let (peers, places) = (peers.clone(), Arc::clone(&places));
+    let (peers, permits) = (peers.clone(), Arc::new(Semaphore::new(MAX_DETOURS)));
+    handlers.streaming(Method::Detour, move |_caller, mut messages: Messages| {
+        let (peers, permits) = (peers.clone(), Arc::clone(&permits));
         async move {
             let full =
-                |_| Refusal::Busy { what: format!("{MOST_DETOURS} detours already go through this node") };
-            let place = places.try_acquire_owned().map_err(full)?;
-            let stream = asked_for(&peers, &mut messages).await?;
-            let (heard, mut said) = stream.into_split();
+                |_| Refusal::Busy { what: format!("{MAX_DETOURS} detours already go through this node") };
+            let permit = permits.try_acquire_owned().map_err(full)?;
+            let stream = connect_to_target(&peers, &mut messages).await?;
+            let (reader, mut writer) = stream.into_split();
             tokio::spawn(async move {
                 while let Some(Ok(bytes)) = messages.next().await {
-                    if said.write_all(&bytes).await.is_err() {
+                    if writer.write_all(&bytes).await.is_err() {
                         return;
                     }
                 }
             });
-            let answers = ReaderStream::with_capacity(heard, MOST_BYTES).map(move |read| {
-                let _until_it_ends = &place;
-                read.map_err(|why| Refusal::OutcomeUnknown { why: why.to_string() })
+            let responses = ReaderStream::with_capacity(reader, MAX_CHUNK_BYTES).map(move |read| {
+                let _held_by_stream = &permit;
+                read.map_err(|error| Refusal::OutcomeUnknown { why: error.to_string() })
             });
-            Ok(answers.boxed())
+            Ok(responses.boxed())
         }
     });
 }
 
 /// Connects to the node whose id is in the first message.
-async fn asked_for(peers: &Peers, messages: &mut Messages) -> Result<TcpStream, Refusal> {
-    let first = timeout(PATIENCE, messages.next()).await.ok().flatten();
+async fn connect_to_target(peers: &Peers, messages: &mut Messages) -> Result<TcpStream, Refusal> {
+    let first = timeout(CONNECT_TIMEOUT, messages.next()).await.ok().flatten();
     let node: u64 = unpack(&first.ok_or_else(|| Refusal::malformed("the detour request names no node"))??)?;
     let address = peers.addresses().remove(&node);
     let address = address.ok_or_else(|| Refusal::failed(format!("the address of node {node} is unknown")))?;
-    match timeout(PATIENCE, reach(&address)).await {
-        Ok(reached) => reached.map_err(|why| Refusal::failed(format!("cannot reach node {node}: {why}"))),
-        Err(_elapsed) => Err(Refusal::failed(format!("cannot reach node {node} within {PATIENCE:?}"))),
+    match timeout(CONNECT_TIMEOUT, connect_tcp(&address)).await {
+        Ok(result) => result.map_err(|error| Refusal::failed(format!("cannot reach node {node}: {error}"))),
+        Err(_elapsed) => Err(Refusal::failed(format!("cannot reach node {node} within {CONNECT_TIMEOUT:?}"))),
     }
 }
 

@@ -14,17 +14,17 @@ const SOON: Duration = Duration::from_secs(10);
 
 fn hello() -> Handlers {
     let mut handlers = Handlers::default();
-    handlers.once(Method::ReadIndex, async |Caller { node }: Caller, _: Bytes| {
+    handlers.unary(Method::ReadIndex, async |Caller { node }: Caller, _: Bytes| {
         Ok(Bytes::from(format!("{node}")))
     });
-    handlers.streamed(Method::Wallet, async |_: Caller, messages: Messages| Ok(messages));
+    handlers.streaming(Method::Wallet, async |_: Caller, messages: Messages| Ok(messages));
     handlers
 }
 
 /// A member that knows where the others are.
 async fn member(cluster: &Cluster, node: u64, others: &[(u64, SocketAddr)]) -> Server {
     let (mut handlers, peers) = (hello(), cluster.peers(node));
-    peers.seen_at(others.iter().map(|(node, address)| (*node, address.to_string())).collect());
+    peers.set_addresses(others.iter().map(|(node, address)| (*node, address.to_string())).collect());
     serve(&mut handlers, &peers);
     cluster.serve(node, handlers).await
 }
@@ -49,12 +49,12 @@ async fn a_node_that_only_others_reach_is_reached_through_them() {
     let (_cut, nowhere) = silence().await;
     let peers = cluster.peers(4);
     let seen = [(1, nowhere), (2, between.address()), (3, lost.address())];
-    peers.seen_at(seen.iter().map(|(node, address)| (*node, address.to_string())).collect());
+    peers.set_addresses(seen.iter().map(|(node, address)| (*node, address.to_string())).collect());
     let one = target(1, nowhere);
     // The leader itself responds, and sees the original caller.
     assert_eq!(ask(&peers, &one).await.unwrap(), "4");
 
-    let large = |number: u8| Bytes::from(vec![number; 3 * MOST_BYTES + 1]);
+    let large = |number: u8| Bytes::from(vec![number; 3 * MAX_CHUNK_BYTES + 1]);
     let answers = peers.stream(&one, Method::Wallet, stream::iter((0..50).map(large)), SOON).await.unwrap();
     let answers: Vec<_> = answers.map(|answer| answer.unwrap()).collect().await;
     assert!(answers == (0..50).map(large).collect::<Vec<_>>(), "all of it, in its order");
@@ -89,12 +89,12 @@ async fn a_node_that_is_gone_is_not_looked_for_at_every_call() {
     drop(gone);
     let between = member(&cluster, 2, &[(1, nowhere)]).await;
     let peers = cluster.peers(4);
-    peers.seen_at([(1, nowhere.to_string()), (2, between.address().to_string())].into());
+    peers.set_addresses([(1, nowhere.to_string()), (2, between.address().to_string())].into());
     for _ in 0..20 {
         assert!(matches!(ask(&peers, &target(1, nowhere)).await, Err(CallError::Unreachable { .. })));
     }
     let detours = peers.detours().expect("it may ask others");
-    let asked = detours.none_at().get(&1).copied().expect("it asked");
+    let asked = detours.failed_at().get(&1).copied().expect("it asked");
     assert!(ask(&peers, &target(1, nowhere)).await.is_err());
-    assert_eq!(detours.none_at().get(&1), Some(&asked), "once");
+    assert_eq!(detours.failed_at().get(&1), Some(&asked), "once");
 }

@@ -12,28 +12,28 @@ use super::refusal::Refusal;
 use crate::identity::ClusterId;
 
 /// The version of the call header.
-const CALL: u8 = 1;
+const HEADER_VERSION: u8 = 1;
 /// The version of the message encoding.
-const BODY: u8 = 1;
+const BODY_VERSION: u8 = 1;
 const HEADER: &str = "tollgate-call-bin";
 /// An additional header in calls to a regional group. Its value is the group number.
-pub(super) const GROUP: &str = "tollgate-group";
+pub(super) const GROUP_HEADER: &str = "tollgate-group";
 /// The header length: version, cluster id, sender and recipient.
-const LENGTH: usize = 1 + 16 + 8 + 8;
+const HEADER_BYTES: usize = 1 + 16 + 8 + 8;
 
 /// The call header: cluster, sender and recipient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Call {
+pub(crate) struct CallHeader {
     pub(crate) cluster: ClusterId,
     pub(crate) from: u64,
     pub(crate) to: u64,
 }
 
-impl Call {
+impl CallHeader {
     /// Encodes the header into gRPC metadata.
     pub(crate) fn write(&self, headers: &mut MetadataMap) {
-        let mut bytes = BytesMut::with_capacity(LENGTH);
-        bytes.put_u8(CALL);
+        let mut bytes = BytesMut::with_capacity(HEADER_BYTES);
+        bytes.put_u8(HEADER_VERSION);
         bytes.put_slice(&self.cluster.bytes());
         bytes.put_u64(self.from);
         bytes.put_u64(self.to);
@@ -46,14 +46,17 @@ impl Call {
             .get_bin(HEADER)
             .ok_or_else(|| Refusal::malformed(format!("missing header `{HEADER}`")))?;
         let bytes =
-            header.to_bytes().map_err(|why| Refusal::malformed(format!("header `{HEADER}`: {why}")))?;
+            header.to_bytes().map_err(|error| Refusal::malformed(format!("header `{HEADER}`: {error}")))?;
         match bytes.first() {
-            Some(&CALL) => {}
-            Some(&got) => return Err(Refusal::Version { known: CALL, got }),
+            Some(&HEADER_VERSION) => {}
+            Some(&got) => return Err(Refusal::Version { known: HEADER_VERSION, got }),
             None => return Err(Refusal::malformed(format!("header `{HEADER}` is empty"))),
         }
-        let fixed: &[u8; LENGTH] = bytes.as_ref().try_into().map_err(|_| {
-            Refusal::malformed(format!("header `{HEADER}`: expected {LENGTH} bytes, got {}", bytes.len()))
+        let fixed: &[u8; HEADER_BYTES] = bytes.as_ref().try_into().map_err(|_| {
+            Refusal::malformed(format!(
+                "header `{HEADER}`: expected {HEADER_BYTES} bytes, got {}",
+                bytes.len()
+            ))
         })?;
         let (cluster, nodes) = fixed[1..].split_first_chunk::<16>().expect("the slice has 32 bytes");
         let (from, to) = nodes.split_at(8);
@@ -66,18 +69,20 @@ impl Call {
 
 /// Encodes a message.
 pub(crate) fn pack<T: Serialize>(message: &T) -> Bytes {
-    postcard::to_extend(message, vec![BODY]).expect("postcard can serialize every message type").into()
+    postcard::to_extend(message, vec![BODY_VERSION])
+        .expect("postcard can serialize every message type")
+        .into()
 }
 
 /// Decodes a message.
 pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refusal> {
     match bytes.split_first() {
-        Some((&BODY, body)) => match postcard::take_from_bytes(body) {
+        Some((&BODY_VERSION, body)) => match postcard::take_from_bytes(body) {
             Ok((message, [])) => Ok(message),
             Ok((_, rest)) => Err(Refusal::malformed(format!("{} trailing bytes", rest.len()))),
-            Err(why) => Err(Refusal::malformed(format!("cannot decode {} bytes: {why}", bytes.len()))),
+            Err(error) => Err(Refusal::malformed(format!("cannot decode {} bytes: {error}", bytes.len()))),
         },
-        Some((&got, _)) => Err(Refusal::Version { known: BODY, got }),
+        Some((&got, _)) => Err(Refusal::Version { known: BODY_VERSION, got }),
         None => Err(Refusal::malformed("no content")),
     }
 }
@@ -88,18 +93,18 @@ mod tests {
 
     #[test]
     fn a_header_is_read_as_it_was_written() {
-        let call = Call { cluster: ClusterId::random(), from: 3, to: u64::MAX };
+        let call = CallHeader { cluster: ClusterId::random(), from: 3, to: u64::MAX };
         let mut headers = MetadataMap::new();
-        assert!(matches!(Call::read(&headers), Err(Refusal::Malformed { .. })));
+        assert!(matches!(CallHeader::read(&headers), Err(Refusal::Malformed { .. })));
         call.write(&mut headers);
-        assert_eq!(Call::read(&headers), Ok(call));
+        assert_eq!(CallHeader::read(&headers), Ok(call));
         let whole = headers.get_bin(HEADER).unwrap().to_bytes().unwrap();
         for length in 0..whole.len() {
             headers.insert_bin(HEADER, MetadataValue::from_bytes(&whole[..length]));
-            assert!(matches!(Call::read(&headers), Err(Refusal::Malformed { .. })), "{length} bytes");
+            assert!(matches!(CallHeader::read(&headers), Err(Refusal::Malformed { .. })), "{length} bytes");
         }
         headers.insert_bin(HEADER, MetadataValue::from_bytes(&[2, 0, 0]));
-        assert_eq!(Call::read(&headers), Err(Refusal::Version { known: 1, got: 2 }));
+        assert_eq!(CallHeader::read(&headers), Err(Refusal::Version { known: 1, got: 2 }));
     }
 
     #[test]

@@ -20,22 +20,22 @@ pub struct Caller {
 }
 
 /// Returns whether a node is still a member of the cluster.
-pub type Belongs = Arc<dyn Fn(u64) -> bool + Send + Sync>;
+pub type MembershipCheck = Arc<dyn Fn(u64) -> bool + Send + Sync>;
 /// The future that a handler returns.
-pub type Later<T> = Pin<Box<dyn Future<Output = Result<T, Refusal>> + Send>>;
+pub type HandlerFuture<T> = Pin<Box<dyn Future<Output = Result<T, Refusal>> + Send>>;
 /// A stream of messages that ends after the first refusal.
 pub type Messages<T = Bytes> = Pin<Box<dyn Stream<Item = Result<T, Refusal>> + Send>>;
 
-pub(crate) type Once = Arc<dyn Fn(Caller, Bytes) -> Later<Bytes> + Send + Sync>;
-pub(crate) type Streamed = Arc<dyn Fn(Caller, Messages) -> Later<Messages> + Send + Sync>;
+pub(crate) type UnaryHandler = Arc<dyn Fn(Caller, Bytes) -> HandlerFuture<Bytes> + Send + Sync>;
+pub(crate) type StreamingHandler = Arc<dyn Fn(Caller, Messages) -> HandlerFuture<Messages> + Send + Sync>;
 
 /// The handler of one RPC method.
 #[derive(Clone)]
 pub(crate) enum Handler {
     /// One request and one response.
-    Once(Once),
+    Unary(UnaryHandler),
     /// A bidirectional stream.
-    Streamed(Streamed),
+    Streaming(StreamingHandler),
 }
 
 /// The handlers by method. A call to a method without a handler is refused.
@@ -54,30 +54,30 @@ impl GroupHandlers {
 
 impl Handlers {
     /// Registers a unary handler.
-    pub(crate) fn once<F, L>(&mut self, method: Method, answer: F)
+    pub(crate) fn unary<F, L>(&mut self, method: Method, handler: F)
     where
         F: Fn(Caller, Bytes) -> L + Send + Sync + 'static,
         L: Future<Output = Result<Bytes, Refusal>> + Send + 'static,
     {
-        let boxed = move |caller, message| Box::pin(answer(caller, message)) as Later<Bytes>;
-        self.0.insert(method, Handler::Once(Arc::new(boxed)));
+        let boxed = move |caller, message| Box::pin(handler(caller, message)) as HandlerFuture<Bytes>;
+        self.0.insert(method, Handler::Unary(Arc::new(boxed)));
     }
 
     /// Registers a bidirectional streaming handler.
-    pub(crate) fn streamed<F, L>(&mut self, method: Method, answer: F)
+    pub(crate) fn streaming<F, L>(&mut self, method: Method, handler: F)
     where
         F: Fn(Caller, Messages) -> L + Send + Sync + 'static,
         L: Future<Output = Result<Messages, Refusal>> + Send + 'static,
     {
-        let boxed = move |caller, messages| Box::pin(answer(caller, messages)) as Later<Messages>;
-        self.0.insert(method, Handler::Streamed(Arc::new(boxed)));
+        let boxed = move |caller, messages| Box::pin(handler(caller, messages)) as HandlerFuture<Messages>;
+        self.0.insert(method, Handler::Streaming(Arc::new(boxed)));
     }
 
     pub(crate) const fn groups(&self) -> &GroupHandlers {
         &self.1
     }
 
-    pub(crate) fn of(&self, method: Method) -> Option<&Handler> {
+    pub(crate) fn get(&self, method: Method) -> Option<&Handler> {
         self.0.get(&method)
     }
 }

@@ -18,154 +18,161 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use super::tls::{JOINERS, Keys};
-use super::verify::explained;
-use crate::identity::{NodeName, cluster_asked_for};
+use super::tls::{JOIN_ALPN, Keys};
+use super::verify::describe_handshake_error;
+use crate::identity::{NodeName, requested_cluster};
 
 /// Maximum number of peer connections, including handshakes. Enough for 1,000 nodes with four connections each.
-const MOST_PEERS: usize = 4096;
+const MAX_PEER_CONNECTIONS: usize = 4096;
 /// Maximum number of connections from joining nodes.
-const MOST_JOINERS: usize = 16;
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const MAX_JOIN_CONNECTIONS: usize = 16;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay after a failed `accept`, which usually means that the process is out of file descriptors.
-const AFTER_FAILURE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An established connection.
-pub(super) struct Link {
+pub(super) struct Connection {
     stream: TlsStream<TcpStream>,
-    visitor: Visitor,
+    peer: PeerInfo,
     /// Completes when the server stops, which aborts the connection.
     stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The remote end of a connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Visitor {
+pub(super) struct PeerInfo {
     pub(super) address: SocketAddr,
     /// The name in the peer's certificate. A joining node has none.
     pub(super) name: Option<NodeName>,
 }
 
 /// The queues that pass established connections to the two services.
-pub(super) struct Doors {
-    pub(super) peers: mpsc::Sender<Link>,
-    pub(super) joiners: mpsc::Sender<Link>,
+pub(super) struct ServiceQueues {
+    pub(super) peers: mpsc::Sender<Connection>,
+    pub(super) joiners: mpsc::Sender<Connection>,
 }
 
 /// Accepts connections until `stop` becomes `true`.
-pub(super) async fn accept(listener: TcpListener, keys: Keys, doors: Doors, stop: watch::Receiver<bool>) {
-    let porter = Arc::new(Porter {
+pub(super) async fn accept(
+    listener: TcpListener,
+    keys: Keys,
+    queues: ServiceQueues,
+    stop: watch::Receiver<bool>,
+) {
+    let acceptor = Arc::new(ConnectionAcceptor {
         keys,
-        doors,
+        queues,
         stop: stop.clone(),
-        peers: Arc::new(Semaphore::new(MOST_PEERS)),
-        joiners: Arc::new(Semaphore::new(MOST_JOINERS)),
+        peers: Arc::new(Semaphore::new(MAX_PEER_CONNECTIONS)),
+        joiners: Arc::new(Semaphore::new(MAX_JOIN_CONNECTIONS)),
     });
     let mut handshakes = JoinSet::new();
-    let mut stopped = Box::pin(ended(stop));
+    let mut stopped = Box::pin(wait_for_stop(stop));
     loop {
         tokio::select! {
             () = &mut stopped => return,
             Some(_done) = handshakes.join_next() => {}
             accepted = listener.accept() => match accepted {
                 Ok((stream, address)) => {
-                    let Ok(place) = Arc::clone(&porter.peers).try_acquire_owned() else {
-                        tracing::warn!(%address, "connection refused: the limit of {MOST_PEERS} is reached");
+                    let Ok(permit) = Arc::clone(&acceptor.peers).try_acquire_owned() else {
+                        tracing::warn!(%address, "connection refused: the limit of {MAX_PEER_CONNECTIONS} is reached");
                         continue;
                     };
-                    let porter = Arc::clone(&porter);
-                    handshakes.spawn(async move { porter.receive(stream, address, place).await });
+                    let acceptor = Arc::clone(&acceptor);
+                    handshakes.spawn(async move { acceptor.handle(stream, address, permit).await });
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection on the cluster port");
-                    sleep(AFTER_FAILURE).await;
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
     }
 }
 
-async fn ended(mut stop: watch::Receiver<bool>) {
+async fn wait_for_stop(mut stop: watch::Receiver<bool>) {
     // An error means that the server was dropped, which also counts as a stop.
     let _stopped = stop.wait_for(|stop| *stop).await;
 }
 
-struct Porter {
+struct ConnectionAcceptor {
     keys: Keys,
-    doors: Doors,
+    queues: ServiceQueues,
     stop: watch::Receiver<bool>,
     peers: Arc<Semaphore>,
     joiners: Arc<Semaphore>,
 }
 
-impl Porter {
-    async fn receive(&self, stream: TcpStream, address: SocketAddr, place: OwnedSemaphorePermit) {
+impl ConnectionAcceptor {
+    async fn handle(&self, stream: TcpStream, address: SocketAddr, permit: OwnedSemaphorePermit) {
         metrics::counter!("tollgate_cluster_connections_total").increment(1);
-        let outcome = timeout(HANDSHAKE, self.greet(stream, address, place)).await;
+        let outcome = timeout(HANDSHAKE_TIMEOUT, self.handshake(stream, address, permit)).await;
         let problem = match outcome {
             Ok(Ok(())) => return,
-            Ok(Err(error)) => explained(&error),
-            Err(_elapsed) => format!("the TLS handshake timed out after {HANDSHAKE:?}"),
+            Ok(Err(error)) => describe_handshake_error(&error),
+            Err(_elapsed) => format!("the TLS handshake timed out after {HANDSHAKE_TIMEOUT:?}"),
         };
         metrics::counter!("tollgate_cluster_handshakes_failed_total").increment(1);
         tracing::warn!(%address, problem, "a connection to the cluster port was rejected");
     }
 
-    async fn greet(
+    async fn handshake(
         &self,
         stream: TcpStream,
         address: SocketAddr,
-        place: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
         let hello = start.client_hello();
         let tls = self.keys.current();
-        let asked = hello.server_name().and_then(cluster_asked_for);
-        if let Some(asked) = asked.filter(|asked| *asked != tls.name.cluster) {
-            let here = tls.name;
-            tracing::warn!(%address, "a client requested cluster {asked}, but this is {here}");
+        let requested = hello.server_name().and_then(requested_cluster);
+        if let Some(requested) = requested.filter(|requested| *requested != tls.name.cluster) {
+            let local_name = tls.name;
+            tracing::warn!(%address, "a client requested cluster {requested}, but this is {local_name}");
         }
-        let joins = hello.alpn().is_some_and(|mut protocols| protocols.any(|protocol| protocol == JOINERS));
-        if !joins {
+        let is_join =
+            hello.alpn().is_some_and(|mut protocols| protocols.any(|protocol| protocol == JOIN_ALPN));
+        if !is_join {
             let config = Arc::clone(&tls.peers);
-            let link = self.link(start.into_stream(config).await?, address, place)?;
-            return led(&self.doors.peers, link).await;
+            let connection = self.connection(start.into_stream(config).await?, address, permit)?;
+            return enqueue(&self.queues.peers, connection).await;
         }
-        let seat = Arc::clone(&self.joiners).try_acquire_owned();
-        let seat = seat.map_err(|_| io::Error::other(format!("{MOST_JOINERS} nodes are already joining")))?;
+        let join_permit = Arc::clone(&self.joiners).try_acquire_owned();
+        let join_permit = join_permit
+            .map_err(|_| io::Error::other(format!("{MAX_JOIN_CONNECTIONS} nodes are already joining")))?;
         let config: Arc<ServerConfig> = Arc::clone(&tls.joiners);
-        let link = self.link(start.into_stream(config).await?, address, seat)?;
-        led(&self.doors.joiners, link).await
+        let connection = self.connection(start.into_stream(config).await?, address, join_permit)?;
+        enqueue(&self.queues.joiners, connection).await
     }
 
-    fn link(
+    fn connection(
         &self,
         stream: TlsStream<TcpStream>,
         address: SocketAddr,
-        place: OwnedSemaphorePermit,
-    ) -> io::Result<Link> {
+        permit: OwnedSemaphorePermit,
+    ) -> io::Result<Connection> {
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let name = certificate.map(NodeName::of).transpose().map_err(io::Error::other)?;
-        let stopped = Box::pin(ended(self.stop.clone()));
-        Ok(Link { stream, visitor: Visitor { address, name }, stopped, _place: place })
+        let name = certificate.map(NodeName::from_certificate).transpose().map_err(io::Error::other)?;
+        let stopped = Box::pin(wait_for_stop(self.stop.clone()));
+        Ok(Connection { stream, peer: PeerInfo { address, name }, stopped, _permit: permit })
     }
 }
 
-async fn led(door: &mpsc::Sender<Link>, link: Link) -> io::Result<()> {
-    door.send(link).await.map_err(|_| io::Error::other("the server is stopping"))
+async fn enqueue(queue: &mpsc::Sender<Connection>, connection: Connection) -> io::Result<()> {
+    queue.send(connection).await.map_err(|_| io::Error::other("the server is stopping"))
 }
 
-impl Connected for Link {
-    type ConnectInfo = Visitor;
+impl Connected for Connection {
+    type ConnectInfo = PeerInfo;
 
-    fn connect_info(&self) -> Visitor {
-        self.visitor
+    fn connect_info(&self) -> PeerInfo {
+        self.peer
     }
 }
 
-impl Link {
+impl Connection {
     fn poll_stopped(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         match self.stopped.as_mut().poll(cx) {
             Poll::Ready(()) => {
@@ -176,7 +183,7 @@ impl Link {
     }
 }
 
-impl AsyncRead for Link {
+impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -190,7 +197,7 @@ impl AsyncRead for Link {
     }
 }
 
-impl AsyncWrite for Link {
+impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

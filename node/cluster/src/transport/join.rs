@@ -23,119 +23,133 @@ use tonic::transport::Endpoint;
 use tonic::{Request, Status};
 
 use super::call::CallError;
-use super::codec::Raw;
+use super::codec::RawCodec;
 
-use super::connect::{Answerer, DialError, connect};
+use super::connect::{DialError, DialErrorKind, connect};
 use super::envelope::{pack, unpack};
-use super::method::JOIN;
-use super::reception::JoinRequest;
+use super::join_service::JoinRequest;
+use super::method::JOIN_PATH;
 use super::refusal::Refusal;
-use super::tls::{JOINERS, provider};
-use super::verify::ClusterOfToken;
+use super::tls::{JOIN_ALPN, provider};
+use super::verify::JoinTokenVerifier;
 use crate::identity::token::JoinToken;
-use crate::identity::{Admission, Admitted, Newcomer, reception};
+use crate::identity::{Admitted, JoinGrant, JoiningNode, join_server_name};
 use crate::state::nodes::Member;
 
 /// Timeout of a join attempt at one node. Longer than the server's own timeout.
-const ATTEMPT: Duration = Duration::from_secs(35);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(35);
 /// Timeout for connecting, including TLS. A node that is still starting accepts TCP connections but does not respond.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tries to join at each address that the names in `addresses` resolve to, until a node admits this one. Stops at once
 /// if the token is rejected.
 pub async fn join(
     addresses: &[String],
     token: &JoinToken,
-    newcomer: Newcomer,
+    joining_node: JoiningNode,
     member: Member,
 ) -> Result<Admitted, JoinError> {
     let message = JoinRequest {
-        pass: token.pass.clone(),
-        request: newcomer.request,
-        public_key: newcomer.public_key().to_vec(),
+        pass: token.secret.clone(),
+        request: joining_node.request,
+        public_key: joining_node.public_key().to_vec(),
         member,
     };
-    let (mut tried, mut others) = (Vec::new(), 0);
-    for address in &places(addresses, &message.member.address).await {
-        let asked = timeout(ATTEMPT, ask(address, token, &message)).await;
-        let error = match asked.unwrap_or(Err(Unasked::Again(CallError::TimedOut { within: ATTEMPT }))) {
+    let (mut tried, mut wrong_clusters) = (Vec::new(), 0);
+    for address in &resolve_all(addresses, &message.member.address).await {
+        let result = timeout(ATTEMPT_TIMEOUT, attempt_join(address, token, &message)).await;
+        let error = match result
+            .unwrap_or(Err(AttemptError::Call(CallError::TimedOut { within: ATTEMPT_TIMEOUT })))
+        {
             Ok(admission) => {
-                return newcomer.admitted(token, admission).map_err(|why| JoinError::Misled { why });
+                return joining_node
+                    .accept(token, admission)
+                    .map_err(|reason| JoinError::InvalidResponse { reason });
             }
-            Err(Unasked::Again(CallError::Refused(Refusal::Barred(why)))) => {
-                return Err(JoinError::Barred { address: address.clone(), why: why.to_string() });
+            Err(AttemptError::Call(CallError::Refused(Refusal::Barred(reason)))) => {
+                return Err(JoinError::Forbidden { address: address.clone(), reason: reason.to_string() });
             }
-            Err(Unasked::Another(why)) => {
-                others += 1;
-                CallError::Unreachable { why }
+            Err(AttemptError::WrongCluster(reason)) => {
+                wrong_clusters += 1;
+                CallError::Unreachable { reason }
             }
-            Err(Unasked::Again(error)) => error,
+            Err(AttemptError::Call(error)) => error,
         };
         tracing::warn!(address, "join attempt failed: {error}");
         tried.push((address.clone(), error));
     }
     Err(match tried.pop() {
-        Some((address, why)) if others == tried.len() + 1 => {
-            JoinError::Another { address, why: why.to_string() }
+        Some((address, reason)) if wrong_clusters == tried.len() + 1 => {
+            JoinError::WrongCluster { address, reason: reason.to_string() }
         }
-        last => JoinError::Nobody { tried: tried.into_iter().chain(last).collect() },
+        last => JoinError::Unavailable { tried: tried.into_iter().chain(last).collect() },
     })
 }
 
 /// Resolves the names to all their addresses, in order. Excludes this node's own address, because one name may cover
 /// all nodes.
-async fn places(names: &[String], own: &str) -> Vec<String> {
-    let (mut places, mut seen) = (Vec::new(), BTreeSet::new());
+async fn resolve_all(names: &[String], own: &str) -> Vec<String> {
+    let (mut resolved, mut seen) = (Vec::new(), BTreeSet::new());
     for name in names {
         let found = match lookup_host(name).await {
             Ok(found) => found.map(|address| address.to_string()).collect(),
             // Keep the name, so that the connection attempt reports the lookup error.
             Err(_) => vec![name.clone()],
         };
-        places.extend(found.into_iter().filter(|place| place != own && seen.insert(place.clone())));
+        resolved
+            .extend(found.into_iter().filter(|candidate| candidate != own && seen.insert(candidate.clone())));
     }
-    places
+    resolved
 }
 
 /// Why a join attempt at one address failed.
-enum Unasked {
+enum AttemptError {
     /// The call failed. A later attempt or another node may succeed.
-    Again(CallError),
+    Call(CallError),
     /// The peer does not belong to the token's cluster.
-    Another(String),
+    WrongCluster(String),
 }
 
-impl From<CallError> for Unasked {
+impl From<CallError> for AttemptError {
     fn from(error: CallError) -> Self {
-        Self::Again(error)
+        Self::Call(error)
     }
 }
 
-impl From<DialError> for Unasked {
+impl From<DialError> for AttemptError {
     fn from(error: DialError) -> Self {
-        match error.who {
-            Answerer::Nobody => Self::Again(CallError::Unreachable { why: error.to_string() }),
-            Answerer::Another => Self::Another(error.to_string()),
+        match error.kind {
+            DialErrorKind::Unreachable => Self::Call(CallError::Unreachable { reason: error.to_string() }),
+            DialErrorKind::WrongPeer => Self::WrongCluster(error.to_string()),
         }
     }
 }
 
-async fn ask(address: &str, token: &JoinToken, message: &JoinRequest) -> Result<Admission, Unasked> {
-    let connected =
-        timeout(HANDSHAKE, connect(address, reception(token.cluster), Arc::new(config(token)))).await;
-    let stream = connected.map_err(|_| CallError::TimedOut { within: HANDSHAKE })??;
-    let channel = Endpoint::from_static("http://join").connect_with_connector_lazy(Made(Some(stream)));
+async fn attempt_join(
+    address: &str,
+    token: &JoinToken,
+    message: &JoinRequest,
+) -> Result<JoinGrant, AttemptError> {
+    let connected = timeout(
+        HANDSHAKE_TIMEOUT,
+        connect(address, join_server_name(token.cluster), Arc::new(config(token))),
+    )
+    .await;
+    let stream = connected.map_err(|_| CallError::TimedOut { within: HANDSHAKE_TIMEOUT })??;
+    let channel =
+        Endpoint::from_static("http://join").connect_with_connector_lazy(ExistingConnection(Some(stream)));
     let mut grpc = Grpc::new(channel);
-    grpc.ready().await.map_err(|error| CallError::of(&Status::from_error(error.into())))?;
-    let answer = grpc.unary(Request::new(pack(message)), PathAndQuery::from_static(JOIN), Raw).await;
-    let answer = answer.map_err(|status| CallError::of(&status))?.into_inner();
-    Ok(unpack(&answer).map_err(|why| CallError::Broken { why: why.to_string() })?)
+    grpc.ready().await.map_err(|error| CallError::from_status(&Status::from_error(error.into())))?;
+    let response =
+        grpc.unary(Request::new(pack(message)), PathAndQuery::from_static(JOIN_PATH), RawCodec).await;
+    let response = response.map_err(|status| CallError::from_status(&status))?.into_inner();
+    Ok(unpack(&response).map_err(|reason| CallError::Broken { reason: reason.to_string() })?)
 }
 
 /// A connector that returns an established connection once, and fails on a reconnect.
-struct Made(Option<TlsStream<TcpStream>>);
+struct ExistingConnection(Option<TlsStream<TcpStream>>);
 
-impl Service<Uri> for Made {
+impl Service<Uri> for ExistingConnection {
     type Response = TokioIo<TlsStream<TcpStream>>;
     type Error = io::Error;
     type Future = Ready<io::Result<Self::Response>>;
@@ -152,7 +166,7 @@ impl Service<Uri> for Made {
 
 fn config(token: &JoinToken) -> ClientConfig {
     let provider = provider();
-    let named = ClusterOfToken {
+    let cluster_verifier = JoinTokenVerifier {
         cluster: token.cluster,
         fingerprint: token.fingerprint,
         algorithms: provider.signature_verification_algorithms,
@@ -162,9 +176,9 @@ fn config(token: &JoinToken) -> ClientConfig {
         .expect("ring supports TLS 1.3")
         // rustls requires `dangerous` for any custom verifier. This one trusts the CA that the token names.
         .dangerous()
-        .with_custom_certificate_verifier(Verifier::new(named, provider))
+        .with_custom_certificate_verifier(Verifier::new(cluster_verifier, provider))
         .with_no_client_auth();
-    config.alpn_protocols = vec![JOINERS.to_vec()];
+    config.alpn_protocols = vec![JOIN_ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     config
 }
@@ -173,30 +187,30 @@ fn config(token: &JoinToken) -> ClientConfig {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {
     /// The cluster rejected the token.
-    #[error("{address} refused to let this node join: {why}")]
-    Barred {
+    #[error("{address} refused to let this node join: {reason}")]
+    Forbidden {
         /// The node that rejected the token.
         address: String,
         /// The reason for the rejection.
-        why: String,
+        reason: String,
     },
     /// The peers at all addresses belong to a different cluster than the token.
-    #[error("expected a node of the join token's cluster at {address}: {why}")]
-    Another {
+    #[error("expected a node of the join token's cluster at {address}: {reason}")]
+    WrongCluster {
         /// The last address that was tried.
         address: String,
         /// The TLS error.
-        why: String,
+        reason: String,
     },
     /// The join response does not match the request.
-    #[error("invalid join response: {why}")]
-    Misled {
+    #[error("invalid join response: {reason}")]
+    InvalidResponse {
         /// What is wrong with the response.
-        why: String,
+        reason: String,
     },
     /// No node could serve the request. The caller may retry.
     #[error("cannot join through any node:{}", list_failures(.tried))]
-    Nobody {
+    Unavailable {
         /// Each address with its error.
         tried: Vec<(String, CallError)>,
     },

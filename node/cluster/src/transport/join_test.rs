@@ -10,12 +10,12 @@ use rustls::client::WebPkiServerVerifier;
 use tokio::io::AsyncReadExt;
 
 use super::super::handlers::Handlers;
-use super::super::reception::{Applicant, Batcher, Reception};
+use super::super::join_service::{Applicant, JoinCredentials, JoinHooks};
 use super::super::testing::{Cluster, serve, target};
 use super::super::{Caller, Credentials, Keys, Method, Peers, Server};
 use super::*;
 use crate::identity::folder::Folder;
-use crate::identity::home::Home;
+use crate::identity::node_identity::NodeIdentity;
 use crate::identity::secret::ClusterSecret;
 use crate::identity::token::TokenHash;
 
@@ -34,15 +34,15 @@ impl Open {
         let token = JoinToken::new(cluster.id, cluster.authority.fingerprint(), expires);
         let (hash, registered) = (Arc::new(Mutex::new(token.hash())), Arc::default());
         let secret = ClusterSecret::random();
-        let credentials = Batcher {
+        let credentials = JoinCredentials {
             token: token.hash(),
             authority: Arc::clone(&cluster.authority),
             secret: secret.clone(),
         };
-        let reception = Reception {
-            batcher: {
+        let reception = JoinHooks {
+            credentials: {
                 let hash = Arc::clone(&hash);
-                Arc::new(move || Ok(Batcher { token: *hash.lock().unwrap(), ..credentials.clone() }))
+                Arc::new(move || Ok(JoinCredentials { token: *hash.lock().unwrap(), ..credentials.clone() }))
             },
             register: {
                 let registered: Arc<Mutex<BTreeMap<_, _>>> = Arc::clone(&registered);
@@ -55,7 +55,7 @@ impl Open {
             },
         };
         let mut handlers = Handlers::default();
-        handlers.once(Method::ReadIndex, async |Caller { node }: Caller, _: Bytes| {
+        handlers.unary(Method::ReadIndex, async |Caller { node }: Caller, _: Bytes| {
             Ok(Bytes::from(format!("{node}")))
         });
         let server = serve(cluster.keys(1), handlers, Some(reception)).await;
@@ -81,16 +81,18 @@ fn empty() -> (tempfile::TempDir, Folder) {
 async fn who_has_the_token_becomes_a_node() {
     let (open, token) = Open::with(None).await;
     let (_data, folder) = empty();
-    let newcomer = Newcomer::of(&folder).unwrap();
+    let newcomer = JoiningNode::load_or_create(&folder).unwrap();
     let admitted = join(&open.addresses(), &token, newcomer, member()).await.unwrap();
     // A retry after a lost response gets the same node id.
-    let again = join(&open.addresses(), &token, Newcomer::of(&folder).unwrap(), member()).await.unwrap();
+    let again = join(&open.addresses(), &token, JoiningNode::load_or_create(&folder).unwrap(), member())
+        .await
+        .unwrap();
     assert_eq!(again.name(), admitted.name());
     assert_eq!(open.registered.lock().unwrap().len(), 1);
 
-    let home = Home::joined(folder, admitted, SystemTime::now()).unwrap();
+    let home = NodeIdentity::joined(folder, admitted, SystemTime::now()).unwrap();
     assert_eq!((home.name().node, home.secret()), (10, &open.secret));
-    let peers = Peers::new(Keys::new(&Credentials::of(&home)).unwrap());
+    let peers = Peers::new(Keys::new(&Credentials::from_identity(&home)).unwrap());
     let answer = peers
         .call(&target(1, open.server.address()), Method::ReadIndex, Bytes::new(), Duration::from_secs(10))
         .await;
@@ -117,8 +119,9 @@ async fn who_has_not_is_refused_with_a_reason() {
     ];
     for (whom, token, expected) in cases {
         let (_data, folder) = empty();
-        let error =
-            join(&whom.addresses(), token, Newcomer::of(&folder).unwrap(), member()).await.unwrap_err();
+        let error = join(&whom.addresses(), token, JoiningNode::load_or_create(&folder).unwrap(), member())
+            .await
+            .unwrap_err();
         assert!(error.to_string().contains(expected), "expected `{expected}`: {error}");
         assert!(whom.registered.lock().unwrap().is_empty(), "an id was given to {error}");
     }
@@ -131,7 +134,8 @@ async fn a_replaced_token_opens_nothing() {
     *open.token.lock().unwrap() = new.hash();
     for (token, let_in) in [(&old, false), (&new, true)] {
         let (_data, folder) = empty();
-        let joined = join(&open.addresses(), token, Newcomer::of(&folder).unwrap(), member()).await;
+        let joined =
+            join(&open.addresses(), token, JoiningNode::load_or_create(&folder).unwrap(), member()).await;
         assert_eq!(joined.is_ok(), let_in, "{joined:?}");
     }
 }
@@ -143,22 +147,25 @@ async fn the_next_address_is_asked_when_one_does_not_answer() {
     let plain = Cluster::new().serve(1, Handlers::default()).await;
     let addresses = [gone.to_string(), plain.address().to_string()];
     let (_data, folder) = empty();
-    let error = join(&addresses, &token, Newcomer::of(&folder).unwrap(), member()).await.unwrap_err();
-    assert!(matches!(&error, JoinError::Nobody { tried } if tried.len() == 2), "{error}");
+    let error =
+        join(&addresses, &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await.unwrap_err();
+    assert!(matches!(&error, JoinError::Unavailable { tried } if tried.len() == 2), "{error}");
     let with_one_more = [&addresses[..], &open.addresses()].concat();
-    join(&with_one_more, &token, Newcomer::of(&folder).unwrap(), member()).await.unwrap();
+    join(&with_one_more, &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_newcomer_can_do_nothing_but_join() {
     let (open, token) = Open::with(None).await;
-    let stream =
-        connect(&open.addresses()[0], reception(token.cluster), Arc::new(config(&token))).await.unwrap();
-    let channel = Endpoint::from_static("http://join").connect_with_connector_lazy(Made(Some(stream)));
+    let stream = connect(&open.addresses()[0], join_server_name(token.cluster), Arc::new(config(&token)))
+        .await
+        .unwrap();
+    let channel =
+        Endpoint::from_static("http://join").connect_with_connector_lazy(ExistingConnection(Some(stream)));
     let mut grpc = Grpc::new(channel);
     grpc.ready().await.unwrap();
     let path = PathAndQuery::from_static(Method::ReadIndex.path());
-    let status = grpc.unary(Request::new(Bytes::new()), path, Raw).await.unwrap_err();
+    let status = grpc.unary(Request::new(Bytes::new()), path, RawCodec).await.unwrap_err();
     let expected = Refusal::NoSuchCall { path: Method::ReadIndex.path().to_owned() };
     assert_eq!(Refusal::from_status(&status), Some(expected));
 
@@ -191,15 +198,16 @@ async fn who_takes_connections_and_says_nothing_is_passed_over() {
     addresses.extend(open.addresses());
     let (_data, folder) = empty();
     let began = std::time::Instant::now();
-    let admitted = join(&addresses, &token, Newcomer::of(&folder).unwrap(), member()).await.unwrap();
+    let admitted =
+        join(&addresses, &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await.unwrap();
     assert_eq!(admitted.name().node, 10);
-    assert!(began.elapsed() < ATTEMPT, "the whole time of an attempt is for who is of the cluster");
+    assert!(began.elapsed() < ATTEMPT_TIMEOUT, "the whole time of an attempt is for who is of the cluster");
 }
 
 #[tokio::test]
 async fn every_address_is_asked_once_but_ones_own() {
     let names = ["127.0.0.1:7", "localhost:7", "127.0.0.1:8", "no-such-name.invalid:7"].map(str::to_owned);
-    let found = places(&names, "127.0.0.1:8").await;
+    let found = resolve_all(&names, "127.0.0.1:8").await;
     let four: Vec<&str> = found.iter().map(String::as_str).filter(|place| !place.starts_with('[')).collect();
     // A name that does not resolve is kept, so that the connection attempt reports the error.
     assert_eq!(four, ["127.0.0.1:7", "no-such-name.invalid:7"]);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use tollgate_ratelimit::wire::MOST_COMMAND_BYTES;
+use tollgate_ratelimit::wire::MAX_COMMAND_BYTES;
 
-use super::detour::MOST_BYTES as MOST_DETOUR_BYTES;
+use super::detour::MAX_CHUNK_BYTES as MOST_DETOUR_BYTES;
 
 /// An RPC method between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,16 +40,16 @@ pub enum Method {
 }
 
 /// The path of the join RPC, the only one that needs no client certificate.
-pub(crate) const JOIN: &str = "/tollgate.Join/Join";
+pub(crate) const JOIN_PATH: &str = "/tollgate.Join/Join";
 /// Maximum size of a join request.
-pub(crate) const MOST_JOIN_BYTES: usize = 8 << 10;
+pub(crate) const MAX_JOIN_BYTES: usize = 8 << 10;
 /// Maximum size of any response: the response to the largest command, plus framing.
-pub(crate) const MOST_ANSWER_BYTES: usize = tollgate_ratelimit::wire::MOST_ANSWER_BYTES + SLACK;
+pub(crate) const MAX_RESPONSE_BYTES: usize = tollgate_ratelimit::wire::MAX_RESPONSE_BYTES + FRAMING_BYTES;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 /// Allowance for the framing around the largest payload.
-const SLACK: usize = 64 * KIB;
+const FRAMING_BYTES: usize = 64 * KIB;
 
 impl Method {
     pub(crate) const ALL: [Self; 14] = [
@@ -70,7 +70,7 @@ impl Method {
     ];
 
     /// Returns the method with this gRPC path.
-    pub(crate) fn at(path: &str) -> Option<Self> {
+    pub(crate) fn from_path(path: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|method| method.path() == path)
     }
 
@@ -95,7 +95,7 @@ impl Method {
     }
 
     /// Maximum size of a request message.
-    pub(crate) fn most_bytes(self) -> usize {
+    pub(crate) fn max_request_bytes(self) -> usize {
         match self {
             // At least one entry always fits, because no entry is larger than a command.
             Self::Append | Self::AppendOnce => 32 * MIB,
@@ -107,7 +107,7 @@ impl Method {
             | Self::Ping => 4 * KIB,
             Self::Snapshot | Self::Offer | Self::Fetch => 2 * MIB,
             Self::Detour => MOST_DETOUR_BYTES,
-            Self::Write | Self::Wallet => MOST_COMMAND_BYTES + SLACK,
+            Self::Write | Self::Wallet => MAX_COMMAND_BYTES + FRAMING_BYTES,
         }
     }
 
@@ -130,7 +130,7 @@ impl Method {
 
     /// Maximum time between two messages of a stream. `None` for streams that may be idle; HTTP/2 pings detect a
     /// partition there.
-    pub(crate) fn most_silence(self) -> Option<Duration> {
+    pub(crate) fn idle_timeout(self) -> Option<Duration> {
         match self {
             Self::Snapshot | Self::Fetch => Some(Duration::from_secs(30)),
             Self::Append
@@ -156,9 +156,9 @@ mod tests {
     #[test]
     fn every_path_leads_to_its_method() {
         for method in Method::ALL {
-            assert_eq!(Method::at(method.path()), Some(method));
+            assert_eq!(Method::from_path(method.path()), Some(method));
         }
-        assert_eq!(Method::at(JOIN), None, "who has a certificate has joined");
-        assert!(Method::Append.most_bytes() > MOST_COMMAND_BYTES + SLACK);
+        assert_eq!(Method::from_path(JOIN_PATH), None, "who has a certificate has joined");
+        assert!(Method::Append.max_request_bytes() > MAX_COMMAND_BYTES + FRAMING_BYTES);
     }
 }

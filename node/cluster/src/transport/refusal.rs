@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 
 use super::envelope;
 use crate::identity::ClusterId;
-use crate::identity::token::Barred;
+use crate::identity::token::TokenRejection;
 use crate::state::nodes::Member;
 
 /// Why a node refused or failed a call.
@@ -45,7 +45,7 @@ pub enum Refusal {
     },
     /// The join token was rejected.
     #[error("{0}")]
-    Barred(Barred),
+    Barred(TokenRejection),
     /// The protocol version is not supported.
     #[error("unsupported cluster protocol version {got}; this node supports version {known}")]
     Version {

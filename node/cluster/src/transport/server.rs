@@ -11,21 +11,21 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tonic::transport::server::Server as Grpc;
 
-use super::gate::Gate;
-use super::handlers::{Belongs, Handlers};
-use super::incoming::{Doors, Link, accept};
-use super::reception::{Door, Reception};
+use super::handlers::{Handlers, MembershipCheck};
+use super::incoming::{Connection, ServiceQueues, accept};
+use super::join_service::{JoinHooks, JoinService};
+use super::peer_service::PeerService;
 use super::tls::Keys;
 
 /// Maximum number of concurrent calls on one connection: a few streams plus the pending proposals.
-const MOST_STREAMS: u32 = 1024;
-const MOST_JOIN_STREAMS: u32 = 2;
-const MOST_HEADER_BYTES: u32 = 8 << 10;
+const MAX_STREAMS: u32 = 1024;
+const MAX_JOIN_STREAMS: u32 = 2;
+const MAX_HEADER_BYTES: u32 = 8 << 10;
 /// A connection is closed if the peer is silent for `PING_INTERVAL` plus `PING_TIMEOUT`.
-pub(super) const PING_EVERY: Duration = Duration::from_secs(2);
-pub(super) const PING_WAIT: Duration = Duration::from_secs(3);
+pub(super) const PING_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum lifetime of a joining node's connection.
-const MOST_JOIN: Duration = Duration::from_secs(40);
+const MAX_JOIN_CONNECTION_AGE: Duration = Duration::from_secs(40);
 /// The HTTP/2 flow-control window. Allows 20 MB/s at a round-trip time of 400 ms.
 pub(super) const STREAM_WINDOW: u32 = 8 << 20;
 pub(super) const CONNECTION_WINDOW: u32 = 16 << 20;
@@ -38,9 +38,9 @@ pub struct Setup {
     /// The RPC handlers.
     pub handlers: Handlers,
     /// Checks whether a caller is still a member of the cluster.
-    pub belongs: Belongs,
+    pub is_member: MembershipCheck,
     /// The callbacks for admitting joining nodes. With `None`, all joins are refused.
-    pub reception: Option<Reception>,
+    pub join_hooks: Option<JoinHooks>,
 }
 
 /// A running server. Dropping it stops the server and closes its connections.
@@ -54,27 +54,28 @@ pub struct Server {
 impl Server {
     /// Starts the server on the current runtime.
     pub fn start(listener: TcpListener, setup: Setup) -> io::Result<Self> {
-        let Setup { keys, handlers, belongs, reception } = setup;
+        let Setup { keys, handlers, is_member, join_hooks } = setup;
         let address = listener.local_addr()?;
         let stop = watch::Sender::new(false);
         let (to_peers, peers) = mpsc::channel(16);
         let (to_joiners, joiners) = mpsc::channel(1);
-        let doors = Doors { peers: to_peers, joiners: to_joiners };
-        let gate = Gate { keys: keys.clone(), handlers: Arc::new(handlers), belongs };
-        let door = Door { keys: keys.clone(), reception };
+        let queues = ServiceQueues { peers: to_peers, joiners: to_joiners };
+        let peer_service = PeerService { keys: keys.clone(), handlers: Arc::new(handlers), is_member };
+        let join_service = JoinService { keys: keys.clone(), hooks: join_hooks };
 
         let mut tasks = JoinSet::new();
-        tasks.spawn(accept(listener, keys, doors, stop.subscribe()));
+        tasks.spawn(accept(listener, keys, queues, stop.subscribe()));
         tasks.spawn(async move {
-            let served = limits(MOST_STREAMS).serve_with_incoming(gate, arriving(peers)).await;
-            ended("peers", &served);
+            let result =
+                server_builder(MAX_STREAMS).serve_with_incoming(peer_service, connection_stream(peers)).await;
+            log_exit("peers", &result);
         });
         tasks.spawn(async move {
-            let limits = limits(MOST_JOIN_STREAMS)
-                .max_connection_age(MOST_JOIN)
+            let builder = server_builder(MAX_JOIN_STREAMS)
+                .max_connection_age(MAX_JOIN_CONNECTION_AGE)
                 .max_connection_age_grace(Duration::ZERO);
-            let served = limits.serve_with_incoming(door, arriving(joiners)).await;
-            ended("newcomers", &served);
+            let result = builder.serve_with_incoming(join_service, connection_stream(joiners)).await;
+            log_exit("newcomers", &result);
         });
         Ok(Self { address, stop, tasks })
     }
@@ -92,22 +93,24 @@ impl Server {
     }
 }
 
-fn limits(streams: u32) -> Grpc {
+fn server_builder(streams: u32) -> Grpc {
     Grpc::builder()
         .max_concurrent_streams(streams)
-        .http2_max_header_list_size(MOST_HEADER_BYTES)
-        .http2_keepalive_interval(Some(PING_EVERY))
-        .http2_keepalive_timeout(Some(PING_WAIT))
+        .http2_max_header_list_size(MAX_HEADER_BYTES)
+        .http2_keepalive_interval(Some(PING_INTERVAL))
+        .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
 }
 
-fn arriving(links: mpsc::Receiver<Link>) -> impl Stream<Item = io::Result<Link>> {
-    stream::unfold(links, |mut links| async { Some((Ok(links.recv().await?), links)) })
+fn connection_stream(connections: mpsc::Receiver<Connection>) -> impl Stream<Item = io::Result<Connection>> {
+    stream::unfold(connections, |mut connections| async {
+        Some((Ok(connections.recv().await?), connections))
+    })
 }
 
-fn ended(whose: &'static str, served: &Result<(), tonic::transport::Error>) {
-    match served {
+fn log_exit(whose: &'static str, result: &Result<(), tonic::transport::Error>) {
+    match result {
         Ok(()) => tracing::debug!(whose, "the gRPC service stopped"),
         Err(error) => tracing::error!(whose, %error, "the gRPC service failed"),
     }

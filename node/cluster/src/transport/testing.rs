@@ -12,7 +12,7 @@ use tracing::field::{Field, Visit};
 use tracing::span;
 use tracing::{Event, Metadata, Subscriber};
 
-use super::{Credentials, Handlers, Keys, Lane, Peers, Reception, Server, Setup, Target};
+use super::{Credentials, Handlers, JoinHooks, Keys, Lane, Peers, Server, Setup, Target};
 use crate::identity::authority::Authority;
 use crate::identity::files::Leaf;
 use crate::identity::{ClusterId, NodeName};
@@ -58,11 +58,11 @@ impl Cluster {
     }
 }
 
-pub(crate) async fn serve(keys: Keys, handlers: Handlers, reception: Option<Reception>) -> Server {
+pub(crate) async fn serve(keys: Keys, handlers: Handlers, join_hooks: Option<JoinHooks>) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     // Node 13 counts as forgotten.
-    let belongs = Arc::new(|node| node != 13);
-    Server::start(listener, Setup { keys, handlers, belongs, reception }).unwrap()
+    let is_member = Arc::new(|node| node != 13);
+    Server::start(listener, Setup { keys, handlers, is_member, join_hooks }).unwrap()
 }
 
 pub(crate) fn target(node: u64, address: SocketAddr) -> Target {
@@ -71,13 +71,13 @@ pub(crate) fn target(node: u64, address: SocketAddr) -> Target {
 
 /// Records the log output of this thread.
 #[derive(Clone, Default)]
-pub(crate) struct Logged(Arc<Mutex<String>>);
+pub(crate) struct LogRecorder(Arc<Mutex<String>>);
 
-impl Logged {
+impl LogRecorder {
     /// Starts recording events at level `WARN` and above.
-    pub(crate) fn listen() -> (Self, tracing::subscriber::DefaultGuard) {
-        let logged = Self::default();
-        (logged.clone(), tracing::subscriber::set_default(logged))
+    pub(crate) fn start() -> (Self, tracing::subscriber::DefaultGuard) {
+        let recorder = Self::default();
+        (recorder.clone(), tracing::subscriber::set_default(recorder))
     }
 
     pub(crate) fn text(&self) -> String {
@@ -85,7 +85,7 @@ impl Logged {
     }
 }
 
-impl Subscriber for Logged {
+impl Subscriber for LogRecorder {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         *metadata.level() <= tracing::Level::WARN
     }

@@ -18,15 +18,15 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tollgate_runtime::certificates::Verifier;
 
-use super::verify::{NodesOnly, PeersOnly};
+use super::verify::{PeerClientVerifier, PeerServerVerifier};
 use crate::identity::NodeName;
-use crate::identity::files::{CertificateFiles, Leaf, OwnCertificates};
-use crate::identity::home::Home;
+use crate::identity::files::{CertificateFiles, Leaf, OperatorCertificates};
+use crate::identity::node_identity::NodeIdentity;
 
 /// The ALPN protocol of cluster members.
-pub(crate) const PEERS: &[u8] = b"tollgate/1";
+pub(crate) const PEER_ALPN: &[u8] = b"tollgate/1";
 /// The ALPN protocol of joining nodes.
-pub(crate) const JOINERS: &[u8] = b"tollgate-join/1";
+pub(crate) const JOIN_ALPN: &[u8] = b"tollgate-join/1";
 
 /// A node's certificates and trust roots.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ pub struct Credentials {
     pub authority: CertificateDer<'static>,
     /// An operator-provided certificate that is presented instead of `issued`, and roots that are trusted in addition
     /// to the cluster's CA.
-    pub own: Option<Arc<OwnCertificates>>,
+    pub own: Option<Arc<OperatorCertificates>>,
 }
 
 /// The current TLS configurations. Clones share them.
@@ -56,8 +56,8 @@ pub(crate) struct Tls {
 
 impl Credentials {
     /// Returns the credentials stored in the node's data folder.
-    pub fn of(home: &Home) -> Self {
-        Self { name: home.name(), issued: home.leaf(), authority: home.authority(), own: None }
+    pub fn from_identity(identity: &NodeIdentity) -> Self {
+        Self { name: identity.name(), issued: identity.leaf(), authority: identity.authority(), own: None }
     }
 }
 
@@ -81,50 +81,54 @@ impl Keys {
 impl Tls {
     fn build(credentials: &Credentials) -> Result<Self, UnusableKeys> {
         let Credentials { name, issued, authority, own } = credentials;
-        let shown = own.as_ref().map_or(issued, |own| &own.leaf);
+        let leaf = own.as_ref().map_or(issued, |own| &own.leaf);
         let mut roots = RootCertStore::empty();
         for root in own.iter().flat_map(|own| &own.roots).chain([authority]) {
             roots
                 .add(root.clone())
-                .map_err(|why| UnusableKeys(format!("invalid root certificate: {why}")))?;
+                .map_err(|error| UnusableKeys(format!("invalid root certificate: {error}")))?;
         }
         let roots = Arc::new(roots);
         Ok(Self {
             name: *name,
-            peers: Arc::new(peers(*name, shown, &roots)?),
-            joiners: Arc::new(joiners(issued)?),
-            client: Arc::new(client(*name, shown, roots)?),
+            peers: Arc::new(peer_server_config(*name, leaf, &roots)?),
+            joiners: Arc::new(join_server_config(issued)?),
+            client: Arc::new(client_config(*name, leaf, roots)?),
         })
     }
 }
 
-fn peers(name: NodeName, shown: &Leaf, roots: &Arc<RootCertStore>) -> Result<ServerConfig, UnusableKeys> {
+fn peer_server_config(
+    name: NodeName,
+    leaf: &Leaf,
+    roots: &Arc<RootCertStore>,
+) -> Result<ServerConfig, UnusableKeys> {
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider())
         .build()
-        .map_err(|why| UnusableKeys(why.to_string()))?;
-    let verifier = Verifier::new(PeersOnly { cluster: name.cluster, chain: verifier }, provider());
+        .map_err(|error| UnusableKeys(error.to_string()))?;
+    let verifier = Verifier::new(PeerClientVerifier { cluster: name.cluster, chain: verifier }, provider());
     let config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .expect("ring supports TLS 1.3")
         .with_client_cert_verifier(verifier)
-        .with_single_cert(shown.chain.clone(), shown.key.clone_key());
-    served(config, PEERS)
+        .with_single_cert(leaf.chain.clone(), leaf.key.clone_key());
+    finish_server_config(config, PEER_ALPN)
 }
 
-fn joiners(issued: &Leaf) -> Result<ServerConfig, UnusableKeys> {
+fn join_server_config(issued: &Leaf) -> Result<ServerConfig, UnusableKeys> {
     let config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .expect("ring supports TLS 1.3")
         .with_no_client_auth()
         .with_single_cert(issued.chain.clone(), issued.key.clone_key());
-    served(config, JOINERS)
+    finish_server_config(config, JOIN_ALPN)
 }
 
-fn served(
+fn finish_server_config(
     config: Result<ServerConfig, rustls::Error>,
     protocol: &[u8],
 ) -> Result<ServerConfig, UnusableKeys> {
-    let mut config = config.map_err(|why| UnusableKeys(why.to_string()))?;
+    let mut config = config.map_err(|error| UnusableKeys(error.to_string()))?;
     config.alpn_protocols = vec![protocol.to_vec()];
     // Disable resumption: a resumed session presents no certificate, and certificates change.
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -132,11 +136,15 @@ fn served(
     Ok(config)
 }
 
-fn client(name: NodeName, shown: &Leaf, roots: Arc<RootCertStore>) -> Result<ClientConfig, UnusableKeys> {
+fn client_config(
+    name: NodeName,
+    leaf: &Leaf,
+    roots: Arc<RootCertStore>,
+) -> Result<ClientConfig, UnusableKeys> {
     let chain = WebPkiServerVerifier::builder_with_provider(roots, provider())
         .build()
-        .map_err(|why| UnusableKeys(why.to_string()))?;
-    let verifier = Verifier::new(NodesOnly { cluster: name.cluster, chain }, provider());
+        .map_err(|error| UnusableKeys(error.to_string()))?;
+    let verifier = Verifier::new(PeerServerVerifier { cluster: name.cluster, chain }, provider());
     let config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .expect("ring supports TLS 1.3")
@@ -144,9 +152,9 @@ fn client(name: NodeName, shown: &Leaf, roots: Arc<RootCertStore>) -> Result<Cli
         // to errors.
         .dangerous()
         .with_custom_certificate_verifier(verifier)
-        .with_client_auth_cert(shown.chain.clone(), shown.key.clone_key());
-    let mut config = config.map_err(|why| UnusableKeys(why.to_string()))?;
-    config.alpn_protocols = vec![PEERS.to_vec()];
+        .with_client_auth_cert(leaf.chain.clone(), leaf.key.clone_key());
+    let mut config = config.map_err(|error| UnusableKeys(error.to_string()))?;
+    config.alpn_protocols = vec![PEER_ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     Ok(config)
 }
@@ -154,25 +162,30 @@ fn client(name: NodeName, shown: &Leaf, roots: Arc<RootCertStore>) -> Result<Cli
 /// Reloads the operator's certificate files whenever they change. Never returns. Polls the files, because file
 /// notifications miss Kubernetes updates, which replace a symlink. Invalid files are logged once, and the previous
 /// credentials stay in use.
-pub async fn follow(files: CertificateFiles, credentials: Credentials, keys: Keys, every: Duration) {
-    let mut before = None;
+pub async fn reload_certificates(
+    files: CertificateFiles,
+    credentials: Credentials,
+    keys: Keys,
+    poll_interval: Duration,
+) {
+    let mut previous = None;
     loop {
         let (reading, name) = (files.clone(), credentials.name);
         let read = spawn_blocking(move || reading.read(name)).await;
         let found = read.unwrap_or_else(|panicked| Err(files.unreadable(&panicked)));
-        if before.as_ref() != Some(&found) {
+        if previous.as_ref() != Some(&found) {
             match found.clone().map(|own| Credentials { own: Some(Arc::new(own)), ..credentials.clone() }) {
                 Ok(changed) => match keys.replace(&changed) {
                     Ok(()) => {
                         tracing::info!(certificate = %files.certificate.display(), "loaded the certificates");
                     }
-                    Err(why) => tracing::error!("{why}"),
+                    Err(error) => tracing::error!("{error}"),
                 },
-                Err(why) => tracing::error!("{why}"),
+                Err(error) => tracing::error!("{error}"),
             }
-            before = Some(found);
+            previous = Some(found);
         }
-        sleep(every).await;
+        sleep(poll_interval).await;
     }
 }
 

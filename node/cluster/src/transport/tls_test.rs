@@ -9,7 +9,7 @@ use rustls::pki_types::pem::PemObject;
 
 use super::*;
 use crate::identity::authority::Authority;
-use crate::transport::testing::{Cluster, Logged};
+use crate::transport::testing::{Cluster, LogRecorder};
 
 /// Lines of 64 characters, as PEM has them, from what rcgen writes.
 fn write_pem(path: &Path, kind: &str, der: &[u8]) {
@@ -62,7 +62,7 @@ fn files_must_be_this_nodes() {
 
 #[tokio::test]
 async fn files_are_followed_and_bad_ones_change_nothing() {
-    let (logged, _listening) = Logged::listen();
+    let (logged, _listening) = LogRecorder::start();
     let folder = tempfile::tempdir().unwrap();
     let credentials = Cluster::new().credentials(7);
     let name = credentials.name;
@@ -70,7 +70,7 @@ async fn files_are_followed_and_bad_ones_change_nothing() {
     let keys = Keys::new(&credentials).unwrap();
     let mut changes = keys.0.subscribe();
     let every = Duration::from_millis(5);
-    let following = tokio::spawn(follow(files.clone(), credentials, keys.clone(), every));
+    let following = tokio::spawn(reload_certificates(files.clone(), credentials, keys.clone(), every));
     let soon = Duration::from_secs(10);
     tokio::time::timeout(soon, changes.changed()).await.unwrap().unwrap();
 

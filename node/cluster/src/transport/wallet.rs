@@ -9,9 +9,10 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, future, stream};
 use tollgate_ratelimit::ledger::command::{Batch, Command};
-use tollgate_ratelimit::ledger::outcome::{Answer, Nudge};
+use tollgate_ratelimit::ledger::outcome::{BatchResponse, LeaseNotification};
 use tollgate_ratelimit::wire::{
-    decode_answer, decode_command, decode_nudge, encode_answer, encode_command, encode_nudge,
+    decode_command, decode_notification, decode_response, encode_command, encode_notification,
+    encode_response,
 };
 
 use super::handlers::{Caller, Handlers, Messages};
@@ -21,7 +22,7 @@ use super::{CallError, Method, Peers};
 
 /// A message from a wallet to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Up {
+pub struct WalletMessage {
     /// The Raft group. Always 0, which means the group that the call is addressed to.
     pub group: u32,
     /// The wallet's lease requests and usage.
@@ -30,108 +31,119 @@ pub struct Up {
 
 /// A message from the leader to a wallet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Down {
+pub enum LeaderMessage {
     /// The response to a batch.
-    Answer {
+    Response {
         /// The Raft group.
         group: u32,
         /// The ledger's response.
-        answer: Answer,
+        response: BatchResponse,
     },
     /// A hint that a lease has changed, for example that quota may be available again.
-    Nudge {
+    Notification {
         /// The Raft group.
         group: u32,
         /// The notification.
-        nudge: Nudge,
+        notification: LeaseNotification,
     },
 }
 
 /// The messages from the leader. The stream ends after the first error.
-pub type Downs = stream::BoxStream<'static, Result<Down, CallError>>;
+pub type LeaderStream = stream::BoxStream<'static, Result<LeaderMessage, CallError>>;
 
-const BATCH: u8 = b'B';
-const ANSWER: u8 = b'A';
-const NUDGE: u8 = b'N';
+const BATCH_TAG: u8 = b'B';
+const RESPONSE_TAG: u8 = b'A';
+const NOTIFICATION_TAG: u8 = b'N';
 
 /// Opens the stream to the leader. `within` applies only to opening it. The stream lasts until either side closes it,
 /// the connection breaks, or a batch cannot be encoded.
 pub async fn open(
     peers: &Peers,
     leader: &Target,
-    ups: impl Stream<Item = Up> + Send + 'static,
+    requests: impl Stream<Item = WalletMessage> + Send + 'static,
     within: Duration,
-) -> Result<Downs, CallError> {
-    let messages = ups.map(|up| write_up(&up)).take_while(|message| {
+) -> Result<LeaderStream, CallError> {
+    let messages = requests.map(|request| encode_wallet_message(&request)).take_while(|message| {
         if let Err(refusal) = message {
             tracing::error!("cannot encode a batch: {refusal}");
         }
         future::ready(message.is_ok())
     });
     let messages = messages.filter_map(|message| future::ready(message.ok()));
-    let answers = peers.stream(leader, Method::Wallet, messages, within).await?;
-    Ok(answers
-        .map(|answer| read_down(&answer?).map_err(|why| CallError::Broken { why: why.to_string() }))
+    let responses = peers.stream(leader, Method::Wallet, messages, within).await?;
+    Ok(responses
+        .map(|response| {
+            decode_leader_message(&response?).map_err(|error| CallError::Broken { reason: error.to_string() })
+        })
         .boxed())
 }
 
 /// Registers `serve` as the handler for wallet streams. It must refuse if this node is not the leader.
 pub fn serve<F, L>(handlers: &mut Handlers, serve: F)
 where
-    F: Fn(Caller, Messages<Up>) -> L + Send + Sync + 'static,
-    L: Future<Output = Result<Messages<Down>, Refusal>> + Send + 'static,
+    F: Fn(Caller, Messages<WalletMessage>) -> L + Send + Sync + 'static,
+    L: Future<Output = Result<Messages<LeaderMessage>, Refusal>> + Send + 'static,
 {
-    handlers.streamed(Method::Wallet, move |caller, messages: Messages| {
-        let ups = messages.map(|message| read_up(&message?));
-        let downs = serve(caller, Box::pin(ups));
+    handlers.streaming(Method::Wallet, move |caller, messages: Messages| {
+        let requests = messages.map(|message| decode_wallet_message(&message?));
+        let replies = serve(caller, Box::pin(requests));
         async move {
-            let downs = downs.await?;
-            Ok(Box::pin(downs.map(|down| write_down(&down?))) as Messages)
+            let replies = replies.await?;
+            Ok(Box::pin(replies.map(|reply| encode_leader_message(&reply?))) as Messages)
         }
     });
 }
 
-fn write_up(up: &Up) -> Result<Bytes, Refusal> {
-    let command = encode_command(&Command::Batches(vec![up.batch.clone()])).map_err(Refusal::malformed)?;
-    Ok(framed(BATCH, up.group, &command))
+fn encode_wallet_message(request: &WalletMessage) -> Result<Bytes, Refusal> {
+    let command =
+        encode_command(&Command::Batches(vec![request.batch.clone()])).map_err(Refusal::malformed)?;
+    Ok(encode_frame(BATCH_TAG, request.group, &command))
 }
 
-fn read_up(message: &[u8]) -> Result<Up, Refusal> {
-    let (kind, group, payload) = frame(message)?;
-    if kind != BATCH {
-        return Err(Refusal::malformed(format!("expected a batch ({BATCH:#04x}), got type {kind:#04x}")));
+fn decode_wallet_message(message: &[u8]) -> Result<WalletMessage, Refusal> {
+    let (kind, group, payload) = decode_frame(message)?;
+    if kind != BATCH_TAG {
+        return Err(Refusal::malformed(format!("expected a batch ({BATCH_TAG:#04x}), got type {kind:#04x}")));
     }
     let Command::Batches(batches) = decode_command(payload).map_err(Refusal::malformed)? else {
         return Err(Refusal::malformed("expected a batch, got another command"));
     };
     let [batch] = <[Batch; 1]>::try_from(batches)
         .map_err(|batches| Refusal::malformed(format!("expected one batch, got {}", batches.len())))?;
-    Ok(Up { group, batch })
+    Ok(WalletMessage { group, batch })
 }
 
-fn write_down(down: &Down) -> Result<Bytes, Refusal> {
-    match down {
-        Down::Answer { group, answer } => {
-            Ok(framed(ANSWER, *group, &encode_answer(answer).map_err(Refusal::malformed)?))
+fn encode_leader_message(reply: &LeaderMessage) -> Result<Bytes, Refusal> {
+    match reply {
+        LeaderMessage::Response { group, response } => {
+            Ok(encode_frame(RESPONSE_TAG, *group, &encode_response(response).map_err(Refusal::malformed)?))
         }
-        Down::Nudge { group, nudge } => {
-            Ok(framed(NUDGE, *group, &encode_nudge(nudge).map_err(Refusal::malformed)?))
-        }
+        LeaderMessage::Notification { group, notification } => Ok(encode_frame(
+            NOTIFICATION_TAG,
+            *group,
+            &encode_notification(notification).map_err(Refusal::malformed)?,
+        )),
     }
 }
 
-fn read_down(message: &[u8]) -> Result<Down, Refusal> {
-    let (kind, group, payload) = frame(message)?;
+fn decode_leader_message(message: &[u8]) -> Result<LeaderMessage, Refusal> {
+    let (kind, group, payload) = decode_frame(message)?;
     match kind {
-        ANSWER => Ok(Down::Answer { group, answer: decode_answer(payload).map_err(Refusal::malformed)? }),
-        NUDGE => Ok(Down::Nudge { group, nudge: decode_nudge(payload).map_err(Refusal::malformed)? }),
+        RESPONSE_TAG => Ok(LeaderMessage::Response {
+            group,
+            response: decode_response(payload).map_err(Refusal::malformed)?,
+        }),
+        NOTIFICATION_TAG => Ok(LeaderMessage::Notification {
+            group,
+            notification: decode_notification(payload).map_err(Refusal::malformed)?,
+        }),
         other => {
             Err(Refusal::malformed(format!("expected a response or a notification, got type {other:#04x}")))
         }
     }
 }
 
-fn framed(kind: u8, group: u32, payload: &[u8]) -> Bytes {
+fn encode_frame(kind: u8, group: u32, payload: &[u8]) -> Bytes {
     let mut message = BytesMut::with_capacity(5 + payload.len());
     message.put_u8(kind);
     message.put_u32(group);
@@ -139,7 +151,7 @@ fn framed(kind: u8, group: u32, payload: &[u8]) -> Bytes {
     message.freeze()
 }
 
-fn frame(message: &[u8]) -> Result<(u8, u32, &[u8]), Refusal> {
+fn decode_frame(message: &[u8]) -> Result<(u8, u32, &[u8]), Refusal> {
     let ([kind, group @ ..], payload) = message.split_first_chunk::<5>().ok_or_else(|| {
         Refusal::malformed(format!("expected a type and a group, got {} bytes", message.len()))
     })?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tollgate_ratelimit::ledger::command::{LeaseId, SessionId};
-use tollgate_ratelimit::ledger::outcome::{BatchVerdict, Why};
+use tollgate_ratelimit::ledger::outcome::{BatchVerdict, NotificationReason};
 use tollgate_ratelimit::time::Timestamp;
 
 use super::super::testing::{Cluster, target};
@@ -11,25 +11,28 @@ use super::*;
 
 const SOON: Duration = Duration::from_secs(10);
 
-fn up(sequence: u64) -> Up {
-    Up { group: 3, batch: Batch { session: SessionId(7), sequence, ..Batch::default() } }
+fn up(sequence: u64) -> WalletMessage {
+    WalletMessage { group: 3, batch: Batch { session: SessionId(7), sequence, ..Batch::default() } }
 }
 
-fn answer(up: &Up) -> Down {
-    let Up { group, batch: Batch { session, sequence, .. } } = up;
-    let answer = Answer {
+fn answer(up: &WalletMessage) -> LeaderMessage {
+    let WalletMessage { group, batch: Batch { session, sequence, .. } } = up;
+    let answer = BatchResponse {
         session: *session,
         sequence: *sequence,
         at: Timestamp(5),
         verdict: BatchVerdict::Applied,
         items: Vec::new(),
     };
-    Down::Answer { group: *group, answer }
+    LeaderMessage::Response { group: *group, response: answer }
 }
 
-fn nudge() -> Down {
+fn nudge() -> LeaderMessage {
     let lease = LeaseId { slot: 1, generation: 2 };
-    Down::Nudge { group: 3, nudge: Nudge { session: SessionId(7), lease, why: Why::Recalled } }
+    LeaderMessage::Notification {
+        group: 3,
+        notification: LeaseNotification { session: SessionId(7), lease, why: NotificationReason::Recalled },
+    }
 }
 
 #[tokio::test]
@@ -37,10 +40,10 @@ async fn what_is_said_is_heard() {
     let cluster = Cluster::new();
     let mut handlers = Handlers::default();
     // Sends a response and a notification for each batch.
-    serve(&mut handlers, async |caller: Caller, ups: Messages<Up>| {
+    serve(&mut handlers, async |caller: Caller, ups: Messages<WalletMessage>| {
         assert_eq!(caller.node, 2);
         let downs = ups.flat_map(|up| stream::iter([up.map(|up| answer(&up)), Ok(nudge())]));
-        Ok(Box::pin(downs) as Messages<Down>)
+        Ok(Box::pin(downs) as Messages<LeaderMessage>)
     });
     let server = cluster.serve(1, handlers).await;
     let (said, ups) = tokio::sync::mpsc::unbounded_channel();
@@ -62,7 +65,7 @@ async fn who_does_not_lead_says_so() {
     let mut handlers = Handlers::default();
     let refusal = Refusal::NotLeader { leader: None };
     let said = refusal.clone();
-    serve(&mut handlers, move |_: Caller, _: Messages<Up>| {
+    serve(&mut handlers, move |_: Caller, _: Messages<WalletMessage>| {
         let said = said.clone();
         async move { Err(said) }
     });
@@ -73,8 +76,8 @@ async fn who_does_not_lead_says_so() {
 
 #[test]
 fn what_is_no_batch_is_refused() {
-    let batch = write_up(&up(1)).unwrap();
-    let command = |command: &Command| framed(BATCH, 0, &encode_command(command).unwrap());
+    let batch = encode_wallet_message(&up(1)).unwrap();
+    let command = |command: &Command| encode_frame(BATCH_TAG, 0, &encode_command(command).unwrap());
     let two = Command::Batches(vec![Batch::default(), Batch::default()]);
     #[rustfmt::skip]
     let cases = [
@@ -82,13 +85,13 @@ fn what_is_no_batch_is_refused() {
         (Bytes::new(),                               "got 0 bytes"),
         (batch.slice(..4),                           "got 4 bytes"),
         (batch.slice(..batch.len() - 1),             "cannot decode command version"),
-        (write_down(&nudge()).unwrap(),              "got type 0x4e"),
+        (encode_leader_message(&nudge()).unwrap(),              "got type 0x4e"),
         (command(&Command::Tick),                    "expected a batch, got another"),
         (command(&two),                              "expected one batch, got 2"),
     ];
     for (message, expected) in cases {
-        let error = read_up(&message).unwrap_err().to_string();
+        let error = decode_wallet_message(&message).unwrap_err().to_string();
         assert!(error.contains(expected), "expected `{expected}`: {error}");
     }
-    assert!(read_down(&batch).is_err(), "a batch is no answer");
+    assert!(decode_leader_message(&batch).is_err(), "a batch is no answer");
 }

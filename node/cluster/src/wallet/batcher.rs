@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, broadcast, mpsc};
 use tokio::time::{MissedTickBehavior, interval};
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::ledger::command::{Batch, Item, SessionId, Target};
-use tollgate_ratelimit::ledger::outcome::{Answer, Nudge, Outcome};
+use tollgate_ratelimit::ledger::outcome::{BatchResponse, LeaseNotification, Outcome};
 
 use super::metric_names;
 use crate::clock::stamp;
@@ -25,27 +25,27 @@ use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::state::{Applied, Proposal};
 use crate::transport::refusal::Leader;
-use crate::transport::wallet::{Down, Up};
+use crate::transport::wallet::{LeaderMessage, WalletMessage};
 use crate::transport::{Handlers, Refusal};
 
 /// Maximum number of batches waiting for an entry. Each node has one batch in flight, and this exceeds the number of
 /// nodes.
-const MOST_QUEUED: usize = 4_096;
+const MAX_QUEUED: usize = 4_096;
 /// Maximum number of batches in one entry, because a batch can be large.
-const MOST_BATCHES: usize = 256;
+const MAX_BATCHES_PER_ENTRY: usize = 256;
 /// Maximum number of responses and notifications queued for one wallet.
-const MOST_DOWNS: usize = 256;
+const MAX_QUEUED_REPLIES: usize = 256;
 /// If an entry does not commit within this time, the quorum is probably lost.
-const COMMIT: Duration = Duration::from_secs(5);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that the next entry waits for the previous one. With a distant quorum, several entries are in flight.
-const FILL: Duration = Duration::from_millis(20);
-const MOST_UNDER_WAY: usize = 32;
+const FILL_TIMEOUT: Duration = Duration::from_millis(20);
+const MAX_IN_FLIGHT: usize = 32;
 /// Interval of the `Tick` command, which advances the ledger's time, while wallets are active.
-const TICK: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the `Tick` command while no wallet is active.
-const IDLE_TICK: Duration = Duration::from_mins(1);
+const IDLE_TICK_INTERVAL: Duration = Duration::from_mins(1);
 /// Maximum wait for this node to apply a new session or budget.
-const CATCH_UP: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Proposes the wallets' batches to Raft and returns the responses. Clones share the state.
 #[derive(Clone)]
@@ -57,7 +57,7 @@ struct Inner {
     forward: Forward,
     node: u64,
     queue: mpsc::Sender<Queued>,
-    wallets: Mutex<BTreeMap<SessionId, mpsc::Sender<Down>>>,
+    wallets: Mutex<BTreeMap<SessionId, mpsc::Sender<LeaderMessage>>>,
     entries: AtomicU64,
     batches: AtomicU64,
     commit_us: AtomicU64,
@@ -76,11 +76,11 @@ pub struct BatcherStats {
 
 struct Queued {
     batch: Batch,
-    to: mpsc::Sender<Down>,
+    reply_to: mpsc::Sender<LeaderMessage>,
 }
 
 /// The channels between one wallet and the batcher.
-pub(super) type Place = (mpsc::Sender<Up>, mpsc::Receiver<Down>);
+pub(super) type WalletChannels = (mpsc::Sender<WalletMessage>, mpsc::Receiver<LeaderMessage>);
 
 impl Batcher {
     /// Starts the batcher of one node.
@@ -89,9 +89,9 @@ impl Batcher {
         replica: Replica,
         forward: Forward,
         node: u64,
-        nudges: broadcast::Receiver<Arc<[Nudge]>>,
+        notifications: broadcast::Receiver<Arc<[LeaseNotification]>>,
     ) -> Self {
-        let (queue, queued) = mpsc::channel(MOST_QUEUED);
+        let (queue, queued) = mpsc::channel(MAX_QUEUED);
         let inner = Inner {
             raft,
             replica,
@@ -104,11 +104,12 @@ impl Batcher {
             commit_us: AtomicU64::new(0),
         };
         let batcher = Self(Arc::new(inner));
-        let (proposing, nudging) = (batcher.clone().propose(queued), batcher.clone().nudge(nudges));
-        let nudging = tokio::spawn(nudging);
+        let (proposing, notifying) =
+            (batcher.clone().propose(queued), batcher.clone().forward_notifications(notifications));
+        let notifying = tokio::spawn(notifying);
         tokio::spawn(async move {
             proposing.await;
-            nudging.abort();
+            notifying.abort();
         });
         batcher
     }
@@ -116,54 +117,59 @@ impl Batcher {
     /// Registers the handler for the wallets of other nodes.
     pub(crate) fn serve(&self, handlers: &mut Handlers) {
         let batcher = self.clone();
-        crate::transport::wallet::serve(handlers, move |caller, mut ups| {
+        crate::transport::wallet::serve(handlers, move |caller, mut requests| {
             let batcher = batcher.clone();
             async move {
                 let (to_batcher, from_batcher) = batcher.attach(caller.node)?;
                 tokio::spawn(async move {
-                    while let Some(Ok(up)) = ups.next().await {
-                        if to_batcher.send(up).await.is_err() {
+                    while let Some(Ok(request)) = requests.next().await {
+                        if to_batcher.send(request).await.is_err() {
                             return;
                         }
                     }
                 });
-                let downs = stream::unfold(from_batcher, |mut from_batcher| async {
+                let replies = stream::unfold(from_batcher, |mut from_batcher| async {
                     Some((Ok(from_batcher.recv().await?), from_batcher))
                 });
-                Ok(downs.boxed())
+                Ok(replies.boxed())
             }
         });
     }
 
     /// Connects the wallet of node `caller`. The response stream ends when this node is no longer the leader.
-    pub(super) fn attach(&self, caller: u64) -> Result<Place, Refusal> {
-        self.expect_leader()?;
-        let (to_batcher, ups) = mpsc::channel(4);
-        let (downs, from_batcher) = mpsc::channel(MOST_DOWNS);
-        tokio::spawn(self.clone().listen(caller, ups, downs));
+    pub(super) fn attach(&self, caller: u64) -> Result<WalletChannels, Refusal> {
+        self.check_leader()?;
+        let (to_batcher, requests) = mpsc::channel(4);
+        let (replies, from_batcher) = mpsc::channel(MAX_QUEUED_REPLIES);
+        tokio::spawn(self.clone().receive_batches(caller, requests, replies));
         Ok((to_batcher, from_batcher))
     }
 
     /// Returns the current counters.
     pub fn stats(&self) -> BatcherStats {
-        let load = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let Inner { entries, batches, commit_us, .. } = &*self.0;
         BatcherStats { entries: load(entries), batches: load(batches), commit_us: load(commit_us) }
     }
 
-    async fn listen(self, caller: u64, mut ups: mpsc::Receiver<Up>, downs: mpsc::Sender<Down>) {
-        let mut beat = interval(TICK);
+    async fn receive_batches(
+        self,
+        caller: u64,
+        mut requests: mpsc::Receiver<WalletMessage>,
+        replies: mpsc::Sender<LeaderMessage>,
+    ) {
+        let mut ticker = interval(TICK_INTERVAL);
         loop {
-            let up = tokio::select! {
-                up = ups.recv() => up,
-                _ = beat.tick() => {
-                    if self.leads() {
+            let request = tokio::select! {
+                request = requests.recv() => request,
+                _ = ticker.tick() => {
+                    if self.is_leader() {
                         continue;
                     }
                     return;
                 }
             };
-            let Some(Up { group: _, batch }) = up else { return };
+            let Some(WalletMessage { group: _, batch }) = request else { return };
             let session = batch.session;
             if !self.owns(caller, session).await {
                 tracing::warn!(
@@ -173,14 +179,14 @@ impl Batcher {
                 );
                 return;
             }
-            if !self.may_answer(&batch).await {
+            if !self.may_serve(&batch).await {
                 continue;
             }
-            let before = self.wallets().insert(session, downs.clone());
-            if before.is_none_or(|before| !before.same_channel(&downs)) {
-                self.recall_again(session, &downs);
+            let previous = self.wallets().insert(session, replies.clone());
+            if previous.is_none_or(|previous| !previous.same_channel(&replies)) {
+                self.resend_recalls(session, &replies);
             }
-            if self.0.queue.send(Queued { batch, to: downs.clone() }).await.is_err() {
+            if self.0.queue.send(Queued { batch, reply_to: replies.clone() }).await.is_err() {
                 return;
             }
         }
@@ -188,88 +194,89 @@ impl Batcher {
 
     /// Returns `false` if this is a regional group whose mandate has expired. A group may learn of a new budget
     /// slightly later than its nodes, so this first waits for any budget in the batch that the group does not know yet.
-    async fn may_answer(&self, batch: &Batch) -> bool {
-        let begun = Instant::now();
+    async fn may_serve(&self, batch: &Batch) -> bool {
+        let started = Instant::now();
         loop {
-            let stands = self.0.replica.look(|state| {
+            let status = self.0.replica.with_state(|state| {
                 let (ledger, now) = (state.quota(), stamp());
                 let borrower = ledger.borrower()?;
                 let is_new =
-                    |item: &Item| matches!(&item.target, Target::Current(name) if ledger.awaits(name.budget));
+                    |item: &Item| matches!(&item.target, Target::Current(name) if ledger.awaits_budget(name.budget));
                 Some((borrower.has_lapsed(now), !borrower.is_cut_off(now) && batch.items.iter().any(is_new)))
             });
-            let (has_lapsed, awaits) = stands.unwrap_or_default();
-            if !awaits || begun.elapsed() >= CATCH_UP {
+            let (has_lapsed, awaits) = status.unwrap_or_default();
+            if !awaits || started.elapsed() >= CATCH_UP_TIMEOUT {
                 return !has_lapsed;
             }
-            tokio::time::sleep(FILL).await;
+            tokio::time::sleep(FILL_TIMEOUT).await;
         }
     }
 
     /// Resends recalls, because a wallet that was disconnected may have missed that a limit was lowered.
-    fn recall_again(&self, session: SessionId, downs: &mpsc::Sender<Down>) {
-        for nudge in self.0.replica.look(|state| state.quota().recalled(session)) {
-            let _a_hint = downs.try_send(Down::Nudge { group: 0, nudge });
+    fn resend_recalls(&self, session: SessionId, replies: &mpsc::Sender<LeaderMessage>) {
+        for notification in self.0.replica.with_state(|state| state.quota().recalled(session)) {
+            let _best_effort = replies.try_send(LeaderMessage::Notification { group: 0, notification });
         }
     }
 
     /// Whether `session` belongs to `caller`. Also `true` for an unknown session, which the ledger rejects.
     async fn owns(&self, caller: u64, session: SessionId) -> bool {
         let owner = || {
-            self.0.replica.look(|state| {
-                let of = state.quota().sessions().find(|(id, ..)| *id == session);
-                of.map(|(_, node, ..)| node.0)
+            self.0.replica.with_state(|state| {
+                let found = state.quota().sessions().find(|(id, ..)| *id == session);
+                found.map(|(_, node, ..)| node.0)
             })
         };
         if let Some(owner) = owner() {
             return owner == caller;
         }
-        let _best_effort = self.0.forward.catch_up(CATCH_UP).await;
+        let _best_effort = self.0.forward.catch_up(CATCH_UP_TIMEOUT).await;
         owner().is_none_or(|owner| owner == caller)
     }
 
     /// Proposes queued batches and periodic ticks for as long as the node runs.
     async fn propose(self, mut queued: mpsc::Receiver<Queued>) {
-        let mut tick = interval(TICK);
+        let mut tick = interval(TICK_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut spoken_at, mut ticked_at) = (Instant::now(), Instant::now());
-        let under_way = Arc::new(Semaphore::new(MOST_UNDER_WAY));
+        let (mut last_batch_at, mut ticked_at) = (Instant::now(), Instant::now());
+        let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
         loop {
             let mut batches = Vec::new();
             tokio::select! {
-                count = queued.recv_many(&mut batches, MOST_BATCHES) => {
+                count = queued.recv_many(&mut batches, MAX_BATCHES_PER_ENTRY) => {
                     if count == 0 {
                         return;
                     }
-                    spoken_at = Instant::now();
+                    last_batch_at = Instant::now();
                 }
                 _ = tick.tick() => {
-                    if self.0.forward.is_over() {
+                    if self.0.forward.has_left_group() {
                         return;
                     }
-                    let has_groups = self.0.replica.look(|state| !state.quota().groups().is_empty());
-                    let is_idle = spoken_at.elapsed() > IDLE_TICK && !has_groups;
-                    if self.leads() && (!is_idle || ticked_at.elapsed() > IDLE_TICK) {
+                    let has_groups = self.0.replica.with_state(|state| !state.quota().groups().is_empty());
+                    let is_idle = last_batch_at.elapsed() > IDLE_TICK_INTERVAL && !has_groups;
+                    if self.is_leader() && (!is_idle || ticked_at.elapsed() > IDLE_TICK_INTERVAL) {
                         ticked_at = Instant::now();
-                        let _it_goes_on = tokio::time::timeout(FILL, self.write(vec![Command::Tick])).await;
+                        let _may_time_out = tokio::time::timeout(FILL_TIMEOUT, self.write(vec![Command::Tick])).await;
                     }
                     continue;
                 }
             }
-            let Ok(place) = Arc::clone(&under_way).acquire_owned().await else { return };
+            let Ok(permit) = Arc::clone(&in_flight).acquire_owned().await else { return };
             let this = self.clone();
-            let carried = tokio::spawn(async move {
-                this.carry(batches).await;
-                drop(place);
+            let commit = tokio::spawn(async move {
+                this.commit_batches(batches).await;
+                drop(permit);
             });
-            let _it_goes_on = tokio::time::timeout(FILL, carried).await;
+            let _may_time_out = tokio::time::timeout(FILL_TIMEOUT, commit).await;
         }
     }
 
-    async fn carry(&self, queued: Vec<Queued>) {
-        let (batches, to): (Vec<_>, Vec<_>) = queued.into_iter().map(|one| (one.batch, one.to)).unzip();
-        let (count, begun) = (batches.len() as u64, Instant::now());
-        let Some(answers) = self.write(vec![Command::Batches(batches)]).await else {
+    async fn commit_batches(&self, queued: Vec<Queued>) {
+        let (batches, reply_to): (Vec<_>, Vec<_>) =
+            queued.into_iter().map(|entry| (entry.batch, entry.reply_to)).unzip();
+        let (count, started) = (batches.len() as u64, Instant::now());
+        let Some(responses) = self.write(vec![Command::Batches(batches)]).await else {
             // The leader may have changed, or the entry may still be applied. The wallets resend their batches.
             self.wallets().clear();
             return;
@@ -277,18 +284,18 @@ impl Batcher {
         let Inner { entries, batches, commit_us, .. } = &*self.0;
         entries.fetch_add(1, Ordering::Relaxed);
         batches.fetch_add(count, Ordering::Relaxed);
-        let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
-        commit_us.fetch_add(took, Ordering::Relaxed);
-        metrics::histogram!(metric_names::COMMIT).record(begun.elapsed());
-        for (answer, to) in answers.into_iter().zip(to) {
+        let elapsed_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
+        commit_us.fetch_add(elapsed_us, Ordering::Relaxed);
+        metrics::histogram!(metric_names::COMMIT).record(started.elapsed());
+        for (response, reply_to) in responses.into_iter().zip(reply_to) {
             // If the response is dropped, the wallet resends the batch.
-            let _full_or_gone = to.try_send(Down::Answer { group: 0, answer });
+            let _full_or_gone = reply_to.try_send(LeaderMessage::Response { group: 0, response });
         }
     }
 
-    async fn write(&self, commands: Vec<Command>) -> Option<Vec<Answer>> {
+    async fn write(&self, commands: Vec<Command>) -> Option<Vec<BatchResponse>> {
         let proposal = Proposal::Quota { at: stamp(), commands };
-        let written = tokio::time::timeout(COMMIT, self.0.raft.client_write(proposal)).await;
+        let written = tokio::time::timeout(COMMIT_TIMEOUT, self.0.raft.client_write(proposal)).await;
         let applied = match written {
             Ok(Ok(written)) => written.data,
             Ok(Err(error)) => {
@@ -296,7 +303,7 @@ impl Batcher {
                 return None;
             }
             Err(_elapsed) => {
-                tracing::info!("batches did not commit within {COMMIT:?}: the quorum may be lost");
+                tracing::info!("batches did not commit within {COMMIT_TIMEOUT:?}: the quorum may be lost");
                 return None;
             }
         };
@@ -305,20 +312,23 @@ impl Batcher {
             return None;
         };
         match outcomes.into_iter().next() {
-            Some(Outcome::Answers(answers)) => Some(answers),
+            Some(Outcome::Answers(responses)) => Some(responses),
             Some(_) | None => Some(Vec::new()), // A tick has no responses.
         }
     }
 
     /// Forwards lease notifications to the wallets that are connected to this batcher.
-    async fn nudge(self, mut nudges: broadcast::Receiver<Arc<[Nudge]>>) {
+    async fn forward_notifications(self, mut notifications: broadcast::Receiver<Arc<[LeaseNotification]>>) {
         loop {
-            match nudges.recv().await {
-                Ok(nudges) => {
+            match notifications.recv().await {
+                Ok(notifications) => {
                     let wallets = self.wallets();
-                    for nudge in nudges.iter() {
-                        if let Some(to) = wallets.get(&nudge.session) {
-                            let _a_hint = to.try_send(Down::Nudge { group: 0, nudge: *nudge });
+                    for notification in notifications.iter() {
+                        if let Some(reply_to) = wallets.get(&notification.session) {
+                            let _best_effort = reply_to.try_send(LeaderMessage::Notification {
+                                group: 0,
+                                notification: *notification,
+                            });
                         }
                     }
                 }
@@ -328,7 +338,7 @@ impl Batcher {
         }
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.leader() == Some(self.0.node)
     }
 
@@ -336,8 +346,8 @@ impl Batcher {
         self.0.raft.metrics().borrow_watched().current_leader
     }
 
-    fn expect_leader(&self) -> Result<(), Refusal> {
-        if self.leads() {
+    fn check_leader(&self) -> Result<(), Refusal> {
+        if self.is_leader() {
             return Ok(());
         }
         let metrics = self.0.raft.metrics().borrow_watched().clone();
@@ -348,7 +358,7 @@ impl Batcher {
         Err(Refusal::NotLeader { leader })
     }
 
-    fn wallets(&self) -> MutexGuard<'_, BTreeMap<SessionId, mpsc::Sender<Down>>> {
+    fn wallets(&self) -> MutexGuard<'_, BTreeMap<SessionId, mpsc::Sender<LeaderMessage>>> {
         self.0.wallets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -19,23 +19,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use metrics::histogram;
-use tollgate_ratelimit::journal::{Books, BootId, LastBatch, Opened, Record, Replayed, Writer, replay};
+use tollgate_ratelimit::journal::{
+    BootId, JournalState, LastBatch, Opened, Record, Replayed, Writer, replay,
+};
 use tollgate_ratelimit::ledger::command::SessionId;
 
 use super::metric_names;
 
 /// A file is replaced by a checkpoint once it exceeds both this size and twice its initial size.
-const LONG_BYTES: u64 = 16 << 20;
+const CHECKPOINT_THRESHOLD_BYTES: u64 = 16 << 20;
 
 /// The journal of the current session.
 #[derive(Debug)]
 pub(super) struct Journal {
     folder: PathBuf,
-    held: Mutex<Held>,
+    file: Mutex<JournalFile>,
     is_broken: AtomicBool,
     /// Set if a flush failed for a reason other than a full disk. Written records may then be lost without the next run
     /// noticing.
-    pub(super) is_unsure: AtomicBool,
+    pub(super) may_have_lost_records: AtomicBool,
     failure: Mutex<Option<String>>,
     pub(super) flushes: AtomicU64,
     pub(super) records: AtomicU64,
@@ -43,45 +45,45 @@ pub(super) struct Journal {
 
 /// The active journal file and its state, protected by the journal's lock.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct JournalFile {
     file: Arc<File>,
     number: u64,
     writer: Writer,
-    books: Books,
+    state: JournalState,
     buffer: Vec<u8>,
     bytes: u64,
     flushed: u64,
-    began_with: u64,
+    initial_bytes: u64,
 }
 
 /// The journals that earlier runs left behind.
 #[derive(Debug, Default)]
-pub(super) struct Leftovers {
-    sessions: BTreeMap<SessionId, Leftover>,
+pub(super) struct PreviousJournals {
+    sessions: BTreeMap<SessionId, PreviousJournal>,
     next_number: u64,
 }
 
 /// The journal of one earlier session.
 #[derive(Debug)]
-struct Leftover {
+struct PreviousJournal {
     replayed: Replayed,
     paths: Vec<PathBuf>,
 }
 
 impl Journal {
     /// Creates the journal of a new session.
-    pub(super) fn begin(folder: &Path, number: u64, opened: Opened) -> io::Result<Self> {
-        let mut books = Books::default();
+    pub(super) fn create(folder: &Path, number: u64, opened: Opened) -> io::Result<Self> {
+        let mut state = JournalState::default();
         let mut bytes = Vec::new();
         let mut writer = Writer::begin(number, &mut bytes);
         writer.append(&Record::Opened(opened), &mut bytes).map_err(io::Error::other)?;
-        books.apply(Record::Opened(opened)).map_err(|error| disorder(&error))?;
-        let held = Held::of(folder, number, (writer, books, bytes))?;
+        state.apply(Record::Opened(opened)).map_err(|error| order_error(&error))?;
+        let active = JournalFile::create(folder, number, (writer, state, bytes))?;
         Ok(Self {
             folder: folder.to_owned(),
-            held: Mutex::new(held),
+            file: Mutex::new(active),
             is_broken: AtomicBool::new(false),
-            is_unsure: AtomicBool::new(false),
+            may_have_lost_records: AtomicBool::new(false),
             failure: Mutex::default(),
             flushes: AtomicU64::new(0),
             records: AtomicU64::new(0),
@@ -89,16 +91,16 @@ impl Journal {
     }
 
     /// Locks the journal file. Hold the lock only briefly.
-    pub(super) fn lock(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn lock(&self) -> MutexGuard<'_, JournalFile> {
+        self.file.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Appends a record. On return it is written, but not yet flushed.
-    pub(super) fn append(&self, held: &mut Held, record: Record<'_>) -> io::Result<()> {
+    pub(super) fn append(&self, active: &mut JournalFile, record: Record<'_>) -> io::Result<()> {
         if self.is_broken() {
             return Err(io::Error::other("the journal is not writable after a disk error"));
         }
-        held.append(record).inspect_err(|error| self.fail(error))?;
+        active.append(record).inspect_err(|error| self.set_failure(error))?;
         self.records.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
@@ -106,54 +108,55 @@ impl Journal {
     /// Makes all written records durable. Blocks.
     pub(super) fn flush(&self) -> io::Result<()> {
         let (file, bytes, number) = {
-            let held = self.lock();
-            if held.flushed == held.bytes {
+            let active = self.lock();
+            if active.flushed == active.bytes {
                 return Ok(());
             }
-            (Arc::clone(&held.file), held.bytes, held.number)
+            (Arc::clone(&active.file), active.bytes, active.number)
         };
-        let begun = Instant::now();
+        let started = Instant::now();
         file.sync_data().inspect_err(|error| {
-            self.is_unsure.fetch_or(error.kind() != io::ErrorKind::StorageFull, Ordering::Relaxed);
-            self.fail(error);
+            self.may_have_lost_records
+                .fetch_or(error.kind() != io::ErrorKind::StorageFull, Ordering::Relaxed);
+            self.set_failure(error);
         })?;
-        histogram!(metric_names::FLUSH).record(begun.elapsed());
+        histogram!(metric_names::FLUSH).record(started.elapsed());
         self.flushes.fetch_add(1, Ordering::Relaxed);
-        let mut held = self.lock();
-        if held.number == number {
-            held.flushed = held.flushed.max(bytes);
+        let mut active = self.lock();
+        if active.number == number {
+            active.flushed = active.flushed.max(bytes);
         }
         Ok(())
     }
 
     /// Replaces the file with a checkpoint if it is too large or had a disk error. Blocks.
-    pub(super) fn keep_short(&self) -> io::Result<()> {
-        let mut held = self.lock();
-        let is_long = held.bytes > LONG_BYTES.max(2 * held.began_with);
+    pub(super) fn checkpoint_if_needed(&self) -> io::Result<()> {
+        let mut active = self.lock();
+        let is_long = active.bytes > CHECKPOINT_THRESHOLD_BYTES.max(2 * active.initial_bytes);
         if !is_long && !self.is_broken() {
             return Ok(());
         }
-        let books = held.books.clone();
-        self.take_over(&mut held, books)
+        let state = active.state.clone();
+        self.checkpoint(&mut active, state)
     }
 
     /// Continues under a new session; see `JournalState::resumed`. Blocks.
     pub(super) fn resume(&self, opened: Opened, last: LastBatch) -> io::Result<()> {
-        let mut held = self.lock();
-        let books = held.books.resumed(opened, last);
-        self.take_over(&mut held, books)
+        let mut active = self.lock();
+        let state = active.state.resumed(opened, last);
+        self.checkpoint(&mut active, state)
     }
 
-    fn take_over(&self, held: &mut Held, books: Books) -> io::Result<()> {
-        let number = held.number + 1;
+    fn checkpoint(&self, active: &mut JournalFile, state: JournalState) -> io::Result<()> {
+        let number = active.number + 1;
         let mut bytes = Vec::new();
         let mut writer = Writer::begin(number, &mut bytes);
-        writer.checkpoint(&books, &mut bytes).map_err(io::Error::other)?;
-        let new =
-            Held::of(&self.folder, number, (writer, books, bytes)).inspect_err(|error| self.fail(error))?;
-        let old = path(&self.folder, held.number);
-        *held = new;
-        self.mend();
+        writer.checkpoint(&state, &mut bytes).map_err(io::Error::other)?;
+        let new = JournalFile::create(&self.folder, number, (writer, state, bytes))
+            .inspect_err(|error| self.set_failure(error))?;
+        let old = path(&self.folder, active.number);
+        *active = new;
+        self.clear_failure();
         // The checkpoint supersedes the old file. If the removal fails, replay uses the file with the higher number.
         if let Err(error) = fs::remove_file(&old) {
             tracing::warn!("{}: {error}", old.display());
@@ -184,14 +187,14 @@ impl Journal {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn fail(&self, error: &io::Error) {
+    fn set_failure(&self, error: &io::Error) {
         if !self.is_broken.swap(true, Ordering::Relaxed) {
             tracing::error!("the journal in {} failed: {error}; refusing requests", self.folder.display());
         }
         *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.to_string());
     }
 
-    fn mend(&self) {
+    fn clear_failure(&self) {
         if self.is_broken.swap(false, Ordering::Relaxed) {
             tracing::info!("the journal in {} is writable again", self.folder.display());
         }
@@ -199,9 +202,13 @@ impl Journal {
     }
 }
 
-impl Held {
+impl JournalFile {
     /// Creates the file atomically and durably, with `bytes` as its content.
-    fn of(folder: &Path, number: u64, (writer, books, bytes): (Writer, Books, Vec<u8>)) -> io::Result<Self> {
+    fn create(
+        folder: &Path,
+        number: u64,
+        (writer, state, bytes): (Writer, JournalState, Vec<u8>),
+    ) -> io::Result<Self> {
         let (draft, path) = (folder.join(format!("{number:016}.new")), path(folder, number));
         let mut options = OpenOptions::new();
         let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
@@ -211,26 +218,35 @@ impl Held {
         File::open(folder)?.sync_all()?;
         let file = Arc::new(OpenOptions::new().append(true).open(&path)?);
         let bytes = bytes.len() as u64;
-        Ok(Self { file, number, writer, books, buffer: Vec::new(), bytes, flushed: bytes, began_with: bytes })
+        Ok(Self {
+            file,
+            number,
+            writer,
+            state,
+            buffer: Vec::new(),
+            bytes,
+            flushed: bytes,
+            initial_bytes: bytes,
+        })
     }
 
     fn append(&mut self, record: Record<'_>) -> io::Result<()> {
-        let before = self.writer.clone();
+        let previous = self.writer.clone();
         self.buffer.clear();
         self.writer.append(&record, &mut self.buffer).map_err(io::Error::other)?;
         if let Err(error) = (&*self.file).write_all(&self.buffer) {
             // Remove a partially written record. If that fails too, nothing more is written until a checkpoint replaces
             // the file.
-            self.writer = before;
-            let _cut = self.file.set_len(self.bytes);
+            self.writer = previous;
+            let _best_effort = self.file.set_len(self.bytes);
             return Err(error);
         }
         self.bytes += self.buffer.len() as u64;
-        self.books.apply(record).map_err(|error| disorder(&error))
+        self.state.apply(record).map_err(|error| order_error(&error))
     }
 }
 
-impl Leftovers {
+impl PreviousJournals {
     /// Reads all journal files, and creates the folder if it is missing. An unreadable file is set aside, and its
     /// leases are forfeited.
     pub(super) fn read(folder: &Path, boot: BootId) -> io::Result<Self> {
@@ -267,8 +283,8 @@ impl Leftovers {
     }
 
     fn add(&mut self, replayed: Replayed, path: PathBuf) {
-        if let Some(cut) = &replayed.cut {
-            tracing::warn!("the journal {} is truncated: {cut:?}", path.display());
+        if let Some(truncation) = &replayed.truncation {
+            tracing::warn!("the journal {} is truncated: {truncation:?}", path.display());
         }
         let session = replayed.opened().session;
         match self.sessions.get_mut(&session) {
@@ -276,7 +292,7 @@ impl Leftovers {
                 known.replayed = replayed; // Files are read in ascending order, and the later one wins.
                 known.paths.push(path);
             }
-            None => _ = self.sessions.insert(session, Leftover { replayed, paths: vec![path] }),
+            None => _ = self.sessions.insert(session, PreviousJournal { replayed, paths: vec![path] }),
         }
     }
 
@@ -287,12 +303,12 @@ impl Leftovers {
 
     /// Returns the replayed journal of a session.
     pub(super) fn replayed(&self, session: SessionId) -> Option<&Replayed> {
-        self.sessions.get(&session).map(|left| &left.replayed)
+        self.sessions.get(&session).map(|journal| &journal.replayed)
     }
 
     /// Removes a session's files once the ledger has all its records.
     pub(super) fn remove(&mut self, session: SessionId) {
-        for path in self.sessions.remove(&session).into_iter().flat_map(|left| left.paths) {
+        for path in self.sessions.remove(&session).into_iter().flat_map(|journal| journal.paths) {
             if let Err(error) = fs::remove_file(&path) {
                 tracing::warn!("{}: {error}", path.display());
             }
@@ -309,6 +325,6 @@ fn path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("{number:016}"))
 }
 
-fn disorder(error: &tollgate_ratelimit::journal::Disorder) -> io::Error {
+fn order_error(error: &tollgate_ratelimit::journal::RecordOrderError) -> io::Error {
     io::Error::other(format!("internal error: a journal record is out of order: {error:?}"))
 }

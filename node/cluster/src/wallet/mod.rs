@@ -9,7 +9,7 @@
 //! ```
 
 mod batcher;
-mod drive;
+mod driver;
 mod journal;
 pub(crate) mod metric_names;
 mod recover;
@@ -33,23 +33,24 @@ use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{
-    Allotment, Asked, Full, Hold, Part, Refused, Stats, Terms, Ticket, Wallet, Why, Woken,
+    Allotment, Enqueued, Part, RefusalReason, Refused, Stats, Terms, Ticket, WaitResult, Wallet, WalletFull,
+    WalletReservation,
 };
 
 pub use self::batcher::{Batcher, BatcherStats};
 pub use self::reservation::Reservation;
 pub use crate::clock;
 
-pub(crate) use self::drive::Directory;
-use self::drive::Driver;
+pub(crate) use self::driver::ClusterHandles;
+use self::driver::Driver;
 use self::journal::Journal;
 use self::reservation::Unsettled;
 
 const JOURNAL: &str = "journal";
 /// Inline capacity for per-budget lists. A request with more budgets causes a heap allocation.
-const FEW: usize = 8;
+const INLINE_BUDGETS: usize = 8;
 /// Time between two checks whether draining has finished.
-const LOOK: Duration = Duration::from_millis(20);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The wallet that pays for requests. A node has one for each ledger that it leases from. Clones share the state.
 #[derive(Clone)]
@@ -65,29 +66,29 @@ struct Running {
 }
 
 /// The result of a request for quota.
-type Got = Result<Hold, Refused>;
+type ReserveResult = Result<WalletReservation, Refused>;
 
 /// The state that requests and the driver share.
 pub(super) struct Shared {
     wallet: Arc<Wallet>,
     journal: Journal,
-    waiting: Mutex<HashMap<Ticket, oneshot::Sender<Got>>>,
+    waiting: Mutex<HashMap<Ticket, oneshot::Sender<ReserveResult>>>,
     unsettled: Mutex<Vec<Unsettled>>,
     wake: Notify,
-    figures: Figures,
+    counters: WalletCounters,
 }
 
 /// Counters since the wallet was opened.
 #[derive(Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct WalletCounters {
     pub(super) batches: AtomicU64,
-    pub(super) copies: AtomicU64,
+    pub(super) resends: AtomicU64,
     pub(super) items: AtomicU64,
     pub(super) waits: AtomicU64,
     pub(super) refused: AtomicU64,
     pub(super) reconnects: AtomicU64,
     /// When the batch that awaits a response was first sent, in `NodeTime` milliseconds. 0 if there is none.
-    pub(super) asked_at: AtomicU64,
+    pub(super) pending_since: AtomicU64,
 }
 
 /// The metrics of a wallet.
@@ -98,7 +99,7 @@ pub struct NodeWalletStats {
     /// Batches sent.
     pub batches: u64,
     /// Batch retransmissions.
-    pub copies: u64,
+    pub resends: u64,
     /// Items in the sent batches.
     pub items: u64,
     /// Requests that had to wait for a lease.
@@ -118,8 +119,8 @@ pub struct NodeWalletStats {
 impl NodeWallet {
     /// Opens a session for this run of the node and starts the driver. Sessions of earlier runs are settled in the
     /// background.
-    pub(crate) async fn open(directory: Directory, folder: &Path) -> io::Result<Self> {
-        let driver = Driver::start(directory, &folder.join(JOURNAL)).await?;
+    pub(crate) async fn open(cluster: ClusterHandles, folder: &Path) -> io::Result<Self> {
+        let driver = Driver::start(cluster, &folder.join(JOURNAL)).await?;
         let shared = Arc::clone(driver.shared());
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(driver.run(stopped));
@@ -132,7 +133,7 @@ impl NodeWallet {
     }
 
     /// Returns the allotment of a bucket. Callers should look it up once per consumer and cache it.
-    pub fn allotment(&self, name: &BucketName, terms: &Terms) -> Result<Arc<Allotment>, Full> {
+    pub fn allotment(&self, name: &BucketName, terms: &Terms) -> Result<Arc<Allotment>, WalletFull> {
         self.shared.wallet.allotment(name, terms)
     }
 
@@ -142,26 +143,26 @@ impl NodeWallet {
         &self,
         (allotments, amounts): (&Arc<[Arc<Allotment>]>, &[Amount]),
         intent: &Intent,
-        patience: Duration,
+        max_wait: Duration,
     ) -> Result<Reservation, Refused> {
         let shared = &self.shared;
         if shared.journal.is_broken() {
-            return Err(Refused { part: 0, why: Why::Unreachable });
+            return Err(Refused { part: 0, reason: RefusalReason::Unreachable });
         }
         let parts =
             allotments.iter().zip(amounts).map(|(allotment, amount)| Part { allotment, amount: *amount });
-        let parts: SmallVec<[Part<'_>; FEW]> = parts.collect();
-        let taken = match shared.wallet.reserve(&parts, clock::now()) {
-            Err(refused) if refused.why.is_dry() && !patience.is_zero() => {
-                let patience_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
-                shared.figures.waits.fetch_add(1, Ordering::Relaxed);
-                match shared.ask(&parts, patience_ms) {
-                    Ok((ticket, answer)) => {
-                        let begun = Instant::now();
+        let parts: SmallVec<[Part<'_>; INLINE_BUDGETS]> = parts.collect();
+        let reserved = match shared.wallet.reserve(&parts, clock::now()) {
+            Err(refused) if refused.reason.needs_lease() && !max_wait.is_zero() => {
+                let max_wait_ms = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
+                shared.counters.waits.fetch_add(1, Ordering::Relaxed);
+                match shared.request_quota(&parts, max_wait_ms) {
+                    Ok((ticket, receiver)) => {
+                        let started = Instant::now();
                         parts.iter().for_each(|part| part.allotment.begin_wait(part.amount));
                         let result =
-                            Waiting { shared, ticket: Some(ticket), parts: &parts }.answer(answer).await;
-                        histogram!(metric_names::WAIT).record(begun.elapsed());
+                            Waiting { shared, ticket: Some(ticket), parts: &parts }.wait(receiver).await;
+                        histogram!(metric_names::WAIT).record(started.elapsed());
                         result
                     }
                     Err(known) => *known,
@@ -170,10 +171,10 @@ impl NodeWallet {
             known @ (Ok(_) | Err(_)) => known,
         };
         shared.wake_if_urgent();
-        match taken {
+        match reserved {
             Ok(hold) => Reservation::new(shared, allotments, hold, intent),
             Err(refused) => {
-                shared.figures.refused.fetch_add(1, Ordering::Relaxed);
+                shared.counters.refused.fetch_add(1, Ordering::Relaxed);
                 Err(refused)
             }
         }
@@ -189,30 +190,30 @@ impl NodeWallet {
     }
 
     /// Returns how long the current batch has been waiting for the leader's response, or zero if there is none.
-    pub fn unanswered(&self) -> Duration {
-        match self.shared.figures.asked_at.load(Ordering::Relaxed) {
+    pub fn pending_for(&self) -> Duration {
+        match self.shared.counters.pending_since.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
-            asked_at => Duration::from_millis(clock::now().0.saturating_sub(asked_at)),
+            pending_since => Duration::from_millis(clock::now().0.saturating_sub(pending_since)),
         }
     }
 
     /// Returns the error that prevents this node from admitting requests, if any.
     pub fn failure(&self) -> Option<String> {
-        self.shared.journal.failure().map(|why| format!("the journal failed: {why}"))
+        self.shared.journal.failure().map(|error| format!("the journal failed: {error}"))
     }
 
     /// Returns the current metrics.
     pub fn stats(&self) -> NodeWalletStats {
-        let Shared { wallet, journal, figures, .. } = &*self.shared;
-        let load = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
+        let Shared { wallet, journal, counters, .. } = &*self.shared;
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         NodeWalletStats {
             wallet: wallet.stats(),
-            batches: load(&figures.batches),
-            copies: load(&figures.copies),
-            items: load(&figures.items),
-            waits: load(&figures.waits),
-            refused: load(&figures.refused),
-            reconnects: load(&figures.reconnects),
+            batches: load(&counters.batches),
+            resends: load(&counters.resends),
+            items: load(&counters.items),
+            waits: load(&counters.waits),
+            refused: load(&counters.refused),
+            reconnects: load(&counters.reconnects),
             journal_bytes: journal.bytes(),
             journal_flushes: load(&journal.flushes),
             journal_records: load(&journal.records),
@@ -220,7 +221,7 @@ impl NodeWallet {
     }
 
     /// Whether both handles refer to the same wallet.
-    pub fn is(&self, other: &Self) -> bool {
+    pub fn ptr_eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
@@ -230,7 +231,7 @@ impl NodeWallet {
     }
 
     /// Stops granting reservations and refuses the waiting requests.
-    pub(crate) fn dismiss(&self) {
+    pub(crate) fn start_drain(&self) {
         self.shared.dispatch(self.shared.wallet.drain(clock::now()));
         self.shared.wake.notify_one();
     }
@@ -239,22 +240,22 @@ impl NodeWallet {
     /// Returns whether that finished within the timeout. If not, the next run reports the rest.
     pub async fn drain(&self, within: Duration) -> bool {
         let deadline = Instant::now() + within;
-        self.dismiss();
+        self.start_drain();
         while !self.shared.wallet.drained() && Instant::now() < deadline {
-            sleep(LOOK).await;
+            sleep(DRAIN_POLL_INTERVAL).await;
         }
         let running = self.driver.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(Running { stop, task }) = running {
-            let _it_has_ended = stop.send(());
-            let left = deadline.saturating_duration_since(Instant::now()).max(LOOK);
-            let _cut_off = tokio::time::timeout(left, task).await;
+            let _already_stopped = stop.send(());
+            let remaining = deadline.saturating_duration_since(Instant::now()).max(DRAIN_POLL_INTERVAL);
+            let _may_time_out = tokio::time::timeout(remaining, task).await;
         }
         self.shared.wallet.drained()
     }
 }
 
 impl Shared {
-    fn waiting(&self) -> MutexGuard<'_, HashMap<Ticket, oneshot::Sender<Got>>> {
+    fn waiting(&self) -> MutexGuard<'_, HashMap<Ticket, oneshot::Sender<ReserveResult>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -264,35 +265,35 @@ impl Shared {
 
     /// Queues a request for parts that the current leases cannot cover. Returns `Err` with the result if no wait is
     /// needed.
-    fn ask(
+    fn request_quota(
         &self,
         parts: &[Part<'_>],
-        patience_ms: u64,
-    ) -> Result<(Ticket, oneshot::Receiver<Got>), Box<Got>> {
+        max_wait_ms: u64,
+    ) -> Result<(Ticket, oneshot::Receiver<ReserveResult>), Box<ReserveResult>> {
         let now = clock::now();
         let (sender, receiver) = oneshot::channel();
-        let ticketed = |ticket| _ = self.waiting().insert(ticket, sender);
-        match self.wallet.ask_then(parts, now.plus(patience_ms), now, ticketed) {
-            Asked::Wait(ticket) => {
+        let register_waiter = |ticket| _ = self.waiting().insert(ticket, sender);
+        match self.wallet.enqueue_with(parts, now.plus(max_wait_ms), now, register_waiter) {
+            Enqueued::Pending(ticket) => {
                 self.wake.notify_one();
                 Ok((ticket, receiver))
             }
-            Asked::Known(result) => Err(Box::new(result)),
+            Enqueued::Ready(result) => Err(Box::new(result)),
         }
     }
 
     /// Cancels a waiting request.
-    fn forget(&self, ticket: Ticket) {
+    fn cancel(&self, ticket: Ticket) {
         self.waiting().remove(&ticket);
         self.wallet.cancel(ticket);
     }
 
     /// Delivers results to the waiting requests.
-    fn dispatch(&self, woken: Vec<Woken>) {
-        for Woken { ticket, result } in woken {
+    fn dispatch(&self, woken: Vec<WaitResult>) {
+        for WaitResult { ticket, result } in woken {
             let sender = self.waiting().remove(&ticket);
             if let Some(sender) = sender {
-                let _nobody_receives_it: Result<(), _> = sender.send(result); // Dropping a hold releases it.
+                let _receiver_dropped: Result<(), _> = sender.send(result); // Dropping a hold releases it.
             }
         }
     }
@@ -318,8 +319,11 @@ struct Waiting<'a> {
 }
 
 impl Waiting<'_> {
-    async fn answer(mut self, answer: oneshot::Receiver<Result<Hold, Refused>>) -> Result<Hold, Refused> {
-        let result = answer.await.unwrap_or(Err(Refused { part: 0, why: Why::Draining }));
+    async fn wait(
+        mut self,
+        receiver: oneshot::Receiver<Result<WalletReservation, Refused>>,
+    ) -> Result<WalletReservation, Refused> {
+        let result = receiver.await.unwrap_or(Err(Refused { part: 0, reason: RefusalReason::Draining }));
         self.ticket = None;
         result
     }
@@ -329,7 +333,7 @@ impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.parts.iter().for_each(|part| part.allotment.end_wait(part.amount));
         if let Some(ticket) = self.ticket.take() {
-            self.shared.forget(ticket);
+            self.shared.cancel(ticket);
         }
     }
 }

@@ -6,54 +6,58 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::journal::{BootId, Replayed, settle_old};
+use tollgate_ratelimit::journal::{BootId, Replayed, settle_previous_session};
 use tollgate_ratelimit::ledger::command::Batch;
-use tollgate_ratelimit::ledger::outcome::{Answer, BatchVerdict, Outcome, Unfinished};
+use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, Outcome, UnfinishedSession};
 
-use super::journal::Leftovers;
+use super::journal::PreviousJournals;
 use crate::clock::stamp;
 use crate::raft::forward::{Forward, Written};
 use crate::state::{Applied, Proposal};
 
 /// Timeout of one write attempt.
-const TRY: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between two attempts.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Settles all earlier sessions. Retries without a time limit.
-pub(super) async fn recover(forward: Forward, earlier: Vec<Unfinished>, mut left: Leftovers) {
+pub(super) async fn recover(
+    forward: Forward,
+    earlier: Vec<UnfinishedSession>,
+    mut journals: PreviousJournals,
+) {
     for unfinished in &earlier {
         let session = unfinished.session;
-        let replayed = left.replayed(session);
+        let replayed = journals.replayed(session);
         if replayed.is_none() {
             tracing::warn!(session = session.0, "an earlier run has no journal: its leases count as spent");
         }
-        let (batches, ending) = match settle_old(unfinished, replayed) {
-            Ok(told) => told,
+        let (batches, pending_close) = match settle_previous_session(unfinished, replayed) {
+            Ok(settlement) => settlement,
             Err(error) => {
                 tracing::error!(session = session.0, "{error}");
                 continue;
             }
         };
-        let open = replayed.map_or(0, Replayed::open_holds);
+        let open = replayed.map_or(0, Replayed::open_reservations);
         for batch in batches {
-            tell(&forward, batch).await;
+            report_batch(&forward, batch).await;
         }
         write(&forward, Command::CloseSession { session }).await;
-        let forfeited: u64 = ending.forfeited.iter().map(|(_, amount)| amount).sum();
+        let forfeited: u64 = pending_close.forfeited.iter().map(|(_, amount)| amount).sum();
         tracing::info!(session = session.0, open, forfeited, "settled the session of an earlier run");
-        left.remove(session);
+        journals.remove(session);
     }
-    for session in left.sessions() {
-        left.remove(session); // The ledger has already closed this session.
+    for session in journals.sessions() {
+        journals.remove(session); // The ledger has already closed this session.
     }
 }
 
-async fn tell(forward: &Forward, batch: Batch) {
+async fn report_batch(forward: &Forward, batch: Batch) {
     let (session, sequence) = (batch.session, batch.sequence);
     let outcome = write(forward, Command::Batches(vec![batch])).await;
-    let taken = |answer: &Answer| answer.verdict == BatchVerdict::Applied;
-    if !matches!(&outcome, Outcome::Answers(answers) if answers.iter().all(taken)) {
+    let is_applied = |response: &BatchResponse| response.verdict == BatchVerdict::Applied;
+    if !matches!(&outcome, Outcome::Answers(responses) if responses.iter().all(is_applied)) {
         tracing::error!(session = session.0, sequence, "an earlier run's batch was rejected: {outcome:?}");
     }
 }
@@ -62,7 +66,7 @@ async fn tell(forward: &Forward, batch: Batch) {
 pub(super) async fn write(forward: &Forward, command: Command) -> Outcome {
     loop {
         let proposal = Proposal::Quota { at: stamp(), commands: vec![command.clone()] };
-        match forward.write_again(proposal, TRY).await {
+        match forward.write_idempotent(proposal, WRITE_TIMEOUT).await {
             Ok(Written { applied: Applied::Quota(outcomes), .. }) => {
                 return outcomes.into_iter().next().unwrap_or_default();
             }
@@ -71,15 +75,15 @@ pub(super) async fn write(forward: &Forward, command: Command) -> Outcome {
             }
             Err(error) => tracing::info!("cannot write to the leader yet; retrying: {error}"),
         }
-        if forward.is_over() {
+        if forward.has_left_group() {
             // Never return, because the caller would assume that the command was written.
             return std::future::pending().await;
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 /// Reads the journals of earlier runs. Blocks.
-pub(super) fn leftovers(folder: &Path, boot: BootId) -> std::io::Result<Leftovers> {
-    Leftovers::read(folder, boot)
+pub(super) fn read_previous_journals(folder: &Path, boot: BootId) -> std::io::Result<PreviousJournals> {
+    PreviousJournals::read(folder, boot)
 }

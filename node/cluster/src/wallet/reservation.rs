@@ -8,16 +8,18 @@ use std::task::{Context, Poll};
 
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
-use tollgate_ratelimit::journal::{Intent, Part as Noted, Place, Record, Spent as Notes};
+use tollgate_ratelimit::journal::{FundingSource, Intent, Part as Noted, Record, Spent as Notes};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{Allotment, HeldPart, Hold, Part, Refused, Spending, Ticket, Why};
+use tollgate_ratelimit::wallet::{
+    Allotment, Part, PendingSettlement, RefusalReason, Refused, ReservedPart, Ticket, WalletReservation,
+};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
-use super::{FEW, Shared, clock};
+use super::{INLINE_BUDGETS, Shared, clock};
 
 /// Maximum time that a streaming request waits for more quota. After that, its response is truncated.
-const PATIENCE_MS: u64 = 250;
+const EXTEND_TIMEOUT_MS: u64 = 250;
 
 /// The quota reserved for one request. It ends exactly once: settled, released, or forfeited if the process dies.
 /// Dropping it releases it.
@@ -25,21 +27,21 @@ const PATIENCE_MS: u64 = 250;
 pub struct Reservation {
     shared: Arc<Shared>,
     allotments: Arc<[Arc<Allotment>]>,
-    hold: Option<Hold>,
-    more: Option<More>,
+    hold: Option<WalletReservation>,
+    pending: Option<PendingExtension>,
 }
 
 /// A pending request to extend the reservation.
 #[derive(Debug)]
-struct More {
+struct PendingExtension {
     ticket: Ticket,
-    answer: oneshot::Receiver<Result<Hold, Refused>>,
+    receiver: oneshot::Receiver<Result<WalletReservation, Refused>>,
 }
 
 /// A settlement that is not in the journal yet. It is queued while the disk fails.
 #[derive(Debug)]
 pub(super) struct Unsettled {
-    spending: Spending,
+    spending: PendingSettlement,
     allotments: Arc<[Arc<Allotment>]>,
     key: Arc<RowKey>,
     row: Row,
@@ -50,23 +52,24 @@ impl Reservation {
     pub(super) fn new(
         shared: &Arc<Shared>,
         allotments: &Arc<[Arc<Allotment>]>,
-        hold: Hold,
+        hold: WalletReservation,
         intent: &Intent,
     ) -> Result<Self, Refused> {
-        let noted = {
+        let appended = {
             let mut file = shared.journal.lock();
-            let parts: Vec<Noted> = hold.held().map(|one| noted(&one, allotments)).collect();
+            let parts: Vec<Noted> =
+                hold.reserved_parts().map(|part| to_journal_part(&part, allotments)).collect();
             let (parts, intent) = (Cow::Owned(parts), Cow::Borrowed(intent));
-            shared.journal.append(&mut file, Record::Reserved { hold: hold.number(), parts, intent })
+            shared.journal.append(&mut file, Record::Reserved { hold: hold.id(), parts, intent })
         };
-        match noted {
+        match appended {
             Ok(()) => Ok(Self {
                 shared: Arc::clone(shared),
                 allotments: Arc::clone(allotments),
                 hold: Some(hold),
-                more: None,
+                pending: None,
             }),
-            Err(_told_already) => Err(Refused { part: 0, why: Why::Unreachable }),
+            Err(_already_logged) => Err(Refused { part: 0, reason: RefusalReason::Unreachable }),
         }
     }
 
@@ -82,11 +85,13 @@ impl Reservation {
 
     /// Increases each part by the amount in `more`, all or nothing, without waiting.
     pub fn extend(&mut self, more: &[Amount], usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
-        let Some(hold) = &mut self.hold else { return Err(Refused { part: 0, why: Why::Draining }) };
-        let before: Vec<HeldPart> = hold.held().collect();
+        let Some(hold) = &mut self.hold else {
+            return Err(Refused { part: 0, reason: RefusalReason::Draining });
+        };
+        let before: Vec<ReservedPart> = hold.reserved_parts().collect();
         hold.extend(more, clock::now())?;
         self.shared.wake_if_urgent();
-        self.note_more(&before, usage, cost_nano_usd)
+        self.journal_extension(&before, usage, cost_nano_usd)
     }
 
     /// Like [`Self::extend`], but waits for a lease if necessary.
@@ -96,9 +101,9 @@ impl Reservation {
         more: &[Amount],
         (usage, cost_nano_usd): (Usage, Amount),
     ) -> Poll<Result<(), Refused>> {
-        if self.more.is_none() {
+        if self.pending.is_none() {
             match self.extend(more, usage, cost_nano_usd) {
-                Err(refused) if refused.why.is_dry() => {}
+                Err(refused) if refused.reason.needs_lease() => {}
                 known @ (Ok(()) | Err(_)) => return Poll::Ready(known),
             }
             let parts: Vec<Part<'_>> = self
@@ -107,46 +112,54 @@ impl Reservation {
                 .zip(more)
                 .map(|(allotment, amount)| Part { allotment, amount: *amount })
                 .collect();
-            match self.shared.ask(&parts, PATIENCE_MS) {
-                Ok((ticket, answer)) => self.more = Some(More { ticket, answer }),
+            match self.shared.request_quota(&parts, EXTEND_TIMEOUT_MS) {
+                Ok((ticket, receiver)) => self.pending = Some(PendingExtension { ticket, receiver }),
                 Err(known) => return Poll::Ready(self.absorb(*known, usage, cost_nano_usd)),
             }
         }
-        let Some(asked) = &mut self.more else { return Poll::Pending };
-        let answer = std::task::ready!(Pin::new(&mut asked.answer).poll(context));
-        self.more = None;
-        let result = answer.unwrap_or(Err(Refused { part: 0, why: Why::Draining }));
+        let Some(pending) = &mut self.pending else { return Poll::Pending };
+        let receiver = std::task::ready!(Pin::new(&mut pending.receiver).poll(context));
+        self.pending = None;
+        let result = receiver.unwrap_or(Err(Refused { part: 0, reason: RefusalReason::Draining }));
         Poll::Ready(self.absorb(result, usage, cost_nano_usd))
     }
 
     fn absorb(
         &mut self,
-        result: Result<Hold, Refused>,
+        result: Result<WalletReservation, Refused>,
         usage: Usage,
         cost_nano_usd: Amount,
     ) -> Result<(), Refused> {
         let more = result?;
         let Some(hold) = &mut self.hold else { return Ok(()) };
-        let before: Vec<HeldPart> = hold.held().collect();
-        hold.absorb(more);
-        self.note_more(&before, usage, cost_nano_usd)
+        let before: Vec<ReservedPart> = hold.reserved_parts().collect();
+        hold.merge(more);
+        self.journal_extension(&before, usage, cost_nano_usd)
     }
 
-    fn note_more(&self, before: &[HeldPart], usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
+    fn journal_extension(
+        &self,
+        before: &[ReservedPart],
+        usage: Usage,
+        cost_nano_usd: Amount,
+    ) -> Result<(), Refused> {
         let Some(hold) = &self.hold else { return Ok(()) };
         let journal = &self.shared.journal;
         let mut file = journal.lock();
-        let parts: Vec<Noted> =
-            difference(before, hold.held()).map(|one| noted(&one, &self.allotments)).collect();
-        let record = Record::Extended { hold: hold.number(), parts: Cow::Owned(parts), usage, cost_nano_usd };
+        let parts: Vec<Noted> = difference(before, hold.reserved_parts())
+            .map(|part| to_journal_part(&part, &self.allotments))
+            .collect();
+        let record = Record::Extended { hold: hold.id(), parts: Cow::Owned(parts), usage, cost_nano_usd };
         // If the append fails, the extension is released with the rest of the reservation and must not be spent.
-        journal.append(&mut file, record).map_err(|_told_already| Refused { part: 0, why: Why::Unreachable })
+        journal
+            .append(&mut file, record)
+            .map_err(|_already_logged| Refused { part: 0, reason: RefusalReason::Unreachable })
     }
 
     /// Settles the reservation with the `actual` amount of each part, and records `row` under `key`, which must be the
     /// intent's key.
     pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) {
-        self.stop_asking();
+        self.cancel_extension();
         let Some(hold) = self.hold.take() else { return };
         let spending = hold.spend(actual);
         let allotments = Arc::clone(&self.allotments);
@@ -159,21 +172,21 @@ impl Reservation {
     }
 
     /// Cancels a pending extension.
-    pub fn stop_asking(&mut self) {
-        if let Some(More { ticket, .. }) = self.more.take() {
-            self.shared.forget(ticket);
+    pub fn cancel_extension(&mut self) {
+        if let Some(PendingExtension { ticket, .. }) = self.pending.take() {
+            self.shared.cancel(ticket);
         }
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.stop_asking();
+        self.cancel_extension();
         if let Some(hold) = self.hold.take() {
             let journal = &self.shared.journal;
-            let released = Record::Released { hold: hold.number() };
+            let released = Record::Released { hold: hold.id() };
             // If the append fails, the only effect is that a restart would count the reservation as spent.
-            let _told_already = journal.append(&mut journal.lock(), released);
+            let _already_logged = journal.append(&mut journal.lock(), released);
             hold.release();
             self.shared.wake_if_urgent();
         }
@@ -182,51 +195,58 @@ impl Drop for Reservation {
 
 impl Shared {
     pub(super) fn settle(&self, ended: Unsettled) {
-        let noted = {
+        let appended = {
             let mut file = self.journal.lock();
-            let parts = ended.spending.parts().map(|one| Noted {
-                place: place(one.lease, one.part, &ended.allotments),
-                spent: Notes { leased: one.paid.leased, overrun: one.paid.overrun },
+            let parts = ended.spending.parts().map(|part| Noted {
+                place: funding_source(part.lease, part.part, &ended.allotments),
+                spent: Notes { leased: part.paid.leased, overrun: part.paid.overrun },
             });
-            let parts: SmallVec<[Noted; FEW]> = parts.collect();
+            let parts: SmallVec<[Noted; INLINE_BUDGETS]> = parts.collect();
             let record = Record::Settled {
-                hold: ended.spending.number(),
+                hold: ended.spending.id(),
                 parts: Cow::Borrowed(&parts),
                 key: None, // The intent's key applies.
                 row: ended.row,
             };
             self.journal.append(&mut file, record)
         };
-        match noted {
+        match appended {
             Ok(()) => {
-                ended.spending.book((ended.key, ended.row));
+                ended.spending.record((ended.key, ended.row));
                 self.wake_if_urgent();
             }
-            Err(_told_already) => self.unsettled().push(ended),
+            Err(_already_logged) => self.unsettled().push(ended),
         }
     }
 }
 
-fn noted(held: &HeldPart, allotments: &[Arc<Allotment>]) -> Noted {
+fn to_journal_part(held: &ReservedPart, allotments: &[Arc<Allotment>]) -> Noted {
     Noted {
-        place: place(held.lease, held.part, allotments),
-        spent: Notes { leased: held.leased, overrun: held.lent },
+        place: funding_source(held.lease, held.part, allotments),
+        spent: Notes { leased: held.leased, overrun: held.allowance },
     }
 }
 
-fn place(
+fn funding_source(
     lease: Option<tollgate_ratelimit::ledger::command::LeaseId>,
     part: usize,
     allotments: &[Arc<Allotment>],
-) -> Place {
-    lease.map_or_else(|| Place::Bucket(allotments[part].name().clone()), Place::Lease)
+) -> FundingSource {
+    lease.map_or_else(|| FundingSource::Bucket(allotments[part].name().clone()), FundingSource::Lease)
 }
 
 /// Returns the amounts that were added to a reservation. Existing parts only grow, and new parts are appended.
-fn difference(before: &[HeldPart], after: impl Iterator<Item = HeldPart>) -> impl Iterator<Item = HeldPart> {
-    let added = after.enumerate().map(|(at, now)| match before.get(at) {
-        Some(was) => HeldPart { leased: now.leased - was.leased, lent: now.lent - was.lent, ..now },
-        None => now,
+fn difference(
+    before: &[ReservedPart],
+    after: impl Iterator<Item = ReservedPart>,
+) -> impl Iterator<Item = ReservedPart> {
+    let added = after.enumerate().map(|(index, current)| match before.get(index) {
+        Some(previous) => ReservedPart {
+            leased: current.leased - previous.leased,
+            allowance: current.allowance - previous.allowance,
+            ..current
+        },
+        None => current,
     });
-    added.filter(|one| one.leased + one.lent > 0)
+    added.filter(|part| part.leased + part.allowance > 0)
 }

@@ -13,8 +13,8 @@ const SHORT_BYTES: u64 = 700;
 /// Returns the entry for an index.
 pub(crate) fn record(index: u64) -> Record {
     let mut random = Random(index);
-    let most = if index.is_multiple_of(LONG_EVERY) { LONG_BYTES } else { SHORT_BYTES };
-    let length = random.below(most);
+    let max_bytes = if index.is_multiple_of(LONG_EVERY) { LONG_BYTES } else { SHORT_BYTES };
+    let length = random.below(max_bytes);
     Record { index, body: (0..length).map(|_| random.byte()).collect() }
 }
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use tollgate_cluster::engine::sled::SledEngine;
-use tollgate_cluster::engine::writer::{self, Done};
+use tollgate_cluster::engine::writer::{self, SyncCallback};
 use tollgate_cluster::engine::{LogEngine, Slot};
 
 use crate::log::bodies::{OWNER, records};
@@ -54,7 +54,7 @@ pub(crate) enum Purge {
 
 /// The progress that a child has reported.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct ChildReport {
     pub(crate) ready: bool,
     /// The last entry that was acknowledged.
     pub(crate) acknowledged: u64,
@@ -68,7 +68,7 @@ pub(crate) struct Told {
 /// A running child process.
 pub(crate) struct Running {
     child: Child,
-    told: Arc<Mutex<Told>>,
+    report: Arc<Mutex<ChildReport>>,
     reader: JoinHandle<()>,
 }
 
@@ -93,21 +93,23 @@ pub(crate) fn run(folder: &Path, mode: Mode, limit: Option<&str>) -> Running {
     }
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let told = Arc::new(Mutex::new(Told::default()));
-    let hears = told.clone();
-    let reader = std::thread::spawn(move || lines.map_while(Result::ok).for_each(|line| hear(&hears, &line)));
-    Running { child, told, reader }
+    let report = Arc::new(Mutex::new(ChildReport::default()));
+    let shared_report = report.clone();
+    let reader = std::thread::spawn(move || {
+        lines.map_while(Result::ok).for_each(|line| parse_line(&shared_report, &line))
+    });
+    Running { child, report, reader }
 }
 
-fn hear(told: &Mutex<Told>, line: &str) {
-    let mut told = told.lock().unwrap();
+fn parse_line(report: &Mutex<ChildReport>, line: &str) {
+    let mut report = report.lock().unwrap();
     let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
     match word {
-        "ready" => told.ready = true,
-        "acknowledged" => told.acknowledged = rest.parse().unwrap(),
-        "voted" => told.voted = rest.parse().unwrap(),
-        "failed" => told.failed = Some(rest.to_owned()),
-        "refused" => told.refused = Some(rest.to_owned()),
+        "ready" => report.ready = true,
+        "acknowledged" => report.acknowledged = rest.parse().unwrap(),
+        "voted" => report.voted = rest.parse().unwrap(),
+        "failed" => report.failed = Some(rest.to_owned()),
+        "refused" => report.refused = Some(rest.to_owned()),
         // Ignore the output of the test harness.
         _ => {}
     }
@@ -115,8 +117,8 @@ fn hear(told: &Mutex<Told>, line: &str) {
 
 impl Running {
     /// Returns the progress reported so far.
-    pub(crate) fn told(&self) -> Told {
-        self.told.lock().unwrap().clone()
+    pub(crate) fn report(&self) -> ChildReport {
+        self.report.lock().unwrap().clone()
     }
 
     /// Whether the child has exited.
@@ -125,12 +127,12 @@ impl Running {
     }
 
     /// Kills the child with SIGKILL and returns its final report.
-    pub(crate) fn kill(mut self) -> Told {
+    pub(crate) fn kill(mut self) -> ChildReport {
         // The child may have exited already.
         drop(self.child.kill());
         self.child.wait().unwrap();
         self.reader.join().unwrap();
-        Arc::try_unwrap(self.told).unwrap().into_inner().unwrap()
+        Arc::try_unwrap(self.report).unwrap().into_inner().unwrap()
     }
 }
 
@@ -148,16 +150,16 @@ async fn writes_until_it_is_killed() {
     let (log, _thread) = writer::start(engine).unwrap();
     let mut vote =
         log.read(Slot::Vote).unwrap().map_or(0, |vote| u64::from_le_bytes(vote.try_into().unwrap()));
-    say("ready");
-    let room = Arc::new(tokio::sync::Semaphore::new(IN_FLIGHT));
+    print_line("ready");
+    let permits = Arc::new(tokio::sync::Semaphore::new(IN_FLIGHT));
     let failed = Arc::new(AtomicBool::new(false));
     let outcome = loop {
-        let permit = room.clone().acquire_owned().await.unwrap();
+        let permit = permits.clone().acquire_owned().await.unwrap();
         let last = next + batch - 1;
         let fails = failed.clone();
-        let done: Done = Box::new(move |outcome: io::Result<()>| {
+        let done: SyncCallback = Box::new(move |outcome: io::Result<()>| {
             match outcome {
-                Ok(()) => say(&format!("acknowledged {last}")),
+                Ok(()) => print_line(&format!("acknowledged {last}")),
                 Err(_) => fails.store(true, Ordering::SeqCst),
             }
             drop(permit);
@@ -171,20 +173,20 @@ async fn writes_until_it_is_killed() {
             if let Err(error) = log.save(Slot::Vote, vote.to_le_bytes().to_vec()).await {
                 break error;
             }
-            say(&format!("voted {vote}"));
+            print_line(&format!("voted {vote}"));
         }
         if purges && next > KEPT {
             log.purge(next - KEPT).await.ok();
         }
     };
-    say(&format!("failed {outcome}"));
+    print_line(&format!("failed {outcome}"));
     let refused = log.save(Slot::Vote, (vote + 1).to_le_bytes().to_vec()).await;
-    say(&refused.map_or_else(|error| format!("refused {error}"), |()| "accepted".to_owned()));
+    print_line(&refused.map_or_else(|error| format!("refused {error}"), |()| "accepted".to_owned()));
 }
 
 fn write_bare(folder: &Path, batch: u64) {
     let db = sled::open(folder.join("bare")).unwrap();
-    say("ready");
+    print_line("ready");
     for next in (1..).step_by(usize::try_from(batch).unwrap()) {
         let mut entries = sled::Batch::default();
         for record in records(next, next + batch - 1) {
@@ -192,12 +194,12 @@ fn write_bare(folder: &Path, batch: u64) {
         }
         db.apply_batch(entries).unwrap();
         db.flush().unwrap();
-        say(&format!("acknowledged {}", next + batch - 1));
+        print_line(&format!("acknowledged {}", next + batch - 1));
     }
 }
 
 /// Writes a line to stdout immediately, bypassing the harness's output capture.
-fn say(what: &str) {
+fn print_line(what: &str) {
     let mut out = io::stdout().lock();
     out.write_all(format!("\n{what}\n").as_bytes()).unwrap();
     out.flush().unwrap();

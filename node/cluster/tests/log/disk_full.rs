@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use tollgate_cluster::engine::sled::SledEngine;
 
 use crate::log::bodies::{OWNER, verify};
-use crate::log::child::{self, Mode, Purge, Store, Told};
+use crate::log::child::{self, ChildReport, Mode, Purge, Store};
 use crate::log::rig::{self, Rig};
 
-const LONGEST: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 const DISK_BYTES: u64 = 24 << 20;
 
@@ -23,8 +23,8 @@ fn files_that_may_not_grow_end_the_log_and_lose_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("log");
     // Limit files to a few MiB, and get an error instead of a signal at the limit.
-    let told = fill(&log, Some("trap '' XFSZ && ulimit -f 8192"));
-    all_is_there(&log, &told);
+    let report = fill(&log, Some("trap '' XFSZ && ulimit -f 8192"));
+    assert_nothing_lost(&log, &report);
 }
 
 #[test]
@@ -36,33 +36,33 @@ fn a_full_disk_ends_the_log_and_loses_nothing() {
     let log = rig.inner().join("log");
     let ballast = rig.inner().join("ballast");
     fs::write(&ballast, vec![1; BALLAST_BYTES]).unwrap();
-    let told = fill(&log, None);
+    let report = fill(&log, None);
     // sled needs free space to open. Without it, nothing is lost and the error names the cause.
     if let Err(error) = SledEngine::open(&log, OWNER) {
         assert!(error.to_string().contains("No space left"), "{error}");
     }
     fs::remove_file(ballast).unwrap();
-    all_is_there(&log, &told);
+    assert_nothing_lost(&log, &report);
 }
 
 /// Writes until the log fails.
-fn fill(log: &Path, limit: Option<&str>) -> Told {
+fn fill(log: &Path, limit: Option<&str>) -> ChildReport {
     drop(SledEngine::create(log, OWNER).unwrap());
     let mode = Mode { batch: 16, purge: Purge::Never, store: Store::Log };
     let mut running = child::run(log, mode, limit);
-    let begun = Instant::now();
+    let started = Instant::now();
     while !running.has_ended() {
-        assert!(begun.elapsed() < LONGEST, "the child has not ended: {:?}", running.told());
+        assert!(started.elapsed() < TIMEOUT, "the child has not ended: {:?}", running.report());
         thread::sleep(Duration::from_millis(20));
     }
-    let told = running.kill();
-    assert!(told.acknowledged > 0 && told.failed.is_some(), "{told:?}");
-    assert_eq!(told.refused, told.failed, "later operations return the first error");
-    told
+    let report = running.kill();
+    assert!(report.acknowledged > 0 && report.failed.is_some(), "{report:?}");
+    assert_eq!(report.refused, report.failed, "later operations return the first error");
+    report
 }
 
-fn all_is_there(log: &Path, told: &Told) {
+fn assert_nothing_lost(log: &Path, report: &ChildReport) {
     let engine = SledEngine::open(log, OWNER).unwrap();
     let last = verify(&engine).map_or(0, |(_, last)| last);
-    assert!(last >= told.acknowledged, "{last} is left, {told:?}");
+    assert!(last >= report.acknowledged, "{last} is left, {report:?}");
 }

@@ -27,7 +27,7 @@ fn engines_agree_on_a_random_history() {
                 change(&mut sled, &mut Random(same));
                 change(&mut memory, &mut Random(same));
                 same += step;
-                assert_eq!(look(&sled, same), look(&memory, same), "seed {seed}, step {step}");
+                assert_eq!(observe(&sled, same), observe(&memory, same), "seed {seed}, step {step}");
             }
         }
     }
@@ -60,9 +60,9 @@ fn change(engine: &mut dyn LogEngine, random: &mut Random) {
     }
 }
 
-type Look = (Option<(u64, u64)>, Vec<Record>, Vec<Option<Vec<u8>>>);
+type Observation = (Option<(u64, u64)>, Vec<Record>, Vec<Option<Vec<u8>>>);
 
-fn look(engine: &dyn LogEngine, seed: u64) -> Look {
+fn observe(engine: &dyn LogEngine, seed: u64) -> Observation {
     let mut random = Random(seed);
     let range = engine.range().unwrap();
     let (first, last) = range.unwrap_or_default();
@@ -91,7 +91,7 @@ fn a_log_is_opened_again_with_all_that_it_held() {
 fn a_log_is_made_once_and_opened_only_where_there_is_one() {
     let folder = tempfile::tempdir().unwrap();
     let nothing = SledEngine::open(folder.path(), OWNER).err();
-    assert!(matches!(nothing, Some(OpenError::Lost { held: None, found: None, .. })), "{nothing:?}");
+    assert!(matches!(nothing, Some(OpenError::Lost { expected: None, found: None, .. })), "{nothing:?}");
     // An unused log can be created again, because its creator may have crashed before recording that it exists.
     drop(SledEngine::create(folder.path(), OWNER).unwrap());
     let mut engine = SledEngine::create(folder.path(), OWNER).unwrap();

@@ -70,19 +70,19 @@ fn a_log_that_is_not_what_it_was_is_refused_and_says_why() {
         ("an empty marker", |at| fs::write(at.join("marker"), "").unwrap(), is_corrupt, "corrupt: expected"),
         ("a marker cut short", |at| cut(&at.join("marker"), 30), is_corrupt, "a last line \"sum"),
     ];
-    let whole = log();
-    for (why, damage, refusal, says) in cases {
-        let damaged = copy(whole.path());
+    let intact = log();
+    for (why, damage, refusal, expected) in cases {
+        let damaged = copy(intact.path());
         damage(damaged.path());
         // A rejected log is rejected again, regardless of what sled wrote to its file during the first attempt.
         for _again in 0..2 {
             let error = SledEngine::open(damaged.path(), OWNER).err().expect(why);
-            assert!(refusal(&error) && error.to_string().contains(says), "{why}: {error}");
+            assert!(refusal(&error) && error.to_string().contains(expected), "{why}: {error}");
         }
     }
     let stranger = Owner { cluster: 43, ..OWNER };
-    assert!(matches!(SledEngine::open(whole.path(), stranger), Err(OpenError::Foreign { .. })));
-    assert_eq!(verify(&SledEngine::open(whole.path(), OWNER).unwrap()), Some((1, LAST)));
+    assert!(matches!(SledEngine::open(intact.path(), stranger), Err(OpenError::Foreign { .. })));
+    assert_eq!(verify(&SledEngine::open(intact.path(), OWNER).unwrap()), Some((1, LAST)));
 }
 
 /// A full disk leaves such a file behind, and it must not prevent the node from starting.
@@ -114,15 +114,15 @@ fn a_store_that_sled_finds_in_order_is_tried_all_the_same() {
         ("the vote is another", |db| put(db, b"sv", &flipped(&db.get(b"sv").unwrap().unwrap())), "Vote: expected checksum"),
         ("a key that is not ours", |db| put(db, b"x", b"y"), "unrecognized log key [78]"),
     ];
-    let whole = log();
-    for (why, tamper, says) in cases {
-        let damaged = copy(whole.path());
+    let intact = log();
+    for (why, tamper, expected) in cases {
+        let damaged = copy(intact.path());
         let db = sled::open(damaged.path().join("sled")).unwrap();
         tamper(&db);
         db.flush().unwrap();
         drop(db);
         let error = SledEngine::open(damaged.path(), OWNER).err().expect(why);
-        assert!(error.to_string().contains(says), "{why}: {error}");
+        assert!(error.to_string().contains(expected), "{why}: {error}");
     }
 }
 
@@ -176,32 +176,32 @@ fn cut(file: &Path, length: u64) {
 
 #[test]
 fn a_flipped_bit_is_noticed_or_harmless() {
-    let whole = log();
-    let size = fs::metadata(whole.path().join("sled/db")).unwrap().len();
+    let intact = log();
+    let size = fs::metadata(intact.path().join("sled/db")).unwrap().len();
     let mut random = Random(1);
     let mut refused = 0;
     for flip in 0..FLIPS {
-        let damaged = copy(whole.path());
+        let damaged = copy(intact.path());
         let file = damaged.path().join("sled/db");
         let mut bytes = fs::read(&file).unwrap();
         // The first part of the file holds the entries; the rest is what sled has reserved.
         let at = random.below(if flip % 2 == 0 { size } else { size / 4 });
         bytes[usize::try_from(at).unwrap()] ^= 1 << random.below(8);
         fs::write(&file, bytes).unwrap();
-        refused += refused_or_whole(damaged.path(), &format!("a bit of byte {at} of {size}"));
+        refused += assert_rejected_or_intact(damaged.path(), &format!("a bit of byte {at} of {size}"));
     }
     assert!(refused > FLIPS / 10, "only {refused} of {FLIPS} flips hit something");
 }
 
 #[test]
 fn a_block_that_is_empty_or_another_is_noticed_or_harmless() {
-    let whole = log();
-    let bytes = fs::read(whole.path().join("sled/db")).unwrap();
+    let intact = log();
+    let bytes = fs::read(intact.path().join("sled/db")).unwrap();
     let blocks = bytes.len() / BLOCK;
     let mut random = Random(3);
     let mut refused = 0;
     for at in 0..blocks {
-        let damaged = copy(whole.path());
+        let damaged = copy(intact.path());
         let mut bytes = bytes.clone();
         let other = usize::try_from(random.below(blocks as u64)).unwrap() * BLOCK;
         let (block, what) = if at % 2 == 0 {
@@ -211,28 +211,29 @@ fn a_block_that_is_empty_or_another_is_noticed_or_harmless() {
         };
         bytes[at * BLOCK..][..BLOCK].copy_from_slice(&block);
         fs::write(damaged.path().join("sled/db"), bytes).unwrap();
-        refused += refused_or_whole(damaged.path(), &format!("the block at {} is {what}", at * BLOCK));
+        refused +=
+            assert_rejected_or_intact(damaged.path(), &format!("the block at {} is {what}", at * BLOCK));
     }
     assert!(refused > 10, "only {refused} of {blocks} hit something");
 }
 
 #[test]
 fn a_file_cut_short_is_noticed_or_harmless() {
-    let whole = log();
-    let size = fs::metadata(whole.path().join("sled/db")).unwrap().len();
+    let intact = log();
+    let size = fs::metadata(intact.path().join("sled/db")).unwrap().len();
     let mut random = Random(2);
     let mut refused = 0;
     for _cut in 0..CUTS {
-        let damaged = copy(whole.path());
+        let damaged = copy(intact.path());
         let length = random.below(size);
         cut(&damaged.path().join("sled/db"), length);
-        refused += refused_or_whole(damaged.path(), &format!("cut to {length} of {size}"));
+        refused += assert_rejected_or_intact(damaged.path(), &format!("cut to {length} of {size}"));
     }
     assert!(refused > CUTS / 10, "only {refused} of {CUTS} cuts hit something");
 }
 
 /// Asserts that the log is rejected or intact. Returns 1 if it was rejected, else 0.
-fn refused_or_whole(folder: &Path, what: &str) -> u64 {
+fn assert_rejected_or_intact(folder: &Path, what: &str) -> u64 {
     match SledEngine::open(folder, OWNER) {
         Err(OpenError::Lost { .. } | OpenError::Corrupt { .. }) => 1,
         Err(other) => panic!("{what}: {other}"),

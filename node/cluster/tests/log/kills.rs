@@ -11,7 +11,7 @@ use crate::log::bodies::{OWNER, Random, verify};
 use crate::log::child::{self, Mode, Purge, Store};
 
 const KILLS: usize = 24;
-const LONGEST_START: Duration = Duration::from_mins(1);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[test]
 fn nothing_acknowledged_is_lost_by_kill_9() {
@@ -24,22 +24,22 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
         drop(SledEngine::create(folder.path(), OWNER).unwrap());
         for kill in 0..kills.div_ceil(modes.len()) {
             let running = child::run(folder.path(), Mode { batch, purge, store: Store::Log }, None);
-            let begun = Instant::now();
-            while !running.told().ready {
-                assert!(begun.elapsed() < LONGEST_START, "the child does not start");
+            let started = Instant::now();
+            while !running.report().ready {
+                assert!(started.elapsed() < START_TIMEOUT, "the child does not start");
                 thread::sleep(Duration::from_millis(2));
             }
             thread::sleep(Duration::from_millis(10 + random.below(390)));
-            let told = running.kill();
+            let report = running.kill();
 
             let engine = SledEngine::open(folder.path(), OWNER)
-                .unwrap_or_else(|error| panic!("series {series}, kill {kill}, {told:?}: {error}"));
+                .unwrap_or_else(|error| panic!("series {series}, kill {kill}, {report:?}: {error}"));
             let last = verify(&engine).map_or(0, |(_, last)| last);
-            assert!(last >= told.acknowledged, "series {series}, kill {kill}: {last} is left, {told:?}");
+            assert!(last >= report.acknowledged, "series {series}, kill {kill}: {last} is left, {report:?}");
             let vote = engine.read(Slot::Vote).unwrap();
             let vote = vote.map_or(0, |vote| u64::from_le_bytes(vote.try_into().unwrap()));
-            assert!(vote >= told.voted, "series {series}, kill {kill}: vote {vote} is left, {told:?}");
-            acknowledged += told.acknowledged.min(1);
+            assert!(vote >= report.voted, "series {series}, kill {kill}: vote {vote} is left, {report:?}");
+            acknowledged += report.acknowledged.min(1);
         }
     }
     assert!(acknowledged > kills as u64 / 2, "only {acknowledged} children acknowledged an entry");

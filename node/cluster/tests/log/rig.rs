@@ -57,10 +57,10 @@ impl Rig {
     }
 
     /// Mounts an image, as after a reboot, and calls `read` with the mount point.
-    pub(crate) fn inspect<T>(&self, image: &Path, look: impl FnOnce(&Path) -> T) -> T {
+    pub(crate) fn inspect<T>(&self, image: &Path, read: impl FnOnce(&Path) -> T) -> T {
         let at = self.path("inspected");
         mount(image, &at).unwrap();
-        let found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| look(&at)));
+        let found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| read(&at)));
         command("umount", &[text(&at)]).unwrap();
         fs::remove_file(image).unwrap();
         found.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -94,8 +94,8 @@ fn mount(image: &Path, at: &Path) -> Result<(), String> {
 
 fn command(name: &str, arguments: &[&str]) -> Result<(), String> {
     let output = Command::new(name).args(arguments).output().map_err(|error| format!("{name}: {error}"))?;
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    if output.status.success() { Ok(()) } else { Err(format!("{name} {}: {said}", arguments.join(" "))) }
+    let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    if output.status.success() { Ok(()) } else { Err(format!("{name} {}: {stderr}", arguments.join(" "))) }
 }
 
 /// Reports that a test was skipped, and what it requires.
@@ -104,7 +104,7 @@ pub(crate) fn skip(trial: &str, reason: &str) {
 }
 
 /// Writes a line to stderr, bypassing the harness's output capture.
-pub(crate) fn say(what: &str) {
+pub(crate) fn print_line(what: &str) {
     std::io::stderr().write_all(format!("\n{what}\n").as_bytes()).unwrap();
 }
 

@@ -24,24 +24,24 @@ struct Opened {
 
 impl Opened {
     async fn on(disk: &MemoryDisk) -> io::Result<Self> {
-        let (log, mut writer) = writer::over(disk.open())?;
-        let store = served(&log, &mut writer, LogStore::open(log.clone())).await?;
+        let (log, mut writer) = writer::without_thread(disk.open())?;
+        let store = drive_writer(&log, &mut writer, LogStore::open(log.clone())).await?;
         Ok(Self { store, log, writer })
     }
 
     async fn with_entries(disk: &MemoryDisk, last: u64) -> Self {
         let mut opened = Self::on(disk).await.unwrap();
         opened.store.append((1..=last).map(entry), IOFlushed::noop()).await.unwrap();
-        opened.writer.turn();
+        opened.writer.run_batch();
         opened
     }
 }
 
-async fn served<T>(log: &Log, writer: &mut Writer, work: impl Future<Output = T>) -> T {
+async fn drive_writer<T>(log: &Log, writer: &mut Writer, work: impl Future<Output = T>) -> T {
     let turns = async {
         loop {
-            log.asked().await;
-            writer.turn();
+            log.wait_for_jobs().await;
+            writer.run_batch();
         }
     };
     tokio::select! {
@@ -72,18 +72,18 @@ async fn a_purge_that_a_crash_interrupts_is_finished() {
         let disk = MemoryDisk::default();
         let Opened { mut store, mut writer, .. } = Opened::with_entries(&disk, 9).await;
         store.purge(id(purged)).await.unwrap();
-        writer.turn();
+        writer.run_batch();
         assert_eq!(disk.unsynced(), 2, "the id, then the entries");
         disk.crash(kept);
 
         let Opened { mut store, log, mut writer } = Opened::on(&disk).await.unwrap();
         let what = format!("purged {purged}, kept {kept}");
-        let state = served(&log, &mut writer, store.get_log_state()).await.unwrap();
+        let state = drive_writer(&log, &mut writer, store.get_log_state()).await.unwrap();
         assert_eq!(state.last_purged_log_id, last_purged.map(id), "{what}");
         assert_eq!(state.last_log_id, last.map(id), "{what}");
-        let entries = served(&log, &mut writer, store.try_get_log_entries(..)).await.unwrap();
+        let entries = drive_writer(&log, &mut writer, store.try_get_log_entries(..)).await.unwrap();
         assert_eq!(entries.first().map(|entry| entry.log_id.index), first, "{what}");
-        writer.rest();
+        writer.flush_idle();
         assert_eq!(disk.open().range().unwrap().map(|(first, _)| first), first, "{what}: the engine too");
     }
 }
@@ -93,13 +93,13 @@ async fn a_log_that_holds_less_than_was_committed_is_refused() {
     let disk = MemoryDisk::default();
     let Opened { mut store, mut writer, .. } = Opened::with_entries(&disk, 9).await;
     store.save_committed(Some(id(9))).await.unwrap();
-    writer.rest();
+    writer.flush_idle();
     assert_eq!(Opened::on(&disk).await.unwrap().store.read_committed().await.unwrap(), Some(id(9)));
     disk.open().truncate_after(Some(8)).unwrap();
     let error = Opened::on(&disk).await.err().unwrap();
-    let says =
+    let expected =
         format!("expected entries up to the committed entry {}, but the last entry is {}", id(9), id(8));
-    assert_eq!((error.kind(), error.to_string()), (io::ErrorKind::InvalidData, says));
+    assert_eq!((error.kind(), error.to_string()), (io::ErrorKind::InvalidData, expected));
 }
 
 #[tokio::test]
@@ -132,12 +132,12 @@ async fn bytes_that_are_no_entry_are_an_error_that_names_the_index() {
         (vec![0xff; 3], "entry 1: "),
         (Vec::new(), "entry 1: "),
     ];
-    for (body, says) in bodies {
+    for (body, expected) in bodies {
         let mut engine = disk.open();
         engine.truncate_after(None).unwrap();
         engine.append(&[Record { index: 1, body }]).unwrap();
         let error = Opened::on(&disk).await.err().unwrap();
-        assert!(error.to_string().contains(says), "{error}");
+        assert!(error.to_string().contains(expected), "{error}");
     }
     let mut engine = disk.open();
     engine.truncate_after(None).unwrap();

@@ -10,29 +10,29 @@ use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::writer::{self, WriterThread};
 use tollgate_cluster::identity::authority::Authority;
 use tollgate_cluster::identity::folder::Folder;
-use tollgate_cluster::identity::home::{Found, Home};
+use tollgate_cluster::identity::node_identity::{NodeIdentity, OpenedFolder};
 use tollgate_cluster::identity::token::{JoinToken, TokenHash};
-use tollgate_cluster::identity::{ClusterId, Newcomer};
+use tollgate_cluster::identity::{ClusterId, JoiningNode};
 use tollgate_cluster::raft::abstention::Abstention;
 use tollgate_cluster::raft::forward::{self, Forward};
 use tollgate_cluster::raft::log_store::LogStore;
-use tollgate_cluster::raft::network::{self, Network, Served};
+use tollgate_cluster::raft::network::{self, HandlerContext, Network};
 use tollgate_cluster::raft::replica::Replica;
 use tollgate_cluster::raft::state_machine::{Offload, Setup as MachineSetup, StateMachine};
 use tollgate_cluster::raft::types::{Member, Types};
 use tollgate_cluster::run::Inquiry;
-use tollgate_cluster::snapshots::Shelf;
+use tollgate_cluster::snapshots::SnapshotStore;
 use tollgate_cluster::snapshots::folder::Disk;
-use tollgate_cluster::state::cluster::{self, FORMAT, Founding, Secrets};
+use tollgate_cluster::state::ciphertext::Ciphertext;
+use tollgate_cluster::state::cluster::{self, Bootstrap, FORMAT, Secrets};
 use tollgate_cluster::state::nodes::{FIRST_NODE, Registration};
-use tollgate_cluster::state::sealed::Sealed;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::transport::join::join;
 use tollgate_cluster::transport::{
-    Applicant, Batcher, Credentials, Handlers, Keys, Peers, Reception, Refusal, Server, Setup,
+    Applicant, Credentials, Handlers, JoinCredentials, JoinHooks, Keys, Peers, Refusal, Server, Setup,
 };
 
-pub(crate) const SOON: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running node.
 pub(crate) struct Node {
@@ -48,43 +48,44 @@ pub(crate) struct Node {
 }
 
 /// Bootstraps a cluster. Returns its first node and the join token.
-pub(crate) async fn found() -> (Node, JoinToken) {
+pub(crate) async fn bootstrap() -> (Node, JoinToken) {
     let (data, folder) = empty();
-    let home = Home::found(folder, FIRST_NODE, SystemTime::now()).unwrap();
-    let token = home.token().unwrap().unwrap();
+    let identity = NodeIdentity::bootstrap(folder, FIRST_NODE, SystemTime::now()).unwrap();
+    let token = identity.token().unwrap().unwrap();
     let authority = cluster::Authority {
-        certificate: home.authority().to_vec(),
-        key: Sealed(home.sealed_authority().unwrap().to_vec()),
+        certificate: identity.authority().to_vec(),
+        key: Ciphertext(identity.encrypted_authority_key().unwrap().to_vec()),
     };
     let join_token = Some(token.hash().0);
     let secrets = Secrets { join_token, authority: Some(authority), gossip_keys: Vec::new() };
-    let cluster = home.name().cluster.bytes();
-    let node = start(home, data, listen().await).await;
+    let cluster = identity.name().cluster.bytes();
+    let node = start(identity, data, listen().await).await;
     node.raft.initialize(BTreeMap::from([(node.id, node.member.clone())])).await.unwrap();
     let first = node.member.clone();
-    let founding = Founding { cluster, format: FORMAT, first, voters: 3, secrets };
-    let founded = node.forward.write(Proposal::Found(Box::new(founding)), SOON).await.unwrap();
+    let founding = Bootstrap { cluster, format: FORMAT, first, voters: 3, secrets };
+    let founded = node.forward.write(Proposal::Found(Box::new(founding)), TIMEOUT).await.unwrap();
     assert_eq!(founded.applied, Applied::Founded);
     (node, token)
 }
 
 /// Starts a node that joins through `seed`.
-pub(crate) async fn join_at(door: &Node, token: &JoinToken) -> Node {
+pub(crate) async fn join_at(seed: &Node, token: &JoinToken) -> Node {
     let (data, folder) = empty();
     let listener = listen().await;
     let member = member(&listener);
-    let newcomer = Newcomer::of(&folder).unwrap();
-    let admitted = join(std::slice::from_ref(&door.member.address), token, newcomer, member).await.unwrap();
-    let home = Home::joined(folder, admitted, SystemTime::now()).unwrap();
-    start(home, data, listener).await
+    let joining_node = JoiningNode::load_or_create(&folder).unwrap();
+    let admitted =
+        join(std::slice::from_ref(&seed.member.address), token, joining_node, member).await.unwrap();
+    let identity = NodeIdentity::joined(folder, admitted, SystemTime::now()).unwrap();
+    start(identity, data, listener).await
 }
 
 fn empty() -> (tempfile::TempDir, Folder) {
     let data = tempfile::tempdir().unwrap();
     let folder = Folder::open(data.path()).unwrap();
-    match Home::open(folder).unwrap() {
-        Found::Nobody(folder) => (data, folder),
-        Found::Known(home) => panic!("an empty folder knows {home:?}"),
+    match NodeIdentity::open(folder).unwrap() {
+        OpenedFolder::Empty(folder) => (data, folder),
+        OpenedFolder::Existing(identity) => panic!("an empty folder knows {identity:?}"),
     }
 }
 
@@ -97,13 +98,14 @@ fn member(listener: &TcpListener) -> Member {
     Member { name: format!("on {address}"), address, ..Member::default() }
 }
 
-async fn start(home: Home, data: tempfile::TempDir, listener: TcpListener) -> Node {
-    let (id, member) = (home.name().node, member(&listener));
-    let keys = Keys::new(&Credentials::of(&home)).unwrap();
+async fn start(identity: NodeIdentity, data: tempfile::TempDir, listener: TcpListener) -> Node {
+    let (id, member) = (identity.name().node, member(&listener));
+    let keys = Keys::new(&Credentials::from_identity(&identity)).unwrap();
     let peers = Peers::new(keys.clone());
-    let shelf = Shelf::open(Arc::new(Disk::open(data.path().join("snapshots")).unwrap())).unwrap();
+    let snapshots =
+        SnapshotStore::open(Arc::new(Disk::open(data.path().join("snapshots")).unwrap())).unwrap();
     let setup = MachineSetup { seed: id, listener: Arc::new(|_event| {}), offload: Offload::Threads };
-    let (machine, _damaged) = StateMachine::open(shelf.clone(), setup).unwrap();
+    let (machine, _damaged) = StateMachine::open(snapshots.clone(), setup).unwrap();
     let replica = machine.replica();
     let (log, thread) = writer::start(MemoryDisk::default().open()).unwrap();
     let log = LogStore::open(log).await.unwrap();
@@ -121,34 +123,35 @@ async fn start(home: Home, data: tempfile::TempDir, listener: TcpListener) -> No
     let raft = Raft::new(id, config, Network::new(peers.clone()), log, machine).await.unwrap();
     let inquiry = Inquiry::new(peers.clone(), replica.clone());
     let forward = Forward::new(raft.clone(), peers.clone());
-    let home = Arc::new(Mutex::new(home));
+    let identity = Arc::new(Mutex::new(identity));
 
     let mut handlers = Handlers::default();
     let (region, abstention) = (String::new(), Abstention::default());
-    let consensus = Served { raft: raft.clone(), shelf, peers: peers.clone(), region, abstention };
-    network::serve(&mut handlers, &consensus);
+    let context = HandlerContext { raft: raft.clone(), snapshots, peers: peers.clone(), region, abstention };
+    network::serve(&mut handlers, &context);
     forward::serve(&mut handlers, &raft);
     inquiry.serve(&mut handlers, FORMAT);
-    let reception = Some(reception(replica.clone(), forward.clone(), Arc::clone(&home)));
+    let hooks = Some(join_hooks(replica.clone(), forward.clone(), Arc::clone(&identity)));
     let known = replica.clone();
     // Check "not forgotten" instead of "registered": a new node knows no members until the leader has replicated to it.
-    let belongs =
-        Arc::new(move |node| known.look(|state| state.nodes().forgotten().all(|(gone, _)| gone != node)));
-    let server = Server::start(listener, Setup { keys, handlers, belongs, reception }).unwrap();
+    let is_member = Arc::new(move |node| {
+        known.with_state(|state| state.nodes().forgotten().all(|(gone, _)| gone != node))
+    });
+    let server = Server::start(listener, Setup { keys, handlers, is_member, join_hooks: hooks }).unwrap();
     Node { id, member, raft, forward, replica, inquiry, server: Some(server), _log: thread, _data: data }
 }
 
-fn reception(replica: Replica, forward: Forward, home: Arc<Mutex<Home>>) -> Reception {
-    let batcher = move || {
+fn join_hooks(replica: Replica, forward: Forward, identity: Arc<Mutex<NodeIdentity>>) -> JoinHooks {
+    let credentials = move || {
         let not_yet = || Refusal::Busy { what: "this node has not heard of its cluster yet".to_owned() };
         let (id, secrets) = replica
-            .look(|state| state.cluster().map(|cluster| (cluster.id, cluster.secrets.clone())))
+            .with_state(|state| state.cluster().map(|cluster| (cluster.id, cluster.secrets.clone())))
             .ok_or_else(not_yet)?;
-        let secret = home.lock().unwrap().secret().clone();
+        let secret = identity.lock().unwrap().secret().clone();
         let cluster = ClusterId::from_bytes(id).ok_or_else(not_yet)?;
         let authority = secrets.authority.ok_or_else(not_yet)?;
         let authority = Authority::open(cluster, &authority.certificate, &authority.key.0, &secret).unwrap();
-        Ok(Batcher {
+        Ok(JoinCredentials {
             token: TokenHash(secrets.join_token.ok_or_else(not_yet)?),
             authority: Arc::new(authority),
             secret,
@@ -159,14 +162,15 @@ fn reception(replica: Replica, forward: Forward, home: Arc<Mutex<Home>>) -> Rece
         let proposal = Proposal::Register(Box::new(Registration { request, member }));
         Box::pin(async move {
             let failed = |why: &dyn std::fmt::Display| Refusal::Failed { why: why.to_string() };
-            let written = forward.write_again(proposal, SOON).await.map_err(|error| failed(&error))?;
+            let written =
+                forward.write_idempotent(proposal, TIMEOUT).await.map_err(|error| failed(&error))?;
             let Applied::Registered { node } = written.applied else {
                 return Err(failed(&format!("{:?}", written.applied)));
             };
             Ok(node)
         }) as _
     };
-    Reception { batcher: Arc::new(batcher), register: Arc::new(register) }
+    JoinHooks { credentials: Arc::new(credentials), register: Arc::new(register) }
 }
 
 impl Node {
@@ -176,7 +180,7 @@ impl Node {
         self.server.take().expect("it runs").stop().await;
     }
 
-    pub(crate) fn names(&self) -> usize {
-        self.replica.look(|state| state.nodes().all().count())
+    pub(crate) fn registered_nodes(&self) -> usize {
+        self.replica.with_state(|state| state.nodes().all().count())
     }
 }

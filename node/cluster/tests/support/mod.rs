@@ -3,19 +3,19 @@
 use std::time::{Duration, Instant};
 
 use tollgate_cluster::identity::token::JoinToken;
-use tollgate_cluster::run::{Door, Node, Settings};
+use tollgate_cluster::run::{ClusterListener, Node, Settings};
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::cover::Cover;
 use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::ledger::outcome::Outcome;
+use tollgate_ratelimit::selector::BudgetSelector;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::Window;
 use tollgate_ratelimit::{Command, Row, RowKey, Usage};
 
-pub(crate) const SOON: Duration = Duration::from_secs(40);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A node and its wallet.
 pub(crate) struct Member {
@@ -41,12 +41,12 @@ pub(crate) async fn cluster(count: usize) -> Vec<Member> {
 }
 
 impl Member {
-    pub(crate) async fn start(folder: tempfile::TempDir, door: Option<&Node>) -> Self {
-        let token: Option<JoinToken> = door.map(|door| door.home().token().unwrap().unwrap());
+    pub(crate) async fn start(folder: tempfile::TempDir, seed: Option<&Node>) -> Self {
+        let token: Option<JoinToken> = seed.map(|seed| seed.identity().token().unwrap().unwrap());
         let settings = Settings {
             data: folder.path().to_owned(),
-            door: Door::open("127.0.0.1:0".parse().unwrap(), None).unwrap(),
-            join: door.iter().map(|node| node.member().address.clone()).collect(),
+            listener: ClusterListener::bind("127.0.0.1:0".parse().unwrap(), None).unwrap(),
+            join: seed.iter().map(|node| node.member().address.clone()).collect(),
             token,
             voters: None,
             stays_learner: false,
@@ -65,7 +65,7 @@ impl Member {
 
     /// Waits until this node has applied all earlier writes.
     pub(crate) async fn caught_up(&self) {
-        self.node.forward().catch_up(SOON).await.unwrap();
+        self.node.forward().catch_up(TIMEOUT).await.unwrap();
     }
 
     /// Stops the node without reporting to the ledger, as a crash would.
@@ -76,13 +76,13 @@ impl Member {
     }
 }
 
-pub(crate) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + SOON;
+pub(crate) async fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        if let Some(seen) = look() {
-            return seen;
+        if let Some(value) = poll() {
+            return value;
         }
-        assert!(Instant::now() < deadline, "not within {SOON:?}: {what}");
+        assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {what}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -91,7 +91,7 @@ pub(crate) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) ->
 pub(crate) async fn budget(member: &Member, name: &str, limit: Amount) {
     let budget = Budget {
         name: name.to_owned(),
-        covers: Cover::default(),
+        covers: BudgetSelector::default(),
         per: Vec::new(),
         unit: Unit::TotalTokens,
         limit,
@@ -101,7 +101,7 @@ pub(crate) async fn budget(member: &Member, name: &str, limit: Amount) {
     };
     let commands = vec![Command::SetBudget(Box::new(budget))];
     let proposal = Proposal::Quota { at: Timestamp(0), commands };
-    let written = member.node.forward().write_again(proposal, SOON).await.unwrap();
+    let written = member.node.forward().write_idempotent(proposal, TIMEOUT).await.unwrap();
     let Applied::Quota(outcomes) = &written.applied else { panic!("{written:?}") };
     assert!(matches!(outcomes[..], [Outcome::BudgetSet { .. }]), "{outcomes:?}");
 }

@@ -9,9 +9,9 @@ use tollgate_cluster::state::history::Record;
 use tollgate_ratelimit::ledger::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
 
-use super::Setup;
-use crate::cluster::{Cluster, Question};
-use crate::threads::gently;
+use super::ArchiverSetup;
+use crate::cluster::{Cluster, LedgerRequest};
+use crate::threads::run_low_priority;
 use crate::volume;
 
 /// A table with this many rows is closed before its day ends. This bounds memory use and snapshot size.
@@ -26,26 +26,26 @@ pub(super) struct Closer {
 }
 
 impl Closer {
-    pub(super) fn round(&mut self, setup: &Setup) -> Result<(), String> {
-        let Setup { cluster, folder, consumers, .. } = setup;
-        if !cluster.node().leads() || !cluster.look(State::keeps_history) {
+    pub(super) fn tick(&mut self, setup: &ArchiverSetup) -> Result<(), String> {
+        let ArchiverSetup { cluster, folder, consumers, .. } = setup;
+        if !cluster.node().is_leader() || !cluster.with_state(State::keeps_history) {
             return Ok(());
         }
         let Archive { volumes, closing } = setup.archive();
         let step = |step| cluster.record(Record::Volume(volumes.len(), step));
         let Some(closing) = closing else {
-            let is_due = cluster.look(|state| self.is_due(state.quota().rows(), state.quota().now()));
+            let is_due = cluster.with_state(|state| self.is_due(state.quota().rows(), state.quota().now()));
             return if is_due { step(Step::Seal) } else { Ok(()) };
         };
-        if let Some(volume) = closing.offered.filter(|volume| folder.verified(volume.digest).is_ok()) {
-            if is_on_a_majority(cluster, &volume)? {
+        if let Some(volume) = closing.offered.filter(|volume| folder.read_verified(volume.digest).is_ok()) {
+            if is_on_quorum(cluster, &volume)? {
                 step(Step::Commit(volume.digest))?;
                 tracing::info!(rows = volume.rows, "volume {} is closed", volume.digest);
             }
             return Ok(());
         }
         let Some(consumers) = consumers() else { return Ok(()) };
-        let (volume, bytes) = gently(|| {
+        let (volume, bytes) = run_low_priority(|| {
             volume::write(&closing.rows, volumes.len(), &consumers).map_err(|error| error.to_string())
         })?;
         folder.offer(volume.digest, &bytes).map_err(|error| format!("cannot write volume: {error}"))?;
@@ -54,8 +54,9 @@ impl Closer {
 
     fn is_due(&mut self, rows: &Rows, now: Timestamp) -> bool {
         let today = Timestamp(now.0.saturating_sub(GRACE_MS)).day();
-        let is_over = || self.clean_on != today && rows.first_hour().is_some_and(|hour| hour / 24 < today);
-        let is_due = rows.count() >= VOLUME_ROWS || is_over();
+        let has_past_rows =
+            || self.clean_on != today && rows.first_hour().is_some_and(|hour| hour / 24 < today);
+        let is_due = rows.count() >= VOLUME_ROWS || has_past_rows();
         if !is_due {
             self.clean_on = today;
         }
@@ -65,13 +66,15 @@ impl Closer {
 
 /// Whether a majority of voters has the file. During a membership change, both the old and the new voter set need a
 /// majority.
-fn is_on_a_majority(cluster: &Cluster, volume: &Volume) -> Result<bool, String> {
-    let others =
-        cluster.ask::<bool>(&Question::Has(volume.digest))?.into_iter().filter(|one| one.answer == Ok(true));
-    let have: BTreeSet<u64> = others.map(|one| one.node).chain([cluster.node().id()]).collect();
+fn is_on_quorum(cluster: &Cluster, volume: &Volume) -> Result<bool, String> {
+    let others = cluster
+        .broadcast::<bool>(&LedgerRequest::Has(volume.digest))?
+        .into_iter()
+        .filter(|reply| reply.response == Ok(true));
+    let holders: BTreeSet<u64> = others.map(|reply| reply.node).chain([cluster.node().id()]).collect();
     let metrics = cluster.node().metrics();
     let mut sets = metrics.membership_config.membership().get_joint_config().iter();
-    Ok(sets.all(|voters| 2 * voters.intersection(&have).count() > voters.len()))
+    Ok(sets.all(|voters| 2 * voters.intersection(&holders).count() > voters.len()))
 }
 
 #[cfg(test)]

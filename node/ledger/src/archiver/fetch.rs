@@ -6,77 +6,81 @@ use std::time::{Duration, Instant};
 use rand::seq::SliceRandom as _;
 use tollgate_cluster::state::archive::Volume;
 
-use super::Setup;
-use crate::cluster::Question;
+use super::ArchiverSetup;
+use crate::cluster::LedgerRequest;
 use crate::folder::digest;
-use crate::threads::gently;
+use crate::threads::run_low_priority;
 
 /// Time limit for starting fetches in one tick, so that closing a volume is not starved.
-const TURN: Duration = Duration::from_secs(3);
+const MAX_TICK_DURATION: Duration = Duration::from_secs(3);
 /// Interval at which all files are checked for presence and one file is verified against its digest.
-const CHECK_EVERY: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct Fetcher {
     is_lazy: bool,
     /// The number of volumes already checked for presence.
-    seen: usize,
+    scanned: usize,
     /// Indexes of the missing volumes. The newest are fetched first, because most queries read them.
-    wanted: BTreeSet<usize>,
-    checked: (usize, Instant),
+    missing: BTreeSet<usize>,
+    last_check: (usize, Instant),
 }
 
 impl Fetcher {
-    pub(super) fn new(setup: &Setup) -> Self {
+    pub(super) fn new(setup: &ArchiverSetup) -> Self {
         let checked = (rand::random::<u16>().into(), Instant::now());
-        Self { is_lazy: setup.is_lazy, seen: 0, wanted: BTreeSet::new(), checked }
+        Self { is_lazy: setup.is_lazy, scanned: 0, missing: BTreeSet::new(), last_check: checked }
     }
 
-    pub(super) const fn look_again(&mut self) {
-        (self.is_lazy, self.seen) = (false, 0);
+    pub(super) const fn rescan(&mut self) {
+        (self.is_lazy, self.scanned) = (false, 0);
     }
 
-    pub(super) fn round(&mut self, setup: &Setup) -> Result<(), String> {
+    pub(super) fn tick(&mut self, setup: &ArchiverSetup) -> Result<(), String> {
         if self.is_lazy {
             return Ok(());
         }
-        let (archive, folder, begun) = (setup.archive(), &setup.folder, Instant::now());
+        let (archive, folder, started) = (setup.archive(), &setup.folder, Instant::now());
         let volumes = &archive.volumes;
         let mut outcome = archive.offered().map_or(Ok(()), |volume| fetch(setup, &volume));
-        if self.checked.1.elapsed() >= CHECK_EVERY && !volumes.is_empty() {
-            (self.checked, self.seen) = (((self.checked.0 + 1) % volumes.len(), begun), 0);
-            let digest = volumes[self.checked.0].digest;
+        if self.last_check.1.elapsed() >= CHECK_INTERVAL && !volumes.is_empty() {
+            (self.last_check, self.scanned) = (((self.last_check.0 + 1) % volumes.len(), started), 0);
+            let digest = volumes[self.last_check.0].digest;
             if folder.find(digest).is_some()
-                && let Err(error) = folder.verified(digest)
+                && let Err(error) = folder.read_verified(digest)
             {
                 tracing::warn!("volume {digest}: {error}");
             }
         }
         // Finish a pass before starting the next, so that files that no node has do not block the others.
-        if self.wanted.is_empty() {
-            let is_in_place = |digest| folder.volume(digest).exists() && folder.summary(digest).exists();
-            self.wanted.extend((self.seen..volumes.len()).filter(|at| !is_in_place(volumes[*at].digest)));
-            self.seen = volumes.len();
+        if self.missing.is_empty() {
+            let is_present = |digest| folder.volume(digest).exists() && folder.summary(digest).exists();
+            self.missing
+                .extend((self.scanned..volumes.len()).filter(|index| !is_present(volumes[*index].digest)));
+            self.scanned = volumes.len();
         }
-        let has_work = !self.wanted.is_empty();
-        while begun.elapsed() < TURN
-            && let Some(at) = self.wanted.pop_last()
+        let has_work = !self.missing.is_empty();
+        while started.elapsed() < MAX_TICK_DURATION
+            && let Some(index) = self.missing.pop_last()
         {
-            let Some(volume) = volumes.get(at) else { continue };
-            if let Err(why) = fetch(setup, volume).and_then(|()| commit(setup, volume)) {
-                (outcome, self.seen) = (Err(why), 0);
+            let Some(volume) = volumes.get(index) else { continue };
+            if let Err(error) = fetch(setup, volume).and_then(|()| commit(setup, volume)) {
+                (outcome, self.scanned) = (Err(error), 0);
             }
         }
         if has_work {
-            sweep(setup);
+            remove_uncommitted(setup);
         }
         outcome
     }
 }
 
-fn commit(Setup { folder, .. }: &Setup, Volume { digest, .. }: &Volume) -> Result<(), String> {
-    gently(|| {
+fn commit(
+    ArchiverSetup { folder, .. }: &ArchiverSetup,
+    Volume { digest, .. }: &Volume,
+) -> Result<(), String> {
+    run_low_priority(|| {
         folder
-            .verified(*digest)
+            .read_verified(*digest)
             .and_then(|_| folder.commit(*digest))
             .map_err(|error| format!("volume {digest}: {error}"))
     })
@@ -84,43 +88,45 @@ fn commit(Setup { folder, .. }: &Setup, Volume { digest, .. }: &Volume) -> Resul
 
 /// Removes uncommitted files. Catches up first, because a lagging replica may not know that a file counts toward a
 /// quorum.
-fn sweep(setup: &Setup) {
+fn remove_uncommitted(setup: &ArchiverSetup) {
     if setup.cluster.catch_up().is_ok() {
         let archive = setup.archive();
         if archive.closing.is_none()
-            && archive.volumes.iter().all(|one| setup.folder.volume(one.digest).exists())
+            && archive.volumes.iter().all(|volume| setup.folder.volume(volume.digest).exists())
         {
-            setup.folder.sweep();
+            setup.folder.remove_uncommitted();
         }
     }
 }
 
 /// Fetches a volume from a peer. Prefers peers that are visible in gossip and, among those, peers in this region.
-fn fetch(Setup { cluster, folder, .. }: &Setup, volume: &Volume) -> Result<(), String> {
+fn fetch(ArchiverSetup { cluster, folder, .. }: &ArchiverSetup, volume: &Volume) -> Result<(), String> {
     if folder.find(volume.digest).is_some() {
         return Ok(());
     }
-    let here = cluster.node();
-    let mut others: Vec<_> = cluster.look(|state| {
+    let local = cluster.node();
+    let mut others: Vec<_> = cluster.with_state(|state| {
         state
             .nodes()
             .all()
-            .filter(|(id, _)| *id != here.id())
+            .filter(|(id, _)| *id != local.id())
             .map(|(id, node)| (id, node.member.clone()))
             .collect()
     });
     others.shuffle(&mut rand::rng());
-    let heard = here.gossip().peers();
+    let peers = local.gossip().peers();
     others.sort_by_cached_key(|(id, member)| {
-        (!heard.borrow().contains_key(id), member.region != here.member().region)
+        (!peers.borrow().contains_key(id), member.region != local.member().region)
     });
     for (id, member) in others {
         let mut bytes = Vec::new();
         while (bytes.len() as u64) < volume.bytes {
-            let piece = cluster
-                .fetch((id, member.address.clone()), &Question::Piece(volume.digest, bytes.len() as u64));
-            let Some(piece) = piece.filter(|piece| !piece.is_empty()) else { break };
-            bytes.extend_from_slice(&piece);
+            let chunk = cluster.fetch(
+                (id, member.address.clone()),
+                &LedgerRequest::Piece(volume.digest, bytes.len() as u64),
+            );
+            let Some(chunk) = chunk.filter(|chunk| !chunk.is_empty()) else { break };
+            bytes.extend_from_slice(&chunk);
         }
         if digest(&bytes) == volume.digest {
             return folder

@@ -11,20 +11,20 @@ use tollgate_cluster::state::archive::{Archive, Digest, Step, Volume};
 use tollgate_cluster::state::history::Record;
 
 pub use self::close::VOLUME_ROWS;
-use crate::cluster::{Cluster, Question};
+use crate::cluster::{Cluster, LedgerRequest};
 use crate::folder::Folder;
 use crate::volume::Consumers;
 use crate::{rollup, threads};
 
-const ROUND: Duration = Duration::from_millis(500);
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a caller waits for a missing volume to be fetched.
-const FETCH_WAIT: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an operator's request waits for a volume to close.
-const CLOSE_WAIT: Duration = Duration::from_secs(45);
-const LOOK: Duration = Duration::from_millis(50);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(45);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The dependencies and options of an archiver.
-pub struct Setup {
+pub struct ArchiverSetup {
     /// The handle to the cluster.
     pub cluster: Cluster,
     /// The local ledger folder.
@@ -38,25 +38,25 @@ pub struct Setup {
 /// Closes, replicates and verifies volumes in the background.
 pub struct Archiver {
     /// Its dependencies and options.
-    pub setup: Setup,
+    pub setup: ArchiverSetup,
     /// Set when a caller needs a missing file. Triggers a rescan of all files.
-    is_missed: AtomicBool,
+    needs_rescan: AtomicBool,
 }
 
 impl Archiver {
     /// Starts the volume and rollup threads.
-    pub fn start(setup: Setup) -> Result<Arc<Self>, String> {
+    pub fn start(setup: ArchiverSetup) -> Result<Arc<Self>, String> {
         let (mut closer, mut fetcher) = (close::Closer::default(), fetch::Fetcher::new(&setup));
-        let archiver = Arc::new(Self { setup, is_missed: AtomicBool::new(false) });
-        let own = Arc::clone(&archiver);
+        let archiver = Arc::new(Self { setup, needs_rescan: AtomicBool::new(false) });
+        let shared = Arc::clone(&archiver);
         let mut closing = None;
-        threads::repeat("volumes", ROUND, move || {
+        threads::spawn_periodic("volumes", TICK_INTERVAL, move || {
             // Free the rows of a closed volume on this thread, not while a Raft entry is applied.
-            drop(std::mem::replace(&mut closing, own.archive().closing));
-            if own.is_missed.swap(false, Ordering::Relaxed) {
-                fetcher.look_again();
+            drop(std::mem::replace(&mut closing, shared.archive().closing));
+            if shared.needs_rescan.swap(false, Ordering::Relaxed) {
+                fetcher.rescan();
             }
-            closer.round(&own.setup).and(fetcher.round(&own.setup))
+            closer.tick(&shared.setup).and(fetcher.tick(&shared.setup))
         })?;
         rollup::start(Arc::clone(&archiver))?;
         Ok(archiver)
@@ -70,64 +70,72 @@ impl Archiver {
     /// Closes all rows recorded so far into a volume and waits until it is committed.
     pub fn close(&self) -> Result<(), String> {
         let cluster = &self.setup.cluster;
-        let deadline = Instant::now() + CLOSE_WAIT;
+        let deadline = Instant::now() + CLOSE_TIMEOUT;
         cluster.catch_up()?;
-        let wanted = cluster
-            .look(|state| state.history().archive.sealed() + usize::from(state.quota().rows().count() > 0));
+        let target_count = cluster.with_state(|state| {
+            state.history().archive.sealed() + usize::from(state.quota().rows().count() > 0)
+        });
         while Instant::now() < deadline {
             let Archive { volumes, closing } = self.archive();
-            if volumes.len() >= wanted {
-                self.missing(volumes.last().copied().into_iter().collect());
+            if volumes.len() >= target_count {
+                self.wait_for_volumes(volumes.last().copied().into_iter().collect());
                 return Ok(());
             }
             if closing.is_none() {
                 cluster.record(Record::Volume(volumes.len(), Step::Seal))?;
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Err("the volume is not on a majority of the voters yet; the cluster keeps retrying".to_owned())
     }
 
     /// The number of consecutive volumes, starting with the first, that this node has.
-    pub fn holds(&self) -> usize {
-        self.archive().volumes.iter().take_while(|one| self.setup.folder.find(one.digest).is_some()).count()
+    pub fn local_volume_count(&self) -> usize {
+        self.archive()
+            .volumes
+            .iter()
+            .take_while(|volume| self.setup.folder.find(volume.digest).is_some())
+            .count()
     }
 
     /// Reads a chunk of a volume for a peer. Empty if the chunk cannot be read.
-    pub fn piece(&self, digest: Digest, offset: u64) -> Vec<u8> {
-        self.setup.folder.piece(digest, offset).unwrap_or_default()
+    pub fn read_chunk(&self, digest: Digest, offset: u64) -> Vec<u8> {
+        self.setup.folder.read_chunk(digest, offset).unwrap_or_default()
     }
 
     /// Checks that this node can leave the cluster. Fails if no other node has as many volumes.
-    pub fn may_leave(&self) -> Result<(), String> {
-        let here = self.holds();
-        if here == 0 {
+    pub fn check_can_leave(&self) -> Result<(), String> {
+        let local_count = self.local_volume_count();
+        if local_count == 0 {
             return Ok(());
         }
-        let others = self.setup.cluster.ask::<usize>(&Question::Holds)?;
-        let most = others.into_iter().filter_map(|one| one.answer.ok()).max().unwrap_or_default();
-        if most >= here {
+        let others = self.setup.cluster.broadcast::<usize>(&LedgerRequest::Holds)?;
+        let max_peer_count =
+            others.into_iter().filter_map(|reply| reply.response.ok()).max().unwrap_or_default();
+        if max_peer_count >= local_count {
             return Ok(());
         }
-        Err(format!("this node has {here} ledger volumes, but no other node has more than {most} yet"))
+        Err(format!(
+            "this node has {local_count} ledger volumes, but no other node has more than {max_peer_count} yet"
+        ))
     }
 
     /// Waits up to `FETCH_TIMEOUT` for `volumes` to be fetched and returns those that are still missing.
-    pub(crate) fn missing(&self, mut volumes: Vec<Volume>) -> Vec<Volume> {
-        let deadline = Instant::now() + FETCH_WAIT;
+    pub(crate) fn wait_for_volumes(&self, mut volumes: Vec<Volume>) -> Vec<Volume> {
+        let deadline = Instant::now() + FETCH_TIMEOUT;
         loop {
-            volumes.retain(|one| !self.setup.folder.volume(one.digest).exists());
+            volumes.retain(|volume| !self.setup.folder.volume(volume.digest).exists());
             if volumes.is_empty() || Instant::now() >= deadline {
                 return volumes;
             }
-            self.is_missed.store(true, Ordering::Relaxed);
-            std::thread::sleep(LOOK);
+            self.needs_rescan.store(true, Ordering::Relaxed);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
-impl Setup {
+impl ArchiverSetup {
     fn archive(&self) -> Archive {
-        self.cluster.look(|state| state.history().archive.clone())
+        self.cluster.with_state(|state| state.history().archive.clone())
     }
 }

@@ -7,29 +7,29 @@ use std::time::{Duration, Instant};
 
 use tollgate_ratelimit::time::HOUR_MS;
 
-use super::{Finds, Incident, MOST_FOUND, Search};
+use super::{Incident, MAX_RESULTS, Search, SearchResults};
 
-const KEPT_HOURS: u64 = 30 * 24;
+const RETENTION_HOURS: u64 = 30 * 24;
 /// The size limit for all files together. The oldest files are removed first.
-const MOST_BYTES: u64 = 1 << 30;
+const MAX_TOTAL_BYTES: u64 = 1 << 30;
 /// The size limit for one file, so that one bad hour does not evict the whole month.
-const MOST_HOUR_BYTES: u64 = 64 << 20;
+const MAX_HOUR_BYTES: u64 = 64 << 20;
 /// Shorter than the timeout of a peer that waits for the result.
-const SEARCH_FOR: Duration = Duration::from_secs(3);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) struct Files(pub(super) PathBuf);
+pub(super) struct IncidentFiles(pub(super) PathBuf);
 
-impl Files {
+impl IncidentFiles {
     pub(super) fn append(&self, records: &[Incident]) -> io::Result<()> {
-        for some in records.chunk_by(|one, next| one.time_ms / HOUR_MS == next.time_ms / HOUR_MS) {
+        for batch in records.chunk_by(|incident, next| incident.time_ms / HOUR_MS == next.time_ms / HOUR_MS) {
             fs::create_dir_all(&self.0)?;
             let mut file =
-                File::options().create(true).append(true).open(self.path(some[0].time_ms / HOUR_MS))?;
-            if file.metadata()?.len() >= MOST_HOUR_BYTES {
+                File::options().create(true).append(true).open(self.path(batch[0].time_ms / HOUR_MS))?;
+            if file.metadata()?.len() >= MAX_HOUR_BYTES {
                 return Err(io::Error::other("the file for this hour is full"));
             }
             let mut lines = Vec::new();
-            for record in some {
+            for record in batch {
                 lines.push(b'\n'); // Written first, because the previous line may be incomplete.
                 serde_json::to_writer(&mut lines, record)?;
             }
@@ -42,8 +42,8 @@ impl Files {
         let mut total = 0;
         for (hour, bytes) in self.hours() {
             total += bytes;
-            if total > MOST_BYTES || hour + KEPT_HOURS < now_ms / HOUR_MS {
-                let _tried_again_in_a_minute = fs::remove_file(self.path(hour));
+            if total > MAX_TOTAL_BYTES || hour + RETENTION_HOURS < now_ms / HOUR_MS {
+                let _retried_in_a_minute = fs::remove_file(self.path(hour));
             }
         }
     }
@@ -55,7 +55,7 @@ impl Files {
             Some((u64::from(hour), file.metadata().ok()?.len()))
         });
         let mut hours: Vec<_> = files.collect();
-        hours.sort_unstable_by(|one, other| other.cmp(one));
+        hours.sort_unstable_by(|incident, other| other.cmp(incident));
         hours
     }
 
@@ -66,21 +66,21 @@ impl Files {
         search: &Search,
         mut hours: Vec<(u64, u64)>,
         mut found: Vec<Incident>,
-    ) -> Finds {
-        let best = |hour: u64| {
+    ) -> SearchResults {
+        let best_rank = |hour: u64| {
             search.rank(search.near_ms.unwrap_or(u64::MAX).clamp(hour * HOUR_MS, (hour + 1) * HOUR_MS))
         };
         hours.retain(|(hour, _)| {
             (search.since_ms / HOUR_MS..=search.until_ms.unwrap_or(u64::MAX) / HOUR_MS).contains(hour)
         });
-        hours.sort_by_key(|(hour, _)| best(*hour));
-        let (begun, mut incomplete) = (Instant::now(), None);
+        hours.sort_by_key(|(hour, _)| best_rank(*hour));
+        let (started, mut incomplete) = (Instant::now(), None);
         keep_best(search, &mut found);
         for (hour, bytes) in hours {
-            if found.get(MOST_FOUND - 1).is_some_and(|last| search.rank(last.time_ms) < best(hour)) {
+            if found.get(MAX_RESULTS - 1).is_some_and(|last| search.rank(last.time_ms) < best_rank(hour)) {
                 break;
             }
-            if begun.elapsed() > SEARCH_FOR {
+            if started.elapsed() > SEARCH_TIMEOUT {
                 incomplete = Some("the search timed out: use a shorter time range".to_owned());
                 break;
             }
@@ -89,7 +89,7 @@ impl Files {
             }
             keep_best(search, &mut found);
         }
-        Finds { incidents: found, incomplete }
+        SearchResults { incidents: found, incomplete }
     }
 
     fn read(&self, search: &Search, (hour, bytes): (u64, u64), found: &mut Vec<Incident>) -> io::Result<()> {
@@ -97,14 +97,14 @@ impl Files {
         let words = search
             .filters
             .iter()
-            .flat_map(|(_, pattern)| pattern.split(|letter: char| !letter.is_alphanumeric()));
+            .flat_map(|(_, pattern)| pattern.split(|character: char| !character.is_alphanumeric()));
         let words: Vec<&str> = words.collect();
         for line in BufReader::new(File::open(self.path(hour))?.take(bytes)).split(b'\n') {
             let line = String::from_utf8(line?).unwrap_or_default();
             if words.iter().all(|word| line.contains(word)) {
-                found.extend(serde_json::from_str(&line).ok().filter(|one| search.takes(one)));
+                found.extend(serde_json::from_str(&line).ok().filter(|incident| search.matches(incident)));
             }
-            if found.len() > 10 * MOST_FOUND {
+            if found.len() > 10 * MAX_RESULTS {
                 keep_best(search, found);
             }
         }
@@ -117,6 +117,6 @@ impl Files {
 }
 
 fn keep_best(search: &Search, found: &mut Vec<Incident>) {
-    found.sort_by_key(|one| search.rank(one.time_ms));
-    found.truncate(MOST_FOUND);
+    found.sort_by_key(|incident| search.rank(incident.time_ms));
+    found.truncate(MAX_RESULTS);
 }

@@ -11,22 +11,22 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tollgate_ratelimit::cover::matches;
+use tollgate_ratelimit::selector::matches;
 use tollgate_runtime::clock;
 
-use self::files::Files;
-use crate::query::is_named;
+use self::files::IncidentFiles;
+use crate::query::matches_name;
 use crate::threads;
 
 /// The maximum number of search results. They fit into one response between nodes.
-pub const MOST_FOUND: usize = 100;
+pub const MAX_RESULTS: usize = 100;
 /// The number of incidents per minute with the same consumer, reason and budget that are stored individually. The rest
 /// are counted in one record.
-const MOST_ALIKE: u64 = 20;
+const MAX_SIMILAR: u64 = 20;
 /// The limit on unwritten records, and on distinct (consumer, reason, budget) groups per minute.
-const MOST_WAITING: usize = 20_000;
+const MAX_PENDING: usize = 20_000;
 const MINUTE_MS: u64 = 60_000;
-const WRITE_EVERY: Duration = Duration::from_secs(1);
+const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A request that was refused, truncated or failed over. Unknown string values are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -78,7 +78,7 @@ pub struct Search {
 
 /// The search results of one node.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Finds {
+pub struct SearchResults {
     /// The matches, ordered by [`Search::rank`].
     pub incidents: Vec<Incident>,
     /// The reason why the results may be incomplete.
@@ -87,19 +87,19 @@ pub struct Finds {
 
 /// This node's incident store.
 pub struct Incidents {
-    waiting: Mutex<Waiting>,
-    files: Files,
+    pending: Mutex<Pending>,
+    files: IncidentFiles,
     /// Locked while records are written to disk. Holds the minute in which old files were last removed.
     writing: Mutex<u64>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct Pending {
     records: Vec<Incident>,
     minute: u64,
     /// Per (consumer, reason, budget): the count in this minute, and the record that aggregates incidents above
     /// `MAX_SIMILAR`.
-    alike: HashMap<[String; 3], (u64, Option<Incident>)>,
+    similar: HashMap<[String; 3], (u64, Option<Incident>)>,
     dropped: u64,
 }
 
@@ -112,16 +112,16 @@ impl Search {
         self.near_ms.unwrap_or(u64::MAX).abs_diff(time_ms)
     }
 
-    fn takes(&self, one: &Incident) -> bool {
-        (self.since_ms..self.until_ms.unwrap_or(u64::MAX)).contains(&one.time_ms)
+    fn matches(&self, incident: &Incident) -> bool {
+        (self.since_ms..self.until_ms.unwrap_or(u64::MAX)).contains(&incident.time_ms)
             && self.filters.iter().all(|(field, pattern)| match field.as_str() {
-                "consumer" => is_named(pattern, &one.consumer),
-                "team" => matches(pattern, &one.team),
-                "key" => matches(pattern, &one.key),
-                "model" => matches(pattern, &one.model),
-                "kind" => matches(pattern, &one.kind),
-                "reason" => matches(pattern, &one.reason),
-                "request_id" => matches(pattern, &one.request_id),
+                "consumer" => matches_name(pattern, &incident.consumer),
+                "team" => matches(pattern, &incident.team),
+                "key" => matches(pattern, &incident.key),
+                "model" => matches(pattern, &incident.model),
+                "kind" => matches(pattern, &incident.kind),
+                "reason" => matches(pattern, &incident.reason),
+                "request_id" => matches(pattern, &incident.request_id),
                 _ => false,
             })
     }
@@ -131,59 +131,63 @@ impl Incidents {
     /// Opens the store in a node's data folder and starts its writer thread.
     pub fn start(data: &Path) -> Result<Arc<Self>, String> {
         let incidents = Arc::new(Self::new(data));
-        let own = Arc::clone(&incidents);
-        threads::repeat("incidents", WRITE_EVERY, move || own.write(clock::unix_ms()))?;
+        let shared = Arc::clone(&incidents);
+        threads::spawn_periodic("incidents", WRITE_INTERVAL, move || shared.write(clock::unix_ms()))?;
         Ok(incidents)
     }
 
     fn new(data: &Path) -> Self {
-        Self { waiting: Mutex::default(), files: Files(data.join("incidents")), writing: Mutex::default() }
+        Self {
+            pending: Mutex::default(),
+            files: IncidentFiles(data.join("incidents")),
+            writing: Mutex::default(),
+        }
     }
 
     /// Queues an incident for writing. Never blocks on disk I/O.
-    pub fn keep(&self, incident: Incident) {
-        let kind = [&incident.consumer, &incident.reason, &incident.budget].map(String::clone);
-        let mut waiting = self.waiting();
-        waiting.turn_to(incident.time_ms / MINUTE_MS);
-        if waiting.alike.len() < MOST_WAITING || waiting.alike.contains_key(&kind) {
-            let (count, rest) = waiting.alike.entry(kind).or_default();
+    pub fn record(&self, incident: Incident) {
+        let group = [&incident.consumer, &incident.reason, &incident.budget].map(String::clone);
+        let mut pending = self.pending();
+        pending.advance_to(incident.time_ms / MINUTE_MS);
+        if pending.similar.len() < MAX_PENDING || pending.similar.contains_key(&group) {
+            let (count, overflow) = pending.similar.entry(group).or_default();
             *count += 1;
-            if *count > MOST_ALIKE {
-                *rest = Some(Incident { count: *count - MOST_ALIKE, ..incident });
+            if *count > MAX_SIMILAR {
+                *overflow = Some(Incident { count: *count - MAX_SIMILAR, ..incident });
                 return;
             }
         }
-        if waiting.records.len() < MOST_WAITING {
-            waiting.records.push(incident);
+        if pending.records.len() < MAX_PENDING {
+            pending.records.push(incident);
         } else {
-            waiting.dropped += 1;
+            pending.dropped += 1;
         }
     }
 
     /// The number of incidents dropped because the queue was full or a write failed.
     pub fn dropped(&self) -> u64 {
-        self.waiting().dropped
+        self.pending().dropped
     }
 
     /// Writes all pending records. Called at shutdown.
     pub fn flush(&self) {
-        if let Err(why) = self.write(clock::unix_ms() + MINUTE_MS) {
-            tracing::warn!("incidents: {why}");
+        if let Err(error) = self.write(clock::unix_ms() + MINUTE_MS) {
+            tracing::warn!("incidents: {error}");
         }
     }
 
     /// Searches both the files and the pending records.
-    pub fn search(&self, search: &Search) -> Finds {
+    pub fn search(&self, search: &Search) -> SearchResults {
         let (unwritten, hours) = {
-            let _nothing_moves = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _write_guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
             let hours = self.files.hours();
-            let waiting = self.waiting();
-            let all = waiting
-                .alike
+            let pending = self.pending();
+            let all = pending
+                .similar
                 .values()
-                .filter_map(|(_, rest)| rest.as_ref())
-                .chain(waiting.records.iter().rev());
-            (all.filter(|one| search.takes(one)).take(MOST_FOUND).cloned().collect(), hours)
+                .filter_map(|(_, overflow)| overflow.as_ref())
+                .chain(pending.records.iter().rev());
+            (all.filter(|incident| search.matches(incident)).take(MAX_RESULTS).cloned().collect(), hours)
         };
         self.files.search(search, hours, unwritten)
     }
@@ -192,28 +196,28 @@ impl Incidents {
         let mut pruned_in = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let minute = now_ms / MINUTE_MS;
         let records = {
-            let mut waiting = self.waiting();
-            waiting.turn_to(minute);
-            std::mem::take(&mut waiting.records)
+            let mut pending = self.pending();
+            pending.advance_to(minute);
+            std::mem::take(&mut pending.records)
         };
         if std::mem::replace(&mut *pruned_in, minute) != minute {
             self.files.prune(now_ms);
         }
         self.files.append(&records).map_err(|error| {
-            self.waiting().dropped += records.iter().map(|one| one.count).sum::<u64>();
+            self.pending().dropped += records.iter().map(|incident| incident.count).sum::<u64>();
             format!("records were dropped after a write error: {error}")
         })
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pending(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Waiting {
-    fn turn_to(&mut self, minute: u64) {
+impl Pending {
+    fn advance_to(&mut self, minute: u64) {
         if std::mem::replace(&mut self.minute, minute) != minute {
-            self.records.extend(self.alike.drain().filter_map(|(_, (_, rest))| rest));
+            self.records.extend(self.similar.drain().filter_map(|(_, (_, overflow))| overflow));
         }
     }
 }
@@ -236,12 +240,12 @@ mod tests {
             let search =
                 Search { filters: vec![("consumer".to_owned(), name.to_owned())], ..Search::default() };
             let all = incidents.search(&search).incidents;
-            (all.len(), all.iter().map(|one| one.count).sum::<u64>())
+            (all.len(), all.iter().map(|incident| incident.count).sum::<u64>())
         };
         std::fs::create_dir(data.path().join("incidents")).unwrap();
         std::fs::write(data.path().join("incidents/0.jsonl"), "{\"torn by a power cut").unwrap();
-        incidents.keep(of("a/qu\"iet", 1));
-        (0..5_000).for_each(|at| incidents.keep(of("a/loud", at)));
+        incidents.record(of("a/qu\"iet", 1));
+        (0..5_000).for_each(|at| incidents.record(of("a/loud", at)));
         for now_ms in [5_000, MINUTE_MS, 30 * DAY_MS] {
             incidents.write(now_ms).unwrap();
             assert_eq!((found("qu\"iet"), found("l*")), ((1, 1), (21, 5_000)), "at {now_ms}");
@@ -254,11 +258,11 @@ mod tests {
     fn the_nearest_or_the_newest_are_found() {
         let data = tempfile::tempdir().unwrap();
         let incidents = Incidents::new(data.path());
-        (0..600).for_each(|minute| incidents.keep(of("a/b", minute * MINUTE_MS)));
+        (0..600).for_each(|minute| incidents.record(of("a/b", minute * MINUTE_MS)));
         incidents.write(DAY_MS).unwrap();
         for (near_ms, want) in [(None, 500..600), (Some(3 * HOUR_MS - 1), 130..230)] {
             let found = incidents.search(&Search { near_ms, ..Search::default() }).incidents;
-            let mut minutes: Vec<u64> = found.iter().map(|one| one.time_ms / MINUTE_MS).collect();
+            let mut minutes: Vec<u64> = found.iter().map(|incident| incident.time_ms / MINUTE_MS).collect();
             minutes.sort_unstable();
             assert_eq!(minutes, want.collect::<Vec<_>>());
         }

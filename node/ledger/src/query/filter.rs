@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use tollgate_ratelimit::cover::matches;
 use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::selector::matches;
 
 /// A column, or one tag.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,16 +24,16 @@ pub struct Filter {
 }
 
 /// Whether `pattern` matches `namespace/name`. The pattern may omit the namespace.
-pub fn is_named(pattern: &str, full: &str) -> bool {
-    match full.split_once('/') {
-        Some((_, name)) => matches(pattern, name) || (pattern.contains('/') && matches(pattern, full)),
-        None => matches(pattern, full),
+pub fn matches_name(pattern: &str, full_name: &str) -> bool {
+    match full_name.split_once('/') {
+        Some((_, name)) => matches(pattern, name) || (pattern.contains('/') && matches(pattern, full_name)),
+        None => matches(pattern, full_name),
     }
 }
 
 impl Field {
     /// Parses a field name such as `team`, `served-model` or `tag:project`.
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn parse(name: &str) -> Option<Self> {
         if let Some(tag) = name.strip_prefix("tag:") {
             return (!tag.is_empty()).then(|| Self::Tag(tag.to_owned()));
         }
@@ -75,10 +75,10 @@ impl fmt::Display for Field {
 
 impl Filter {
     /// Whether a row with this column text matches.
-    pub fn takes(&self, text: &str) -> bool {
+    pub fn matches(&self, text: &str) -> bool {
         let value = self.field.value(text);
         if self.field.column().has_namespace() {
-            is_named(&self.pattern, value)
+            matches_name(&self.pattern, value)
         } else {
             matches(&self.pattern, value)
         }
@@ -92,15 +92,15 @@ impl Filter {
     }
 
     /// False only if no text between `min` and `max` can match.
-    pub(crate) fn may_be_within(&self, (least, most): (&[u8], &[u8])) -> bool {
-        let head = self.pattern.split('*').next().unwrap_or_default().as_bytes();
-        let spans = |least: &[u8], most: &[u8]| head <= most && (least <= head || least.starts_with(head));
+    pub(crate) fn may_match_range(&self, (min, max): (&[u8], &[u8])) -> bool {
+        let prefix = self.pattern.split('*').next().unwrap_or_default().as_bytes();
+        let spans = |min: &[u8], max: &[u8]| prefix <= max && (min <= prefix || min.starts_with(prefix));
         let column = self.field.column();
-        if column == Column::Tags || spans(least, most) {
+        if column == Column::Tags || spans(min, max) {
             return true;
         }
-        let namespace = least.iter().position(|byte| *byte == b'/').map(|slash| &least[..=slash]);
-        let shared = namespace.filter(|namespace| most.starts_with(namespace)).map(<[u8]>::len);
-        column.has_namespace() && shared.is_none_or(|skip| spans(&least[skip..], &most[skip..]))
+        let namespace = min.iter().position(|byte| *byte == b'/').map(|slash| &min[..=slash]);
+        let shared = namespace.filter(|namespace| max.starts_with(namespace)).map(<[u8]>::len);
+        column.has_namespace() && shared.is_none_or(|skip| spans(&min[skip..], &max[skip..]))
     }
 }

@@ -11,7 +11,7 @@ use tollgate_cluster::state::State;
 use tollgate_cluster::state::archive::{Archive, Volume};
 use tollgate_ratelimit::ledger::rows::Cursor;
 
-pub use self::filter::{Field, Filter, is_named};
+pub use self::filter::{Field, Filter, matches_name};
 pub use self::sums::Line;
 use self::sums::Sums;
 pub use self::time::Period;
@@ -19,19 +19,19 @@ use crate::archiver::Archiver;
 use crate::cluster::Cluster;
 use crate::folder::Folder;
 use crate::rollup::{self, Rollup};
-use crate::threads::gently;
+use crate::threads::run_low_priority;
 use crate::volume::{self, Consumers};
 
 /// The number of rows copied per hold of the state lock. This takes less than a millisecond.
-const PIECE_ROWS: usize = 2_000;
+const CHUNK_ROWS: usize = 2_000;
 /// A query with more result lines is aborted. This many lines use about 600 MB.
-pub(crate) const MOST_LINES: usize = 2_010_000;
+pub(crate) const MAX_LINES: usize = 2_010_000;
 /// A query that runs longer is aborted.
-pub const LONGEST: Duration = Duration::from_mins(5);
+pub const MAX_QUERY_DURATION: Duration = Duration::from_mins(5);
 const TOO_LARGE: &str =
     "the query exceeds 2 million lines or 5 minutes: use a shorter time range or group by fewer fields";
 /// The largest `top` for which an oversized query is retried one group at a time.
-const FEW_GROUPS: usize = 50;
+const MAX_SEPARATE_GROUPS: usize = 50;
 
 /// A ledger query.
 #[derive(Clone, Debug)]
@@ -49,12 +49,12 @@ pub struct Query {
     /// Limits the result to this many groups, those with the highest cost.
     pub top: Option<usize>,
     /// Whether to return a result even if this node lacks some volumes.
-    pub may_be_partial: bool,
+    pub allow_partial: bool,
 }
 
 /// The result of a query.
 #[derive(Debug)]
-pub struct Found {
+pub struct QueryResult {
     /// The result lines, ordered by group values and then by time.
     pub lines: Vec<Line>,
     /// The number of volumes omitted because this node lacks them.
@@ -65,7 +65,7 @@ pub struct Found {
 
 /// The reason why a query failed.
 #[derive(Debug)]
-pub enum Unanswered {
+pub enum LedgerQueryError {
     /// The query exceeds the size or time limit.
     TooLarge(String),
     /// This node temporarily cannot run the query.
@@ -81,76 +81,80 @@ impl Default for Query {
             period: None,
             zone: TimeZone::UTC,
             top: None,
-            may_be_partial: false,
+            allow_partial: false,
         }
     }
 }
 
 impl Query {
     /// Runs the query on this node's replica and files.
-    pub fn run(&self, archiver: &Archiver) -> Result<Found, Unanswered> {
-        match self.at_once(archiver) {
-            Err(Unanswered::TooLarge(_))
-                if self.period.is_some() && self.top.is_some_and(|top| top <= FEW_GROUPS) =>
+    pub fn run(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
+        match self.run_single_pass(archiver) {
+            Err(LedgerQueryError::TooLarge(_))
+                if self.period.is_some() && self.top.is_some_and(|top| top <= MAX_SEPARATE_GROUPS) =>
             {
-                self.group_by_group(archiver)
+                self.run_per_group(archiver)
             }
-            found => found,
+            result => result,
         }
     }
 
     /// Finds the top groups over the whole range, then queries the periods of each group. Grouping all users by day at
     /// once would produce too many lines.
-    fn group_by_group(&self, archiver: &Archiver) -> Result<Found, Unanswered> {
-        let (begun, mut found) = (Instant::now(), Self { period: None, ..self.clone() }.at_once(archiver)?);
-        for group in std::mem::take(&mut found.lines) {
-            if begun.elapsed() > LONGEST {
-                return Err(Unanswered::TooLarge(TOO_LARGE.to_owned()));
+    fn run_per_group(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
+        let (started, mut result) =
+            (Instant::now(), Self { period: None, ..self.clone() }.run_single_pass(archiver)?);
+        for group in std::mem::take(&mut result.lines) {
+            if started.elapsed() > MAX_QUERY_DURATION {
+                return Err(LedgerQueryError::TooLarge(TOO_LARGE.to_owned()));
             }
             let mut query = Self { top: None, ..self.clone() };
             let named = self.group_by.iter().cloned().zip(group.values());
             query.filters.extend(named.map(|(field, value)| Filter { field, pattern: value.to_owned() }));
-            let Found { lines, is_coarse, .. } = query.at_once(archiver)?;
+            let QueryResult { lines, is_coarse, .. } = query.run_single_pass(archiver)?;
             // A value used as a pattern may also match other groups.
-            found.lines.extend(lines.into_iter().filter(|line| line.values().eq(group.values())));
-            found.is_coarse |= is_coarse;
+            result.lines.extend(lines.into_iter().filter(|line| line.values().eq(group.values())));
+            result.is_coarse |= is_coarse;
         }
-        Ok(found)
+        Ok(result)
     }
 
-    fn at_once(&self, archiver: &Archiver) -> Result<Found, Unanswered> {
+    fn run_single_pass(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         let setup = &archiver.setup;
         let consumers = (setup.consumers)().unwrap_or_default();
         let (mut sums, Archive { volumes, closing }) = loop {
-            if let Some(read) = self.table(&setup.cluster, &consumers) {
+            if let Some(read) = self.sum_live_table(&setup.cluster, &consumers) {
                 break read;
             }
         };
         if let Some(closing) = closing {
             let mut cursor = Cursor::default();
-            while sums.add(&closing.rows.entries(&mut cursor, PIECE_ROWS), &consumers) {}
+            while sums.add(&closing.rows.entries(&mut cursor, CHUNK_ROWS), &consumers) {}
         }
-        let rollups = rollup::wanted(&volumes);
-        let mut volumes: Vec<Volume> =
-            volumes.iter().filter(|one| self.overlaps((one.first_hour, one.end_hour))).copied().collect();
-        let missing = archiver.missing(volumes.clone());
-        if let Some(first) = missing.first().filter(|_| !self.may_be_partial) {
-            return Err(Unanswered::Unavailable(format!(
+        let rollups = rollup::expected(&volumes);
+        let mut volumes: Vec<Volume> = volumes
+            .iter()
+            .filter(|volume| self.overlaps((volume.first_hour, volume.end_hour)))
+            .copied()
+            .collect();
+        let missing = archiver.wait_for_volumes(volumes.clone());
+        if let Some(first) = missing.first().filter(|_| !self.allow_partial) {
+            return Err(LedgerQueryError::Unavailable(format!(
                 "this node lacks {} volumes in the time range, such as {}: retry later, query another node, or accept a partial result with partial=true (--partial)",
                 missing.len(),
                 first.digest
             )));
         }
-        volumes.retain(|one| !missing.contains(one));
-        let found = gently(|| {
+        volumes.retain(|volume| !missing.contains(volume));
+        let result = run_low_priority(|| {
             let added = self.add_files(&setup.folder, (&rollups, volumes), &mut sums);
-            Ok(added.map(|()| Found {
+            Ok(added.map(|()| QueryResult {
                 is_coarse: sums.is_coarse,
                 lines: sums.lines().collect(),
                 missing: missing.len(),
             }))
         });
-        found.map_err(Unanswered::Unavailable)?
+        result.map_err(LedgerQueryError::Unavailable)?
     }
 
     fn add_files(
@@ -158,22 +162,22 @@ impl Query {
         folder: &Folder,
         (rollups, mut volumes): (&[Rollup], Vec<Volume>),
         sums: &mut Sums<'_>,
-    ) -> Result<(), Unanswered> {
-        let begun = Instant::now();
+    ) -> Result<(), LedgerQueryError> {
+        let started = Instant::now();
         let check = |sums: &Sums<'_>| {
-            if sums.count() > MOST_LINES || begun.elapsed() > LONGEST {
-                return Err(Unanswered::TooLarge(TOO_LARGE.to_owned()));
+            if sums.count() > MAX_LINES || started.elapsed() > MAX_QUERY_DURATION {
+                return Err(LedgerQueryError::TooLarge(TOO_LARGE.to_owned()));
             }
             Ok(())
         };
         for rollup in
-            rollups.iter().filter(|rollup| self.takes(rollup) && folder.rollup(rollup.name).exists())
+            rollups.iter().filter(|rollup| self.can_use_rollup(rollup) && folder.rollup(rollup.name).exists())
         {
             let path = folder.rollup(rollup.name);
-            if let Err(why) = volume::scan(&path, self, sums) {
-                let _it_is_made_again = std::fs::remove_file(&path);
-                return Err(Unanswered::Unavailable(format!(
-                    "cannot read rollup {}: {why}; retry the query",
+            if let Err(cause) = volume::scan(&path, self, sums) {
+                let _rebuilt_later = std::fs::remove_file(&path);
+                return Err(LedgerQueryError::Unavailable(format!(
+                    "cannot read rollup {}: {cause}; retry the query",
                     rollup.name
                 )));
             }
@@ -181,7 +185,7 @@ impl Query {
             check(sums)?;
         }
         for volume in &volumes {
-            self.add_volume(folder, volume, sums).map_err(Unanswered::Unavailable)?;
+            self.add_volume(folder, volume, sums).map_err(LedgerQueryError::Unavailable)?;
             check(sums)?;
         }
         Ok(())
@@ -189,13 +193,13 @@ impl Query {
 
     /// Sums the live table and returns the matching archive state. Returns `None` if rows were sealed or folded during
     /// the read.
-    fn table(&self, cluster: &Cluster, consumers: &Consumers) -> Option<(Sums<'_>, Archive)> {
-        let version = |state: &State| (state.history().archive.sealed(), state.quota().rows().folded_on());
-        let (first, archive) = cluster.look(|state| (version(state), state.history().archive.clone()));
+    fn sum_live_table(&self, cluster: &Cluster, consumers: &Consumers) -> Option<(Sums<'_>, Archive)> {
+        let version = |state: &State| (state.history().archive.sealed(), state.quota().rows().rolled_up_on());
+        let (first, archive) = cluster.with_state(|state| (version(state), state.history().archive.clone()));
         let (mut sums, mut cursor) = (Sums::new(self), Cursor::default());
         let mut next = || {
-            cluster.look(|state| {
-                (version(state) == first).then(|| state.quota().rows().entries(&mut cursor, PIECE_ROWS))
+            cluster.with_state(|state| {
+                (version(state) == first).then(|| state.quota().rows().entries(&mut cursor, CHUNK_ROWS))
             })
         };
         while sums.add(&next()?, consumers) {}
@@ -210,10 +214,11 @@ impl Query {
     ) -> Result<(), String> {
         let summary = Some(folder.summary(*digest)).filter(|path| !self.is_personal() && path.exists());
         let path = summary.unwrap_or_else(|| folder.volume(*digest));
-        volume::scan(&path, self, sums).map_err(|why| {
+        volume::scan(&path, self, sums).map_err(|cause| {
             folder.drop_summary(*digest);
-            let why = folder.verified(*digest).map_or_else(|error| error.to_string(), |_| why.to_string());
-            format!("cannot read volume {digest}: {why}; retry the query")
+            let cause =
+                folder.read_verified(*digest).map_or_else(|error| error.to_string(), |_| cause.to_string());
+            format!("cannot read volume {digest}: {cause}; retry the query")
         })
     }
 
@@ -224,9 +229,9 @@ impl Query {
 
     /// Whether the query can use a rollup: it needs personal columns, covers the rollup's whole range and does not
     /// split it into periods.
-    fn takes(&self, Rollup { hours: (first, end), .. }: &Rollup) -> bool {
-        let is_whole = self.period.is_none_or(|period| *end <= period.around(*first, &self.zone).1);
-        self.is_personal() && self.hours.0 <= *first && *end <= self.hours.1 && is_whole
+    fn can_use_rollup(&self, Rollup { hours: (first, end), .. }: &Rollup) -> bool {
+        let fits_one_period = self.period.is_none_or(|period| *end <= period.bounds(*first, &self.zone).1);
+        self.is_personal() && self.hours.0 <= *first && *end <= self.hours.1 && fits_one_period
     }
 
     const fn overlaps(&self, (first, end): (u32, u32)) -> bool {

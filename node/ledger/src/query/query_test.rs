@@ -4,12 +4,12 @@ use tollgate_ratelimit::ledger::rows::{Change, Retention, Rows};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::*;
-use crate::figures::Figures;
+use crate::counters::Counters;
 
 const ROWS: u32 = 18_000;
 
 fn filter(name: &str, pattern: &str) -> Filter {
-    Filter { field: Field::named(name).unwrap(), pattern: pattern.to_owned() }
+    Filter { field: Field::parse(name).unwrap(), pattern: pattern.to_owned() }
 }
 
 /// Each figure is another one.
@@ -40,7 +40,7 @@ fn table() -> Rows {
     let old = RowKey { consumer: "anonymous".into(), model: "m".into(), backend: "a/b".into(), hour: 5 };
     rows.add(&old, &row);
     rows.change(&old, &change);
-    rows.fold(30, Retention::default());
+    rows.roll_up(30, Retention::default());
     rows.archive();
     for at in 0..ROWS {
         let (user, team) = (format!("u{at}"), format!("t{}", at % 3));
@@ -55,7 +55,7 @@ fn table() -> Rows {
 #[test]
 fn no_figure_is_lost() {
     let (row, change) = figures();
-    let flat = Figures::of(&row, &change);
+    let flat = Counters::from_row(&row, &change);
     assert_eq!((flat.row(), flat.change()), (row, change));
 }
 
@@ -85,7 +85,7 @@ fn volumes_answer_as_their_tables_did() {
     for ((name, pattern, by, requests), period) in cases.into_iter().zip(periods) {
         let query = Query {
             filters: vec![filter(name, pattern)],
-            group_by: vec![Field::named(by).unwrap()],
+            group_by: vec![Field::parse(by).unwrap()],
             period,
             ..Query::default()
         };
@@ -95,7 +95,7 @@ fn volumes_answer_as_their_tables_did() {
         let lines: Vec<Line> = of_volume.lines().collect();
         assert_eq!(lines, of_table.lines().collect::<Vec<_>>(), "{name}={pattern}");
         assert_eq!(
-            lines.iter().map(|line| line.figures.row().requests).sum::<u64>(),
+            lines.iter().map(|line| line.counters.row().requests).sum::<u64>(),
             u64::from(requests),
             "{name}={pattern}"
         );
@@ -120,8 +120,8 @@ fn a_rollup_answers_as_its_volumes_do() {
         folder.offer(volume.digest, &bytes).and_then(|()| folder.commit(volume.digest)).unwrap();
         volume
     });
-    assert_eq!(rollup::wanted(&volumes[..4])[0].hours, (12, 12 + 28 * 24), "the month is not over");
-    let rollups = rollup::wanted(&volumes);
+    assert_eq!(rollup::expected(&volumes[..4])[0].hours, (12, 12 + 28 * 24), "the month is not over");
+    let rollups = rollup::expected(&volumes);
     assert_eq!(rollups.iter().map(|one| one.volumes.len()).collect::<Vec<_>>(), [3]);
     folder.roll_up(&rollups[0]).unwrap();
     for (hours, period, zone, is_taken) in [
@@ -130,14 +130,14 @@ fn a_rollup_answers_as_its_volumes_do() {
         ((0, 999), Some(Period::Day), "UTC", false),
         ((200, 999), None, "UTC", false),
     ] {
-        let group_by = ["consumer", "end_user", "model"].map(|name| Field::named(name).unwrap()).to_vec();
+        let group_by = ["consumer", "end_user", "model"].map(|name| Field::parse(name).unwrap()).to_vec();
         let query = Query { hours, group_by, period, zone: time::zone(zone).unwrap(), ..Query::default() };
         let [with, without] = [&rollups[..], &[]].map(|rollups| {
             let mut sums = Sums::new(&query);
             query.add_files(&folder, (rollups, volumes.to_vec()), &mut sums).unwrap();
             sums.lines().collect::<Vec<_>>()
         });
-        assert!(with == without && query.takes(&rollups[0]) == is_taken, "{query:?}");
+        assert!(with == without && query.can_use_rollup(&rollups[0]) == is_taken, "{query:?}");
     }
 }
 
@@ -148,10 +148,10 @@ fn no_row_group_is_skipped_that_has_a_match() {
     for pattern in names.into_iter().chain(["*", "a*", "*b", "a/*", "c"]) {
         for filter in [filter("consumer", pattern), filter("model", pattern)] {
             for group in (1..=names.len()).flat_map(|length| names.windows(length)) {
-                let may = filter.may_be_within((group[0].as_bytes(), group[group.len() - 1].as_bytes()));
-                assert!(may || !group.iter().any(|name| filter.takes(name)), "{filter:?} in {group:?}");
+                let may = filter.may_match_range((group[0].as_bytes(), group[group.len() - 1].as_bytes()));
+                assert!(may || !group.iter().any(|name| filter.matches(name)), "{filter:?} in {group:?}");
             }
         }
     }
-    assert!(!filter("consumer", "z").may_be_within((b"a/b", b"a/c")));
+    assert!(!filter("consumer", "z").may_match_range((b"a/b", b"a/c")));
 }

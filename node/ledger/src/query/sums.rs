@@ -6,11 +6,11 @@ use std::hint::black_box;
 use std::ops::Range;
 
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
-use tollgate_ratelimit::ledger::rows::{Entry, Texts};
+use tollgate_ratelimit::ledger::rows::{ColumnValues, Entry};
 
 use super::Query;
-use crate::figures::{Figures, NAMES};
-use crate::volume::{Consumers, Flat};
+use crate::counters::{COUNTER_NAMES, Counters};
+use crate::volume::{Consumers, FlatRow};
 
 /// Terminates each group value of a line. This byte never occurs in UTF-8.
 const END: u8 = 0xff;
@@ -24,28 +24,28 @@ pub struct Line {
     /// The start hour of the line's newest row.
     pub last_hour: u32,
     /// The summed counters.
-    pub figures: Figures,
+    pub counters: Counters,
 }
 
 pub(crate) struct Sums<'q> {
     query: &'q Query,
-    heads: Vec<Head>,
+    headers: Vec<LineHeader>,
     /// The group values of all lines, concatenated.
     values: Vec<u8>,
     /// One vector per counter, indexed by line. Most counters are 0 in all rows and allocate nothing.
-    figures: [Vec<i64>; NAMES.len()],
-    places: HashTable<usize>,
+    counters: [Vec<i64>; COUNTER_NAMES.len()],
+    line_index: HashTable<usize>,
     hasher: DefaultHashBuilder,
     /// Caches the period that contains each hour.
     periods: HashMap<u32, (u32, u32)>,
     /// Rows awaiting line lookup, with their hashes. Their group values are in `buffer`.
-    staged: Vec<(u64, Head)>,
+    staged: Vec<(u64, LineHeader)>,
     buffer: Vec<u8>,
     pub(super) is_coarse: bool,
 }
 
 /// A line without its counters.
-struct Head {
+struct LineHeader {
     values: Range<usize>,
     hours: (u32, u32),
     last_hour: u32,
@@ -63,11 +63,11 @@ impl<'q> Sums<'q> {
     pub(crate) fn new(query: &'q Query) -> Self {
         Self {
             query,
-            heads: Vec::new(),
+            headers: Vec::new(),
             values: Vec::new(),
-            figures: Default::default(),
+            counters: Default::default(),
             staged: Vec::new(),
-            places: HashTable::new(),
+            line_index: HashTable::new(),
             hasher: DefaultHashBuilder::default(),
             periods: HashMap::new(),
             buffer: Vec::new(),
@@ -77,13 +77,13 @@ impl<'q> Sums<'q> {
 
     /// Adds the entries that match the query. Returns false if `entries` is empty.
     pub(super) fn add(&mut self, entries: &[Entry], consumers: &Consumers) -> bool {
-        for Flat { texts, hours, figures } in entries.iter().map(|entry| consumers.flat(entry)) {
-            if self.query.filters.iter().all(|filter| filter.takes(texts[filter.field.column() as usize]))
+        for FlatRow { texts, hours, counters } in entries.iter().map(|entry| consumers.flatten(entry)) {
+            if self.query.filters.iter().all(|filter| filter.matches(texts[filter.field.column() as usize]))
                 && self.stage(&texts, hours)
             {
-                let line = self.place()[0];
-                for (at, more) in figures.0.into_iter().enumerate().filter(|(_, more)| *more != 0) {
-                    self.add_figure(at, [(line, more)]);
+                let line = self.resolve_staged()[0];
+                for (index, amount) in counters.0.into_iter().enumerate().filter(|(_, amount)| *amount != 0) {
+                    self.add_counter(index, [(line, amount)]);
                 }
             }
         }
@@ -91,16 +91,16 @@ impl<'q> Sums<'q> {
     }
 
     /// Stages a row that has passed the filters. Returns false if the row is outside the time range.
-    pub(crate) fn stage(&mut self, texts: &Texts<'_>, (first, end): (u32, u32)) -> bool {
+    pub(crate) fn stage(&mut self, texts: &ColumnValues<'_>, (first, end): (u32, u32)) -> bool {
         let Self { query, staged, hasher, periods, buffer, is_coarse, .. } = self;
         if !query.overlaps((first, end)) {
             return false;
         }
         *is_coarse |= first < query.hours.0 || query.hours.1 < end;
         let hours = query.period.map_or((0, 0), |period| {
-            let around = *periods.entry(first).or_insert_with(|| period.around(first, &query.zone));
-            *is_coarse |= end > around.1;
-            if end > around.1 { (first, end) } else { around }
+            let bounds = *periods.entry(first).or_insert_with(|| period.bounds(first, &query.zone));
+            *is_coarse |= end > bounds.1;
+            if end > bounds.1 { (first, end) } else { bounds }
         });
         let from = buffer.len();
         for field in &query.group_by {
@@ -109,7 +109,7 @@ impl<'q> Sums<'q> {
         }
         staged.push((
             hasher.hash_one((&buffer[from..], hours)),
-            Head { values: from..buffer.len(), hours, last_hour: first },
+            LineHeader { values: from..buffer.len(), hours, last_hour: first },
         ));
         true
     }
@@ -117,25 +117,25 @@ impl<'q> Sums<'q> {
     /// Finds or creates the line of each staged row and returns the line indexes. A million lines do not fit in the CPU
     /// cache, and one lookup causes four dependent cache misses. Each step therefore runs for all rows before the next,
     /// so that the misses overlap.
-    pub(crate) fn place(&mut self) -> Vec<usize> {
-        let Self { heads, values, places, hasher, staged, buffer, .. } = self;
-        let likely: Vec<_> = staged.iter().filter_map(|(hash, _)| places.find(*hash, |_| true)).collect();
-        let starts: Vec<usize> = likely.into_iter().map(|at| heads[*at].values.start).collect();
+    pub(crate) fn resolve_staged(&mut self) -> Vec<usize> {
+        let Self { headers, values, line_index, hasher, staged, buffer, .. } = self;
+        let likely: Vec<_> = staged.iter().filter_map(|(hash, _)| line_index.find(*hash, |_| true)).collect();
+        let starts: Vec<usize> = likely.into_iter().map(|index| headers[*index].values.start).collect();
         black_box(starts.into_iter().filter_map(|start| values.get(start)).fold(0, |all, byte| all ^ byte));
         let lines = staged.drain(..).map(|(hash, row)| {
             let text = &buffer[row.values.clone()];
-            if let Some(at) = places
-                .find(hash, |at| heads[*at].hours == row.hours && values[heads[*at].values.clone()] == *text)
-            {
-                heads[*at].last_hour = heads[*at].last_hour.max(row.last_hour);
-                return *at;
+            if let Some(index) = line_index.find(hash, |index| {
+                headers[*index].hours == row.hours && values[headers[*index].values.clone()] == *text
+            }) {
+                headers[*index].last_hour = headers[*index].last_hour.max(row.last_hour);
+                return *index;
             }
-            heads.push(Head { values: values.len()..values.len() + text.len(), ..row });
+            headers.push(LineHeader { values: values.len()..values.len() + text.len(), ..row });
             values.extend_from_slice(text);
-            places.insert_unique(hash, heads.len() - 1, |at| {
-                hasher.hash_one((&values[heads[*at].values.clone()], heads[*at].hours))
+            line_index.insert_unique(hash, headers.len() - 1, |index| {
+                hasher.hash_one((&values[headers[*index].values.clone()], headers[*index].hours))
             });
-            heads.len() - 1
+            headers.len() - 1
         });
         let lines = lines.collect();
         buffer.clear();
@@ -143,27 +143,27 @@ impl<'q> Sums<'q> {
     }
 
     /// Adds amounts to one counter of the given lines.
-    pub(crate) fn add_figure(&mut self, figure: usize, lines: impl IntoIterator<Item = (usize, i64)>) {
-        let sums = &mut self.figures[figure];
-        sums.resize(self.heads.len(), 0);
-        for (line, more) in lines {
-            sums[line] = sums[line].saturating_add(more);
+    pub(crate) fn add_counter(&mut self, counter: usize, lines: impl IntoIterator<Item = (usize, i64)>) {
+        let sums = &mut self.counters[counter];
+        sums.resize(self.headers.len(), 0);
+        for (line, amount) in lines {
+            sums[line] = sums[line].saturating_add(amount);
         }
     }
 
     pub(crate) const fn count(&self) -> usize {
-        self.heads.len()
+        self.headers.len()
     }
 
     /// The lines, ordered by group values and then by time. With `top`, the most expensive group comes first.
     pub(crate) fn lines(&self) -> impl Iterator<Item = Line> {
         let mut order: Vec<usize> = (0..self.count()).collect();
-        order.sort_by(|one, other| self.compare(*one, *other)); // A stable sort exploits the runs from sorted volumes.
+        order.sort_by(|left, right| self.compare(*left, *right)); // A stable sort exploits the runs from sorted volumes.
         if let Some(top) = self.query.top {
             let mut groups: Vec<&[usize]> =
-                order.chunk_by(|one, next| self.values(*one) == self.values(*next)).collect();
+                order.chunk_by(|left, next| self.values(*left) == self.values(*next)).collect();
             groups.sort_by_cached_key(|group| {
-                Reverse(group.iter().map(|line| self.figures(*line).row()).fold(
+                Reverse(group.iter().map(|line| self.counters(*line).row()).fold(
                     (0, 0),
                     |(cost, tokens), row| {
                         (row.cost_nano_usd.saturating_add(cost), row.usage.total.saturating_add(tokens))
@@ -172,23 +172,23 @@ impl<'q> Sums<'q> {
             });
             order = groups.into_iter().take(top).flatten().copied().collect();
         }
-        order.into_iter().map(|at| {
-            let Head { hours, last_hour, .. } = self.heads[at];
-            Line { values: self.values(at).into(), hours, last_hour, figures: self.figures(at) }
+        order.into_iter().map(|index| {
+            let LineHeader { hours, last_hour, .. } = self.headers[index];
+            Line { values: self.values(index).into(), hours, last_hour, counters: self.counters(index) }
         })
     }
 
-    fn compare(&self, one: usize, other: usize) -> Ordering {
+    fn compare(&self, left: usize, right: usize) -> Ordering {
         // Map the terminator to the lowest byte, so that `a` sorts before `ab`.
         let lowered = |line| self.values(line).iter().map(|byte| byte.wrapping_add(1));
-        lowered(one).cmp(lowered(other)).then(self.heads[one].hours.cmp(&self.heads[other].hours))
+        lowered(left).cmp(lowered(right)).then(self.headers[left].hours.cmp(&self.headers[right].hours))
     }
 
     fn values(&self, line: usize) -> &[u8] {
-        &self.values[self.heads[line].values.clone()]
+        &self.values[self.headers[line].values.clone()]
     }
 
-    fn figures(&self, line: usize) -> Figures {
-        Figures(self.figures.each_ref().map(|sums| sums.get(line).copied().unwrap_or(0)))
+    fn counters(&self, line: usize) -> Counters {
+        Counters(self.counters.each_ref().map(|sums| sums.get(line).copied().unwrap_or(0)))
     }
 }

@@ -19,7 +19,7 @@ pub enum Period {
 
 impl Period {
     /// The start (inclusive) and end (exclusive) hour of the period that contains `hour`.
-    pub(crate) fn around(self, hour: u32, zone: &TimeZone) -> (u32, u32) {
+    pub(crate) fn bounds(self, hour: u32, zone: &TimeZone) -> (u32, u32) {
         let day = local(hour, zone).date();
         let (first, last) = match self {
             Self::Hour => return (hour, hour.saturating_add(1)),
@@ -51,7 +51,7 @@ pub fn hour_from(at: Timestamp) -> u32 {
 
 /// Parses a month, day or time, such as `2026-11`, `today`, `yesterday 14:00` or `7d` (7 days ago). Uses the time zone
 /// of `now` unless the text has an offset.
-pub fn moment(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+pub fn parse_time(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     let yesterday = now.date().yesterday().unwrap_or(now.date());
     let dated =
         text.trim().replace("yesterday", &yesterday.to_string()).replace("today", &now.date().to_string());
@@ -87,10 +87,10 @@ mod tests {
             ("09:30", "2026-12-18T08:30Z"),
             ("7d", "2026-12-11T10:20Z"),
         ] {
-            assert_eq!(moment(text, &now), Ok(want.parse().unwrap()), "{text}");
+            assert_eq!(parse_time(text, &now), Ok(want.parse().unwrap()), "{text}");
         }
         for wrong in ["", "soon", "2026-13", "1969-01-01", "99999y"] {
-            assert!(moment(wrong, &now).is_err(), "{wrong}");
+            assert!(parse_time(wrong, &now).is_err(), "{wrong}");
         }
     }
 
@@ -105,7 +105,7 @@ mod tests {
         ];
         for (name, period, at, first, hours) in rows {
             assert_eq!(
-                period.around(hour(at), &zone(name).unwrap()),
+                period.bounds(hour(at), &zone(name).unwrap()),
                 (hour(first), hour(first) + hours),
                 "{name}"
             );

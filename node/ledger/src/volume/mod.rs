@@ -11,17 +11,17 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use tollgate_crds::Consumer;
-use tollgate_ratelimit::ledger::rows::{Column, Entry, Texts};
+use tollgate_ratelimit::ledger::rows::{Column, ColumnValues, Entry};
 
 pub(crate) use self::read::scan;
 pub use self::write::write;
 pub(crate) use self::write::{rollup, summary};
-use crate::figures::Figures;
+use crate::counters::Counters;
 
 /// Column order: the text columns, `start`, `until`, `prices`, then the counters.
-const START: usize = Column::ALL.len();
-const UNTIL: usize = START + 1;
-const FIGURES: usize = START + 3;
+const START_COLUMN: usize = Column::ALL.len();
+const UNTIL_COLUMN: usize = START_COLUMN + 1;
+const FIRST_COUNTER_COLUMN: usize = START_COLUMN + 3;
 const HOUR_MS: i64 = 3_600_000;
 
 /// The current consumers by name. They supply the organization, team and user of rows recorded without them.
@@ -30,11 +30,11 @@ pub struct Consumers(HashMap<String, Arc<Consumer>>);
 
 /// A row in the column layout of a volume.
 #[derive(Clone, Debug)]
-pub(crate) struct Flat<'a> {
-    pub(crate) texts: Texts<'a>,
+pub(crate) struct FlatRow<'a> {
+    pub(crate) texts: ColumnValues<'a>,
     /// The start (inclusive) and end (exclusive), in hours since the Unix epoch.
     pub(crate) hours: (u32, u32),
-    pub(crate) figures: Figures,
+    pub(crate) counters: Counters,
 }
 
 impl Consumers {
@@ -43,8 +43,8 @@ impl Consumers {
         Self(all.iter().map(|one| (one.full_name.clone(), Arc::clone(one))).collect())
     }
 
-    pub(crate) fn flat<'a>(&'a self, entry: &'a Entry) -> Flat<'a> {
-        let mut texts = entry.texts();
+    pub(crate) fn flatten<'a>(&'a self, entry: &'a Entry) -> FlatRow<'a> {
+        let mut texts = entry.values();
         // Only rows recorded without the detailed columns have no route.
         if texts[Column::Route as usize].is_empty()
             && let Some(known) = self.0.get(texts[Column::Consumer as usize])
@@ -57,10 +57,10 @@ impl Consumers {
                 texts[column as usize] = value.as_deref().unwrap_or_default();
             }
         }
-        Flat {
+        FlatRow {
             texts,
             hours: (entry.term.first_hour, entry.term.end_hour()),
-            figures: Figures::of(&entry.row, &entry.change),
+            counters: Counters::from_row(&entry.row, &entry.change),
         }
     }
 }

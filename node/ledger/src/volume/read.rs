@@ -8,19 +8,19 @@ use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
-use tollgate_ratelimit::ledger::rows::{Column, Texts};
+use tollgate_ratelimit::ledger::rows::{Column, ColumnValues};
 
-use super::{FIGURES, HOUR_MS, START, UNTIL};
-use crate::figures::NAMES;
+use super::{FIRST_COUNTER_COLUMN, HOUR_MS, START_COLUMN, UNTIL_COLUMN};
+use crate::counters::COUNTER_NAMES;
 use crate::query::sums::Sums;
-use crate::query::{Filter, MOST_LINES, Query};
+use crate::query::{Filter, MAX_LINES, Query};
 
 /// The batch size for line lookups. The lines of one batch fit in the CPU cache.
 const STAGED_ROWS: usize = 512;
 
 /// A consumer and an end user.
 pub(crate) type Caller = (ByteArray, ByteArray);
-pub(crate) type Callers<'a> = (Option<&'a Caller>, Option<&'a Caller>);
+pub(crate) type CallerRange<'a> = (Option<&'a Caller>, Option<&'a Caller>);
 
 /// Adds the matching rows of a volume, summary or rollup to `sums`.
 pub(crate) fn scan(path: &Path, query: &Query, sums: &mut Sums<'_>) -> Result<()> {
@@ -31,51 +31,51 @@ pub(crate) fn scan(path: &Path, query: &Query, sums: &mut Sums<'_>) -> Result<()
 pub(crate) fn scan_callers(
     path: &Path,
     query: &Query,
-    (from, until): Callers<'_>,
+    (from, until): CallerRange<'_>,
     sums: &mut Sums<'_>,
 ) -> Result<()> {
     let file = File::open(path)?;
     let reader = SerializedFileReader::new(file.try_clone()?)?;
-    for (at, group) in reader.metadata().row_groups().iter().enumerate() {
-        if group.num_columns() < FIGURES + NAMES.len() {
+    for (index, group) in reader.metadata().row_groups().iter().enumerate() {
+        if group.num_columns() < FIRST_COUNTER_COLUMN + COUNTER_NAMES.len() {
             return Err(ParquetError::General("the file has too few columns".to_owned()));
         }
-        if sums.count() > MOST_LINES {
+        if sums.count() > MAX_LINES {
             break; // The calling function aborts the query.
         }
-        let is_outside = bounds(group.column(Column::Consumer as usize)).is_some_and(|(least, most)| {
-            from.is_some_and(|from| most < from.0.data()) || until.is_some_and(|until| until.0.data() < least)
+        let is_outside = bounds(group.column(Column::Consumer as usize)).is_some_and(|(min, max)| {
+            from.is_some_and(|from| max < from.0.data()) || until.is_some_and(|until| until.0.data() < min)
         });
         if is_outside || !query.filters.iter().all(|filter| may_match(filter, group, &file)) {
             continue;
         }
         let mut rows: Vec<usize> = (0..usize::try_from(group.num_rows())?).collect();
-        let group = reader.get_row_group(at)?;
+        let group = reader.get_row_group(index)?;
         if from.or(until).is_some() {
             let all = callers_of(&*group)?;
             rows.retain(|row| {
                 from.is_none_or(|from| *from <= all[*row]) && until.is_none_or(|until| all[*row] < *until)
             });
         }
-        add(&*group, rows, query, sums)?;
+        add_row_group(&*group, rows, query, sums)?;
     }
     Ok(())
 }
 
 /// Samples the caller of every `step`-th row.
-pub(crate) fn callers(path: &Path, step: usize) -> Result<Vec<Caller>> {
-    let (reader, mut some) = (SerializedFileReader::new(File::open(path)?)?, Vec::new());
+pub(crate) fn sample_callers(path: &Path, step: usize) -> Result<Vec<Caller>> {
+    let (reader, mut samples) = (SerializedFileReader::new(File::open(path)?)?, Vec::new());
     // Copy the values, so that their Parquet pages can be freed.
-    let own = |value: ByteArray| ByteArray::from(value.data().to_vec());
-    for at in 0..reader.num_row_groups() {
-        let all = callers_of(&*reader.get_row_group(at)?)?.into_iter();
-        some.extend(all.step_by(step).map(|(consumer, end_user)| (own(consumer), own(end_user))));
+    let copy = |value: ByteArray| ByteArray::from(value.data().to_vec());
+    for index in 0..reader.num_row_groups() {
+        let all = callers_of(&*reader.get_row_group(index)?)?.into_iter();
+        samples.extend(all.step_by(step).map(|(consumer, end_user)| (copy(consumer), copy(end_user))));
     }
-    Ok(some)
+    Ok(samples)
 }
 
 fn callers_of(group: &dyn RowGroupReader) -> Result<Vec<Caller>> {
-    let column = |column: Column| values::<ByteArrayType>(group, column as usize);
+    let column = |column: Column| read_column::<ByteArrayType>(group, column as usize);
     Ok(column(Column::Consumer)?.into_iter().zip(column(Column::EndUser)?).collect())
 }
 
@@ -84,7 +84,8 @@ fn may_match(filter: &Filter, group: &RowGroupMetaData, file: &File) -> bool {
     let is_in_bloom = |name: &str| {
         Sbbf::read_from_column_chunk(chunk, file).ok().flatten().is_none_or(|bloom| bloom.check(name))
     };
-    bounds(chunk).is_none_or(|bounds| filter.may_be_within(bounds)) && filter.exact().is_none_or(is_in_bloom)
+    bounds(chunk).is_none_or(|bounds| filter.may_match_range(bounds))
+        && filter.exact().is_none_or(is_in_bloom)
 }
 
 fn bounds(chunk: &ColumnChunkMetaData) -> Option<(&[u8], &[u8])> {
@@ -92,38 +93,46 @@ fn bounds(chunk: &ColumnChunkMetaData) -> Option<(&[u8], &[u8])> {
     statistics.min_bytes_opt().zip(statistics.max_bytes_opt())
 }
 
-fn add(group: &dyn RowGroupReader, mut rows: Vec<usize>, query: &Query, sums: &mut Sums<'_>) -> Result<()> {
+fn add_row_group(
+    group: &dyn RowGroupReader,
+    mut rows: Vec<usize>,
+    query: &Query,
+    sums: &mut Sums<'_>,
+) -> Result<()> {
     for filter in &query.filters {
-        let values = values::<ByteArrayType>(group, filter.field.column() as usize)?;
-        rows.retain(|row| filter.takes(text(&values[*row])));
+        let values = read_column::<ByteArrayType>(group, filter.field.column() as usize)?;
+        rows.retain(|row| filter.matches(text(&values[*row])));
         if rows.is_empty() {
             return Ok(());
         }
     }
     let columns = query.group_by.iter().map(|field| field.column() as usize);
-    let columns =
-        columns.map(|at| Ok((at, values::<ByteArrayType>(group, at)?))).collect::<Result<Vec<_>>>()?;
-    let (start, until) = (values::<Int64Type>(group, START)?, values::<Int64Type>(group, UNTIL)?);
+    let columns = columns
+        .map(|index| Ok((index, read_column::<ByteArrayType>(group, index)?)))
+        .collect::<Result<Vec<_>>>()?;
+    let (start, until) =
+        (read_column::<Int64Type>(group, START_COLUMN)?, read_column::<Int64Type>(group, UNTIL_COLUMN)?);
     let hour = |ms: i64| u32::try_from(ms / HOUR_MS).unwrap_or_default();
-    let mut texts = Texts::default();
+    let mut texts = ColumnValues::default();
     let mut lines: Vec<(usize, usize)> = Vec::with_capacity(rows.len());
-    for some in rows.chunks(STAGED_ROWS) {
-        let staged = some.iter().copied().filter(|row| {
-            for (at, values) in &columns {
-                texts[*at] = text(&values[*row]);
+    for batch in rows.chunks(STAGED_ROWS) {
+        let staged = batch.iter().copied().filter(|row| {
+            for (index, values) in &columns {
+                texts[*index] = text(&values[*row]);
             }
             sums.stage(&texts, (hour(start[*row]), hour(until[*row])))
         });
         let staged: Vec<usize> = staged.collect();
-        lines.extend(staged.into_iter().zip(sums.place()));
+        lines.extend(staged.into_iter().zip(sums.resolve_staged()));
     }
     let zero = &0_i64.to_le_bytes()[..];
-    let figures = (0..NAMES.len()).filter(|at| {
-        !lines.is_empty() && bounds(group.metadata().column(FIGURES + at)) != Some((zero, zero))
+    let counters = (0..COUNTER_NAMES.len()).filter(|index| {
+        !lines.is_empty()
+            && bounds(group.metadata().column(FIRST_COUNTER_COLUMN + index)) != Some((zero, zero))
     });
-    for at in figures {
-        let values = values::<Int64Type>(group, FIGURES + at)?;
-        sums.add_figure(at, lines.iter().map(|(row, line)| (*line, values[*row])));
+    for index in counters {
+        let values = read_column::<Int64Type>(group, FIRST_COUNTER_COLUMN + index)?;
+        sums.add_counter(index, lines.iter().map(|(row, line)| (*line, values[*row])));
     }
     Ok(())
 }
@@ -133,14 +142,14 @@ fn text(value: &ByteArray) -> &str {
 }
 
 /// Reads a column of a row group, one value per row.
-fn values<T: DataType>(group: &dyn RowGroupReader, at: usize) -> Result<Vec<T::T>> {
-    let wrong = || ParquetError::General(format!("column {at} does not match the volume schema"));
+fn read_column<T: DataType>(group: &dyn RowGroupReader, index: usize) -> Result<Vec<T::T>> {
+    let schema_error = || ParquetError::General(format!("column {index} does not match the volume schema"));
     let (rows, mut values) = (usize::try_from(group.metadata().num_rows())?, Vec::new());
-    T::get_column_reader(group.get_column_reader(at)?).ok_or_else(wrong)?.read_records(
+    T::get_column_reader(group.get_column_reader(index)?).ok_or_else(schema_error)?.read_records(
         rows,
         None,
         None,
         &mut values,
     )?;
-    if values.len() == rows { Ok(values) } else { Err(wrong()) }
+    if values.len() == rows { Ok(values) } else { Err(schema_error()) }
 }

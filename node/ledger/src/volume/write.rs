@@ -13,30 +13,30 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
 use tollgate_cluster::state::archive::Volume;
-use tollgate_ratelimit::ledger::rows::{Column, Cursor, Rows, Texts};
+use tollgate_ratelimit::ledger::rows::{Column, ColumnValues, Cursor, Rows};
 
-use super::read::{callers, scan_callers};
-use super::{Consumers, Flat, HOUR_MS, scan};
-use crate::figures::NAMES;
+use super::read::{sample_callers, scan_callers};
+use super::{Consumers, FlatRow, HOUR_MS, scan};
+use crate::counters::COUNTER_NAMES;
 use crate::folder::digest;
 use crate::query::sums::Sums;
-use crate::query::{Field, MOST_LINES, Period, Query};
+use crate::query::{Field, MAX_LINES, Period, Query};
 
 /// The row group size. A query for one caller decodes this many rows per volume.
 const GROUP_ROWS: usize = 8_192;
 /// The false positive rate of the Bloom filters on the user columns.
-const BLOOM_MISSES: f64 = 0.01;
+const BLOOM_FALSE_POSITIVE_RATE: f64 = 0.01;
 
 /// Encodes `rows` as a volume. The file includes `number`, so that two volumes never have the same digest.
 pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Volume, Vec<u8>)> {
     let entries = rows.entries(&mut Cursor::default(), usize::MAX);
     let mut sorted: Vec<_> =
-        entries.iter().map(|entry| (entry.texts()[Column::Consumer as usize], entry)).collect();
+        entries.iter().map(|entry| (entry.values()[Column::Consumer as usize], entry)).collect();
     sorted.sort_by_key(|(consumer, _)| *consumer);
-    let mut file = begin(Vec::new(), Some(number))?;
-    for some in sorted.chunks(GROUP_ROWS) {
-        let flat: Vec<_> = some.iter().map(|(_, entry)| consumers.flat(entry)).collect();
-        group(&mut file, &flat, some.iter().map(|(_, entry)| entry.row.prices.into()))?;
+    let mut file = new_writer(Vec::new(), Some(number))?;
+    for batch in sorted.chunks(GROUP_ROWS) {
+        let flat: Vec<_> = batch.iter().map(|(_, entry)| consumers.flatten(entry)).collect();
+        write_row_group(&mut file, &flat, batch.iter().map(|(_, entry)| entry.row.prices.into()))?;
     }
     let bytes = file.into_inner()?;
     let volume = Volume {
@@ -59,63 +59,67 @@ pub(crate) fn summary(volume: &Path) -> Result<Vec<u8>> {
     };
     let mut sums = Sums::new(&query);
     scan(volume, &query, &mut sums)?;
-    let mut file = begin(Vec::new(), None)?;
-    lines(&mut file, &query, &sums)?;
+    let mut file = new_writer(Vec::new(), None)?;
+    write_lines(&mut file, &query, &sums)?;
     file.into_inner()
 }
 
 /// Writes the sums of `volumes` over their whole time range, grouped by all columns. Each output row has the hour of
 /// its newest input row. Callers are processed in ranges of about `part_rows` rows to bound memory use.
-pub(crate) fn rollup(volumes: &[PathBuf], part_rows: usize, to: &File) -> Result<()> {
-    const SAMPLES_A_PART: usize = 512;
+pub(crate) fn rollup(volumes: &[PathBuf], part_rows: usize, output: &File) -> Result<()> {
+    const SAMPLES_PER_PART: usize = 512;
     let mut samples = Vec::new();
     for volume in volumes {
-        samples.extend(callers(volume, part_rows.div_ceil(SAMPLES_A_PART))?);
+        samples.extend(sample_callers(volume, part_rows.div_ceil(SAMPLES_PER_PART))?);
     }
     samples.sort_by(|one, other| (one.0.data(), one.1.data()).cmp(&(other.0.data(), other.1.data())));
-    let mut ends: Vec<_> = samples.iter().step_by(SAMPLES_A_PART).skip(1).map(Some).chain([None]).collect();
+    let mut ends: Vec<_> = samples.iter().step_by(SAMPLES_PER_PART).skip(1).map(Some).chain([None]).collect();
     ends.dedup();
     let query = Query { group_by: Column::ALL.map(Field::Column).to_vec(), ..Query::default() };
-    let (mut file, mut from) = (begin(to, None)?, None);
+    let (mut file, mut from) = (new_writer(output, None)?, None);
     for until in ends {
         let mut sums = Sums::new(&query);
         for volume in volumes {
             scan_callers(volume, &query, (from, until), &mut sums)?;
-            if sums.count() > MOST_LINES {
+            if sums.count() > MAX_LINES {
                 return Err(ParquetError::General("one caller has too many distinct rows".to_owned()));
             }
         }
-        lines(&mut file, &query, &sums)?;
+        write_lines(&mut file, &query, &sums)?;
         from = until;
     }
     file.close().map(drop)
 }
 
-fn lines<W: Write + Send>(file: &mut SerializedFileWriter<W>, query: &Query, sums: &Sums<'_>) -> Result<()> {
+fn write_lines<W: Write + Send>(
+    file: &mut SerializedFileWriter<W>,
+    query: &Query,
+    sums: &Sums<'_>,
+) -> Result<()> {
     let mut lines = sums.lines().peekable();
     while lines.peek().is_some() {
-        let some: Vec<_> = lines.by_ref().take(GROUP_ROWS).collect();
-        let flat = some.iter().map(|line| {
-            let mut texts = Texts::default();
+        let batch: Vec<_> = lines.by_ref().take(GROUP_ROWS).collect();
+        let flat = batch.iter().map(|line| {
+            let mut texts = ColumnValues::default();
             for (field, value) in query.group_by.iter().zip(line.values()) {
                 texts[field.column() as usize] = value;
             }
             let hours =
                 if query.period.is_some() { line.hours } else { (line.last_hour, line.last_hour + 1) };
-            Flat { texts, hours, figures: line.figures }
+            FlatRow { texts, hours, counters: line.counters }
         });
-        group(file, &flat.collect::<Vec<_>>(), some.iter().map(|_| 0))?;
+        write_row_group(file, &flat.collect::<Vec<_>>(), batch.iter().map(|_| 0))?;
     }
     Ok(())
 }
 
-fn begin<W: Write + Send>(to: W, number: Option<usize>) -> Result<SerializedFileWriter<W>> {
+fn new_writer<W: Write + Send>(output: W, number: Option<usize>) -> Result<SerializedFileWriter<W>> {
     let texts = Column::ALL.map(|column| format!("required binary {} (STRING);", column.name())).concat();
     let times =
         ["start", "until"].map(|name| format!("required int64 {name} (TIMESTAMP(MILLIS,true));")).concat();
-    let figures = NAMES.map(|name| format!("required int64 {name};")).concat();
+    let counters = COUNTER_NAMES.map(|name| format!("required int64 {name};")).concat();
     let schema = parse_message_type(&format!(
-        "message ledger {{ {texts} {times} required int64 prices; {figures} }}"
+        "message ledger {{ {texts} {times} required int64 prices; {counters} }}"
     ))?;
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
@@ -125,19 +129,19 @@ fn begin<W: Write + Send>(to: W, number: Option<usize>) -> Result<SerializedFile
         );
     for column in [Column::User, Column::EndUser] {
         properties = properties
-            .set_column_bloom_filter_fpp(column.name().into(), BLOOM_MISSES)
+            .set_column_bloom_filter_fpp(column.name().into(), BLOOM_FALSE_POSITIVE_RATE)
             .set_column_bloom_filter_max_ndv(column.name().into(), GROUP_ROWS as u64);
     }
     // These columns have few repeated values, so a dictionary does not help.
     for name in [Column::Consumer.name(), Column::User.name(), "cost_nano_usd"] {
         properties = properties.set_column_dictionary_enabled(name.into(), false);
     }
-    SerializedFileWriter::new(to, Arc::new(schema), Arc::new(properties.build()))
+    SerializedFileWriter::new(output, Arc::new(schema), Arc::new(properties.build()))
 }
 
-fn group(
+fn write_row_group(
     file: &mut SerializedFileWriter<impl Write + Send>,
-    rows: &[Flat<'_>],
+    rows: &[FlatRow<'_>],
     prices: impl Iterator<Item = i64>,
 ) -> Result<()> {
     let mut group = file.next_row_group()?;
@@ -146,18 +150,18 @@ fn group(
             "" if name == Column::Tags => "{}", // Keeps every value valid for JSON functions.
             text => text,
         });
-        column::<ByteArrayType>(&mut group, values.map(ByteArray::from))?;
+        write_column::<ByteArrayType>(&mut group, values.map(ByteArray::from))?;
     }
-    column::<Int64Type>(&mut group, rows.iter().map(|row| i64::from(row.hours.0) * HOUR_MS))?;
-    column::<Int64Type>(&mut group, rows.iter().map(|row| i64::from(row.hours.1) * HOUR_MS))?;
-    column::<Int64Type>(&mut group, prices)?;
-    for at in 0..NAMES.len() {
-        column::<Int64Type>(&mut group, rows.iter().map(|row| row.figures.0[at]))?;
+    write_column::<Int64Type>(&mut group, rows.iter().map(|row| i64::from(row.hours.0) * HOUR_MS))?;
+    write_column::<Int64Type>(&mut group, rows.iter().map(|row| i64::from(row.hours.1) * HOUR_MS))?;
+    write_column::<Int64Type>(&mut group, prices)?;
+    for index in 0..COUNTER_NAMES.len() {
+        write_column::<Int64Type>(&mut group, rows.iter().map(|row| row.counters.0[index]))?;
     }
     group.close().map(drop)
 }
 
-fn column<T: DataType>(
+fn write_column<T: DataType>(
     group: &mut SerializedRowGroupWriter<'_, impl Write + Send>,
     values: impl Iterator<Item = T::T>,
 ) -> Result<()> {

@@ -2,27 +2,27 @@
 
 use serde_json::{Value, json};
 
-use super::super::answer::{Answer, Part, Usage};
-use super::super::reply::{Asked, Events, Frames, Weight, chunks, event, quoted};
-use super::{call_id, message, signature, stop, usage_json};
+use super::super::generate::{Completion, Part, Usage};
+use super::super::reply::{Events, Frames, HandlerContext, TokenCount, chunks, event, quoted};
+use super::{call_id, message, signature, stop_reason, usage_json};
 
-pub(super) fn events(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Events {
+pub(super) fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Events {
     let mut frames = Frames::default();
-    let mut begun = message(asked);
-    begun["usage"] = usage_json(usage, 1, 0);
-    let start = json!({"type": "message_start", "message": begun}).to_string();
-    frames.event("message_start", &start, Weight::Nothing);
-    for (index, part) in answer.parts.iter().enumerate() {
-        stream_block(&mut frames, index, part, asked.voice.chunk_tokens);
+    let mut initial = message(context);
+    initial["usage"] = usage_json(usage, 1, 0);
+    let start = json!({"type": "message_start", "message": initial}).to_string();
+    frames.event("message_start", &start, TokenCount::Zero);
+    for (index, part) in completion.parts.iter().enumerate() {
+        stream_block(&mut frames, index, part, context.generation.chunk_tokens);
     }
-    let (reason, sequence) = stop(&answer.finish);
+    let (reason, sequence) = stop_reason(&completion.finish);
     let delta = json!({
         "type": "message_delta",
         "delta": {"stop_reason": reason, "stop_sequence": sequence},
         "usage": usage_json(usage, usage.output, usage.reasoning),
     });
-    frames.event("message_delta", &delta.to_string(), Weight::Nothing);
-    frames.event("message_stop", r#"{"type":"message_stop"}"#, Weight::Nothing);
+    frames.event("message_delta", &delta.to_string(), TokenCount::Zero);
+    frames.event("message_stop", r#"{"type":"message_stop"}"#, TokenCount::Zero);
     let error = json!({
         "type": "error",
         "error": {"type": "overloaded_error", "message": "simulated failure in the stream"},
@@ -31,41 +31,42 @@ pub(super) fn events(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Event
 }
 
 fn stream_block(frames: &mut Frames, index: usize, part: &Part, chunk_tokens: usize) {
-    let (begin, kind, key, tokens, weight): (Value, _, _, &[String], fn(u64) -> Weight) = match part {
+    let (begin, kind, key, tokens, token_count): (Value, _, _, &[String], fn(u64) -> TokenCount) = match part
+    {
         Part::Reasoning(tokens) => {
             let begin = json!({"type": "thinking", "thinking": "", "signature": ""});
-            (begin, "thinking_delta", "thinking", tokens, Weight::Reasoning)
+            (begin, "thinking_delta", "thinking", tokens, TokenCount::Reasoning)
         }
         Part::Text(tokens) => {
-            (json!({"type": "text", "text": ""}), "text_delta", "text", tokens, Weight::Output)
+            (json!({"type": "text", "text": ""}), "text_delta", "text", tokens, TokenCount::Output)
         }
         Part::Call(call) => {
             let begin = json!({"type": "tool_use", "id": call_id(call), "name": call.name, "input": {}});
-            (begin, "input_json_delta", "partial_json", &call.arguments, Weight::Output)
+            (begin, "input_json_delta", "partial_json", &call.arguments, TokenCount::Output)
         }
     };
-    let name_weight = match part {
-        Part::Call(call) => Weight::Output(call.name_tokens),
-        Part::Reasoning(_) | Part::Text(_) => Weight::Nothing,
+    let name_token_count = match part {
+        Part::Call(call) => TokenCount::Output(call.name_tokens),
+        Part::Reasoning(_) | Part::Text(_) => TokenCount::Zero,
     };
     let start = json!({"type": "content_block_start", "index": index, "content_block": begin});
-    frames.event("content_block_start", &start.to_string(), name_weight);
+    frames.event("content_block_start", &start.to_string(), name_token_count);
     if index == 0 {
-        frames.event("ping", r#"{"type":"ping"}"#, Weight::Nothing);
+        frames.event("ping", r#"{"type":"ping"}"#, TokenCount::Zero);
     }
-    let mut delta = |kind: &str, key: &str, text: &str, weight| {
+    let mut delta = |kind: &str, key: &str, text: &str, token_count| {
         let json = format!(
             r#"{{"type":"content_block_delta","index":{index},"delta":{{"type":"{kind}","{key}":{}}}}}"#,
             quoted(text)
         );
-        frames.event("content_block_delta", &json, weight);
+        frames.event("content_block_delta", &json, token_count);
     };
     for (text, count) in chunks(tokens, chunk_tokens) {
-        delta(kind, key, &text, weight(count));
+        delta(kind, key, &text, token_count(count));
     }
     if let Part::Reasoning(tokens) = part {
-        delta("signature_delta", "signature", &signature(&tokens.concat()), Weight::Nothing);
+        delta("signature_delta", "signature", &signature(&tokens.concat()), TokenCount::Zero);
     }
     let stop = format!(r#"{{"type":"content_block_stop","index":{index}}}"#);
-    frames.event("content_block_stop", &stop, Weight::Nothing);
+    frames.event("content_block_stop", &stop, TokenCount::Zero);
 }

@@ -6,20 +6,20 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use crate::answer::Usage;
-use crate::reply::{Events, Frame, Weight};
+use crate::generate::Usage;
+use crate::reply::{Events, Frame, TokenCount};
 
 pub(super) const CONTENT_TYPE: &str = "application/vnd.amazon.eventstream";
 /// The header value type for a string.
-const TEXT: u8 = 7;
+const STRING_HEADER_TYPE: u8 = 7;
 
 /// Collects a stream's frames.
 #[derive(Default)]
 pub(super) struct Frames(Vec<Frame>);
 
 impl Frames {
-    pub(super) fn event(&mut self, kind: &str, payload: &Value, weight: Weight) {
-        self.0.push(Frame { bytes: event(kind, payload), weight });
+    pub(super) fn event(&mut self, kind: &str, payload: &Value, token_count: TokenCount) {
+        self.0.push(Frame { bytes: event(kind, payload), token_count });
     }
 
     pub(super) fn finish(self) -> Events {
@@ -38,9 +38,9 @@ impl Frames {
 }
 
 /// Wraps Anthropic's SSE events in Bedrock `chunk` events.
-pub(super) fn invoked(events: &Events, usage: &Usage) -> Events {
+pub(super) fn wrap_anthropic_events(events: &Events, usage: &Usage) -> Events {
     let mut frames = Frames::default();
-    for Frame { bytes, weight } in &*events.frames {
+    for Frame { bytes, token_count } in &*events.frames {
         let text = String::from_utf8_lossy(bytes);
         let data = text.lines().find_map(|line| line.strip_prefix("data: ")).unwrap_or_default();
         let mut event: Value = serde_json::from_str(data).unwrap_or_default();
@@ -49,7 +49,7 @@ pub(super) fn invoked(events: &Events, usage: &Usage) -> Events {
                 json!({"inputTokenCount": usage.input, "outputTokenCount": usage.output});
         }
         let inner = BASE64_STANDARD.encode(event.to_string());
-        frames.event("chunk", &json!({"bytes": inner, "p": "abcdefgh"}), *weight);
+        frames.event("chunk", &json!({"bytes": inner, "p": "abcdefgh"}), *token_count);
     }
     frames.finish()
 }
@@ -64,7 +64,7 @@ fn frame(headers: &[(&str, &str)], payload: &[u8]) -> Bytes {
     for (name, value) in headers {
         block.push(u8::try_from(name.len()).expect("header names are short constants"));
         block.extend_from_slice(name.as_bytes());
-        block.push(TEXT);
+        block.push(STRING_HEADER_TYPE);
         block.extend_from_slice(
             &u16::try_from(value.len()).expect("header values are short constants").to_be_bytes(),
         );
@@ -74,15 +74,15 @@ fn frame(headers: &[(&str, &str)], payload: &[u8]) -> Bytes {
     let mut frame = Vec::new();
     frame.extend_from_slice(&number(12 + block.len() + payload.len() + 4));
     frame.extend_from_slice(&number(block.len()));
-    seal(&mut frame);
+    append_checksum(&mut frame);
     frame.extend_from_slice(&block);
     frame.extend_from_slice(payload);
-    seal(&mut frame);
+    append_checksum(&mut frame);
     frame.into()
 }
 
 /// Appends the CRC-32 of the bytes written so far.
-fn seal(frame: &mut Vec<u8>) {
+fn append_checksum(frame: &mut Vec<u8>) {
     let checksum = crc32fast::hash(frame);
     frame.extend_from_slice(&checksum.to_be_bytes());
 }
@@ -98,6 +98,6 @@ mod tests {
         assert_eq!(&*frame(&[], b""), &empty);
         let one = frame(&[("a", "b")], b"{}");
         assert_eq!(&one[..8], &[0, 0, 0, 12 + 6 + 2 + 4, 0, 0, 0, 6]);
-        assert_eq!(&one[12..20], &[1, b'a', TEXT, 0, 1, b'b', b'{', b'}']);
+        assert_eq!(&one[12..20], &[1, b'a', STRING_HEADER_TYPE, 0, 1, b'b', b'{', b'}']);
     }
 }

@@ -5,73 +5,78 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::super::answer::{Answer, Part, Usage, answer};
-use super::super::ask::{Ask, effort_tokens, flag, list, optional_count, strings};
 use super::super::content;
 use super::super::error::ApiError;
-use super::super::reply::{Asked, Form, Frames, Reply, Weight, chunks, quoted};
+use super::super::generate::{Completion, Part, Usage, generate};
+use super::super::reply::{Frames, HandlerContext, Payload, Reply, TokenCount, chunks, quoted};
+use super::super::request::{ModelRequest, effort_tokens, flag, list, optional_count, strings};
 use super::super::text::mix;
 use super::super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 
-pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    let ask = read(asked)?;
-    let choices = super::read_choices(asked.body)?;
-    let streamed = flag(asked.body, "stream")?;
-    let answers: Vec<Answer> =
-        (0..choices).map(|choice| answer(&ask, asked.voice, mix(asked.fingerprint, choice))).collect();
-    let usage = super::usage_of(asked, &ask.prompt, &answers);
-    let form = if streamed { stream(asked, &answers, &usage) } else { whole(asked, &answers, &usage) };
-    Ok(Reply { usage, form })
+pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    let request = read(context)?;
+    let choices = super::read_choices(context.body)?;
+    let streamed = flag(context.body, "stream")?;
+    let completions: Vec<Completion> = (0..choices)
+        .map(|choice| generate(&request, context.generation, mix(context.fingerprint, choice)))
+        .collect();
+    let usage = super::usage_of(context, &request.prompt, &completions);
+    let payload = if streamed {
+        stream(context, &completions, &usage)
+    } else {
+        full_response(context, &completions, &usage)
+    };
+    Ok(Reply { usage, payload })
 }
 
-fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
-    let body = asked.body;
-    let mut ask = Ask::new(asked.model);
-    super::read_tools(&mut ask, body, "/function")?;
+fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
+    let body = context.body;
+    let mut request = ModelRequest::new(context.model);
+    super::read_tools(&mut request, body, "/function")?;
     for message in list(body, "messages")? {
-        read_message(&mut ask, message)?;
+        read_message(&mut request, message)?;
     }
-    ask.prompt.fixed(PRIMING_TOKENS);
-    ask.output_cap = match optional_count(body, "max_completion_tokens")? {
+    request.prompt.add_fixed(PRIMING_TOKENS);
+    request.output_cap = match optional_count(body, "max_completion_tokens")? {
         Some(cap) => Some(cap),
         None => optional_count(body, "max_tokens")?,
     };
-    ask.stops = strings(body, "stop")?;
-    ask.schema = super::read_format(&body["response_format"], "/json_schema/schema")?;
-    ask.reasoning = effort_tokens(&body["reasoning_effort"]);
-    Ok(ask)
+    request.stop_sequences = strings(body, "stop")?;
+    request.schema = super::read_format(&body["response_format"], "/json_schema/schema")?;
+    request.reasoning = effort_tokens(&body["reasoning_effort"]);
+    Ok(request)
 }
 
-fn read_message(ask: &mut Ask, message: &Value) -> Result<(), ApiError> {
+fn read_message(request: &mut ModelRequest, message: &Value) -> Result<(), ApiError> {
     let role =
         message["role"].as_str().ok_or_else(|| ApiError::field("messages", "a role in each message"))?;
-    ask.prompt.fixed(MESSAGE_TOKENS);
-    let content = content::read(&mut ask.prompt, &message["content"])?;
+    request.prompt.add_fixed(MESSAGE_TOKENS);
+    let content = content::read(&mut request.prompt, &message["content"])?;
     for call in message["tool_calls"].as_array().map_or(&[][..], Vec::as_slice) {
-        ask.prompt.text(call["function"]["name"].as_str().unwrap_or_default());
-        ask.prompt.text(call["function"]["arguments"].as_str().unwrap_or_default());
+        request.prompt.add_text(call["function"]["name"].as_str().unwrap_or_default());
+        request.prompt.add_text(call["function"]["arguments"].as_str().unwrap_or_default());
     }
     // A client may add its own message after a tool result.
-    ask.after_tool = role == "tool" || (ask.after_tool && role != "assistant");
+    request.after_tool_result = role == "tool" || (request.after_tool_result && role != "assistant");
     if role == "user" {
-        ask.question = content.text;
+        request.user_message = content.text;
     }
     Ok(())
 }
 
-fn whole(asked: &Asked<'_>, answers: &[Answer], usage: &Usage) -> Form {
-    let choices: Vec<Value> = answers.iter().enumerate().map(choice_json).collect();
+fn full_response(context: &HandlerContext<'_>, completions: &[Completion], usage: &Usage) -> Payload {
+    let choices: Vec<Value> = completions.iter().enumerate().map(choice_json).collect();
     let body = json!({
-        "id": asked.stamp.id("chatcmpl-"),
+        "id": context.meta.id("chatcmpl-"),
         "object": "chat.completion",
-        "created": asked.stamp.created_s,
-        "model": asked.model,
+        "created": context.meta.created_s,
+        "model": context.model,
         "choices": choices,
         "usage": super::usage_json(usage),
-        "service_tier": tier(asked.body),
+        "service_tier": tier(context.body),
         "system_fingerprint": "fp_simulated",
     });
-    Form::Whole(Bytes::from(body.to_string()))
+    Payload::Json(Bytes::from(body.to_string()))
 }
 
 /// The requested service tier is always granted.
@@ -79,8 +84,8 @@ fn tier(body: &Value) -> &str {
     body["service_tier"].as_str().filter(|tier| *tier != "auto").unwrap_or("default")
 }
 
-fn choice_json((index, answer): (usize, &Answer)) -> Value {
-    let calls: Vec<Value> = answer
+fn choice_json((index, completion): (usize, &Completion)) -> Value {
+    let calls: Vec<Value> = completion
         .calls()
         .map(|call| {
             json!({
@@ -90,7 +95,7 @@ fn choice_json((index, answer): (usize, &Answer)) -> Value {
             })
         })
         .collect();
-    let mut message = json!({"role": "assistant", "content": answer.text(), "refusal": null});
+    let mut message = json!({"role": "assistant", "content": completion.text(), "refusal": null});
     if !calls.is_empty() {
         message["content"] = Value::Null;
         message["tool_calls"] = Value::Array(calls);
@@ -99,66 +104,66 @@ fn choice_json((index, answer): (usize, &Answer)) -> Value {
         "index": index,
         "message": message,
         "logprobs": null,
-        "finish_reason": super::finish_reason(&answer.finish),
+        "finish_reason": super::finish_reason(&completion.finish),
     })
 }
 
 /// Writes the chunks of one stream. The chunks differ only in `choices` and `usage`.
-struct Chunks {
+struct ChunkWriter {
     frames: Frames,
-    head: String,
-    tail: &'static str,
+    prefix: String,
+    suffix: &'static str,
 }
 
-impl Chunks {
-    fn delta(&mut self, index: usize, delta: &str, weight: Weight) {
-        self.choice(index, delta, "null", weight);
+impl ChunkWriter {
+    fn delta(&mut self, index: usize, delta: &str, token_count: TokenCount) {
+        self.choice(index, delta, "null", token_count);
     }
 
-    fn choice(&mut self, index: usize, delta: &str, finish: &str, weight: Weight) {
-        let Self { head, tail, .. } = self;
+    fn choice(&mut self, index: usize, delta: &str, finish: &str, token_count: TokenCount) {
+        let Self { prefix, suffix, .. } = self;
         let json = format!(
-            r#"{head}[{{"index":{index},"delta":{delta},"logprobs":null,"finish_reason":{finish}}}]{tail}"#
+            r#"{prefix}[{{"index":{index},"delta":{delta},"logprobs":null,"finish_reason":{finish}}}]{suffix}"#
         );
-        self.frames.data(&json, weight);
+        self.frames.data(&json, token_count);
     }
 }
 
-fn stream(asked: &Asked<'_>, answers: &[Answer], usage: &Usage) -> Form {
-    let asks_usage = super::asks_usage(asked.body);
-    let mut out = Chunks {
+fn stream(context: &HandlerContext<'_>, completions: &[Completion], usage: &Usage) -> Payload {
+    let include_usage = super::includes_usage(context.body);
+    let mut out = ChunkWriter {
         frames: Frames::default(),
-        head: format!(
+        prefix: format!(
             r#"{{"id":"{}","object":"chat.completion.chunk","created":{},"model":{},"service_tier":{},"system_fingerprint":"fp_simulated","choices":"#,
-            asked.stamp.id("chatcmpl-"),
-            asked.stamp.created_s,
-            quoted(asked.model),
-            quoted(tier(asked.body)),
+            context.meta.id("chatcmpl-"),
+            context.meta.created_s,
+            quoted(context.model),
+            quoted(tier(context.body)),
         ),
-        tail: if asks_usage { r#","usage":null}"# } else { "}" },
+        suffix: if include_usage { r#","usage":null}"# } else { "}" },
     };
-    for (index, answer) in answers.iter().enumerate() {
-        stream_choice(&mut out, index, answer, asked.voice.chunk_tokens);
+    for (index, completion) in completions.iter().enumerate() {
+        stream_choice(&mut out, index, completion, context.generation.chunk_tokens);
     }
-    if asks_usage {
-        let json = format!(r#"{}[],"usage":{}}}"#, out.head, super::usage_json(usage));
-        out.frames.data(&json, Weight::Nothing);
+    if include_usage {
+        let json = format!(r#"{}[],"usage":{}}}"#, out.prefix, super::usage_json(usage));
+        out.frames.data(&json, TokenCount::Zero);
     }
-    out.frames.data("[DONE]", Weight::Nothing);
-    Form::Events(out.frames.finish(super::stream_error()))
+    out.frames.data("[DONE]", TokenCount::Zero);
+    Payload::Events(out.frames.finish(super::stream_error()))
 }
 
-fn stream_choice(out: &mut Chunks, index: usize, answer: &Answer, chunk_tokens: usize) {
+fn stream_choice(out: &mut ChunkWriter, index: usize, completion: &Completion, chunk_tokens: usize) {
     let role = r#"{"role":"assistant","content":"","refusal":null}"#;
-    out.delta(index, role, Weight::Hidden(answer.reasoning()));
+    out.delta(index, role, TokenCount::HiddenReasoning(completion.reasoning_tokens()));
     let mut call_index = 0;
-    for part in &answer.parts {
+    for part in &completion.parts {
         match part {
             Part::Reasoning(_) => {}
             Part::Text(tokens) => {
                 for (text, count) in chunks(tokens, chunk_tokens) {
                     let delta = format!(r#"{{"content":{}}}"#, quoted(&text));
-                    out.delta(index, &delta, Weight::Output(count));
+                    out.delta(index, &delta, TokenCount::Output(count));
                 }
             }
             Part::Call(call) => {
@@ -167,18 +172,18 @@ fn stream_choice(out: &mut Chunks, index: usize, answer: &Answer, chunk_tokens: 
                     super::call_id(call),
                     quoted(&call.name),
                 );
-                out.delta(index, &delta, Weight::Output(call.name_tokens));
+                out.delta(index, &delta, TokenCount::Output(call.name_tokens));
                 for (text, count) in chunks(&call.arguments, chunk_tokens) {
                     let delta = format!(
                         r#"{{"tool_calls":[{{"index":{call_index},"function":{{"arguments":{}}}}}]}}"#,
                         quoted(&text)
                     );
-                    out.delta(index, &delta, Weight::Output(count));
+                    out.delta(index, &delta, TokenCount::Output(count));
                 }
                 call_index += 1;
             }
         }
     }
-    let finish = quoted(super::finish_reason(&answer.finish));
-    out.choice(index, "{}", &finish, Weight::Nothing);
+    let finish = quoted(super::finish_reason(&completion.finish));
+    out.choice(index, "{}", &finish, TokenCount::Zero);
 }

@@ -3,95 +3,96 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::super::answer::{Answer, answer};
-use super::super::ask::{Ask, flag, optional_count, strings};
 use super::super::error::ApiError;
-use super::super::reply::{Asked, Form, Frames, Reply, Weight, chunks, quoted};
+use super::super::generate::{Completion, generate};
+use super::super::reply::{Frames, HandlerContext, Payload, Reply, TokenCount, chunks, quoted};
+use super::super::request::{ModelRequest, flag, optional_count, strings};
 use super::super::text::mix;
 
 /// The same as OpenAI's limit on the number of prompts.
-const MOST_ANSWERS: u64 = 2048;
+const MAX_COMPLETIONS: u64 = 2048;
 
-pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    let body = asked.body;
+pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    let body = context.body;
     let prompts = prompts(&body["prompt"])?;
     let choices = super::read_choices(body)?;
     let count = prompts.len() as u64 * choices;
-    if count > MOST_ANSWERS {
+    if count > MAX_COMPLETIONS {
         return Err(ApiError::field("prompt", "at most 2048 answers, n for each prompt"));
     }
-    let mut ask = Ask::new(asked.model);
+    let mut request = ModelRequest::new(context.model);
     for prompt in &prompts {
         match prompt {
-            Prompted::Text(text) => ask.prompt.text(text),
-            Prompted::Tokens(count) => ask.prompt.fixed(*count),
+            PromptInput::Text(text) => request.prompt.add_text(text),
+            PromptInput::Tokens(count) => request.prompt.add_fixed(*count),
         }
     }
-    ask.output_cap = optional_count(body, "max_tokens")?;
-    ask.stops = strings(body, "stop")?;
-    let answers: Vec<Answer> =
-        (0..count).map(|choice| answer(&ask, asked.voice, mix(asked.fingerprint, choice))).collect();
-    let usage = super::usage_of(asked, &ask.prompt, &answers);
-    let form = if flag(body, "stream")? {
-        let usage = super::asks_usage(body).then(|| super::usage_json(&usage));
-        stream(asked, &answers, usage.as_ref())
+    request.output_cap = optional_count(body, "max_tokens")?;
+    request.stop_sequences = strings(body, "stop")?;
+    let completions: Vec<Completion> = (0..count)
+        .map(|choice| generate(&request, context.generation, mix(context.fingerprint, choice)))
+        .collect();
+    let usage = super::usage_of(context, &request.prompt, &completions);
+    let payload = if flag(body, "stream")? {
+        let usage = super::includes_usage(body).then(|| super::usage_json(&usage));
+        stream(context, &completions, usage.as_ref())
     } else {
-        let mut whole = envelope(asked);
-        whole["choices"] = answers.iter().enumerate().map(choice_json).collect();
-        whole["usage"] = super::usage_json(&usage);
-        Form::Whole(Bytes::from(whole.to_string()))
+        let mut response = envelope(context);
+        response["choices"] = completions.iter().enumerate().map(choice_json).collect();
+        response["usage"] = super::usage_json(&usage);
+        Payload::Json(Bytes::from(response.to_string()))
     };
-    Ok(Reply { usage, form })
+    Ok(Reply { usage, payload })
 }
 
-enum Prompted<'a> {
+enum PromptInput<'a> {
     Text(&'a str),
     /// A prompt given as token ids. Only their count is used.
     Tokens(u64),
 }
 
-fn prompts(prompt: &Value) -> Result<Vec<Prompted<'_>>, ApiError> {
-    let wrong = || ApiError::field("prompt", "a string, a list of strings, or tokens");
+fn prompts(prompt: &Value) -> Result<Vec<PromptInput<'_>>, ApiError> {
+    let invalid = || ApiError::field("prompt", "a string, a list of strings, or tokens");
     match prompt {
-        Value::String(text) => Ok(vec![Prompted::Text(text)]),
-        Value::Array(items) if items.is_empty() => Err(wrong()),
+        Value::String(text) => Ok(vec![PromptInput::Text(text)]),
+        Value::Array(items) if items.is_empty() => Err(invalid()),
         Value::Array(items) if items.iter().all(Value::is_u64) => {
-            Ok(vec![Prompted::Tokens(items.len() as u64)])
+            Ok(vec![PromptInput::Tokens(items.len() as u64)])
         }
         Value::Array(items) => items
             .iter()
             .map(|item| match item {
-                Value::String(text) => Ok(Prompted::Text(text)),
-                Value::Array(tokens) => Ok(Prompted::Tokens(tokens.len() as u64)),
-                Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => Err(wrong()),
+                Value::String(text) => Ok(PromptInput::Text(text)),
+                Value::Array(tokens) => Ok(PromptInput::Tokens(tokens.len() as u64)),
+                Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => Err(invalid()),
             })
             .collect(),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => Err(wrong()),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => Err(invalid()),
     }
 }
 
-fn envelope(asked: &Asked<'_>) -> Value {
+fn envelope(context: &HandlerContext<'_>) -> Value {
     json!({
-        "id": asked.stamp.id("cmpl-"),
+        "id": context.meta.id("cmpl-"),
         "object": "text_completion",
-        "created": asked.stamp.created_s,
-        "model": asked.model,
+        "created": context.meta.created_s,
+        "model": context.model,
         "system_fingerprint": "fp_simulated",
     })
 }
 
-fn choice_json((index, answer): (usize, &Answer)) -> Value {
+fn choice_json((index, completion): (usize, &Completion)) -> Value {
     json!({
         "index": index,
-        "text": answer.text(),
+        "text": completion.text(),
         "logprobs": null,
-        "finish_reason": super::finish_reason(&answer.finish),
+        "finish_reason": super::finish_reason(&completion.finish),
     })
 }
 
-fn stream(asked: &Asked<'_>, answers: &[Answer], usage: Option<&Value>) -> Form {
+fn stream(context: &HandlerContext<'_>, completions: &[Completion], usage: Option<&Value>) -> Payload {
     let mut frames = Frames::default();
-    let mut head = envelope(asked).to_string();
+    let mut head = envelope(context).to_string();
     head.pop();
     let tail = if usage.is_some() { r#","usage":null}"# } else { "}" };
     let chunk = |index: usize, text: &str, finish: &str| {
@@ -100,21 +101,21 @@ fn stream(asked: &Asked<'_>, answers: &[Answer], usage: Option<&Value>) -> Form 
             quoted(text)
         )
     };
-    for (index, answer) in answers.iter().enumerate() {
-        for part in &answer.parts {
-            let super::super::answer::Part::Text(tokens) = part else {
+    for (index, completion) in completions.iter().enumerate() {
+        for part in &completion.parts {
+            let super::super::generate::Part::Text(tokens) = part else {
                 continue;
             };
-            for (text, count) in chunks(tokens, asked.voice.chunk_tokens) {
-                frames.data(&chunk(index, &text, "null"), Weight::Output(count));
+            for (text, count) in chunks(tokens, context.generation.chunk_tokens) {
+                frames.data(&chunk(index, &text, "null"), TokenCount::Output(count));
             }
         }
-        let finish = quoted(super::finish_reason(&answer.finish));
-        frames.data(&chunk(index, "", &finish), Weight::Nothing);
+        let finish = quoted(super::finish_reason(&completion.finish));
+        frames.data(&chunk(index, "", &finish), TokenCount::Zero);
     }
     if let Some(usage) = usage {
-        frames.data(&format!(r#"{head},"choices":[],"usage":{usage}}}"#), Weight::Nothing);
+        frames.data(&format!(r#"{head},"choices":[],"usage":{usage}}}"#), TokenCount::Zero);
     }
-    frames.data("[DONE]", Weight::Nothing);
-    Form::Events(frames.finish(super::stream_error()))
+    frames.data("[DONE]", TokenCount::Zero);
+    Payload::Events(frames.finish(super::stream_error()))
 }

@@ -3,23 +3,23 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::super::answer::Usage;
-use super::super::ask::optional_count;
 use super::super::error::ApiError;
-use super::super::reply::{Asked, Form, Reply};
-use super::super::text::{Dice, fingerprint, mix};
+use super::super::generate::Usage;
+use super::super::reply::{HandlerContext, Payload, Reply};
+use super::super::request::optional_count;
+use super::super::text::{SplitMix64, fingerprint, mix};
 use super::super::tokens;
 
 /// The vector size of OpenAI's small embedding model.
-const DIMENSIONS: u64 = 1536;
-const MOST_DIMENSIONS: u64 = 8192;
+const DEFAULT_DIMENSIONS: u64 = 1536;
+const MAX_DIMENSIONS: u64 = 8192;
 /// OpenAI's limit.
-const MOST_INPUTS: usize = 2048;
+const MAX_INPUTS: usize = 2048;
 
-pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    let body = asked.body;
-    let dimensions = match optional_count(body, "dimensions")?.unwrap_or(DIMENSIONS) {
-        dimensions if dimensions <= MOST_DIMENSIONS => dimensions,
+pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    let body = context.body;
+    let dimensions = match optional_count(body, "dimensions")?.unwrap_or(DEFAULT_DIMENSIONS) {
+        dimensions if dimensions <= MAX_DIMENSIONS => dimensions,
         _ => return Err(ApiError::field("dimensions", "at most 8192")),
     };
     let render: fn(&[f32]) -> Value = match body["encoding_format"].as_str() {
@@ -35,28 +35,28 @@ pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
         .iter()
         .enumerate()
         .map(|(index, input)| {
-            let vector = unit_vector(seed(asked, input.fingerprint), dimensions);
+            let vector = unit_vector(seed(context, input.fingerprint), dimensions);
             json!({"object": "embedding", "index": index, "embedding": render(&vector)})
         })
         .collect();
     let usage = Usage { input: inputs.iter().map(|input| input.tokens).sum(), ..Usage::default() };
-    let whole = json!({
+    let response = json!({
         "object": "list",
         "data": data,
-        "model": asked.model,
+        "model": context.model,
         "usage": {"prompt_tokens": usage.input, "total_tokens": usage.input},
     });
-    let form = Form::Whole(Bytes::from(whole.to_string()));
-    Ok(Reply { usage, form })
+    let payload = Payload::Json(Bytes::from(response.to_string()));
+    Ok(Reply { usage, payload })
 }
 
 /// Returns the vector for one input. All embedding APIs return the same vector.
-pub(crate) fn vector(asked: &Asked<'_>, input: &Value, dimensions: u64) -> Vec<f32> {
-    unit_vector(seed(asked, fingerprint(input.to_string().as_bytes())), dimensions.min(MOST_DIMENSIONS))
+pub(crate) fn vector(context: &HandlerContext<'_>, input: &Value, dimensions: u64) -> Vec<f32> {
+    unit_vector(seed(context, fingerprint(input.to_string().as_bytes())), dimensions.min(MAX_DIMENSIONS))
 }
 
-fn seed(asked: &Asked<'_>, input: u64) -> u64 {
-    mix(mix(asked.voice.seed, fingerprint(asked.model.as_bytes())), input)
+fn seed(context: &HandlerContext<'_>, input: u64) -> u64 {
+    mix(mix(context.generation.seed, fingerprint(context.model.as_bytes())), input)
 }
 
 struct Input {
@@ -65,20 +65,20 @@ struct Input {
 }
 
 fn inputs(input: &Value) -> Result<Vec<Input>, ApiError> {
-    let wrong = || ApiError::field("input", "a string, tokens, or a list of at most 2048 of either");
-    let single = || one(input).map(|input| vec![input]).ok_or_else(wrong);
+    let invalid = || ApiError::field("input", "a string, tokens, or a list of at most 2048 of either");
+    let single = || parse_input(input).map(|input| vec![input]).ok_or_else(invalid);
     match input.as_array() {
         // A list of numbers is one input, given as tokens.
         None => single(),
         Some(items) if items.iter().all(Value::is_u64) && !items.is_empty() => single(),
-        Some(items) if (1..=MOST_INPUTS).contains(&items.len()) => {
-            items.iter().map(|item| one(item).ok_or_else(wrong)).collect()
+        Some(items) if (1..=MAX_INPUTS).contains(&items.len()) => {
+            items.iter().map(|item| parse_input(item).ok_or_else(invalid)).collect()
         }
-        Some(_) => Err(wrong()),
+        Some(_) => Err(invalid()),
     }
 }
 
-fn one(input: &Value) -> Option<Input> {
+fn parse_input(input: &Value) -> Option<Input> {
     let tokens = match input {
         Value::String(text) => tokens::count(text),
         Value::Array(tokens) if tokens.iter().all(Value::is_u64) => tokens.len() as u64,
@@ -91,10 +91,10 @@ fn one(input: &Value) -> Option<Input> {
 }
 
 fn unit_vector(seed: u64, dimensions: u64) -> Vec<f32> {
-    let mut dice = Dice::new(seed);
+    let mut rng = SplitMix64::new(seed);
     let mut vector: Vec<f32> = (0..dimensions)
         .map(|_| {
-            let [low, high, ..] = dice.roll().to_le_bytes();
+            let [low, high, ..] = rng.next_u64().to_le_bytes();
             // Never 0, because a zero vector cannot be normalized.
             f32::from(i16::from_le_bytes([low | 1, high]))
         })

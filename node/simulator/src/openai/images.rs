@@ -3,38 +3,38 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::super::answer::Usage;
 use super::super::error::ApiError;
-use super::super::reply::{Asked, Form, Frames, Reply, Weight};
+use super::super::generate::Usage;
+use super::super::reply::{Frames, HandlerContext, Payload, Reply, TokenCount};
 use super::super::tokens::{IMAGE_TOKENS, Prompt};
 
 /// A PNG of one white pixel.
 const PIXEL: &str =
     "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAAAAAA6fptVAAAACklEQVR4nGP4DwABAQEA2cJdGgAAAABJRU5ErkJggg==";
 /// OpenAI's token count for a square, low-quality image.
-const MADE_TOKENS: u64 = 272;
-const MOST_IMAGES: u64 = 10;
+const OUTPUT_IMAGE_TOKENS: u64 = 272;
+const MAX_IMAGES: u64 = 10;
 
-pub(crate) fn generation(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    reply(asked, "image_generation", (prompt(asked)?, &[]))
+pub(crate) fn generation(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    reply(context, "image_generation", (prompt(context)?, &[]))
 }
 
-pub(crate) fn edit(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    reply(asked, "image_edit", (prompt(asked)?, &shown(asked)?))
+pub(crate) fn edit(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    reply(context, "image_edit", (prompt(context)?, &input_images(context)?))
 }
 
-pub(crate) fn variation(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    reply(asked, "image_variation", ("", &shown(asked)?))
+pub(crate) fn variation(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    reply(context, "image_variation", ("", &input_images(context)?))
 }
 
-fn prompt<'a>(asked: &Asked<'a>) -> Result<&'a str, ApiError> {
-    asked.body["prompt"].as_str().ok_or_else(|| ApiError::field("prompt", "a text"))
+fn prompt<'a>(context: &HandlerContext<'a>) -> Result<&'a str, ApiError> {
+    context.body["prompt"].as_str().ok_or_else(|| ApiError::field("prompt", "a text"))
 }
 
 /// Returns the input images: one or a list, uploaded as files or referenced by URL in a JSON body.
-fn shown<'a>(asked: &Asked<'a>) -> Result<Vec<&'a Value>, ApiError> {
+fn input_images<'a>(context: &HandlerContext<'a>) -> Result<Vec<&'a Value>, ApiError> {
     let one_or_more =
-        [&asked.body["image"], &asked.body["images"]].into_iter().find(|images| !images.is_null());
+        [&context.body["image"], &context.body["images"]].into_iter().find(|images| !images.is_null());
     let images = match one_or_more {
         Some(Value::Array(images)) => images.iter().collect(),
         Some(image) => vec![image],
@@ -47,46 +47,51 @@ fn shown<'a>(asked: &Asked<'a>) -> Result<Vec<&'a Value>, ApiError> {
     Ok(images)
 }
 
-fn reply(asked: &Asked<'_>, kind: &str, (prompt, shown): (&str, &[&Value])) -> Result<Reply, ApiError> {
+fn reply(
+    context: &HandlerContext<'_>,
+    kind: &str,
+    (prompt, inputs): (&str, &[&Value]),
+) -> Result<Reply, ApiError> {
     // Multipart form fields are strings.
-    let count = asked.body["n"].as_str().map_or_else(
-        || super::read_choices(asked.body),
+    let count = context.body["n"].as_str().map_or_else(
+        || super::read_choices(context.body),
         |n| n.parse().map_err(|_| ApiError::field("n", "a whole number")),
     );
-    let count @ 1..=MOST_IMAGES = count? else {
+    let count @ 1..=MAX_IMAGES = count? else {
         return Err(ApiError::field("n", "1 to 10"));
     };
-    let mut read = Prompt::new(asked.model);
-    read.text(prompt);
-    let text = read.tokens();
-    for image in shown {
-        read.image(&image.to_string());
+    let mut counted_prompt = Prompt::new(context.model);
+    counted_prompt.add_text(prompt);
+    let text = counted_prompt.tokens();
+    for image in inputs {
+        counted_prompt.add_image(&image.to_string());
     }
-    let usage = Usage { input: read.tokens(), output: count * MADE_TOKENS, ..Usage::default() };
-    if asked.body["stream"] == true || asked.body["stream"] == "true" {
-        return Ok(Reply { usage, form: events(asked, kind, (&usage, count)) });
+    let usage =
+        Usage { input: counted_prompt.tokens(), output: count * OUTPUT_IMAGE_TOKENS, ..Usage::default() };
+    if context.body["stream"] == true || context.body["stream"] == "true" {
+        return Ok(Reply { usage, payload: events(context, kind, (&usage, count)) });
     }
     let images: Vec<Value> = (0..count).map(|_| json!({"b64_json": PIXEL})).collect();
-    let whole = json!({
-        "created": asked.stamp.created_s,
+    let response = json!({
+        "created": context.meta.created_s,
         "data": images,
         "usage": {
             "input_tokens": usage.input,
-            "input_tokens_details": {"image_tokens": shown.len() as u64 * IMAGE_TOKENS, "text_tokens": text},
+            "input_tokens_details": {"image_tokens": inputs.len() as u64 * IMAGE_TOKENS, "text_tokens": text},
             "output_tokens": usage.output,
             "total_tokens": usage.input + usage.output,
         },
     });
-    Ok(Reply { usage, form: Form::Whole(Bytes::from(whole.to_string())) })
+    Ok(Reply { usage, payload: Payload::Json(Bytes::from(response.to_string())) })
 }
 
 /// Streams each image with its own output usage. The first image also carries the input usage.
-fn events(asked: &Asked<'_>, kind: &str, (usage, count): (&Usage, u64)) -> Form {
+fn events(context: &HandlerContext<'_>, kind: &str, (usage, count): (&Usage, u64)) -> Payload {
     let image = |step: &str| {
         json!({
             "type": format!("{kind}.{step}"),
             "b64_json": PIXEL,
-            "created_at": asked.stamp.created_s,
+            "created_at": context.meta.created_s,
             "size": "1024x1024",
             "quality": "low",
             "background": "opaque",
@@ -97,16 +102,20 @@ fn events(asked: &Asked<'_>, kind: &str, (usage, count): (&Usage, u64)) -> Form 
     for at in 0..count {
         let mut partial = image("partial_image");
         partial["partial_image_index"] = 0.into();
-        frames.event(&format!("{kind}.partial_image"), &partial.to_string(), Weight::Nothing);
+        frames.event(&format!("{kind}.partial_image"), &partial.to_string(), TokenCount::Zero);
         let mut completed = image("completed");
         let input = if at == 0 { usage.input } else { 0 };
         completed["usage"] = json!({
             "input_tokens": input,
             "input_tokens_details": {"image_tokens": 0, "text_tokens": input},
-            "output_tokens": MADE_TOKENS,
-            "total_tokens": input + MADE_TOKENS,
+            "output_tokens": OUTPUT_IMAGE_TOKENS,
+            "total_tokens": input + OUTPUT_IMAGE_TOKENS,
         });
-        frames.event(&format!("{kind}.completed"), &completed.to_string(), Weight::Output(MADE_TOKENS));
+        frames.event(
+            &format!("{kind}.completed"),
+            &completed.to_string(),
+            TokenCount::Output(OUTPUT_IMAGE_TOKENS),
+        );
     }
-    Form::Events(frames.finish(super::stream_error()))
+    Payload::Events(frames.finish(super::stream_error()))
 }

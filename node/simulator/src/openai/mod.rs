@@ -3,7 +3,7 @@
 pub(crate) mod audio;
 pub(crate) mod chat;
 pub(crate) mod completions;
-pub(crate) mod counts;
+pub(crate) mod count_tokens;
 pub(crate) mod embeddings;
 pub(crate) mod images;
 pub(crate) mod responses;
@@ -11,10 +11,10 @@ mod responses_stream;
 
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Call, Finish, Usage};
-use super::ask::{Ask, Parallel, Tool, ToolChoice};
 use super::error::ApiError;
-use super::reply::Asked;
+use super::generate::{Completion, FinishReason, ToolCall, Usage};
+use super::reply::HandlerContext;
+use super::request::{ModelRequest, ParallelCalls, Tool, ToolChoice};
 use super::tokens::Prompt;
 
 /// The error event for streams whose protocol has no named error event.
@@ -40,7 +40,7 @@ pub(crate) fn model(name: &str, created_s: u64) -> Value {
 
 /// Reads `tools`. `at` is the JSON pointer to the function in a tool: `/function` for Chat Completions, empty for
 /// Responses.
-pub(super) fn read_functions(ask: &mut Ask, body: &Value, at: &str) -> Result<(), ApiError> {
+pub(super) fn read_functions(request: &mut ModelRequest, body: &Value, at: &str) -> Result<(), ApiError> {
     let tools = match &body["tools"] {
         Value::Null => return Ok(()),
         Value::Array(tools) => tools,
@@ -52,19 +52,21 @@ pub(super) fn read_functions(ask: &mut Ask, body: &Value, at: &str) -> Result<()
         let function = tool.pointer(at).unwrap_or(&Value::Null);
         let name =
             function["name"].as_str().ok_or_else(|| ApiError::field("tools", "a name for each function"))?;
-        ask.tools.push(Tool { name: known_as(namespace, name), schema: function["parameters"].clone() });
+        request
+            .tools
+            .push(Tool { name: qualified_name(namespace, name), schema: function["parameters"].clone() });
     }
-    ask.prompt.text(&body["tools"].to_string());
+    request.prompt.add_text(&body["tools"].to_string());
     Ok(())
 }
 
 /// Reads `tools`, `tool_choice` and `parallel_tool_calls`.
-fn read_tools(ask: &mut Ask, body: &Value, at: &str) -> Result<(), ApiError> {
-    read_functions(ask, body, at)?;
+fn read_tools(request: &mut ModelRequest, body: &Value, at: &str) -> Result<(), ApiError> {
+    read_functions(request, body, at)?;
     if body["tools"].is_null() {
         return Ok(());
     }
-    ask.choice = match &body["tool_choice"] {
+    request.choice = match &body["tool_choice"] {
         Value::Null => ToolChoice::Auto,
         Value::String(choice) => match choice.as_str() {
             "auto" => ToolChoice::Auto,
@@ -76,18 +78,18 @@ fn read_tools(ask: &mut Ask, body: &Value, at: &str) -> Result<(), ApiError> {
         },
         choice @ (Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_)) => {
             match choice.pointer(at).and_then(|function| function["name"].as_str()) {
-                Some(name) => ToolChoice::Named(known_as(choice["namespace"].as_str(), name)),
+                Some(name) => ToolChoice::Named(qualified_name(choice["namespace"].as_str(), name)),
                 None => ToolChoice::Auto,
             }
         }
     };
-    if let ToolChoice::Named(name) = &ask.choice
-        && !ask.tools.iter().any(|tool| tool.name == *name)
+    if let ToolChoice::Named(name) = &request.choice
+        && !request.tools.iter().any(|tool| tool.name == *name)
     {
         return Err(ApiError::field("tool_choice", "the name of one of the tools"));
     }
     if body["parallel_tool_calls"] == false {
-        ask.parallel = Parallel::Forbidden;
+        request.parallel = ParallelCalls::Forbidden;
     }
     Ok(())
 }
@@ -105,15 +107,15 @@ fn functions(tools: &[Value]) -> impl Iterator<Item = (Option<&str>, &Value)> {
 }
 
 /// The function name that the model sees.
-fn known_as(namespace: Option<&str>, name: &str) -> String {
+fn qualified_name(namespace: Option<&str>, name: &str) -> String {
     namespace.map_or_else(|| name.to_owned(), |namespace| format!("{namespace}__{name}"))
 }
 
 /// Splits a qualified name into namespace and name. Returns `None` if the function is not in a namespace.
-fn in_namespace<'a>(body: &'a Value, known: &str) -> Option<(&'a str, &'a str)> {
+fn split_qualified_name<'a>(body: &'a Value, qualified: &str) -> Option<(&'a str, &'a str)> {
     functions(body["tools"].as_array()?).find_map(|(namespace, tool)| {
         let (namespace, name) = (namespace?, tool["name"].as_str()?);
-        (known_as(Some(namespace), name) == known).then_some((namespace, name))
+        (qualified_name(Some(namespace), name) == qualified).then_some((namespace, name))
     })
 }
 
@@ -133,20 +135,20 @@ fn read_format(format: &Value, at: &str) -> Result<Option<Value>, ApiError> {
 /// Reads `n`, the number of choices to generate.
 fn read_choices(body: &Value) -> Result<u64, ApiError> {
     /// OpenAI's limit.
-    const MOST: u64 = 128;
-    match super::ask::optional_count(body, "n")?.unwrap_or(1) {
-        n if n <= MOST => Ok(n),
+    const MAX_CHOICES: u64 = 128;
+    match super::request::optional_count(body, "n")?.unwrap_or(1) {
+        n if n <= MAX_CHOICES => Ok(n),
         _ => Err(ApiError::field("n", "at most 128")),
     }
 }
 
-fn usage_of(asked: &Asked<'_>, prompt: &Prompt, answers: &[Answer]) -> Usage {
+fn usage_of(context: &HandlerContext<'_>, prompt: &Prompt, completions: &[Completion]) -> Usage {
     Usage {
         input: prompt.tokens(),
-        cached: asked.cached(prompt).read,
+        cached: context.use_cache(prompt).read,
         cache_written: 0,
-        output: answers.iter().map(Answer::output).sum(),
-        reasoning: answers.iter().map(Answer::reasoning).sum(),
+        output: completions.iter().map(Completion::output_tokens).sum(),
+        reasoning: completions.iter().map(Completion::reasoning_tokens).sum(),
     }
 }
 
@@ -166,19 +168,19 @@ fn usage_json(usage: &Usage) -> Value {
     })
 }
 
-fn finish_reason(finish: &Finish) -> &'static str {
+fn finish_reason(finish: &FinishReason) -> &'static str {
     match finish {
-        Finish::Stop | Finish::StopSequence(_) => "stop",
-        Finish::Length => "length",
-        Finish::Tools => "tool_calls",
+        FinishReason::Stop | FinishReason::StopSequence(_) => "stop",
+        FinishReason::Length => "length",
+        FinishReason::Tools => "tool_calls",
     }
 }
 
-fn call_id(call: &Call) -> String {
+fn call_id(call: &ToolCall) -> String {
     format!("call_{}", call.id)
 }
 
 /// Returns whether `stream_options.include_usage` is true.
-fn asks_usage(body: &Value) -> bool {
+fn includes_usage(body: &Value) -> bool {
     body["stream_options"]["include_usage"] == true
 }

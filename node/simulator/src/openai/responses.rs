@@ -3,33 +3,33 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::super::answer::{Answer, Finish, Part, Usage, answer};
-use super::super::ask::{Ask, effort_tokens, flag, optional_count};
 use super::super::content;
 use super::super::error::ApiError;
-use super::super::reply::{Asked, Form, Reply};
+use super::super::generate::{Completion, FinishReason, Part, Usage, generate};
+use super::super::reply::{HandlerContext, Payload, Reply};
+use super::super::request::{ModelRequest, effort_tokens, flag, optional_count};
 use super::super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 use super::responses_stream;
 
-pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    let ask = read(asked)?;
-    let answer = answer(&ask, asked.voice, asked.fingerprint);
-    let usage = super::usage_of(asked, &ask.prompt, std::slice::from_ref(&answer));
-    let form = if flag(asked.body, "stream")? {
-        Form::Events(responses_stream::events(asked, &answer, &usage))
+pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
+    let request = read(context)?;
+    let completion = generate(&request, context.generation, context.fingerprint);
+    let usage = super::usage_of(context, &request.prompt, std::slice::from_ref(&completion));
+    let payload = if flag(context.body, "stream")? {
+        Payload::Events(responses_stream::events(context, &completion, &usage))
     } else {
-        Form::Whole(Bytes::from(response(asked, &answer, &usage).to_string()))
+        Payload::Json(Bytes::from(response(context, &completion, &usage).to_string()))
     };
-    Ok(Reply { usage, form })
+    Ok(Reply { usage, payload })
 }
 
 /// The final response object.
-pub(super) fn response(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Value {
-    let mut response = begun(asked);
-    let items = answer.parts.iter().enumerate();
-    response["output"] = items.map(|(index, part)| item(asked, index, part, status(answer))).collect();
-    response["status"] = status(answer).into();
-    if answer.finish == Finish::Length {
+pub(super) fn response(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Value {
+    let mut response = initial_response(context);
+    let items = completion.parts.iter().enumerate();
+    response["output"] = items.map(|(index, part)| item(context, index, part, status(completion))).collect();
+    response["status"] = status(completion).into();
+    if completion.finish == FinishReason::Length {
         response["incomplete_details"] = json!({"reason": "max_output_tokens"});
     }
     response["usage"] = json!({
@@ -43,23 +43,23 @@ pub(super) fn response(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Val
 }
 
 /// The response object before any output is generated.
-pub(super) fn begun(asked: &Asked<'_>) -> Value {
-    let body = asked.body;
+pub(super) fn initial_response(context: &HandlerContext<'_>) -> Value {
+    let body = context.body;
     let given = |name: &str, default: Value| match body.get(name) {
         Some(value) if !value.is_null() => value.clone(),
         Some(_) | None => default,
     };
     json!({
-        "id": asked.stamp.id("resp_"),
+        "id": context.meta.id("resp_"),
         "object": "response",
-        "created_at": asked.stamp.created_s,
+        "created_at": context.meta.created_s,
         "status": "in_progress",
         "error": null,
         "incomplete_details": null,
         "instructions": body["instructions"],
         "max_output_tokens": body["max_output_tokens"],
         "metadata": given("metadata", json!({})),
-        "model": asked.model,
+        "model": context.model,
         "output": [],
         "parallel_tool_calls": given("parallel_tool_calls", json!(true)),
         "previous_response_id": body["previous_response_id"],
@@ -76,8 +76,8 @@ pub(super) fn begun(asked: &Asked<'_>) -> Value {
 }
 
 /// Builds a complete output item. A stream announces an item by sending it without its text.
-pub(super) fn item(asked: &Asked<'_>, index: usize, part: &Part, status: &str) -> Value {
-    let id = |prefix: &str| format!("{}{index}", asked.stamp.id(prefix));
+pub(super) fn item(context: &HandlerContext<'_>, index: usize, part: &Part, status: &str) -> Value {
+    let id = |prefix: &str| format!("{}{index}", context.meta.id(prefix));
     match part {
         Part::Reasoning(_) => json!({"id": id("rs_"), "type": "reasoning", "summary": []}),
         Part::Text(tokens) => json!({
@@ -96,7 +96,7 @@ pub(super) fn item(asked: &Asked<'_>, index: usize, part: &Part, status: &str) -
                 "name": call.name,
                 "arguments": call.arguments.concat(),
             });
-            if let Some((namespace, name)) = super::in_namespace(asked.body, &call.name) {
+            if let Some((namespace, name)) = super::split_qualified_name(context.body, &call.name) {
                 item["namespace"] = namespace.into();
                 item["name"] = name.into();
             }
@@ -109,64 +109,64 @@ pub(super) fn text_part(text: &str) -> Value {
     json!({"type": "output_text", "text": text, "annotations": [], "logprobs": []})
 }
 
-pub(super) fn status(answer: &Answer) -> &'static str {
-    match answer.finish {
-        Finish::Length => "incomplete",
-        Finish::Stop | Finish::StopSequence(_) | Finish::Tools => "completed",
+pub(super) fn status(completion: &Completion) -> &'static str {
+    match completion.finish {
+        FinishReason::Length => "incomplete",
+        FinishReason::Stop | FinishReason::StopSequence(_) | FinishReason::Tools => "completed",
     }
 }
 
-pub(super) fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
-    let body = asked.body;
-    let mut ask = Ask::new(asked.model);
-    super::read_tools(&mut ask, body, "")?;
+pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
+    let body = context.body;
+    let mut request = ModelRequest::new(context.model);
+    super::read_tools(&mut request, body, "")?;
     if let Some(instructions) = body["instructions"].as_str() {
-        ask.prompt.fixed(MESSAGE_TOKENS);
-        ask.prompt.text(instructions);
+        request.prompt.add_fixed(MESSAGE_TOKENS);
+        request.prompt.add_text(instructions);
     }
     match &body["input"] {
         Value::String(text) => {
-            ask.prompt.fixed(MESSAGE_TOKENS);
-            ask.prompt.text(text);
-            ask.question.clone_from(text);
+            request.prompt.add_fixed(MESSAGE_TOKENS);
+            request.prompt.add_text(text);
+            request.user_message.clone_from(text);
         }
         Value::Array(items) if !items.is_empty() => {
             for item in items {
-                read_item(&mut ask, item)?;
+                read_item(&mut request, item)?;
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
             return Err(ApiError::field("input", "a string or a list of items"));
         }
     }
-    ask.prompt.fixed(PRIMING_TOKENS);
-    ask.output_cap = optional_count(body, "max_output_tokens")?;
-    ask.schema = super::read_format(&body["text"]["format"], "/schema")?;
-    ask.reasoning = effort_tokens(&body["reasoning"]["effort"]);
-    Ok(ask)
+    request.prompt.add_fixed(PRIMING_TOKENS);
+    request.output_cap = optional_count(body, "max_output_tokens")?;
+    request.schema = super::read_format(&body["text"]["format"], "/schema")?;
+    request.reasoning = effort_tokens(&body["reasoning"]["effort"]);
+    Ok(request)
 }
 
-fn read_item(ask: &mut Ask, item: &Value) -> Result<(), ApiError> {
-    ask.prompt.fixed(MESSAGE_TOKENS);
-    ask.after_tool &= item["role"] != "assistant" && item["type"] != "function_call";
+fn read_item(request: &mut ModelRequest, item: &Value) -> Result<(), ApiError> {
+    request.prompt.add_fixed(MESSAGE_TOKENS);
+    request.after_tool_result &= item["role"] != "assistant" && item["type"] != "function_call";
     match item["type"].as_str() {
         None | Some("message") => {
-            let content = content::read(&mut ask.prompt, &item["content"])?;
+            let content = content::read(&mut request.prompt, &item["content"])?;
             if item["role"] == "user" {
-                ask.question = content.text;
+                request.user_message = content.text;
             }
         }
         Some("function_call") => {
-            ask.prompt.text(item["name"].as_str().unwrap_or_default());
-            ask.prompt.text(item["arguments"].as_str().unwrap_or_default());
+            request.prompt.add_text(item["name"].as_str().unwrap_or_default());
+            request.prompt.add_text(item["arguments"].as_str().unwrap_or_default());
         }
         Some("function_call_output") => {
-            ask.after_tool = true;
-            content::read(&mut ask.prompt, &item["output"])?;
+            request.after_tool_result = true;
+            content::read(&mut request.prompt, &item["output"])?;
         }
         // Reasoning from earlier turns is not billed again.
         Some("reasoning") => {}
-        Some(_) => ask.prompt.text(&item.to_string()),
+        Some(_) => request.prompt.add_text(&item.to_string()),
     }
     Ok(())
 }

@@ -3,24 +3,24 @@
 
 use serde_json::{Value, json};
 
-use super::super::answer::{Answer, Call, Finish, Part, Usage};
-use super::super::reply::{Asked, Events, Frames, Weight, chunks, event};
-use super::responses::{begun, item, response, status, text_part};
+use super::super::generate::{Completion, FinishReason, Part, ToolCall, Usage};
+use super::super::reply::{Events, Frames, HandlerContext, TokenCount, chunks, event};
+use super::responses::{initial_response, item, response, status, text_part};
 
-pub(super) fn events(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Events {
-    let mut out = Numbered::default();
-    out.push("response.created", json!({"response": begun(asked)}), Weight::Nothing);
-    out.push("response.in_progress", json!({"response": begun(asked)}), Weight::Nothing);
-    for (index, part) in answer.parts.iter().enumerate() {
-        let stream = Item { asked, index, part, status: status(answer) };
+pub(super) fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Events {
+    let mut out = EventWriter::default();
+    out.push("response.created", json!({"response": initial_response(context)}), TokenCount::Zero);
+    out.push("response.in_progress", json!({"response": initial_response(context)}), TokenCount::Zero);
+    for (index, part) in completion.parts.iter().enumerate() {
+        let stream = ItemWriter { context, index, part, status: status(completion) };
         stream.write(&mut out);
     }
-    let end = match answer.finish {
-        Finish::Length => "response.incomplete",
-        Finish::Stop | Finish::StopSequence(_) | Finish::Tools => "response.completed",
+    let end = match completion.finish {
+        FinishReason::Length => "response.incomplete",
+        FinishReason::Stop | FinishReason::StopSequence(_) | FinishReason::Tools => "response.completed",
     };
-    let last = json!({"response": response(asked, answer, usage)});
-    out.push(end, last, Weight::Nothing);
+    let last = json!({"response": response(context, completion, usage)});
+    out.push(end, last, TokenCount::Zero);
     // The script decides where the error is sent, so this sequence number may be wrong. Clients do not check it.
     let error = json!({
         "type": "error",
@@ -33,81 +33,83 @@ pub(super) fn events(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Event
 }
 
 #[derive(Default)]
-struct Numbered {
+struct EventWriter {
     frames: Frames,
     next: u64,
 }
 
-impl Numbered {
-    fn push(&mut self, name: &str, mut event: Value, weight: Weight) {
+impl EventWriter {
+    fn push(&mut self, name: &str, mut event: Value, token_count: TokenCount) {
         event["type"] = name.into();
         event["sequence_number"] = self.next.into();
         self.next += 1;
-        self.frames.event(name, &event.to_string(), weight);
+        self.frames.event(name, &event.to_string(), token_count);
     }
 }
 
-struct Item<'a> {
-    asked: &'a Asked<'a>,
+struct ItemWriter<'a> {
+    context: &'a HandlerContext<'a>,
     index: usize,
     part: &'a Part,
     status: &'static str,
 }
 
-impl Item<'_> {
-    fn write(&self, out: &mut Numbered) {
-        let done = item(self.asked, self.index, self.part, self.status);
+impl ItemWriter<'_> {
+    fn write(&self, out: &mut EventWriter) {
+        let done = item(self.context, self.index, self.part, self.status);
         let id = done["id"].clone();
         match self.part {
-            Part::Reasoning(tokens) => self.added(out, &done, Weight::Hidden(tokens.len() as u64)),
+            Part::Reasoning(tokens) => {
+                self.added(out, &done, TokenCount::HiddenReasoning(tokens.len() as u64))
+            }
             Part::Text(tokens) => {
-                let mut begun = done.clone();
-                begun["status"] = "in_progress".into();
-                begun["content"] = json!([]);
-                self.added(out, &begun, Weight::Nothing);
+                let mut initial = done.clone();
+                initial["status"] = "in_progress".into();
+                initial["content"] = json!([]);
+                self.added(out, &initial, TokenCount::Zero);
                 self.text(out, &id, tokens);
             }
             Part::Call(call) => {
-                let mut begun = done.clone();
-                begun["status"] = "in_progress".into();
-                begun["arguments"] = "".into();
-                self.added(out, &begun, Weight::Output(call.name_tokens));
+                let mut initial = done.clone();
+                initial["status"] = "in_progress".into();
+                initial["arguments"] = "".into();
+                self.added(out, &initial, TokenCount::Output(call.name_tokens));
                 self.arguments(out, &done, call);
             }
         }
         let event = json!({"output_index": self.index, "item": done});
-        out.push("response.output_item.done", event, Weight::Nothing);
+        out.push("response.output_item.done", event, TokenCount::Zero);
     }
 
-    fn added(&self, out: &mut Numbered, item: &Value, weight: Weight) {
+    fn added(&self, out: &mut EventWriter, item: &Value, token_count: TokenCount) {
         let event = json!({"output_index": self.index, "item": item});
-        out.push("response.output_item.added", event, weight);
+        out.push("response.output_item.added", event, token_count);
     }
 
-    fn text(&self, out: &mut Numbered, id: &Value, tokens: &[String]) {
-        let within = |mut event: Value| {
+    fn text(&self, out: &mut EventWriter, id: &Value, tokens: &[String]) {
+        let with_position = |mut event: Value| {
             event["item_id"] = id.clone();
             event["output_index"] = self.index.into();
             event["content_index"] = 0.into();
             event
         };
-        let added = within(json!({"part": text_part("")}));
-        out.push("response.content_part.added", added, Weight::Nothing);
-        for (text, count) in chunks(tokens, self.asked.voice.chunk_tokens) {
-            let delta = within(json!({"delta": text, "logprobs": []}));
-            out.push("response.output_text.delta", delta, Weight::Output(count));
+        let added = with_position(json!({"part": text_part("")}));
+        out.push("response.content_part.added", added, TokenCount::Zero);
+        for (text, count) in chunks(tokens, self.context.generation.chunk_tokens) {
+            let delta = with_position(json!({"delta": text, "logprobs": []}));
+            out.push("response.output_text.delta", delta, TokenCount::Output(count));
         }
         let text = tokens.concat();
-        let done = within(json!({"text": text, "logprobs": []}));
-        out.push("response.output_text.done", done, Weight::Nothing);
-        let done = within(json!({"part": text_part(&text)}));
-        out.push("response.content_part.done", done, Weight::Nothing);
+        let done = with_position(json!({"text": text, "logprobs": []}));
+        out.push("response.output_text.done", done, TokenCount::Zero);
+        let done = with_position(json!({"part": text_part(&text)}));
+        out.push("response.content_part.done", done, TokenCount::Zero);
     }
 
-    fn arguments(&self, out: &mut Numbered, item: &Value, call: &Call) {
-        for (text, count) in chunks(&call.arguments, self.asked.voice.chunk_tokens) {
+    fn arguments(&self, out: &mut EventWriter, item: &Value, call: &ToolCall) {
+        for (text, count) in chunks(&call.arguments, self.context.generation.chunk_tokens) {
             let event = json!({"item_id": item["id"], "output_index": self.index, "delta": text});
-            out.push("response.function_call_arguments.delta", event, Weight::Output(count));
+            out.push("response.function_call_arguments.delta", event, TokenCount::Output(count));
         }
         let event = json!({
             "item_id": item["id"],
@@ -115,6 +117,6 @@ impl Item<'_> {
             "name": item["name"],
             "arguments": item["arguments"],
         });
-        out.push("response.function_call_arguments.done", event, Weight::Nothing);
+        out.push("response.function_call_arguments.done", event, TokenCount::Zero);
     }
 }

@@ -4,38 +4,38 @@ use std::str::FromStr;
 
 use tollgate_runtime::clock::duration;
 
-use super::super::options::MOST_TOKENS;
-use super::{Action, Break, Chance, How, Manner, Refusal, Script, Step};
+use super::super::options::MAX_TOKENS;
+use super::{Action, BodyFault, FaultKind, RandomStep, Refusal, ResponseOptions, Script, Step};
 
 /// More chunks, tokens or requests than any test needs.
-const MOST: u64 = 1_000_000_000;
+const MAX_NUMBER: u64 = 1_000_000_000;
 
 /// An invalid script item, and what was expected instead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("bad failure script at {item:?}: expected {expected}")]
-pub(crate) struct BadScript {
+pub(crate) struct ScriptError {
     item: String,
     expected: &'static str,
 }
 
 impl FromStr for Script {
-    type Err = BadScript;
+    type Err = ScriptError;
 
-    fn from_str(text: &str) -> Result<Self, BadScript> {
+    fn from_str(text: &str) -> Result<Self, ScriptError> {
         let mut script = Self::default();
         if text.trim().is_empty() {
             return Ok(script);
         }
         for item in text.split(',') {
             let item = item.trim();
-            read(item, &mut script).map_err(|expected| BadScript { item: item.to_owned(), expected })?;
+            read(item, &mut script).map_err(|expected| ScriptError { item: item.to_owned(), expected })?;
         }
         Ok(script)
     }
 }
 
 fn read(item: &str, script: &mut Script) -> Result<(), &'static str> {
-    if read_manner(item, &mut script.manner)? {
+    if read_option(item, &mut script.options)? {
         return Ok(());
     }
     let (item, times) = match item.rsplit_once('*') {
@@ -46,28 +46,28 @@ fn read(item: &str, script: &mut Script) -> Result<(), &'static str> {
     match chance {
         None => script.steps.push(Step { action, times }),
         Some(_) if times.is_some() => return Err("a probability or a count, not both"),
-        Some(probability) => script.chances.push(Chance { action, probability }),
+        Some(probability) => script.random_steps.push(RandomStep { action, probability }),
     }
     Ok(())
 }
 
 /// Parses a response option. Returns false if the item is not one.
-fn read_manner(item: &str, manner: &mut Manner) -> Result<bool, &'static str> {
+fn read_option(item: &str, options: &mut ResponseOptions) -> Result<bool, &'static str> {
     match item.split_once('=') {
-        None if item == "comments" => manner.comments = true,
-        None if item == "crlf" => manner.crlf = true,
-        Some(("slow", value)) => manner.slow = duration(value)?,
-        Some(("latency", value)) => manner.latency = Some(duration(value)?),
+        None if item == "comments" => options.comments = true,
+        None if item == "crlf" => options.crlf = true,
+        Some(("slow", value)) => options.slow = duration(value)?,
+        Some(("latency", value)) => options.latency = Some(duration(value)?),
         Some(("tokens", value)) => match number(value)? {
-            tokens if tokens <= MOST_TOKENS => manner.tokens = Some(tokens),
+            tokens if tokens <= MAX_TOKENS => options.tokens = Some(tokens),
             _ => return Err("at most 1,000,000 tokens"),
         },
         Some(("bytes", value)) => {
             let bytes = usize::try_from(number(value)?).map_err(|_| "a smaller number")?;
-            manner.piece_bytes = Some(bytes.max(1));
+            options.chunk_bytes = Some(bytes.max(1));
         }
         Some(("as", "")) => return Err("a name after as="),
-        Some(("as", name)) => manner.counted_as = Some(name.to_owned()),
+        Some(("as", name)) => options.counted_as = Some(name.to_owned()),
         None | Some(_) => return Ok(false),
     }
     Ok(true)
@@ -77,12 +77,12 @@ fn read_action(item: &str) -> Result<(Action, Option<f64>), &'static str> {
     let (head, options) = item.split_once(':').unwrap_or((item, ""));
     let mut words = head.split('@');
     let name = words.next().unwrap_or_default();
-    let action = match (name, how(name)) {
-        (_, Some(how)) => {
+    let action = match (name, fault_kind(name)) {
+        (_, Some(kind)) => {
             let chunks = words.next().ok_or("a number of chunks, as in reset@5")?;
-            Action::Break(Break { how, after_chunks: number(chunks)? })
+            Action::Fault(BodyFault { kind, after_chunks: number(chunks)? })
         }
-        ("ok", None) => Action::Answer,
+        ("ok", None) => Action::Respond,
         ("drop", None) => Action::Drop,
         ("hang", None) => Action::Hang,
         (name, None) => match name.strip_prefix("html") {
@@ -100,13 +100,13 @@ fn read_action(item: &str) -> Result<(Action, Option<f64>), &'static str> {
     }
 }
 
-fn how(name: &str) -> Option<How> {
+fn fault_kind(name: &str) -> Option<FaultKind> {
     Some(match name {
-        "reset" => How::Reset,
-        "cut" => How::Cut,
-        "error" => How::Error,
-        "stall" => How::Stall,
-        "garbage" => How::Garbage,
+        "reset" => FaultKind::Reset,
+        "cut" => FaultKind::Cut,
+        "error" => FaultKind::Error,
+        "stall" => FaultKind::Stall,
+        "garbage" => FaultKind::Garbage,
         _ => return None,
     })
 }
@@ -137,7 +137,7 @@ fn status(text: &str) -> Result<http::StatusCode, &'static str> {
 
 fn number(text: &str) -> Result<u64, &'static str> {
     match text.parse() {
-        Ok(number) if number <= MOST => Ok(number),
+        Ok(number) if number <= MAX_NUMBER => Ok(number),
         Ok(_) | Err(_) => Err("a whole number of at most 1,000,000,000"),
     }
 }

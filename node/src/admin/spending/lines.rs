@@ -14,7 +14,7 @@ use tollgate_ratelimit::money::format_usd;
 use crate::admin::schemas;
 
 /// The leading CSV columns, whose positions are stable. Other group-by fields follow them.
-const CSV: [&str; 19] = [
+const CSV_COLUMNS: [&str; 19] = [
     "organization",
     "team",
     "consumer",
@@ -57,50 +57,51 @@ pub(super) struct LedgerRow {
     group: BTreeMap<String, String>,
 }
 
-pub(super) fn described(query: &Query, line: &Line) -> Value {
-    let row = line.figures.row();
+pub(super) fn to_json(query: &Query, line: &Line) -> Value {
+    let row = line.counters.row();
     json!(LedgerRow {
         requests: row.requests,
         estimated_requests: row.estimated_requests,
         unknown_requests: row.unknown_requests,
-        unpriced_requests: line.figures.unpriced_requests(),
+        unpriced_requests: line.counters.unpriced_requests(),
         usage: row.usage,
         estimated_usage: row.estimated_usage,
         unknown_usage: row.unknown_usage,
         cost_nano_usd: row.cost_nano_usd,
         cost_usd: dollars(row.cost_nano_usd),
-        corrections: line.figures.change(),
+        corrections: line.counters.change(),
         group: group(query, line),
     })
 }
 
 fn group(query: &Query, line: &Line) -> BTreeMap<String, String> {
     let names = query.group_by.iter().map(ToString::to_string);
-    let mut shown: BTreeMap<_, _> = names.zip(line.values().map(str::to_owned)).collect();
+    let mut fields: BTreeMap<_, _> = names.zip(line.values().map(str::to_owned)).collect();
     if let Some(period) = query.period {
         let (first, end) = line.hours;
-        let written = |hour, form: &str| {
+        let format_hour = |hour, form: &str| {
             time::local(hour, &query.zone).strftime(form).to_string().replace("+00:00", "Z")
         };
         let (day, hour) = ("%Y-%m-%d", "%Y-%m-%dT%H:%M%:z");
         let is_hour = end - first == 1;
-        shown.insert("day".to_owned(), written(first, day));
-        shown.insert("until".to_owned(), written(end, if is_hour { hour } else { day }));
+        fields.insert("day".to_owned(), format_hour(first, day));
+        fields.insert("until".to_owned(), format_hour(end, if is_hour { hour } else { day }));
         if is_hour {
-            shown.insert("hour".to_owned(), written(first, hour));
+            fields.insert("hour".to_owned(), format_hour(first, hour));
         } else if period == Period::Month {
-            shown.insert("month".to_owned(), written(first, "%Y-%m"));
+            fields.insert("month".to_owned(), format_hour(first, "%Y-%m"));
         }
     }
-    shown
+    fields
 }
 
 pub(super) fn csv_columns(query: &Query) -> Vec<String> {
-    let further = query.group_by.iter().map(ToString::to_string).filter(|name| !CSV.contains(&name.as_str()));
-    CSV.into_iter().map(str::to_owned).chain(further).collect()
+    let extra =
+        query.group_by.iter().map(ToString::to_string).filter(|name| !CSV_COLUMNS.contains(&name.as_str()));
+    CSV_COLUMNS.into_iter().map(str::to_owned).chain(extra).collect()
 }
 
-pub(super) fn csv_head(columns: &[String]) -> String {
+pub(super) fn csv_header(columns: &[String]) -> String {
     columns.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(",")
 }
 

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming as IncomingBody};
 
-use super::body_memory::{Held, NoRoom};
+use super::body_memory::{MemoryFull, MemoryPermit};
 use crate::request::gateway::Limits;
 use crate::request::refusal::Refusal;
 
@@ -14,7 +14,7 @@ use crate::request::refusal::Refusal;
 const BODY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The most memory that is allocated from `Content-Length` alone, before the data arrives.
-const SET_ASIDE: usize = 1024 * 1024;
+const MAX_PREALLOCATED_BYTES: usize = 1024 * 1024;
 
 /// Reads at most `max_bytes`. The memory stays accounted for until the returned guard is dropped.
 ///
@@ -24,62 +24,65 @@ pub(crate) async fn read(
     limits: &Limits,
     max_bytes: usize,
     authenticate: impl AsyncFnOnce() -> Result<(), Refusal>,
-) -> Result<(Bytes, Held), Refusal> {
-    let mut arriving = Arriving { body, held: limits.body_memory.hold() };
-    let collected = tokio::time::timeout(BODY_TIMEOUT, arriving.collect(max_bytes, authenticate)).await;
+) -> Result<(Bytes, MemoryPermit), Refusal> {
+    let mut reader = BodyReader { body, permit: limits.body_memory.empty_permit() };
+    let collected = tokio::time::timeout(BODY_TIMEOUT, reader.collect(max_bytes, authenticate)).await;
     let body = collected.map_err(|_| Refusal::BodyTimeout { timeout: BODY_TIMEOUT })??;
-    Ok((body, arriving.held))
+    Ok((body, reader.permit))
 }
 
 /// Reads a body and accounts for its memory.
-struct Arriving {
+struct BodyReader {
     body: IncomingBody,
-    held: Held,
+    permit: MemoryPermit,
 }
 
-impl Arriving {
+impl BodyReader {
     /// Collects the body. A single-chunk body, the common case, is not copied. For any other, `authenticate` runs after
     /// the first chunk.
     async fn collect(
         &mut self,
         limit: usize,
-        is_welcome: impl AsyncFnOnce() -> Result<(), Refusal>,
+        authenticate: impl AsyncFnOnce() -> Result<(), Refusal>,
     ) -> Result<Bytes, Refusal> {
-        let announced = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
-        if announced > limit {
+        let declared_len = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
+        if declared_len > limit {
             return Err(Refusal::TooLarge { limit });
         }
-        let Some(first) = self.next().await? else {
+        let Some(first) = self.next_chunk().await? else {
             return Ok(Bytes::new());
         };
         if !self.body.is_end_stream() {
-            is_welcome().await?;
+            authenticate().await?;
         }
-        let Some(second) = self.next().await? else {
+        let Some(second) = self.next_chunk().await? else {
             return if first.len() > limit { Err(Refusal::TooLarge { limit }) } else { Ok(first) };
         };
 
-        let mut whole = BytesMut::with_capacity(announced.min(SET_ASIDE).max(first.len() + second.len()));
-        whole.extend_from_slice(&first);
+        let mut buffer =
+            BytesMut::with_capacity(declared_len.min(MAX_PREALLOCATED_BYTES).max(first.len() + second.len()));
+        buffer.extend_from_slice(&first);
         let mut next = Some(second);
-        while let Some(piece) = next {
-            if whole.len() + piece.len() > limit {
+        while let Some(chunk) = next {
+            if buffer.len() + chunk.len() > limit {
                 return Err(Refusal::TooLarge { limit });
             }
-            whole.extend_from_slice(&piece);
-            next = self.next().await?;
+            buffer.extend_from_slice(&chunk);
+            next = self.next_chunk().await?;
         }
-        Ok(whole.freeze())
+        Ok(buffer.freeze())
     }
 
-    async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
+    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Refusal> {
         if self.body.is_end_stream() {
             return Ok(None);
         }
         while let Some(frame) = self.body.frame().await {
-            let frame = frame.map_err(|error| Refusal::BrokenBody { reason: error.to_string() })?;
+            let frame = frame.map_err(|error| Refusal::UnreadableBody { reason: error.to_string() })?;
             if let Ok(data) = frame.into_data() {
-                self.held.grow(data.len()).map_err(|NoRoom { limit }| Refusal::NoRoom { limit })?;
+                self.permit
+                    .grow(data.len())
+                    .map_err(|MemoryFull { limit }| Refusal::BodyMemoryFull { limit })?;
                 return Ok(Some(data));
             }
         }

@@ -10,26 +10,26 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 #[derive(Debug)]
 pub(crate) struct BodyMemory {
     limit: usize,
-    held: AtomicUsize,
+    used: AtomicUsize,
 }
 
 /// The bytes that one body uses. They are released on drop.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct MemoryPermit {
     memory: Arc<BodyMemory>,
     bytes: usize,
 }
 
 /// The memory limit was reached.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NoRoom {
+pub(crate) struct MemoryFull {
     pub(crate) limit: usize,
 }
 
 impl BodyMemory {
     /// Allows `limit` bytes in total.
     pub(crate) fn new(limit: usize) -> Arc<Self> {
-        Arc::new(Self { limit, held: AtomicUsize::new(0) })
+        Arc::new(Self { limit, used: AtomicUsize::new(0) })
     }
 
     /// The limit, in bytes.
@@ -38,30 +38,30 @@ impl BodyMemory {
     }
 
     /// Returns a permit for zero bytes.
-    pub(crate) fn hold(self: &Arc<Self>) -> Held {
-        Held { memory: Arc::clone(self), bytes: 0 }
+    pub(crate) fn empty_permit(self: &Arc<Self>) -> MemoryPermit {
+        MemoryPermit { memory: Arc::clone(self), bytes: 0 }
     }
 }
 
-impl Held {
+impl MemoryPermit {
     /// Adds `bytes` to the permit. On failure, nothing is added.
-    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), NoRoom> {
-        let BodyMemory { limit, held } = &*self.memory;
+    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), MemoryFull> {
+        let BodyMemory { limit, used } = &*self.memory;
         // A concurrent call may see this addition before it is undone and fail too early, but the limit is never
         // exceeded.
-        let before = held.fetch_add(bytes, Ordering::Relaxed);
+        let before = used.fetch_add(bytes, Ordering::Relaxed);
         if before.saturating_add(bytes) > *limit {
-            held.fetch_sub(bytes, Ordering::Relaxed);
-            return Err(NoRoom { limit: *limit });
+            used.fetch_sub(bytes, Ordering::Relaxed);
+            return Err(MemoryFull { limit: *limit });
         }
         self.bytes += bytes;
         Ok(())
     }
 }
 
-impl Drop for Held {
+impl Drop for MemoryPermit {
     fn drop(&mut self) {
-        self.memory.held.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.memory.used.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -72,15 +72,15 @@ mod tests {
     #[test]
     fn usage_never_exceeds_the_limit() {
         let memory = BodyMemory::new(100);
-        let (mut one, mut two) = (memory.hold(), memory.hold());
+        let (mut one, mut two) = (memory.empty_permit(), memory.empty_permit());
         assert_eq!(one.grow(60), Ok(()));
-        assert_eq!(two.grow(41), Err(NoRoom { limit: 100 }), "one byte too many");
+        assert_eq!(two.grow(41), Err(MemoryFull { limit: 100 }), "one byte too many");
         assert_eq!(two.grow(40), Ok(()), "refused bytes are not counted");
-        assert_eq!(one.grow(1), Err(NoRoom { limit: 100 }));
+        assert_eq!(one.grow(1), Err(MemoryFull { limit: 100 }));
         drop(two);
         assert_eq!(one.grow(40), Ok(()), "released bytes are available");
         drop(one);
-        assert_eq!(memory.hold().grow(100), Ok(()), "the full limit");
-        assert_eq!(memory.held.load(Ordering::Relaxed), 0);
+        assert_eq!(memory.empty_permit().grow(100), Ok(()), "the full limit");
+        assert_eq!(memory.used.load(Ordering::Relaxed), 0);
     }
 }

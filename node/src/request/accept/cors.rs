@@ -3,40 +3,41 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
-use tollgate_crds::{Cors, Door, HttpFound};
+use tollgate_crds::{Cors, ListenerId, MatchedHttpRule};
 
-use crate::config::Active;
+use crate::config::ActiveConfig;
 
 /// A request's origin and the CORS policy that allows it.
-pub(crate) struct Allowed {
+pub(crate) struct AllowedOrigin {
     cors: Arc<Cors>,
     origin: HeaderValue,
 }
 
 /// Finds a policy that allows the request's origin. The policy of its HTTPRoute or MCPRoute comes first, then those of
 /// the listener's model routes.
-pub(crate) fn of(
-    config: &Active,
-    door: Option<Door>,
-    route: Option<&HttpFound>,
+pub(crate) fn allowed_origin(
+    config: &ActiveConfig,
+    listener: Option<ListenerId>,
+    route: Option<&MatchedHttpRule>,
     headers: &HeaderMap,
-) -> Option<Allowed> {
+) -> Option<AllowedOrigin> {
     let origin = headers.get(header::ORIGIN)?;
-    let of_route = route.and_then(|route| route.rule.rule.access.as_ref());
-    let policies = of_route.into_iter().chain(config.snapshot.routes.guards(door?).iter().flatten());
-    let mut all = policies.filter_map(|access| access.cors.as_ref());
-    let cors = all.find(|cors| origin.to_str().is_ok_and(|origin| cors.allows(origin)))?;
-    Some(Allowed { cors: Arc::clone(cors), origin: origin.clone() })
+    let route_policy = route.and_then(|route| route.rule.rule.access.as_ref());
+    let policies =
+        route_policy.into_iter().chain(config.snapshot.routes.auth_requirements(listener?).iter().flatten());
+    let mut cors_policies = policies.filter_map(|access| access.cors.as_ref());
+    let cors = cors_policies.find(|cors| origin.to_str().is_ok_and(|origin| cors.allows(origin)))?;
+    Some(AllowedOrigin { cors: Arc::clone(cors), origin: origin.clone() })
 }
 
 /// Whether the request is a CORS preflight.
-pub(crate) fn is_question(method: &Method, headers: &HeaderMap) -> bool {
+pub(crate) fn is_preflight(method: &Method, headers: &HeaderMap) -> bool {
     method == Method::OPTIONS && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
 }
 
-impl Allowed {
+impl AllowedOrigin {
     /// Builds the response to a preflight request.
-    pub(crate) fn answer(&self) -> Response<()> {
+    pub(crate) fn preflight_response(&self) -> Response<()> {
         let mut response = Response::new(());
         *response.status_mut() = StatusCode::NO_CONTENT;
         let Cors { methods, headers, max_age, .. } = &*self.cors;
@@ -51,7 +52,7 @@ impl Allowed {
     }
 
     /// Adds the headers that let the origin read the response.
-    pub(crate) fn write(self, headers: &mut HeaderMap) {
+    pub(crate) fn write_headers(self, headers: &mut HeaderMap) {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, self.origin);
         headers.append(header::VARY, HeaderValue::from_static("origin"));
         if self.cors.credentials {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
 use http::{HeaderMap, header};
 
-use super::body_memory::{Held, NoRoom};
+use super::body_memory::{MemoryFull, MemoryPermit};
 use crate::request::refusal::Refusal;
 
 /// The number of bytes to decompress between two checks of the limits.
@@ -31,22 +31,28 @@ impl Encoding {
         match encoding.as_str() {
             "" | "identity" => Ok(Self::Identity),
             "gzip" | "x-gzip" => Ok(Self::Gzip), // RFC 9110, section 8.4.1.3.
-            _ => Err(Refusal::EncodedBody { encoding }),
+            _ => Err(Refusal::UnsupportedEncoding { encoding }),
         }
     }
 }
 
 /// Decompresses on a blocking thread, and stops as soon as the result is over `limit`.
-pub(super) async fn gunzip(body: Bytes, limit: usize, mut held: Held) -> Result<(Bytes, Held), Refusal> {
+pub(super) async fn gunzip(
+    body: Bytes,
+    limit: usize,
+    mut permit: MemoryPermit,
+) -> Result<(Bytes, MemoryPermit), Refusal> {
     let invalid =
-        |error: std::io::Error| Refusal::BrokenBody { reason: format!("invalid gzip data: {error}") };
+        |error: std::io::Error| Refusal::UnreadableBody { reason: format!("invalid gzip data: {error}") };
     let decompress = move || {
-        let (mut decoder, mut plain) = (MultiGzDecoder::new(&body[..]), Vec::new());
+        let (mut decoder, mut decompressed) = (MultiGzDecoder::new(&body[..]), Vec::new());
         loop {
-            match decoder.by_ref().take(STEP_BYTES).read_to_end(&mut plain).map_err(invalid)? {
-                0 => return Ok((plain.into(), held)),
-                _ if plain.len() > limit => return Err(Refusal::TooLarge { limit }),
-                read => held.grow(read).map_err(|NoRoom { limit }| Refusal::NoRoom { limit })?,
+            match decoder.by_ref().take(STEP_BYTES).read_to_end(&mut decompressed).map_err(invalid)? {
+                0 => return Ok((decompressed.into(), permit)),
+                _ if decompressed.len() > limit => return Err(Refusal::TooLarge { limit }),
+                read => {
+                    permit.grow(read).map_err(|MemoryFull { limit }| Refusal::BodyMemoryFull { limit })?
+                }
             }
         }
     };

@@ -1,20 +1,20 @@
 //! Selects the Gateway listener for a request. A request can only use the routes attached to that listener.
 
-use tollgate_crds::Door;
+use tollgate_crds::ListenerId;
 
 use super::Incoming;
-use crate::config::Active;
+use crate::config::ActiveConfig;
 use crate::request::refusal::Refusal;
 
 /// Returns None if no Gateway serves the host on the port that the client connected to.
-pub(crate) fn door(config: &Active, incoming: &Incoming) -> Result<Option<Door>, Refusal> {
-    let Incoming { request, entrance, named, .. } = incoming;
+pub(crate) fn find(config: &ActiveConfig, incoming: &Incoming) -> Result<Option<ListenerId>, Refusal> {
+    let Incoming { request, inbound_port, sni, .. } = incoming;
     let host = super::host_of(request.uri(), request.headers());
-    let door = config.snapshot.door(*entrance, &host);
+    let listener = config.snapshot.find_listener(*inbound_port, &host);
     // Gateway API, `GatewaySpec.listeners`: the host must select the same listener as the connection's SNI.
-    let begun_for = named.as_ref().filter(|named| ***named != *host);
-    match begun_for.map(|named| config.snapshot.door(*entrance, named)) {
-        Some(other) if door.is_some() && other != door => Err(Refusal::Misdirected { host }),
-        Some(_) | None => Ok(door),
+    let different_sni = sni.as_ref().filter(|sni| ***sni != *host);
+    match different_sni.map(|sni| config.snapshot.find_listener(*inbound_port, sni)) {
+        Some(other) if listener.is_some() && other != listener => Err(Refusal::Misdirected { host }),
+        Some(_) | None => Ok(listener),
     }
 }

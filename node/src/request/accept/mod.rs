@@ -20,32 +20,32 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
 use hyper::body::Incoming as IncomingBody;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::Malformed;
-use tollgate_api::peek::{Named, Peek};
-use tollgate_crds::{Door, Entrance};
+use tollgate_api::peek::{PathParams, Peek};
+use tollgate_crds::{InboundPort, ListenerId};
 
 use super::gateway::Gateway;
 use super::identify;
 use super::refusal::Refusal;
 use super::stream::tunnel::Upgrade;
-use crate::config::Active;
-use crate::telemetry::context::Trail;
-use body_memory::Held;
-use classify::Called;
+use crate::config::ActiveConfig;
+use crate::telemetry::context::RequestContext;
+use body_memory::MemoryPermit;
+use classify::UpstreamTarget;
 use encoding::Encoding;
 
 /// The header by which rules match the model. It is set from the body and replaces any value that the client sent.
 pub(crate) const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-model");
 
 /// Model names are stored in logs, metric labels and the ledger, so their length is limited.
-pub(crate) const LONGEST_MODEL: usize = 256;
+pub(crate) const MAX_MODEL_BYTES: usize = 256;
 
 /// A request as received from a listener.
 pub(crate) struct Incoming {
     pub(crate) request: Request<IncomingBody>,
     pub(crate) peer: SocketAddr,
-    pub(crate) entrance: Entrance,
+    pub(crate) inbound_port: InboundPort,
     /// The TLS server name (SNI), in lower case.
-    pub(crate) named: Option<Arc<str>>,
+    pub(crate) sni: Option<Arc<str>>,
 }
 
 /// The kinds of request that go to an upstream.
@@ -68,16 +68,16 @@ pub(crate) struct Accepted {
     pub(crate) uri: Uri,
     pub(crate) host: String,
     pub(crate) source: IpAddr,
-    pub(crate) entrance: Entrance,
+    pub(crate) inbound_port: InboundPort,
     /// None if no Gateway serves the host on this port.
-    pub(crate) door: Option<Door>,
+    pub(crate) listener: Option<ListenerId>,
     /// The body of a model call. Empty for other kinds.
     pub(crate) body: Bytes,
     /// The body of other kinds, until a later step takes it.
     pub(crate) unread_body: Option<Box<UnreadBody>>,
     pub(crate) peek: Peek,
     /// Accounts for the memory of `body`.
-    _held: Held,
+    _permit: MemoryPermit,
 }
 
 /// The part of a request that has not been read from the client's connection yet.
@@ -89,46 +89,46 @@ pub(crate) struct UnreadBody {
 
 /// The node, the configuration and the listener that serve a request.
 #[derive(Clone, Copy)]
-pub(crate) struct Reading<'a> {
+pub(crate) struct Ingress<'a> {
     pub(crate) gateway: &'a Arc<Gateway>,
-    pub(crate) config: &'a Arc<Active>,
-    pub(crate) door: Option<Door>,
+    pub(crate) config: &'a Arc<ActiveConfig>,
+    pub(crate) listener: Option<ListenerId>,
 }
 
 /// Splits the request into its parts. For a model call, also reads and inspects the body.
 pub(crate) async fn read(
     incoming: Incoming,
-    Called { kind, named }: Called,
-    reading: Reading<'_>,
-    trail: &mut Trail,
+    UpstreamTarget { kind, path_params }: UpstreamTarget,
+    ingress: Ingress<'_>,
+    context: &mut RequestContext,
 ) -> Result<Accepted, Refusal> {
-    let (mut head, body) = incoming.request.into_parts();
-    let (body, memory, peek, unread_body) = if let Kind::Model(endpoint) = kind {
-        trail.operation = endpoint.operation();
-        let (body, memory) = read_model_body(reading, &mut head, body).await?;
-        trail.request_bytes = body.len();
-        let peek = peek(endpoint, named.as_ref(), &head, &body)?;
-        trail.original_model.clone_from(&peek.model);
-        trail.streamed = peek.stream;
-        set_model(&mut head.headers, &peek.model)?;
-        (body, memory, peek, None)
+    let (mut parts, body) = incoming.request.into_parts();
+    let (body, permit, peek, unread_body) = if let Kind::Model(endpoint) = kind {
+        context.operation = endpoint.operation();
+        let (body, permit) = read_model_body(ingress, &mut parts, body).await?;
+        context.request_bytes = body.len();
+        let peek = peek(endpoint, path_params.as_ref(), &parts, &body)?;
+        context.original_model.clone_from(&peek.model);
+        context.streamed = peek.stream;
+        set_model(&mut parts.headers, &peek.model)?;
+        (body, permit, peek, None)
     } else {
-        let unread = Box::new(UnreadBody { body, upgrade: Upgrade::asked(&mut head) });
-        (Bytes::new(), reading.gateway.limits.body_memory.hold(), Peek::default(), Some(unread))
+        let unread = Box::new(UnreadBody { body, upgrade: Upgrade::from_request(&mut parts) });
+        (Bytes::new(), ingress.gateway.limits.body_memory.empty_permit(), Peek::default(), Some(unread))
     };
     Ok(Accepted {
         kind,
-        host: host_of(&head.uri, &head.headers),
-        method: head.method,
-        headers: head.headers,
-        uri: head.uri,
+        host: host_of(&parts.uri, &parts.headers),
+        method: parts.method,
+        headers: parts.headers,
+        uri: parts.uri,
         source: incoming.peer.ip(),
-        entrance: incoming.entrance,
-        door: reading.door,
+        inbound_port: incoming.inbound_port,
+        listener: ingress.listener,
         body,
         unread_body,
         peek,
-        _held: memory,
+        _permit: permit,
     })
 }
 
@@ -137,49 +137,59 @@ impl UnreadBody {
     pub(crate) async fn read(
         self,
         gateway: &Gateway,
-        config: &Active,
-        door: Option<Door>,
-    ) -> Result<(Bytes, Held), Refusal> {
-        body::read(self.body, &gateway.limits, max_body_bytes(gateway, config, door), async || Ok(())).await
+        config: &ActiveConfig,
+        listener: Option<ListenerId>,
+    ) -> Result<(Bytes, MemoryPermit), Refusal> {
+        body::read(self.body, &gateway.limits, max_body_bytes(gateway, config, listener), async || Ok(()))
+            .await
     }
 }
 
 async fn read_model_body(
-    Reading { gateway, config, door }: Reading<'_>,
-    head: &mut Parts,
+    Ingress { gateway, config, listener }: Ingress<'_>,
+    parts: &mut Parts,
     body: IncomingBody,
-) -> Result<(Bytes, Held), Refusal> {
-    let encoding = Encoding::take(&mut head.headers)?;
-    let (limits, max_bytes) = (&gateway.limits, max_body_bytes(gateway, config, door));
-    let request = (&head.headers, &head.uri);
-    let authenticate = async || identify::may_enter(&gateway.key_sets, config, door, request).await.map(drop);
-    let (body, memory) = body::read(body, limits, max_bytes, authenticate).await?;
+) -> Result<(Bytes, MemoryPermit), Refusal> {
+    let encoding = Encoding::take(&mut parts.headers)?;
+    let (limits, max_bytes) = (&gateway.limits, max_body_bytes(gateway, config, listener));
+    let request = (&parts.headers, &parts.uri);
+    let authenticate = async || {
+        identify::authenticate_for_listener(&gateway.key_sets, config, listener, request).await.map(drop)
+    };
+    let (body, permit) = body::read(body, limits, max_bytes, authenticate).await?;
     match encoding {
-        Encoding::Identity => Ok((body, memory)),
+        Encoding::Identity => Ok((body, permit)),
         Encoding::Gzip => {
             // A small body can expand up to the limit, so authenticate the client before decompressing.
-            identify::may_enter(&gateway.key_sets, config, door, request).await?;
-            encoding::gunzip(body, max_bytes, limits.body_memory.hold()).await
+            identify::authenticate_for_listener(&gateway.key_sets, config, listener, request).await?;
+            encoding::gunzip(body, max_bytes, limits.body_memory.empty_permit()).await
         }
     }
 }
 
-fn max_body_bytes(gateway: &Gateway, config: &Active, door: Option<Door>) -> usize {
-    gateway.limits.body_bytes(door.and_then(|door| config.snapshot.listeners[door].body_bytes))
+fn max_body_bytes(gateway: &Gateway, config: &ActiveConfig, listener: Option<ListenerId>) -> usize {
+    gateway
+        .limits
+        .body_bytes(listener.and_then(|listener| config.snapshot.listeners[listener].max_body_bytes))
 }
 
-fn peek(endpoint: Endpoint, named: Option<&Named>, head: &Parts, body: &Bytes) -> Result<Peek, Refusal> {
-    let peek = if let Some(named) = named {
-        let as_list = named.stream && !asks_events(&head.uri);
-        tollgate_api::peek::peek_named(named, body).map(|peek| Peek { as_list, ..peek })
+fn peek(
+    endpoint: Endpoint,
+    path_params: Option<&PathParams>,
+    parts: &Parts,
+    body: &Bytes,
+) -> Result<Peek, Refusal> {
+    let peek = if let Some(path_params) = path_params {
+        let as_list = path_params.stream && !requests_sse(&parts.uri);
+        tollgate_api::peek::peek_gemini(path_params, body).map(|peek| Peek { as_list, ..peek })
     } else {
-        let content_type = head.headers.get(header::CONTENT_TYPE);
+        let content_type = parts.headers.get(header::CONTENT_TYPE);
         let content_type = content_type.and_then(|value| value.to_str().ok()).unwrap_or_default();
-        tollgate_api::peek::peek_sent(endpoint, content_type, body)
+        tollgate_api::peek::peek_by_content_type(endpoint, content_type, body)
     };
     let peek = peek.map_err(Refusal::Malformed)?;
-    if peek.model.len() > LONGEST_MODEL {
-        let message = format!("`model` has {} bytes; the limit is {LONGEST_MODEL}", peek.model.len());
+    if peek.model.len() > MAX_MODEL_BYTES {
+        let message = format!("`model` has {} bytes; the limit is {MAX_MODEL_BYTES}", peek.model.len());
         return Err(Refusal::Malformed(Malformed::at("model", message)));
     }
     Ok(peek)
@@ -187,17 +197,17 @@ fn peek(endpoint: Endpoint, named: Option<&Named>, head: &Parts, body: &Bytes) -
 
 /// The host that the client addressed, without its port, in lower case.
 pub(crate) fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
-    let named = uri.authority().map(http::uri::Authority::as_str);
-    let named = named.or_else(|| headers.get(header::HOST)?.to_str().ok()).unwrap_or_default();
-    let without_port = match named.rfind(':') {
-        Some(colon) if !named[colon..].contains(']') => &named[..colon],
-        Some(_) | None => named,
+    let authority = uri.authority().map(http::uri::Authority::as_str);
+    let authority = authority.or_else(|| headers.get(header::HOST)?.to_str().ok()).unwrap_or_default();
+    let without_port = match authority.rfind(':') {
+        Some(colon) if !authority[colon..].contains(']') => &authority[..colon],
+        Some(_) | None => authority,
     };
     without_port.to_ascii_lowercase()
 }
 
 /// Whether the query has `alt=sse`. Without it, Google's API streams one JSON array instead of events.
-fn asks_events(uri: &Uri) -> bool {
+fn requests_sse(uri: &Uri) -> bool {
     uri.query().unwrap_or_default().split('&').any(|pair| pair == "alt=sse")
 }
 

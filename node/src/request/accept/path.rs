@@ -5,41 +5,41 @@ use http::Uri;
 use http::uri::PathAndQuery;
 
 /// Normalizes the path of `uri`. A request target that is not a path, such as `*`, is left unchanged.
-pub(crate) fn make_plain(uri: &mut Uri) {
-    let Some(path) = plain(uri.path()) else { return };
-    let whole = uri.query().map_or_else(|| path.clone(), |query| format!("{path}?{query}"));
+pub(crate) fn normalize(uri: &mut Uri) {
+    let Some(path) = normalized(uri.path()) else { return };
+    let path_and_query = uri.query().map_or_else(|| path.clone(), |query| format!("{path}?{query}"));
     let mut parts = uri.clone().into_parts();
-    parts.path_and_query = PathAndQuery::try_from(whole).ok();
+    parts.path_and_query = PathAndQuery::try_from(path_and_query).ok();
     if let Ok(changed) = Uri::from_parts(parts) {
         *uri = changed;
     }
 }
 
 /// Returns the normalized path, or None if it needs no change.
-fn plain(path: &str) -> Option<String> {
-    let is_plain = !path.contains('%') && !path.contains("//") && !path.contains("/.");
-    if is_plain || !path.starts_with('/') {
+fn normalized(path: &str) -> Option<String> {
+    let is_normalized = !path.contains('%') && !path.contains("//") && !path.contains("/.");
+    if is_normalized || !path.starts_with('/') {
         return None;
     }
-    let decoded = decoded(path, |byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));
-    Some(resolved(&decoded)).filter(|plain| plain != path)
+    let decoded = decode_escapes(path, |byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));
+    Some(resolve_segments(&decoded)).filter(|result| result != path)
 }
 
 /// Returns the path as seen by an upstream that treats `%2F` and `%5C` as `/`. None if it contains neither.
-pub(crate) fn with_slashes(path: &str) -> Option<String> {
-    let decoded = decoded(path, |byte| byte == b'/' || byte == b'\\');
-    (decoded != path).then(|| resolved(&decoded.replace('\\', "/")))
+pub(crate) fn decode_slashes(path: &str) -> Option<String> {
+    let decoded = decode_escapes(path, |byte| byte == b'/' || byte == b'\\');
+    (decoded != path).then(|| resolve_segments(&decoded.replace('\\', "/")))
 }
 
 /// Decodes the escapes that `should_decode` selects, and converts all other escapes to upper case.
-fn decoded(path: &str, is_free: impl Fn(u8) -> bool) -> String {
+fn decode_escapes(path: &str, should_decode: impl Fn(u8) -> bool) -> String {
     let mut text = String::with_capacity(path.len());
     let mut rest = path;
     while let Some((before, escaped)) = rest.split_once('%') {
         text.push_str(before);
         let byte = escaped.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
         match byte {
-            Some(byte) if is_free(byte) => text.push(char::from(byte)),
+            Some(byte) if should_decode(byte) => text.push(char::from(byte)),
             Some(_) => {
                 text.push('%');
                 text.push_str(&escaped[..2].to_ascii_uppercase());
@@ -57,7 +57,7 @@ fn decoded(path: &str, is_free: impl Fn(u8) -> bool) -> String {
 }
 
 /// Removes empty segments and resolves `.` and `..`.
-fn resolved(path: &str) -> String {
+fn resolve_segments(path: &str) -> String {
     let mut segments: Vec<&str> = Vec::new();
     for segment in path.split('/') {
         match segment {
@@ -66,8 +66,8 @@ fn resolved(path: &str) -> String {
             segment => segments.push(segment),
         }
     }
-    let ends_open = ["/", "/.", "/.."].iter().any(|end| path.ends_with(end));
-    let end = if ends_open && !segments.is_empty() { "/" } else { "" };
+    let has_trailing_slash = ["/", "/.", "/.."].iter().any(|end| path.ends_with(end));
+    let end = if has_trailing_slash && !segments.is_empty() { "/" } else { "" };
     format!("/{}{end}", segments.join("/"))
 }
 
@@ -98,12 +98,12 @@ mod tests {
             ("*",                    "*"),
         ];
         for (path, want) in rows {
-            let got = plain(path).unwrap_or_else(|| path.to_owned());
+            let got = normalized(path).unwrap_or_else(|| path.to_owned());
             assert_eq!(got, want, "{path}");
-            assert_eq!(plain(&got), None, "{path}: normalizing is idempotent");
+            assert_eq!(normalized(&got), None, "{path}: normalizing is idempotent");
         }
         let mut uri = Uri::from_static("http://h/x/../admin?a=/../b");
-        make_plain(&mut uri);
+        normalize(&mut uri);
         assert_eq!(uri, "http://h/admin?a=/../b");
     }
 
@@ -112,7 +112,7 @@ mod tests {
         for (path, want) in
             [("/x/..%2Fadmin", Some("/admin")), ("/%5cadmin", Some("/admin")), ("/a%20b", None)]
         {
-            assert_eq!(with_slashes(path).as_deref(), want, "{path}");
+            assert_eq!(decode_slashes(path).as_deref(), want, "{path}");
         }
     }
 }

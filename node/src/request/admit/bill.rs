@@ -4,15 +4,15 @@
 use std::sync::Arc;
 
 use tollgate_api::bound::Bound;
-use tollgate_api::terms::Terms;
-use tollgate_crds::{Candidate, Cost, CostFacts, Holding, KeptBudget, Price, Rule};
+use tollgate_api::terms::BillingTerms;
+use tollgate_crds::{Candidate, CompiledBudget, Cost, CostInputs, Price, ReservationMode, Rule};
 use tollgate_ratelimit::budget::Enforcement;
-use tollgate_ratelimit::price::{Most, Prices};
+use tollgate_ratelimit::price::{Prices, UsageBounds};
 use tollgate_ratelimit::searches::Searches;
 use tollgate_ratelimit::unit::{Amount, Measured, Unit};
 use tollgate_ratelimit::{Certainty, Row, Usage};
 
-use crate::request::meter::{self, Counted};
+use crate::request::meter::{self, MeteredUsage};
 use crate::telemetry::unpriced;
 
 /// The inputs for pricing a request at one candidate.
@@ -25,7 +25,7 @@ pub(crate) struct Bill<'a> {
     /// The price in effect at admission. None if the model has no known price.
     pub(crate) price: Option<&'a Arc<Price>>,
     /// Other options that affect the price, such as the service tier.
-    terms: Terms,
+    terms: BillingTerms,
     /// The number of provider searches to reserve for.
     searches: Searches,
     /// Whether the input may contain audio or images.
@@ -34,16 +34,16 @@ pub(crate) struct Bill<'a> {
 
 /// Why an amount cannot be computed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum NoAmount {
+pub(crate) enum AmountError {
     /// The budget limits cost, but the model has no price.
     NoPrice,
     /// The budget's cost expression failed.
-    Fails(String),
+    ExpressionFailed(String),
 }
 
 /// The max usage of a request: its input bound, `output` tokens, and any output that a cap does not apply to.
-pub(crate) fn at_most(bound: Bound, output: u64) -> Usage {
-    let (input, output) = (bound.input, output.saturating_add(bound.made));
+pub(crate) fn max_usage(bound: Bound, output: u64) -> Usage {
+    let (input, output) = (bound.input, output.saturating_add(bound.uncapped_output));
     Usage { input, output, total: input.saturating_add(output), ..Usage::default() }
 }
 
@@ -59,53 +59,58 @@ impl<'a> Bill<'a> {
             rule,
             candidate: &rule.candidates[candidate],
             price,
-            terms: Terms::default(),
+            terms: BillingTerms::default(),
             searches: Searches::default(),
             has_media: false,
         }
     }
 
     /// Sets the billing terms: those that the client requested, until the response reports different ones.
-    pub(crate) fn under(self, terms: Terms) -> Self {
-        let geo = terms.geo.or(self.candidate.backend.place());
-        Self { terms: Terms { geo, ..terms }, ..self }
+    pub(crate) fn with_terms(self, terms: BillingTerms) -> Self {
+        let geo = terms.geo.or(self.candidate.backend.pricing_location());
+        Self { terms: BillingTerms { geo, ..terms }, ..self }
     }
 
     /// Sets the number of provider searches and whether the input may contain media.
-    pub(crate) fn holding(self, searches: Searches, has_media: bool) -> Self {
+    pub(crate) fn with_extras(self, searches: Searches, has_media: bool) -> Self {
         Self { searches, has_media, ..self }
     }
 
     /// The max cost of the request, in nano-dollars. None if no price is known.
-    pub(crate) fn most_cost(&self, most: &Usage) -> Option<Amount> {
+    pub(crate) fn max_cost(&self, bounds: &Usage) -> Option<Amount> {
         let Self { searches, has_media, .. } = *self;
-        let most = Most { input: most.input, output: most.output, searches, has_media };
-        let bound = |prices: &Prices| prices.bound(&most);
+        let bounds = UsageBounds { input: bounds.input, output: bounds.output, searches, has_media };
+        let bound = |prices: &Prices| prices.max_cost(&bounds);
         // A request for a cheaper tier may still be served, and billed, at the default tier.
-        self.price.map(|price| bound(&price.under(self.terms)).max(bound(&price.prices)))
+        self.price.map(|price| bound(&price.for_terms(self.terms)).max(bound(&price.prices)))
     }
 
     /// The max amount that `budget` can be charged for a request with at most `max_usage`.
-    pub(crate) fn bound(&self, budget: &KeptBudget, most: &Usage) -> Result<Amount, NoAmount> {
-        if budget.holding != Holding::Most {
+    pub(crate) fn max_charge(
+        &self,
+        budget: &CompiledBudget,
+        max_usage: &Usage,
+    ) -> Result<Amount, AmountError> {
+        if budget.reservation_mode != ReservationMode::MaxCost {
             return Ok(1);
         }
         let amount = match &budget.budget.unit {
             Unit::Requests => 1,
-            Unit::InputTokens | Unit::CachedInputTokens => most.input,
-            Unit::OutputTokens | Unit::ReasoningTokens => most.output,
-            Unit::TotalTokens => most.total,
-            Unit::Cost => match self.most_cost(most) {
+            Unit::InputTokens | Unit::CachedInputTokens => max_usage.input,
+            Unit::OutputTokens | Unit::ReasoningTokens => max_usage.output,
+            Unit::TotalTokens => max_usage.total,
+            Unit::Cost => match self.max_cost(max_usage) {
                 Some(cost) => cost,
                 // A request without tokens is free, so it needs no price.
-                None if is_enforced(budget) && most.total > 0 => return Err(NoAmount::NoPrice),
+                None if is_enforced(budget) && max_usage.total > 0 => return Err(AmountError::NoPrice),
                 None => 0,
             },
             Unit::Expression(_) => {
                 // An expression may weight token types differently. The mix is not known yet, so take the worst case.
-                let cached = Usage { cached_input: most.input, reasoning: most.output, ..*most };
-                let created = Usage { cache_creation_input: most.input, ..*most };
-                let values = [most, &cached, &created].map(|usage| self.evaluate(budget, usage));
+                let cached =
+                    Usage { cached_input: max_usage.input, reasoning: max_usage.output, ..*max_usage };
+                let created = Usage { cache_creation_input: max_usage.input, ..*max_usage };
+                let values = [max_usage, &cached, &created].map(|usage| self.evaluate(budget, usage));
                 values.into_iter().try_fold(0, |highest: Amount, value| Ok(highest.max(value?)))?
             }
         };
@@ -113,8 +118,8 @@ impl<'a> Bill<'a> {
     }
 
     /// The amount to charge `budget`. None if it cannot be computed, in which case the reserved amount is charged.
-    pub(crate) fn actual(&self, budget: &KeptBudget, counted: &Counted) -> Option<Amount> {
-        if budget.holding == Holding::Returned {
+    pub(crate) fn actual_charge(&self, budget: &CompiledBudget, counted: &MeteredUsage) -> Option<Amount> {
+        if budget.reservation_mode == ReservationMode::Concurrency {
             return Some(0);
         }
         let usage = &counted.usage;
@@ -133,21 +138,21 @@ impl<'a> Bill<'a> {
     }
 
     /// The cost in nano-dollars, or 0 if no price is known.
-    fn cost(&self, counted: &Counted) -> Amount {
-        self.price.map_or(0, |price| price.under(self.terms).cost(&counted.usage, &counted.aside))
+    fn cost(&self, counted: &MeteredUsage) -> Amount {
+        self.price.map_or(0, |price| price.for_terms(self.terms).cost(&counted.usage, &counted.extra))
     }
 
     /// Builds the request's ledger row.
-    pub(crate) fn row(&self, counted: &Counted) -> Row {
-        let Counted { usage, certainty, .. } = *counted;
+    pub(crate) fn row(&self, counted: &MeteredUsage) -> Row {
+        let MeteredUsage { usage, certainty, .. } = *counted;
         if self.price.is_none() && usage.total > 0 {
-            unpriced::booked(&self.candidate.backend.name, &self.candidate.model(self.model));
+            unpriced::record(&self.candidate.backend.name, &self.candidate.model(self.model));
         }
         let row = Row {
             requests: 1,
             usage,
             cost_nano_usd: self.cost(counted),
-            prices: self.prices(),
+            prices: self.price_version_hash(),
             ..Row::default()
         };
         match certainty {
@@ -158,30 +163,30 @@ impl<'a> Bill<'a> {
     }
 
     /// A hash of the price version, or 0 if there is no price.
-    pub(crate) fn prices(&self) -> u32 {
+    pub(crate) fn price_version_hash(&self) -> u32 {
         // FNV-1a: the ledger stores a number, which must be the same on every node.
         let hash = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
         self.price.map_or(0, |price| price.version.bytes().fold(0x811c_9dc5, hash) | 1)
     }
 
-    fn evaluate(&self, budget: &KeptBudget, usage: &Usage) -> Result<Amount, NoAmount> {
+    fn evaluate(&self, budget: &CompiledBudget, usage: &Usage) -> Result<Amount, AmountError> {
         let expression: &Cost = budget
             .expression
             .as_ref()
-            .ok_or_else(|| NoAmount::Fails("the expression is missing".to_owned()))?;
+            .ok_or_else(|| AmountError::ExpressionFailed("the expression is missing".to_owned()))?;
         let backend = &self.candidate.backend.name;
-        let facts = CostFacts {
+        let facts = CostInputs {
             model: self.model,
             backend: &format!("{}.{}", backend.name, backend.namespace),
             route_name: &self.rule.route.name,
-            usage: meter::reported(*usage),
+            usage: meter::to_api_usage(*usage),
         };
-        expression.evaluate(&facts).map_err(NoAmount::Fails)
+        expression.evaluate(&facts).map_err(AmountError::ExpressionFailed)
     }
 }
 
 /// Whether the budget can refuse requests. A shadow budget cannot.
-pub(crate) fn is_enforced(budget: &KeptBudget) -> bool {
+pub(crate) fn is_enforced(budget: &CompiledBudget) -> bool {
     match budget.budget.enforcement {
         Enforcement::Strict | Enforcement::Bounded { .. } => true,
         Enforcement::Shadow => false,
@@ -189,13 +194,13 @@ pub(crate) fn is_enforced(budget: &KeptBudget) -> bool {
 }
 
 /// Whether the reservation depends on the request's usage, instead of being one unit.
-pub(crate) fn is_weighed(budget: &KeptBudget) -> bool {
-    budget.holding == Holding::Most && budget.budget.unit != Unit::Requests
+pub(crate) fn counts_usage(budget: &CompiledBudget) -> bool {
+    budget.reservation_mode == ReservationMode::MaxCost && budget.budget.unit != Unit::Requests
 }
 
 /// Whether a longer response needs a larger reservation.
-pub(crate) fn counts_output(budget: &KeptBudget) -> bool {
-    if !is_weighed(budget) {
+pub(crate) fn counts_output(budget: &CompiledBudget) -> bool {
+    if !counts_usage(budget) {
         return false;
     }
     match budget.budget.unit {

@@ -8,9 +8,9 @@ use tokio::sync::SetOnce;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::Candidate;
 use tollgate_upstream::Upstream;
-use tollgate_upstream::choice::{self, Readiness, Standing};
+use tollgate_upstream::choice::{self, CandidateState, Readiness};
 
-use super::Again;
+use super::RetryDecision;
 use crate::request::admit::Admission;
 use crate::request::gateway::Gateway;
 use crate::request::route::{Plan, Routed};
@@ -18,12 +18,12 @@ use crate::request::route::{Plan, Routed};
 /// The max number of attempts after the first, unless a policy overrides it.
 const DEFAULT_RETRIES: u32 = 3;
 /// Per-candidate state is stored on the stack for up to this many candidates, which covers most rules.
-const FEW: usize = 8;
+const INLINE_CANDIDATES: usize = 8;
 /// The max delay before the only backend is retried. The actual delay is between half of it and all of it.
-const BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
 /// One flag per candidate of a rule: whether it was already tried or is excluded.
-pub(crate) type Tried = SmallVec<[bool; FEW]>;
+pub(crate) type Tried = SmallVec<[bool; INLINE_CANDIDATES]>;
 
 /// The failover state of one request.
 pub(crate) struct Failover<'a> {
@@ -39,7 +39,7 @@ pub(crate) struct Failover<'a> {
 
 impl<'a> Failover<'a> {
     pub(crate) fn new(routed: Routed<'a>, endpoint: Endpoint, admission: &Admission) -> Self {
-        let tried = admission.passed_over.clone();
+        let tried = admission.skipped.clone();
         Self { routed, endpoint, early_headers: None, tried, attempts: 0, needs_larger_context: false }
     }
 
@@ -49,7 +49,7 @@ impl<'a> Failover<'a> {
         Self { early_headers: Some(headers), ..self }
     }
 
-    pub(super) fn begin(&mut self, index: usize) {
+    pub(super) fn begin_attempt(&mut self, index: usize) {
         self.tried[index] = true;
         self.attempts += 1;
     }
@@ -64,24 +64,30 @@ impl<'a> Failover<'a> {
     /// Whether the rule has context window fallbacks that are not in use yet.
     pub(super) fn has_context_fallback(&self) -> bool {
         !self.needs_larger_context
-            && self.routed.plan.rule.candidates.iter().any(|one| one.is_context_fallback)
+            && self.routed.plan.rule.candidates.iter().any(|candidate| candidate.is_context_fallback)
     }
 
     /// Returns the candidate to try after the one at `index` failed, or `None` to give up.
-    pub(super) fn next(&mut self, index: usize, again: Again) -> Option<usize> {
-        match again {
-            Again::WithLargerContext if self.has_context_fallback() => {
-                self.tried =
-                    self.routed.plan.rule.candidates.iter().map(|one| !one.is_context_fallback).collect();
+    pub(super) fn next(&mut self, index: usize, retry: RetryDecision) -> Option<usize> {
+        match retry {
+            RetryDecision::WithLargerContext if self.has_context_fallback() => {
+                self.tried = self
+                    .routed
+                    .plan
+                    .rule
+                    .candidates
+                    .iter()
+                    .map(|candidate| !candidate.is_context_fallback)
+                    .collect();
                 (self.needs_larger_context, self.attempts) = (true, 0);
                 self.fallback()
             }
-            Again::WithLargerContext if self.needs_larger_context => self.fallback(),
-            Again::WithLargerContext | Again::Never => None,
-            Again::WithAnotherKey if self.attempts == 1 && self.has_retries() => Some(index),
-            Again::WithAnotherKey | Again::Elsewhere => self.fallback(),
+            RetryDecision::WithLargerContext if self.needs_larger_context => self.fallback(),
+            RetryDecision::WithLargerContext | RetryDecision::Never => None,
+            RetryDecision::WithAnotherKey if self.attempts == 1 && self.has_retries() => Some(index),
+            RetryDecision::WithAnotherKey | RetryDecision::OtherBackend => self.fallback(),
             // Retrying the only backend adds to its load, so it is paid from the retry budget.
-            Again::Anywhere => self.fallback().or_else(|| {
+            RetryDecision::AnyBackend => self.fallback().or_else(|| {
                 (self.attempts == 1 && self.has_retries() && self.routed.gateway.retries.spend())
                     .then_some(index)
             }),
@@ -89,7 +95,7 @@ impl<'a> Failover<'a> {
     }
 
     fn has_retries(&self) -> bool {
-        self.attempts <= self.routed.plan.rule.trying.retries.unwrap_or(DEFAULT_RETRIES)
+        self.attempts <= self.routed.plan.rule.retry_policy.retries.unwrap_or(DEFAULT_RETRIES)
     }
 }
 
@@ -99,7 +105,7 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]
         return (only.weight > 0).then_some(0); // The only candidate is used even if it is unhealthy.
     }
     let now_ms = gateway.elapsed_ms();
-    let standing = plan.rule.candidates.iter().zip(tried).map(|(candidate, tried)| Standing {
+    let states = plan.rule.candidates.iter().zip(tried).map(|(candidate, tried)| CandidateState {
         priority: candidate.priority,
         distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default(),
         weight: candidate.weight,
@@ -107,16 +113,16 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]
         tried: *tried,
     });
     // Collected because `choice::next` iterates more than once.
-    let standing: SmallVec<[Standing; FEW]> = standing.collect();
-    choice::next(standing.iter().copied(), rand::random())
+    let states: SmallVec<[CandidateState; INLINE_CANDIDATES]> = states.collect();
+    choice::next(states.iter().copied(), rand::random())
 }
 
 fn readiness(plan: &Plan, candidate: &Candidate, model: &str, now_ms: u64) -> Readiness {
     let upstream = plan.config.upstream(candidate);
-    upstream.map_or(Readiness::Broken, |upstream| upstream.readiness(&candidate.model(model), now_ms))
+    upstream.map_or(Readiness::Unhealthy, |upstream| upstream.readiness(&candidate.model(model), now_ms))
 }
 
 pub(super) async fn backoff() {
-    let share = 0.5 + rand::random::<f64>() / 2.0;
-    tokio::time::sleep(BACKOFF.mul_f64(share)).await;
+    let jitter = 0.5 + rand::random::<f64>() / 2.0;
+    tokio::time::sleep(MAX_BACKOFF.mul_f64(jitter)).await;
 }

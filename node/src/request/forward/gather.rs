@@ -10,67 +10,82 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::header;
 use hyper::body::{Body, Frame};
-use tollgate_api::exchange::Seen;
-use tollgate_upstream::answer::{Answer, Broken};
+use tollgate_api::exchange::ResponseStats;
+use tollgate_upstream::response::{ResponseBodyError, UpstreamResponse};
 
-use super::{Attempt, Content, Failed, Reply, within};
+use super::{Attempt, AttemptError, Content, ModelResponse, with_timeout};
 use crate::request::admit::Admission;
 use crate::request::admit::Funds;
 use crate::request::meter;
 
 /// The result of polling a response body whose output is limited by budgets.
-pub(super) enum Next {
-    Frame(Option<Result<Frame<Bytes>, Broken>>),
+pub(super) enum BodyEvent {
+    Frame(Option<Result<Frame<Bytes>, ResponseBodyError>>),
     /// A budget cannot pay for more output.
-    Short,
+    BudgetExhausted,
 }
 
 /// Polls the body for its next frame, once the reservation is large enough.
 pub(super) fn poll_next(
-    context: &mut Context<'_>,
-    body: &mut Answer,
+    cx: &mut Context<'_>,
+    body: &mut UpstreamResponse,
     admission: &mut Admission,
-    seen: &Seen,
-) -> Poll<Next> {
-    match ready!(admission.poll_funds(context, seen)) {
-        Funds::Enough => Pin::new(body).poll_frame(context).map(Next::Frame),
-        Funds::Short => Poll::Ready(Next::Short),
+    stats: &ResponseStats,
+) -> Poll<BodyEvent> {
+    match ready!(admission.poll_funds(cx, stats)) {
+        Funds::Available => Pin::new(body).poll_frame(cx).map(BodyEvent::Frame),
+        Funds::Exhausted => Poll::Ready(BodyEvent::BudgetExhausted),
     }
 }
 
 impl Attempt<'_> {
-    pub(super) async fn gather(&self, mut reply: Reply, admission: &mut Admission) -> Result<Reply, Failed> {
-        let Reply { content: Content::Flowing(_, body), reading, cut_by, taken: Some(taken), .. } =
-            &mut reply
+    pub(super) async fn gather(
+        &self,
+        mut response: ModelResponse,
+        admission: &mut Admission,
+    ) -> Result<ModelResponse, AttemptError> {
+        let ModelResponse {
+            content: Content::Streaming(_, body),
+            processor,
+            truncated_by,
+            guards: Some(guards),
+            ..
+        } = &mut response
         else {
-            return Ok(reply);
+            return Ok(response);
         };
-        let (breaker, key) = (&taken.breaker, taken.key.as_ref());
-        let mut ready = Vec::new();
+        let (breaker, key) = (&guards.breaker, guards.key.as_ref());
+        let mut chunks = Vec::new();
         let read = async {
             loop {
-                let seen = reading.seen();
-                let Next::Frame(frame) = poll_fn(|context| poll_next(context, body, admission, seen)).await
+                let stats = processor.stats();
+                let BodyEvent::Frame(frame) = poll_fn(|cx| poll_next(cx, body, admission, stats)).await
                 else {
-                    let counted = meter::count(reading.seen(), self.accepted.body.len());
-                    reading.land(&meter::reported(counted.usage), &mut ready);
-                    *cut_by = Some(admission.short_of());
+                    let counted = meter::count(processor.stats(), self.accepted.body.len());
+                    processor.truncate(&meter::to_api_usage(counted.usage), &mut chunks);
+                    *truncated_by = Some(admission.exhausted_budget());
                     return Ok(());
                 };
-                if !self.feed(breaker, frame, reading, &mut ready)? {
+                if !self.feed(breaker, frame, processor, &mut chunks)? {
                     return Ok(());
                 }
-                if let Some(error) = &reading.seen().failure {
-                    let failed = self.error_event(breaker, key, error);
-                    return Err(if reading.seen().has_output() { failed.half_way() } else { failed });
+                if let Some(error) = &processor.stats().failure {
+                    let failure = self.record_error_event(breaker, key, error);
+                    return Err(if processor.stats().has_output() {
+                        failure.mid_response()
+                    } else {
+                        failure
+                    });
                 }
             }
         };
-        let limit = self.limit();
-        within(limit, read).await.ok_or_else(|| self.timed_out_after(breaker, limit).half_way())??;
-        self.succeeded(breaker);
-        reply.headers.remove(header::CONTENT_LENGTH);
-        reply.content = Content::Whole(ready);
-        Ok(reply)
+        let timeout = self.read_timeout();
+        with_timeout(timeout, read)
+            .await
+            .ok_or_else(|| self.timed_out_after(breaker, timeout).mid_response())??;
+        self.record_success(breaker);
+        response.headers.remove(header::CONTENT_LENGTH);
+        response.content = Content::Complete(chunks);
+        Ok(response)
     }
 }

@@ -8,96 +8,119 @@ use http::StatusCode;
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::exchange;
 use tollgate_upstream::breaker::Breaker;
-use tollgate_upstream::keys::InUse;
+use tollgate_upstream::keys::KeyGuard;
 
-use super::prove::Call;
-use super::{Again, Attempt, Did, Failed, milliseconds};
+use super::auth::UpstreamCall;
+use super::{Attempt, AttemptError, AttemptProgress, RetryDecision, milliseconds};
 use crate::request::refusal::Refusal;
 
 /// How long a model is avoided after a 429 without `Retry-After`.
 const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
 
 impl Attempt<'_> {
-    pub(super) fn succeeded(&self, breaker: &Breaker) {
-        breaker.succeeded();
-        breaker.models.succeeded(self.model, self.gateway.elapsed_ms());
+    pub(super) fn record_success(&self, breaker: &Breaker) {
+        breaker.record_success();
+        breaker.models.record_success(self.model, self.gateway.elapsed_ms());
     }
 
     /// Records an error status in the circuit breaker and returns the retry decision.
-    pub(super) fn error_status(&self, call: &Call<'_>, status: StatusCode, pause: Option<Duration>) -> Again {
+    pub(super) fn record_error_status(
+        &self,
+        call: &UpstreamCall<'_>,
+        status: StatusCode,
+        retry_after: Option<Duration>,
+    ) -> RetryDecision {
         let breaker = &call.endpoint.breaker;
-        let again = match status.as_u16() {
-            _ if let Some(again) = self.turned_away(call, status, pause) => again,
-            429 => return self.rate_limited(breaker, call.proof.key(), pause),
-            503 | 529 => return self.overloaded(breaker),
+        let retry = match status.as_u16() {
+            _ if let Some(retry) = self.record_rejection(call, status, retry_after) => retry,
+            429 => return self.record_rate_limit(breaker, call.credential.key(), retry_after),
+            503 | 529 => return self.record_overload(breaker),
             // Not Implemented and HTTP Version Not Supported: retrying the same backend cannot help.
-            501 | 505 => return Again::Elsewhere,
-            408 | 500..=599 => return self.failed(breaker),
-            status if self.plan.rule.trying.statuses.contains(&status) => Again::Anywhere,
+            501 | 505 => return RetryDecision::OtherBackend,
+            408 | 500..=599 => return self.record_failure(breaker),
+            status if self.plan.rule.retry_policy.statuses.contains(&status) => RetryDecision::AnyBackend,
             // Another backend may have the model that this one lacks.
-            403 | 404 => Again::Elsewhere,
+            403 | 404 => RetryDecision::OtherBackend,
             // Bedrock returns 424 when the model failed but the service is healthy.
-            424 => Again::Anywhere,
-            _ => Again::Never,
+            424 => RetryDecision::AnyBackend,
+            _ => RetryDecision::Never,
         };
-        self.succeeded(breaker);
-        again
+        self.record_success(breaker);
+        retry
     }
 
     /// Records an error event that arrived before any output was sent to the client.
-    pub(super) fn error_event(&self, breaker: &Breaker, key: Option<&InUse>, error: &ApiError) -> Failed {
+    pub(super) fn record_error_event(
+        &self,
+        breaker: &Breaker,
+        key: Option<&KeyGuard>,
+        error: &ApiError,
+    ) -> AttemptError {
         let mut texts = error.code.iter().chain([&error.message]);
         let is_too_long = texts.any(|text| exchange::exceeds_context(text.as_bytes()));
-        let again = match error.kind {
+        let retry = match error.kind {
             ErrorKind::InvalidRequest | ErrorKind::TooLarge | ErrorKind::Upstream if is_too_long => {
-                self.succeeded(breaker);
-                Again::WithLargerContext
+                self.record_success(breaker);
+                RetryDecision::WithLargerContext
             }
             ErrorKind::InvalidRequest | ErrorKind::TooLarge => {
-                self.succeeded(breaker);
-                Again::Never
+                self.record_success(breaker);
+                RetryDecision::Never
             }
             ErrorKind::Authentication | ErrorKind::Permission | ErrorKind::NotFound => {
-                self.succeeded(breaker);
-                Again::Elsewhere
+                self.record_success(breaker);
+                RetryDecision::OtherBackend
             }
-            ErrorKind::RateLimited | ErrorKind::QuotaExhausted => self.rate_limited(breaker, key, None),
-            ErrorKind::Overloaded => self.overloaded(breaker),
-            ErrorKind::Timeout | ErrorKind::Upstream | ErrorKind::Internal => self.failed(breaker),
+            ErrorKind::RateLimited | ErrorKind::QuotaExhausted => self.record_rate_limit(breaker, key, None),
+            ErrorKind::Overloaded => self.record_overload(breaker),
+            ErrorKind::Timeout | ErrorKind::Upstream | ErrorKind::Internal => self.record_failure(breaker),
         };
-        Failed { did: Did::Refuse, ..Failed::with(Refusal::FailedAtOnce(error.clone()), again) }
+        AttemptError {
+            progress: AttemptProgress::Rejected,
+            ..AttemptError::new(Refusal::EarlyStreamError(error.clone()), retry)
+        }
     }
 
     /// The retry decision for a prompt that exceeds the context window. If the rule has no context window fallback, a
     /// policy that retries this status still applies.
-    pub(super) fn exceeds_context(&self, by_status: Again) -> Again {
-        if by_status == Again::Never || self.failover.has_context_fallback() {
-            Again::WithLargerContext
+    pub(super) fn retry_on_overflow(&self, status_retry: RetryDecision) -> RetryDecision {
+        if status_retry == RetryDecision::Never || self.failover.has_context_fallback() {
+            RetryDecision::WithLargerContext
         } else {
-            by_status
+            status_retry
         }
     }
 
-    fn rate_limited(&self, breaker: &Breaker, key: Option<&InUse>, pause: Option<Duration>) -> Again {
-        let (now_ms, pause_ms) = (self.gateway.elapsed_ms(), milliseconds(pause.unwrap_or(DEFAULT_PAUSE)));
-        breaker.succeeded();
+    fn record_rate_limit(
+        &self,
+        breaker: &Breaker,
+        key: Option<&KeyGuard>,
+        retry_after: Option<Duration>,
+    ) -> RetryDecision {
+        let (now_ms, pause_ms) =
+            (self.gateway.elapsed_ms(), milliseconds(retry_after.unwrap_or(DEFAULT_PAUSE)));
+        breaker.record_success();
         let keys =
-            self.plan.config.upstream(self.candidate()).and_then(|upstream| upstream.proof.keys.as_ref());
-        let Some((key, keys)) = key.zip(keys.filter(|keys| keys.are_several())) else {
-            breaker.models.entry(self.model, now_ms).rest(now_ms, pause_ms);
-            return Again::Elsewhere;
+            self.plan.config.upstream(self.candidate()).and_then(|upstream| upstream.auth.keys.as_ref());
+        let Some((key, keys)) = key.zip(keys.filter(|keys| keys.has_multiple())) else {
+            breaker.models.entry(self.model, now_ms).pause(now_ms, pause_ms);
+            return RetryDecision::OtherBackend;
         };
-        key.rate_limited(self.model, now_ms, pause_ms);
-        if keys.all_rest(self.model, now_ms) { Again::Elsewhere } else { Again::WithAnotherKey }
+        key.record_rate_limit(self.model, now_ms, pause_ms);
+        if keys.all_paused(self.model, now_ms) {
+            RetryDecision::OtherBackend
+        } else {
+            RetryDecision::WithAnotherKey
+        }
     }
 
-    fn overloaded(&self, breaker: &Breaker) -> Again {
-        breaker.succeeded();
-        self.failed(&breaker.models.entry(self.model, self.gateway.elapsed_ms()))
+    fn record_overload(&self, breaker: &Breaker) -> RetryDecision {
+        breaker.record_success();
+        self.record_failure(&breaker.models.entry(self.model, self.gateway.elapsed_ms()))
     }
 
-    fn failed(&self, breaker: &Breaker) -> Again {
-        breaker.failed(self.gateway.elapsed_ms());
-        Again::Anywhere
+    fn record_failure(&self, breaker: &Breaker) -> RetryDecision {
+        breaker.record_failure(self.gateway.elapsed_ms());
+        RetryDecision::AnyBackend
     }
 }

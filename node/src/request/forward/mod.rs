@@ -1,17 +1,17 @@
 //! The forward step: sends a request to a backend, and fails over to the next candidate until one responds or none is
 //! left. The client has received no output yet, so a failed attempt needs no rollback.
 
-mod counting;
-mod distrust;
+mod auth;
+mod batch;
 mod failover;
 mod gather;
 mod health;
-mod hear;
-mod opening;
-mod parts;
-mod prove;
 pub(super) mod proxy;
+mod response;
 pub(super) mod send;
+mod stream_start;
+mod tls_error;
+mod token_count;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -20,56 +20,56 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use tollgate_api::endpoint::Endpoint as ApiEndpoint;
-use tollgate_api::exchange::{self, Additions, Has, Mode, Replies, Seen};
+use tollgate_api::exchange::{self, Additions, ApiSupport, Mode, ResponseContext, ResponseStats};
 use tollgate_crds::Candidate;
-use tollgate_ratelimit::price::Aside;
+use tollgate_ratelimit::price::ExtraUsage;
 use tollgate_ratelimit::{Certainty, Usage};
-use tollgate_upstream::answer::Answer;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::breaker::Breaker;
-use tollgate_upstream::keys::InUse;
-use tollgate_upstream::ways::{Letter, NoWay, Seated, Ways};
-use tollgate_upstream::{Endpoint, Place, Upstream};
+use tollgate_upstream::keys::KeyGuard;
+use tollgate_upstream::response::UpstreamResponse;
+use tollgate_upstream::selection::{EndpointSelection, InFlightGuard, SelectionError, UpstreamRequest};
+use tollgate_upstream::{Endpoint, StreamPermit, Upstream};
 
 use super::accept::Accepted;
-use super::admit::{Admission, Work};
+use super::admit::{Admission, AttemptState};
 use super::gateway::Gateway;
-use super::meter::Counted;
+use super::meter::MeteredUsage;
 use super::refusal::Refusal;
 use super::route::{Plan, Routed};
-use super::translate::{self, Manner, Outgoing, Prepared, Source};
-use crate::telemetry::context::{self, Scarce, Trail};
+use super::translate::{self, OutgoingRequest, PreparedRequest, RequestOptions, Source};
+use crate::telemetry::context::{self, ExhaustedBudget, RequestContext};
+use auth::{Credential, UpstreamCall};
 pub(crate) use failover::{Failover, Tried, choose};
-use prove::{Call, Proof};
 use send::{PermitBody, SendError};
 
 /// The max number of API keys that one attempt tries when keys are rejected or rate limited.
-const MOST_KEYS: u32 = 8;
+const MAX_KEYS_PER_ATTEMPT: u32 = 8;
 /// The max number of retries after a backend rejects fields that the gateway added.
-const MOST_UNWANTED: u32 = 3;
+const MAX_FIELD_RETRIES: u32 = 3;
 /// The max size of a response that must be buffered completely for translation.
-const COLLECT_LIMIT: usize = 64 * 1024 * 1024;
+const MAX_COLLECTED_BYTES: usize = 64 * 1024 * 1024;
 
 /// The response of the backend that served a model call.
-pub(crate) struct Reply {
+pub(crate) struct ModelResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
-    pub(crate) reading: exchange::Reply,
+    pub(crate) processor: exchange::ResponseProcessor,
     pub(crate) content: Content,
     /// The deadline for the entire request.
     pub(crate) deadline: Option<Instant>,
     /// The max time between two chunks of a stream.
-    pub(crate) idle: Option<Duration>,
+    pub(crate) idle_timeout: Option<Duration>,
     /// The budget that truncated the response, if the response was assembled from a stream.
-    pub(crate) cut_by: Option<Scarce>,
-    taken: Option<Taken>,
+    pub(crate) truncated_by: Option<ExhaustedBudget>,
+    guards: Option<ResponseGuards>,
 }
 
 /// The resources that a response holds until it ends: in-flight count, stream permit and API key.
-struct Taken {
-    _seated: Seated,
-    _place: Place,
-    key: Option<InUse>,
+struct ResponseGuards {
+    _in_flight: InFlightGuard,
+    _permit: StreamPermit,
+    key: Option<KeyGuard>,
     /// The circuit breaker of the responding endpoint.
     breaker: Arc<Breaker>,
 }
@@ -77,41 +77,41 @@ struct Taken {
 /// A response body.
 pub(crate) enum Content {
     /// The chunks that are already processed, and the unread rest of the body.
-    Flowing(Vec<Bytes>, Answer),
-    Whole(Vec<Bytes>),
+    Streaming(Vec<Bytes>, UpstreamResponse),
+    Complete(Vec<Bytes>),
 }
 
 /// The response headers, and the credential that was used.
-struct Sent {
+struct SendOutcome {
     response: Response<PermitBody>,
-    proof: Proof,
+    credential: Credential,
 }
 
 /// A failed attempt.
-struct Failed {
+struct AttemptError {
     refusal: Refusal,
     /// The usage to charge despite the failure, if some parts of a split batch succeeded.
     spent: Option<Box<Usage>>,
-    did: Did,
+    progress: AttemptProgress,
     /// The fields that the gateway added and the backend rejected.
-    unwanted: Additions,
-    again: Again,
+    rejected_fields: Additions,
+    retry: RetryDecision,
     /// The status 200 response that contains this error. The client receives it unchanged if there is no retry.
-    response: Option<Box<Reply>>,
+    response: Option<Box<ModelResponse>>,
 }
 
 /// How far a failed attempt got, which decides whether it is charged.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Did {
-    Nothing,
+enum AttemptProgress {
+    NotSent,
     /// The backend returned an error.
-    Refuse,
+    Rejected,
     /// The backend received the request and may have processed all of it.
-    Work,
+    Started,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Again {
+enum RetryDecision {
     /// Do not retry: the request is invalid or its deadline has passed.
     Never,
     /// Retry at a context window fallback: the prompt is too long for this model.
@@ -119,56 +119,57 @@ enum Again {
     /// Retry the same backend immediately with another API key.
     WithAnotherKey,
     /// Retry only at another backend, for example after a rate limit or a timeout.
-    Elsewhere,
+    OtherBackend,
     /// Retry at another backend, or at the same one after a backoff.
-    Anywhere,
+    AnyBackend,
 }
 
 /// Tries candidates in the plan's order until one responds. For a stream, waits for the first output.
 pub(crate) async fn first_output(
     mut failover: Failover<'_>,
     admission: &mut Admission,
-    trail: &mut Trail,
-) -> Result<Reply, Refusal> {
+    context: &mut RequestContext,
+) -> Result<ModelResponse, Refusal> {
     let routed = failover.routed;
     routed.gateway.retries.earn();
     let mut index = admission.candidate;
     loop {
-        failover.begin(index);
-        let mut failed = match admission.move_to(routed, index).await {
-            Ok(()) => match attempt(&failover, index, admission, trail).await {
-                Ok(reply) => return Ok(reply),
-                Err(failed) => failed,
+        failover.begin_attempt(index);
+        let mut failure = match admission.switch_candidate(routed, index).await {
+            Ok(()) => match run_attempt(&failover, index, admission, context).await {
+                Ok(response) => return Ok(response),
+                Err(failure) => failure,
             },
-            Err(refusal) => Failed::with(refusal, Again::Elsewhere),
+            Err(refusal) => AttemptError::new(refusal, RetryDecision::OtherBackend),
         };
-        let next = failover.next(index, failed.again);
-        if let (None, Some(response)) = (next, failed.response.take()) {
+        let next = failover.next(index, failure.retry);
+        if let (None, Some(response)) = (next, failure.response.take()) {
             return Ok(*response);
         }
-        if let Some(spent) = &failed.spent {
-            let counted = Counted { usage: **spent, aside: Aside::default(), certainty: Certainty::Reported };
-            admission.settle(counted, &Seen::default());
+        if let Some(spent) = &failure.spent {
+            let counted =
+                MeteredUsage { usage: **spent, extra: ExtraUsage::default(), certainty: Certainty::Reported };
+            admission.settle(counted, &ResponseStats::default());
         }
-        failed.refusal.record_failover(index, trail);
-        admission.failed(failed.did.into());
-        let next = next.ok_or(failed.refusal)?;
-        if next == index && failed.again == Again::Anywhere {
+        failure.refusal.record_failover(index, context);
+        admission.fail_attempt(failure.progress.into());
+        let next = next.ok_or(failure.refusal)?;
+        if next == index && failure.retry == RetryDecision::AnyBackend {
             failover::backoff().await;
         }
         index = next;
     }
 }
 
-async fn attempt(
+async fn run_attempt(
     failover: &Failover<'_>,
     index: usize,
     admission: &mut Admission,
-    trail: &mut Trail,
-) -> Result<Reply, Failed> {
+    context: &mut RequestContext,
+) -> Result<ModelResponse, AttemptError> {
     let Routed { gateway, plan, accepted } = failover.routed;
-    trail.attempt(&plan.rule, index, &accepted.peek.model);
-    let one = Attempt {
+    context.begin_attempt(&plan.rule, index, &accepted.peek.model);
+    let attempt = Attempt {
         gateway,
         plan,
         accepted,
@@ -176,29 +177,33 @@ async fn attempt(
         failover,
         index,
         model: &plan.rule.candidates[index].model(&accepted.peek.model),
-        deadline: plan.rule.request_timeout.map(|timeout| trail.started + timeout),
-        request_id: trail.request_id(),
-        answered_as: OnceLock::new(),
-        further_keys: AtomicU32::new(0),
+        deadline: plan.rule.request_timeout.map(|timeout| context.started + timeout),
+        request_id: context.request_id(),
+        upstream_request_id: OnceLock::new(),
+        key_retries: AtomicU32::new(0),
     };
-    admission.sent();
-    let answered = match one.carry_out(admission.manner()).await {
-        Ok(reply) if reply.reading.mode() == Mode::Gather => one.gather(reply, admission).await,
-        Ok(reply) if reply.reading.mode() == Mode::Stream => one.await_output(reply, admission).await,
-        answered => answered.and_then(|reply| one.unless_error_body(reply)),
+    admission.start_attempt();
+    let result = match attempt.run(admission.request_options()).await {
+        Ok(response) if response.processor.mode() == Mode::Gather => {
+            attempt.gather(response, admission).await
+        }
+        Ok(response) if response.processor.mode() == Mode::Stream => {
+            attempt.await_output(response, admission).await
+        }
+        result => result.and_then(|response| attempt.reject_error_body(response)),
     };
-    let Attempt { answered_as, further_keys, .. } = one;
-    trail.attempts += further_keys.into_inner();
-    trail.upstream_request_id = answered_as.into_inner();
-    answered
+    let Attempt { upstream_request_id, key_retries, .. } = attempt;
+    context.attempts += key_retries.into_inner();
+    context.upstream_request_id = upstream_request_id.into_inner();
+    result
 }
 
-impl From<Did> for Work {
-    fn from(did: Did) -> Self {
-        match did {
-            Did::Nothing => Self::Nothing,
-            Did::Refuse => Self::Refused,
-            Did::Work => Self::Begun { at: Instant::now(), ended: None },
+impl From<AttemptProgress> for AttemptState {
+    fn from(progress: AttemptProgress) -> Self {
+        match progress {
+            AttemptProgress::NotSent => Self::NotStarted,
+            AttemptProgress::Rejected => Self::Rejected,
+            AttemptProgress::Started => Self::Started { at: Instant::now(), ended: None },
         }
     }
 }
@@ -216,133 +221,155 @@ struct Attempt<'a> {
     deadline: Option<Instant>,
     request_id: &'a str,
     /// The request ID in the backend's first response.
-    answered_as: OnceLock<Box<str>>,
+    upstream_request_id: OnceLock<Box<str>>,
     /// The number of extra calls made with other API keys.
-    further_keys: AtomicU32,
+    key_retries: AtomicU32,
 }
 
 impl Attempt<'_> {
     /// Makes one upstream call, or several if a batch is too large for one.
-    async fn carry_out(&self, manner: Manner) -> Result<Reply, Failed> {
+    async fn run(&self, options: RequestOptions) -> Result<ModelResponse, AttemptError> {
         let (endpoint, body) = (self.endpoint, &self.accepted.body);
         if endpoint.only_counts() {
-            return self.count().await;
+            return self.count_tokens().await;
         }
-        let target = translate::target(self.candidate(), self.model, manner);
+        let target = translate::target(self.candidate(), self.model, options);
         match exchange::parts(endpoint, body, &target) {
-            Ok(None) => self.ask(body, manner).await,
-            Ok(Some(parts)) => self.in_parts(&parts).await,
-            Err(error) => Err(Failed::for_good(Refusal::Untranslatable(error))),
+            Ok(None) => self.call_with_keys(body, options).await,
+            Ok(Some(parts)) => self.call_in_parts(&parts).await,
+            Err(error) => Err(AttemptError::permanent(Refusal::Untranslatable(error))),
         }
     }
 
     /// Calls the backend, and retries with its other API keys while keys are rejected or rate limited.
-    async fn ask(&self, body: &Bytes, manner: Manner) -> Result<Reply, Failed> {
-        let mut answered = self.ask_with_a_key(body, manner).await;
-        for _ in 1..MOST_KEYS {
-            match &answered {
-                Err(failed) if failed.again == Again::WithAnotherKey => {}
+    async fn call_with_keys(
+        &self,
+        body: &Bytes,
+        options: RequestOptions,
+    ) -> Result<ModelResponse, AttemptError> {
+        let mut result = self.call_with_field_retry(body, options).await;
+        for _ in 1..MAX_KEYS_PER_ATTEMPT {
+            match &result {
+                Err(failure) if failure.retry == RetryDecision::WithAnotherKey => {}
                 Ok(_) | Err(_) => break,
             }
-            self.further_keys.fetch_add(1, Ordering::Relaxed);
-            answered = self.ask_with_a_key(body, manner).await;
+            self.key_retries.fetch_add(1, Ordering::Relaxed);
+            result = self.call_with_field_retry(body, options).await;
         }
-        if let Err(Failed { again: again @ Again::WithAnotherKey, .. }) = &mut answered {
-            *again = Again::Elsewhere;
+        if let Err(AttemptError { retry: retry @ RetryDecision::WithAnotherKey, .. }) = &mut result {
+            *retry = RetryDecision::OtherBackend;
         }
-        answered
+        result
     }
 
     /// Retries without the added fields that the backend rejects, and remembers them for later requests.
     /// OpenAI-compatible servers support only part of the API, and only a request reveals which part.
-    async fn ask_with_a_key(&self, body: &Bytes, manner: Manner) -> Result<Reply, Failed> {
+    async fn call_with_field_retry(
+        &self,
+        body: &Bytes,
+        options: RequestOptions,
+    ) -> Result<ModelResponse, AttemptError> {
         let upstream = self.plan.config.upstream(self.candidate());
         let upstream = upstream.ok_or_else(|| self.unreachable("its configuration is invalid"))?;
-        let mut answered = self.ask_as_known(upstream, body, manner).await;
-        for _ in 0..MOST_UNWANTED {
-            let Err(Failed { unwanted, .. }) = &answered else { break };
-            if !unwanted.is_any() {
+        let mut result = self.call_with_chat_fallback(upstream, body, options).await;
+        for _ in 0..MAX_FIELD_RETRIES {
+            let Err(AttemptError { rejected_fields, .. }) = &result else { break };
+            if !rejected_fields.is_any() {
                 break;
             }
-            upstream.learned.refused(*unwanted);
-            answered = self.ask_as_known(upstream, body, manner).await;
+            upstream.capabilities.record_rejected(*rejected_fields);
+            result = self.call_with_chat_fallback(upstream, body, options).await;
         }
-        answered
+        result
     }
 
     /// Falls back to Chat Completions if the backend does not serve the requested API path.
-    async fn ask_as_known(&self, upstream: &Upstream, body: &Bytes, manner: Manner) -> Result<Reply, Failed> {
+    async fn call_with_chat_fallback(
+        &self,
+        upstream: &Upstream,
+        body: &Bytes,
+        options: RequestOptions,
+    ) -> Result<ModelResponse, AttemptError> {
         let candidate = self.candidate();
-        let manner = Manner { refuses: upstream.learned.refuses(), ..manner };
-        let prepare = |has| {
-            let manner = Manner { has, ..manner };
+        let options =
+            RequestOptions { rejected_fields: upstream.capabilities.rejected_additions(), ..options };
+        let prepare = |api_support| {
+            let options = RequestOptions { api_support, ..options };
             let source = Source { accepted: self.accepted, endpoint: self.endpoint, body };
-            let prepared = translate::prepare(source, &self.plan.rule, candidate, manner);
+            let prepared = translate::prepare(source, &self.plan.rule, candidate, options);
             prepared.map_err(|refusal| {
                 // Another backend may support the feature that this one lacks.
-                let again = if matches!(refusal, Refusal::Untranslatable(_)) {
-                    Again::Elsewhere
+                let retry = if matches!(refusal, Refusal::Untranslatable(_)) {
+                    RetryDecision::OtherBackend
                 } else {
-                    Again::Never
+                    RetryDecision::Never
                 };
-                Failed::with(refusal, again)
+                AttemptError::new(refusal, retry)
             })
         };
-        let prepared = prepare(upstream.has(self.gateway.elapsed_ms()))?;
-        let may_lack = prepared.may_lack;
-        let answered = self.call(upstream, prepared).await;
-        if !may_lack || !answered.as_ref().is_err_and(Failed::knows_no_such_path) {
-            return answered;
+        let prepared = prepare(upstream.api_support(self.gateway.elapsed_ms()))?;
+        let may_fall_back = prepared.may_fall_back_to_chat;
+        let result = self.call(upstream, prepared).await;
+        if !may_fall_back || !result.as_ref().is_err_and(AttemptError::is_unknown_path) {
+            return result;
         }
-        let Ok(as_chat) = prepare(Has::ChatOnly) else {
-            return answered;
+        let Ok(chat_request) = prepare(ApiSupport::ChatOnly) else {
+            return result;
         };
-        match self.call(upstream, as_chat).await {
-            Ok(reply) => {
-                upstream.has_chat_only(self.gateway.elapsed_ms());
-                Ok(reply)
+        match self.call(upstream, chat_request).await {
+            Ok(response) => {
+                upstream.mark_chat_only(self.gateway.elapsed_ms());
+                Ok(response)
             }
             // Either the model is unknown, or the backend is not a model server.
-            Err(failed) if failed.knows_no_such_path() => answered,
-            Err(failed) => Err(failed),
+            Err(failure) if failure.is_unknown_path() => result,
+            Err(failure) => Err(failure),
         }
     }
 
-    async fn call(&self, upstream: &Upstream, mut prepared: Prepared) -> Result<Reply, Failed> {
-        let Prepared { path, headers, body, .. } = &mut prepared;
-        let letter = Letter { model: self.model, method: &Method::POST, path, headers, body };
-        let ways = Ways::find(upstream, self.gateway.elapsed_ms(), letter).await;
-        let mut ways = ways.map_err(|why| self.no_way(why, &prepared.replies))?;
+    async fn call(
+        &self,
+        upstream: &Upstream,
+        mut prepared: PreparedRequest,
+    ) -> Result<ModelResponse, AttemptError> {
+        let PreparedRequest { path, headers, body, .. } = &mut prepared;
+        let request = UpstreamRequest { model: self.model, method: &Method::POST, path, headers, body };
+        let selection = EndpointSelection::select(upstream, self.gateway.elapsed_ms(), request).await;
+        let mut selection =
+            selection.map_err(|error| self.selection_error(error, &prepared.response_context))?;
         let (endpoint, sent) = loop {
-            let endpoint = ways.next().ok_or_else(|| self.unreachable("it has no address"))?;
-            match self.send((upstream, &endpoint), prepared.outgoing(ways.left())).await {
-                Err(Failed { again: Again::Anywhere, .. }) if ways.left() > 0 => {}
+            let endpoint = selection.next().ok_or_else(|| self.unreachable("it has no address"))?;
+            match self.send((upstream, &endpoint), prepared.outgoing(selection.remaining())).await {
+                Err(AttemptError { retry: RetryDecision::AnyBackend, .. }) if selection.remaining() > 0 => {}
                 sent => break (endpoint, sent?),
             }
         };
-        let Sent { response, proof } = sent;
-        let call = Call { upstream, endpoint: &endpoint, proof };
-        let seated = ways.answered(&endpoint, &response);
+        let SendOutcome { response, credential } = sent;
+        let call = UpstreamCall { upstream, endpoint: &endpoint, credential };
+        let in_flight = selection.record_response(&endpoint, &response);
         let (head, PermitBody { body, permit }) = response.into_parts();
-        let response = Answer::of(Response::from_parts(head, body));
-        if let Some(id) = context::upstream_id(response.headers()) {
-            let _only_the_first_is_kept = self.answered_as.set(id);
+        let response = UpstreamResponse::decompress(Response::from_parts(head, body));
+        if let Some(id) = context::upstream_request_id(response.headers()) {
+            let _only_the_first_is_kept = self.upstream_request_id.set(id);
         }
         let status = response.status();
         if status.is_success() {
-            let reply = self.read(response, &call, prepared.replies.named(self.request_id)).await?;
-            let taken = Taken {
-                _seated: seated,
-                _place: permit,
-                key: call.proof.into_key(),
+            let reply = self
+                .read_response(response, &call, prepared.response_context.with_id(self.request_id))
+                .await?;
+            let guards = ResponseGuards {
+                _in_flight: in_flight,
+                _permit: permit,
+                key: call.credential.into_key(),
                 breaker: Arc::clone(&endpoint.breaker),
             };
-            Ok(Reply { taken: Some(taken), ..reply })
+            Ok(ModelResponse { guards: Some(guards), ..reply })
         } else if status.is_client_error() || status.is_server_error() {
-            Err(self.refused(response, &call, &prepared).await)
+            Err(self.read_error(response, &call, &prepared).await)
         } else {
             // A client that followed the redirect would bypass the gateway.
-            Err(self.broken(&endpoint.breaker, &format!("status {status}; redirects are not followed")))
+            Err(self
+                .invalid_response(&endpoint.breaker, &format!("status {status}; redirects are not followed")))
         }
     }
 
@@ -350,35 +377,36 @@ impl Attempt<'_> {
     async fn send(
         &self,
         (upstream, endpoint): (&Upstream, &Endpoint),
-        mut outgoing: Outgoing<'_>,
-    ) -> Result<Sent, Failed> {
+        mut outgoing: OutgoingRequest<'_>,
+    ) -> Result<SendOutcome, AttemptError> {
         let uri = endpoint.uri(outgoing.path).map_err(|_| self.unreachable("its URI is invalid"))?;
-        let proof = self.prove((upstream, endpoint), &uri, &mut outgoing).await?;
+        let credential = self.authenticate((upstream, endpoint), &uri, &mut outgoing).await?;
         let was_sent = Arc::default();
-        let mut request = Request::new(UpstreamBody::noting(outgoing.body, &was_sent));
+        let mut request = Request::new(UpstreamBody::with_sent_flag(outgoing.body, &was_sent));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
         *request.headers_mut() = outgoing.headers;
 
-        let limit = self.headers_timeout().or_else(|| self.limit());
-        match send::send(self.gateway, endpoint, request, limit).await {
-            Ok(response) => Ok(Sent { response, proof }),
-            Err(SendError::Timeout(_)) => Err(self.timeout_failure(limit).at_work(&was_sent)),
+        let timeout = self.headers_timeout().or_else(|| self.read_timeout());
+        match send::send(self.gateway, endpoint, request, timeout).await {
+            Ok(response) => Ok(SendOutcome { response, credential }),
+            Err(SendError::Timeout(_)) => Err(self.timeout_error(timeout).started_if_sent(&was_sent)),
             Err(error) => {
-                Err(Failed::with(error.into_refusal(self.backend()), Again::Anywhere).at_work(&was_sent))
+                Err(AttemptError::new(error.into_refusal(self.backend_name()), RetryDecision::AnyBackend)
+                    .started_if_sent(&was_sent))
             }
         }
     }
 
-    fn no_way(&self, why: NoWay, replies: &Replies) -> Failed {
-        match why {
-            NoWay::Refused { status, body } => {
-                let body = replies.error(status, body, self.request_id);
+    fn selection_error(&self, error: SelectionError, response_context: &ResponseContext) -> AttemptError {
+        match error {
+            SelectionError::PickerRefused { status, body } => {
+                let body = response_context.error(status, body, self.request_id);
                 let refusal = Refusal::Upstream { status, headers: Box::default(), body };
-                Failed::with(refusal, Again::Elsewhere)
+                AttemptError::new(refusal, RetryDecision::OtherBackend)
             }
-            NoWay::Silent => self.unreachable("its endpoint picker is unavailable"),
-            NoWay::NoneReady => self.unreachable("none of its endpoints is ready"),
+            SelectionError::PickerUnavailable => self.unreachable("its endpoint picker is unavailable"),
+            SelectionError::NoEndpoints => self.unreachable("none of its endpoints is ready"),
         }
     }
 
@@ -387,91 +415,112 @@ impl Attempt<'_> {
     }
 
     /// How long this attempt may wait for the next data from the backend.
-    fn limit(&self) -> Option<Duration> {
+    fn read_timeout(&self) -> Option<Duration> {
         let rule = &self.plan.rule;
-        let left = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let remaining = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
         let idle = rule.stream_idle_timeout.filter(|_| self.accepted.peek.stream);
-        [left, rule.attempt_timeout, idle].into_iter().flatten().min()
+        [remaining, rule.attempt_timeout, idle].into_iter().flatten().min()
     }
 
     /// A shorter timeout for response headers that are not delayed by generation. It does not apply to the last
     /// backend, because some backends send no headers until the model has finished reasoning.
     fn headers_timeout(&self) -> Option<Duration> {
         let (endpoint, peek) = (self.endpoint, &self.accepted.peek);
-        let is_quick = peek.stream
+        let has_fast_headers = peek.stream
             || endpoint.only_counts()
             || matches!(endpoint, ApiEndpoint::Embeddings | ApiEndpoint::Rerank);
-        self.plan.rule.trying.headers_timeout.filter(|_| is_quick && self.failover.fallback().is_some())
+        self.plan
+            .rule
+            .retry_policy
+            .headers_timeout
+            .filter(|_| has_fast_headers && self.failover.fallback().is_some())
     }
 
-    fn timed_out(&self, endpoint: &Endpoint) -> Failed {
-        self.timed_out_after(&endpoint.breaker, self.limit())
+    fn timed_out(&self, endpoint: &Endpoint) -> AttemptError {
+        self.timed_out_after(&endpoint.breaker, self.read_timeout())
     }
 
-    fn timed_out_after(&self, breaker: &Breaker, limit: Option<Duration>) -> Failed {
-        breaker.failed(self.gateway.elapsed_ms());
-        self.timeout_failure(limit)
+    fn timed_out_after(&self, breaker: &Breaker, timeout: Option<Duration>) -> AttemptError {
+        breaker.record_failure(self.gateway.elapsed_ms());
+        self.timeout_error(timeout)
     }
 
-    fn timeout_failure(&self, limit: Option<Duration>) -> Failed {
-        let out_of_time = self.deadline.is_some_and(|deadline| deadline <= Instant::now());
-        let timeout = if out_of_time { self.plan.rule.request_timeout } else { limit };
+    fn timeout_error(&self, limit: Option<Duration>) -> AttemptError {
+        let is_past_deadline = self.deadline.is_some_and(|deadline| deadline <= Instant::now());
+        let timeout = if is_past_deadline { self.plan.rule.request_timeout } else { limit };
         let timeout = timeout.unwrap_or_default();
-        let refusal = Refusal::UpstreamTimeout { backend: self.backend(), timeout };
-        Failed::with(refusal, if out_of_time { Again::Never } else { Again::Elsewhere })
+        let refusal = Refusal::UpstreamTimeout { backend: self.backend_name(), timeout };
+        AttemptError::new(
+            refusal,
+            if is_past_deadline { RetryDecision::Never } else { RetryDecision::OtherBackend },
+        )
     }
 
-    fn broken(&self, breaker: &Breaker, reason: &str) -> Failed {
+    fn invalid_response(&self, breaker: &Breaker, reason: &str) -> AttemptError {
         // A backend with a nonstandard token counting API may still serve other requests correctly.
         if !self.endpoint.only_counts() {
-            breaker.failed(self.gateway.elapsed_ms());
+            breaker.record_failure(self.gateway.elapsed_ms());
         }
-        let refusal = Refusal::BrokenAnswer { backend: self.backend(), reason: reason.to_owned() };
-        Failed::with(refusal, Again::Anywhere)
+        let refusal = Refusal::InvalidResponse { backend: self.backend_name(), reason: reason.to_owned() };
+        AttemptError::new(refusal, RetryDecision::AnyBackend)
     }
 
-    fn unreachable(&self, reason: &'static str) -> Failed {
-        Failed::with(Refusal::Unreachable { backend: self.backend(), reason }, Again::Anywhere)
+    fn unreachable(&self, reason: &'static str) -> AttemptError {
+        AttemptError::new(
+            Refusal::Unreachable { backend: self.backend_name(), reason },
+            RetryDecision::AnyBackend,
+        )
     }
 
-    fn backend(&self) -> String {
+    fn backend_name(&self) -> String {
         self.candidate().backend.name.to_string()
     }
 }
 
-impl Failed {
-    fn for_good(refusal: Refusal) -> Self {
-        Self::with(refusal, Again::Never)
+impl AttemptError {
+    fn permanent(refusal: Refusal) -> Self {
+        Self::new(refusal, RetryDecision::Never)
     }
 
-    const fn with(refusal: Refusal, again: Again) -> Self {
-        Self { refusal, spent: None, did: Did::Nothing, unwanted: Additions::NONE, again, response: None }
+    const fn new(refusal: Refusal, retry: RetryDecision) -> Self {
+        Self {
+            refusal,
+            spent: None,
+            progress: AttemptProgress::NotSent,
+            rejected_fields: Additions::NONE,
+            retry,
+            response: None,
+        }
     }
 
     /// Marks the attempt as started if the request was sent.
-    fn at_work(self, was_sent: &AtomicBool) -> Self {
-        let did = if was_sent.load(Ordering::Relaxed) { Did::Work } else { Did::Nothing };
-        Self { did, ..self }
+    fn started_if_sent(self, was_sent: &AtomicBool) -> Self {
+        let progress = if was_sent.load(Ordering::Relaxed) {
+            AttemptProgress::Started
+        } else {
+            AttemptProgress::NotSent
+        };
+        Self { progress, ..self }
     }
 
     /// Marks the attempt as started, because the backend had begun to respond.
-    fn half_way(self) -> Self {
-        Self { did: Did::Work, ..self }
+    fn mid_response(self) -> Self {
+        Self { progress: AttemptProgress::Started, ..self }
     }
 
     /// Whether the status is one that servers return for an unknown path.
-    fn knows_no_such_path(&self) -> bool {
+    fn is_unknown_path(&self) -> bool {
         matches!(&self.refusal, Refusal::Upstream { status, .. } if matches!(status.as_u16(), 404 | 405 | 501))
     }
 }
 
-fn milliseconds(pause: Duration) -> u64 {
-    u64::try_from(pause.as_millis()).unwrap_or(u64::MAX)
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-async fn within<T>(limit: Option<Duration>, future: impl Future<Output = T>) -> Option<T> {
-    match limit {
-        Some(limit) => tokio::time::timeout(limit, future).await.ok(),
+async fn with_timeout<T>(timeout: Option<Duration>, future: impl Future<Output = T>) -> Option<T> {
+    match timeout {
+        Some(timeout) => tokio::time::timeout(timeout, future).await.ok(),
         None => Some(future.await),
     }
 }

@@ -10,16 +10,16 @@ use http::{Request, Response};
 use hyper::body::{Body, Frame, Incoming as IncomingBody, SizeHint};
 use hyper_util::client::legacy::Error as ClientError;
 use tollgate_upstream::body::UpstreamBody;
-use tollgate_upstream::{Endpoint, Place};
+use tollgate_upstream::{Endpoint, StreamPermit};
 
-use super::{distrust, within};
+use super::{tls_error, with_timeout};
 use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
 
 /// An upstream's response body with its stream permit.
 pub(crate) struct PermitBody {
     pub(super) body: IncomingBody,
-    pub(super) permit: Place,
+    pub(super) permit: StreamPermit,
 }
 
 /// Why no response headers arrived.
@@ -35,12 +35,12 @@ pub(crate) async fn send(
     request: Request<UpstreamBody>,
     timeout: Option<Duration>,
 ) -> Result<Response<PermitBody>, SendError> {
-    let error = match within(timeout, start(endpoint, request)).await {
+    let error = match with_timeout(timeout, start(endpoint, request)).await {
         Some(Ok(response)) => return Ok(response),
         Some(Err(error)) => SendError::Connection(error),
         None => SendError::Timeout(timeout.unwrap_or_default()),
     };
-    endpoint.breaker.failed(gateway.elapsed_ms());
+    endpoint.breaker.record_failure(gateway.elapsed_ms());
     Err(error)
 }
 
@@ -63,7 +63,7 @@ impl SendError {
         };
         tracing::debug!(%backend, %error, source = ?std::error::Error::source(&error), "upstream request failed");
         let reason = if error.is_connect() {
-            distrust::reason(&error).unwrap_or("the connection failed")
+            tls_error::describe(&error).unwrap_or("the connection failed")
         } else {
             "the connection closed before a response"
         };
@@ -77,9 +77,9 @@ impl Body for PermitBody {
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
+        cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
+        Pin::new(&mut self.body).poll_frame(cx)
     }
 
     fn is_end_stream(&self) -> bool {

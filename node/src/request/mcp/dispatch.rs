@@ -1,19 +1,19 @@
 //! The forward step for MCP: sends a request to one server or to all servers, or handles it in the gateway.
 
 use http::{Method, Response, StatusCode};
-use tollgate_api::mcp::{Fault, Kind, LISTEN, Message, Naming, Relay, list_of};
+use tollgate_api::mcp::{JsonRpcError, Kind, LISTEN, Message, Naming, Relay, list_member};
 
-use super::call::FOR_ONE;
-use super::one::Parcel;
-use super::questions::Questions;
-use super::request::{McpRequest, Posted};
-use super::response::{bare, id_of, json_response, wrong_method};
-use super::visit::{Visit, text};
+use super::context::{McpContext, header_str};
+use super::pending_calls::PendingCalls;
+use super::request::{McpRequest, PostedMessage};
+use super::response::{empty_response, id_of, json_response, method_not_allowed};
+use super::server_request::CALL_TIMEOUT;
+use super::single_server::RoutedMessage;
 use crate::request::admit::Admission;
 use crate::request::refusal::Refusal;
 use crate::request::route::Routed;
 use crate::request::stream::relay::Unmetered;
-use crate::telemetry::context::Trail;
+use crate::telemetry::context::RequestContext;
 
 impl McpRequest {
     /// Returns when the response headers are known.
@@ -21,88 +21,106 @@ impl McpRequest {
         &self,
         routed: Routed<'_>,
         admission: &mut Admission,
-        trail: &mut Trail,
+        context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
-        let visit = self.visit(routed);
+        let mcp = self.mcp_context(routed);
         let has_session = self.client.session.is_some();
         match (&self.posted, &routed.accepted.method) {
-            (Some(posted), _) => visit.post(posted, admission, trail).await,
-            (None, &(Method::GET | Method::DELETE)) if visit.is_plain() => visit.pass_bare(trail).await,
-            (None, &Method::GET) if has_session => visit.listen(trail).await,
-            (None, &Method::DELETE) if has_session => Ok(visit.end().await),
-            (None, _) => Ok(wrong_method()),
+            (Some(posted), _) => mcp.handle_post(posted, admission, context).await,
+            (None, &(Method::GET | Method::DELETE)) if mcp.is_passthrough() => {
+                mcp.forward_bodyless(context).await
+            }
+            (None, &Method::GET) if has_session => mcp.listen(context).await,
+            (None, &Method::DELETE) if has_session => Ok(mcp.end_sessions().await),
+            (None, _) => Ok(method_not_allowed()),
         }
     }
 }
 
-impl Visit<'_> {
-    async fn post(
+impl McpContext<'_> {
+    async fn handle_post(
         &self,
-        Posted { message, body, owner, .. }: &Posted,
+        PostedMessage { message, body, owner, .. }: &PostedMessage,
         admission: &mut Admission,
-        trail: &mut Trail,
+        context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
-        if let Some((place, inner)) = owner {
+        if let Some((server_index, subject)) = owner {
             return self
-                .carry(Parcel { place: *place, inner: Some(inner), message, body }, admission, trail)
+                .forward_to_server(
+                    RoutedMessage { server_index: *server_index, subject: Some(subject), message, body },
+                    admission,
+                    context,
+                )
                 .await;
         }
         let (method, is_stateless) = (message.method(), self.client.is_stateless);
-        let is_list = list_of(method).is_some();
+        let is_list = list_member(method).is_some();
         let renumbered;
-        let (place, message) = match message.kind() {
-            Kind::Answer if Questions::are_meant(message) => {
-                let is_taken = self.gateway.mcp.questions.deliver(message, &self.gateway.member).await;
-                return Ok(bare(if is_taken { StatusCode::ACCEPTED } else { StatusCode::NOT_FOUND }));
+        let (server_index, message) = match message.kind() {
+            Kind::Response if PendingCalls::is_gateway_response(message) => {
+                let is_delivered = self.gateway.mcp.questions.deliver(message, &self.gateway.member).await;
+                return Ok(empty_response(if is_delivered {
+                    StatusCode::ACCEPTED
+                } else {
+                    StatusCode::NOT_FOUND
+                }));
             }
-            Kind::Answer | Kind::Notification { .. } if self.is_plain() => (0, message),
-            Kind::Answer => {
-                let asked = message.id().and_then(Naming::inner_id);
-                let (place, id) = asked
-                    .filter(|(place, _)| self.served().contains(place))
-                    .ok_or_else(|| Fault::invalid("no server sent a request with this id"))?;
+            Kind::Response | Kind::Notification { .. } if self.is_passthrough() => (0, message),
+            Kind::Response => {
+                let origin = message.id().and_then(Naming::server_id);
+                let (server_index, id) = origin
+                    .filter(|(server_index, _)| self.selected_servers().contains(server_index))
+                    .ok_or_else(|| JsonRpcError::invalid("no server sent a request with this id"))?;
                 let mut message = message.clone();
                 message.set_id(&id);
                 renumbered = message;
-                (place, &renumbered)
+                (server_index, &renumbered)
             }
             Kind::Notification { .. } => {
-                return self.tell_all(message).await.map(|()| bare(StatusCode::ACCEPTED));
+                return self.broadcast(message).await.map(|()| empty_response(StatusCode::ACCEPTED));
             }
             Kind::Request { .. } if method == "initialize" && !is_stateless => {
-                return self.initialize(message, trail).await;
+                return self.initialize(message, context).await;
             }
             Kind::Request { .. }
-                if self.is_plain() && (!is_list || self.shows_all(0)) && self.is_understood().await? =>
+                if self.is_passthrough()
+                    && (!is_list || self.is_unfiltered(0))
+                    && self.has_same_protocol().await? =>
             {
                 (0, message)
             }
             Kind::Request { .. } => {
                 return match method {
                     _ if is_list => self.list(message).await,
-                    "server/discover" => self.describe(message).await,
-                    LISTEN => self.subscribe(message, trail).await,
-                    "ping" if !is_stateless => Ok(done(message)),
+                    "server/discover" => self.discover_all(message).await,
+                    LISTEN => self.subscribe(message, context).await,
+                    "ping" if !is_stateless => Ok(empty_result(message)),
                     "logging/setLevel" if !is_stateless => {
-                        self.tell_all(message).await.map(|()| done(message))
+                        self.broadcast(message).await.map(|()| empty_result(message))
                     }
-                    _ => Err(Fault::unknown_method(method, is_stateless).into()),
+                    _ => Err(JsonRpcError::unknown_method(method, is_stateless).into()),
                 };
             }
         };
-        self.may(place, message, None)?;
-        self.carry(Parcel { place, inner: None, message, body }, admission, trail).await
+        self.authorize(server_index, message, None)?;
+        self.forward_to_server(
+            RoutedMessage { server_index, subject: None, message, body },
+            admission,
+            context,
+        )
+        .await
     }
 
     /// Forwards a GET or DELETE to the route's only server.
-    async fn pass_bare(&self, trail: &mut Trail) -> Result<Response<Unmetered>, Refusal> {
-        let last_event = text(&self.accepted.headers, "last-event-id");
-        let letter = self.bare_letter(0, self.accepted.method.clone(), (self.leg(0), last_event));
-        let (response, _) = self.send(0, letter, FOR_ONE).await?;
-        self.relay(0, response, Relay::new(self.namings[0].clone(), None), trail).await
+    async fn forward_bodyless(&self, context: &mut RequestContext) -> Result<Response<Unmetered>, Refusal> {
+        let last_event_id = header_str(&self.accepted.headers, "last-event-id");
+        let outgoing =
+            self.bodyless_request(0, self.accepted.method.clone(), (self.backend_session(0), last_event_id));
+        let (response, _) = self.send(0, outgoing, CALL_TIMEOUT).await?;
+        self.relay_response(0, response, Relay::new(self.namings[0].clone(), None), context).await
     }
 }
 
-fn done(message: &Message) -> Response<Unmetered> {
+fn empty_result(message: &Message) -> Response<Unmetered> {
     json_response(StatusCode::OK, Message::result(&id_of(message), &serde_json::json!({})))
 }

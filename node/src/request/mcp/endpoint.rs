@@ -4,14 +4,14 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, Uri, header};
-use tollgate_api::mcp::Fault;
+use tollgate_api::mcp::JsonRpcError;
 use tollgate_crds::Jwks;
 
-use super::visit::text;
+use super::context::header_str;
 use crate::request::accept::{self, Incoming};
 use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
-use crate::request::stream::ReplyBody;
+use crate::request::stream::ResponseBody;
 
 /// A public document that tells clients how to get a token.
 pub(crate) enum MetadataDocument {
@@ -22,7 +22,7 @@ pub(crate) enum MetadataDocument {
 }
 
 impl MetadataDocument {
-    pub(crate) async fn serve(self, gateway: &Gateway, method: &Method) -> Response<ReplyBody> {
+    pub(crate) async fn serve(self, gateway: &Gateway, method: &Method) -> Response<ResponseBody> {
         let json = match self {
             _ if ![Method::GET, Method::HEAD].contains(method) => Err(StatusCode::METHOD_NOT_ALLOWED),
             Self::Resource(json) => Ok(json),
@@ -30,7 +30,7 @@ impl MetadataDocument {
                 Box::pin(gateway.key_sets.metadata(&jwks)).await.ok_or(StatusCode::BAD_GATEWAY)
             }
         };
-        let mut response = Response::new(ReplyBody::whole(json.clone().unwrap_or_default()));
+        let mut response = Response::new(ResponseBody::from_bytes(json.clone().unwrap_or_default()));
         if let Err(status) = json {
             *response.status_mut() = status;
         } else {
@@ -44,20 +44,23 @@ impl MetadataDocument {
 
 /// Refuses a cross-origin browser request. Call this unless a CORS policy allows the origin.
 pub(crate) fn check_origin(incoming: &Incoming) -> Result<(), Refusal> {
-    if is_from_elsewhere(incoming) {
-        return Err(
-            Fault::new(StatusCode::FORBIDDEN, -32_000, "requests from this origin are not allowed").into()
-        );
+    if is_cross_origin(incoming) {
+        return Err(JsonRpcError::new(
+            StatusCode::FORBIDDEN,
+            -32_000,
+            "requests from this origin are not allowed",
+        )
+        .into());
     }
     Ok(())
 }
 
 /// Whether the request comes from a page of another origin. On a loopback connection, matching host names prove nothing
 /// (DNS rebinding), so both `Origin` and `Host` must be `localhost` or a loopback address.
-fn is_from_elsewhere(incoming: &Incoming) -> bool {
+fn is_cross_origin(incoming: &Incoming) -> bool {
     let headers = incoming.request.headers();
-    let Some(origin) = text(headers, "origin") else { return false };
-    let Some(of_page) = origin.parse::<Uri>().ok().and_then(|uri| Some(uri.host()?.to_ascii_lowercase()))
+    let Some(origin) = header_str(headers, "origin") else { return false };
+    let Some(origin_host) = origin.parse::<Uri>().ok().and_then(|uri| Some(uri.host()?.to_ascii_lowercase()))
     else {
         return true;
     };
@@ -69,7 +72,7 @@ fn is_from_elsewhere(incoming: &Incoming) -> bool {
     };
     let host = accept::host_of(incoming.request.uri(), headers);
     if incoming.peer.ip().is_loopback() {
-        return !(is_local(&of_page) && is_local(&host));
+        return !(is_local(&origin_host) && is_local(&host));
     }
-    of_page != host
+    origin_host != host
 }

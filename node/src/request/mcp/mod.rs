@@ -15,24 +15,24 @@
 //! A client's session is stored entirely in its session ID (see `state`), so any node can serve it. `stdio` runs local
 //! servers. `tollgate_api::mcp` parses and serializes the messages.
 
-mod all;
-mod call;
+mod context;
 mod dispatch;
 mod endpoint;
-mod flow;
-mod greet;
-mod lists;
-mod one;
-mod questions;
+mod fan_out;
+mod handshake;
+mod interactive;
+mod list_cache;
+mod pending_calls;
 mod request;
 mod response;
+mod response_stream;
+mod server_request;
+mod single_server;
 mod state;
 pub(crate) mod stdio;
-mod talk;
-mod visit;
 
 pub(crate) use endpoint::{MetadataDocument, check_origin};
-pub(crate) use flow::Flow;
 pub(crate) use request::McpRequest;
 pub(crate) use response::ErrorFormat;
+pub(crate) use response_stream::McpStream;
 pub(crate) use state::McpState;

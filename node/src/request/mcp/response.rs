@@ -5,14 +5,14 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use serde_json::json;
 use serde_json::value::RawValue;
-use tollgate_api::mcp::{Fault, Message, REFUSED};
+use tollgate_api::mcp::{JsonRpcError, Message, REFUSED};
 use tollgate_crds::{McpRoute, Protocol};
 
-use super::visit::text;
+use super::context::header_str;
 use crate::request::accept::Incoming;
 use crate::request::refusal::Refusal;
 use crate::request::stream::relay::Unmetered;
-use crate::telemetry::context::Trail;
+use crate::telemetry::context::RequestContext;
 
 /// Renders the refusals of one MCP endpoint.
 pub(crate) struct ErrorFormat {
@@ -25,24 +25,25 @@ impl ErrorFormat {
         let metadata_url = route.resource_metadata.as_ref().map(|path| {
             let headers = incoming.request.headers();
             let host = incoming.request.uri().authority().map(Authority::as_str);
-            let host = host.or_else(|| text(headers, "host")).unwrap_or_default();
+            let host = host.or_else(|| header_str(headers, "host")).unwrap_or_default();
             let forwarded =
-                text(headers, "x-forwarded-proto").filter(|scheme| ["http", "https"].contains(scheme));
-            let own = if incoming.entrance.protocol == Protocol::Https { "https" } else { "http" };
-            format!("{}://{host}{path}", forwarded.unwrap_or(own))
+                header_str(headers, "x-forwarded-proto").filter(|scheme| ["http", "https"].contains(scheme));
+            let inbound_scheme =
+                if incoming.inbound_port.protocol == Protocol::Https { "https" } else { "http" };
+            format!("{}://{host}{path}", forwarded.unwrap_or(inbound_scheme))
         });
         Self { metadata_url }
     }
 
     /// A refused tool call becomes a tool result with `isError`, because protocol errors rarely reach the model.
-    pub(crate) fn render(&self, refusal: Refusal, trail: &mut Trail) -> Response<Bytes> {
-        refusal.record(trail);
-        let id = trail.tools.as_ref().and_then(|message| message.id.as_deref());
-        let is_call = trail.tools.as_ref().is_some_and(|message| message.method == "tools/call");
-        let (fault, scopes) = if let Refusal::Mcp(fault) = refusal {
-            (*fault, Vec::new())
+    pub(crate) fn render(&self, refusal: Refusal, context: &mut RequestContext) -> Response<Bytes> {
+        refusal.record(context);
+        let id = context.mcp.as_ref().and_then(|message| message.id.as_deref());
+        let is_call = context.mcp.as_ref().is_some_and(|message| message.method == "tools/call");
+        let (rpc_error, scopes) = if let Refusal::Mcp(rpc_error) = refusal {
+            (*rpc_error, Vec::new())
         } else if let Refusal::McpForbidden { message, scopes } = refusal {
-            (Fault::new(StatusCode::FORBIDDEN, REFUSED, message), scopes)
+            (JsonRpcError::new(StatusCode::FORBIDDEN, REFUSED, message), scopes)
         } else {
             let reason = refusal.name();
             let error = refusal.into_error();
@@ -61,18 +62,26 @@ impl ErrorFormat {
                 return with_json(StatusCode::OK, Message::result(id, &result));
             }
             let status = if id.is_none() || keeps_status { error.status } else { StatusCode::OK };
-            (Fault { data: Some(details), ..Fault::new(status, REFUSED, error.message) }, Vec::new())
+            (
+                JsonRpcError { data: Some(details), ..JsonRpcError::new(status, REFUSED, error.message) },
+                Vec::new(),
+            )
         };
-        let mut response = with_json(fault.status, fault.to_json(id));
-        if matches!(fault.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
-            challenge(fault.status, &scopes, self.metadata_url.as_deref(), &mut response);
+        let mut response = with_json(rpc_error.status, rpc_error.to_json(id));
+        if matches!(rpc_error.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            add_challenge(rpc_error.status, &scopes, self.metadata_url.as_deref(), &mut response);
         }
         response
     }
 }
 
 /// Adds the `WWW-Authenticate` header (RFC 6750, section 3, and RFC 9728, section 5.1).
-fn challenge(status: StatusCode, scopes: &[String], metadata: Option<&str>, response: &mut Response<Bytes>) {
+fn add_challenge(
+    status: StatusCode,
+    scopes: &[String],
+    metadata: Option<&str>,
+    response: &mut Response<Bytes>,
+) {
     let mut parts = Vec::new();
     if status == StatusCode::FORBIDDEN {
         if scopes.is_empty() {
@@ -103,21 +112,21 @@ fn with_json(status: StatusCode, body: Vec<u8>) -> Response<Bytes> {
     response
 }
 
-pub(super) fn wrong_method() -> Response<Unmetered> {
-    let mut response = bare(StatusCode::METHOD_NOT_ALLOWED);
+pub(super) fn method_not_allowed() -> Response<Unmetered> {
+    let mut response = empty_response(StatusCode::METHOD_NOT_ALLOWED);
     response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
     response
 }
 
 /// Sets the SSE content type, and tells intermediaries not to cache or buffer the response.
-pub(super) fn mark_as_stream(headers: &mut HeaderMap) {
+pub(super) fn set_sse_headers(headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, no-transform"));
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
 }
 
 /// A response with an empty body.
-pub(super) fn bare(status: StatusCode) -> Response<Unmetered> {
+pub(super) fn empty_response(status: StatusCode) -> Response<Unmetered> {
     let mut response = Response::new(Unmetered::Complete(Bytes::new()));
     *response.status_mut() = status;
     response

@@ -15,48 +15,48 @@ use tollgate_cluster::identity::ClusterId;
 use tollgate_cluster::identity::secret::{ClusterSecret, Purpose};
 use tollgate_crds::TokenExchange;
 
-use super::lists::Lists;
-use super::questions::Questions;
+use super::list_cache::ListCache;
+use super::pending_calls::PendingCalls;
 use crate::member::Member;
 
 /// The max number of open streams for server-initiated messages.
-const MOST_STREAMS: usize = 10_000;
+const MAX_STREAMS: usize = 10_000;
 /// How long a server's protocol is cached. The server may later be replaced by a different version.
-const KNOWN_FOR: Duration = Duration::from_mins(5);
+const PROTOCOL_CACHE_TTL: Duration = Duration::from_mins(5);
 /// The max size of each cache. A full protocol or session cache is cleared; a full token cache drops expired tokens.
-const MOST_KNOWN: usize = 10_000;
+const MAX_CACHE_ENTRIES: usize = 10_000;
 /// A token is treated as expired this long before its real expiry.
-const SPARE: Duration = Duration::from_secs(30);
+const TOKEN_EXPIRY_MARGIN: Duration = Duration::from_secs(30);
 /// The gateway never issues a longer ID.
-const LONGEST_ID: usize = 64 * 1024;
+const MAX_ID_BYTES: usize = 64 * 1024;
 
 /// Encrypts and authenticates the state that clients store for the gateway.
 #[derive(Clone)]
-pub(super) struct Vault {
+pub(super) struct StateCipher {
     secret: ClusterSecret,
     cluster: ClusterId,
 }
 
 /// The MCP state that all requests on a node share.
 pub(crate) struct McpState {
-    pub(super) vault: Vault,
-    pub(crate) questions: Questions,
-    pub(super) lists: Lists,
+    pub(super) cipher: StateCipher,
+    pub(crate) questions: PendingCalls,
+    pub(super) list_cache: ListCache,
     streams: Arc<Semaphore>,
     stateless: Mutex<HashMap<String, (bool, Instant)>>,
     /// Gateway-owned sessions, keyed by server key and session key.
-    sessions: Mutex<HashMap<(String, String), Leg>>,
+    sessions: Mutex<HashMap<(String, String), BackendSession>>,
     /// Exchanged access tokens and their expiry, keyed by a hash of the exchange settings and the user's token.
     tokens: Mutex<HashMap<Vec<u8>, (String, Instant)>>,
 }
 
 /// A client's session, which is encrypted into its session ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Session {
+pub(super) struct ClientSession {
     /// The consumer that opened the session. No other consumer may use it.
     pub(super) subject: String,
     /// One session for each participating server.
-    pub(super) legs: Vec<Leg>,
+    pub(super) legs: Vec<BackendSession>,
     /// The client's capabilities, as JSON.
     #[serde(default)]
     pub(super) capabilities: String,
@@ -64,7 +64,7 @@ pub(super) struct Session {
 
 /// A session with one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Leg {
+pub(super) struct BackendSession {
     /// The server's name.
     pub(super) server: String,
     /// The server's session ID. `None` if the server issued none.
@@ -75,29 +75,30 @@ pub(super) struct Leg {
     pub(super) address: String,
 }
 
-impl Vault {
+impl StateCipher {
     /// Encrypts a session or a call's `requestState`. The result is valid only for `scope`, which includes the route.
-    pub(super) fn seal(&self, route: &str, what: &impl Serialize) -> String {
-        let plain = serde_json::to_vec(what).expect("serializing to JSON cannot fail");
-        BASE64.encode(self.secret.seal_as(self.cluster, Purpose::Sessions, (&plain, route)))
+    pub(super) fn encrypt(&self, scope: &str, value: &impl Serialize) -> String {
+        let plaintext = serde_json::to_vec(value).expect("serializing to JSON cannot fail");
+        BASE64.encode(self.secret.encrypt_named(self.cluster, Purpose::Sessions, (&plaintext, scope)))
     }
 
     /// Decrypts a value. Returns `None` if it is malformed or was encrypted by another cluster or for another scope.
-    pub(super) fn open<T: DeserializeOwned>(&self, route: &str, id: &str) -> Option<T> {
-        let sealed = BASE64.decode(id).ok().filter(|_| id.len() <= LONGEST_ID)?;
-        let plain = self.secret.open_as(self.cluster, Purpose::Sessions, (&sealed, route)).ok()?;
-        serde_json::from_slice(&plain).ok()
+    pub(super) fn decrypt<T: DeserializeOwned>(&self, scope: &str, id: &str) -> Option<T> {
+        let ciphertext = BASE64.decode(id).ok().filter(|_| id.len() <= MAX_ID_BYTES)?;
+        let plaintext =
+            self.secret.decrypt_named(self.cluster, Purpose::Sessions, (&ciphertext, scope)).ok()?;
+        serde_json::from_slice(&plaintext).ok()
     }
 }
 
 impl McpState {
     pub(crate) fn new(member: &Member) -> Self {
-        let home = member.node.home();
+        let identity = member.node.identity();
         Self {
-            vault: Vault { secret: home.secret().clone(), cluster: home.name().cluster },
-            questions: Questions::default(),
-            lists: Lists::default(),
-            streams: Arc::new(Semaphore::new(MOST_STREAMS)),
+            cipher: StateCipher { secret: identity.secret().clone(), cluster: identity.name().cluster },
+            questions: PendingCalls::default(),
+            list_cache: ListCache::default(),
+            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
             stateless: Mutex::default(),
             sessions: Mutex::default(),
             tokens: Mutex::default(),
@@ -105,65 +106,74 @@ impl McpState {
     }
 
     /// Exchanges a user's token for an access token to a server (RFC 8693), and caches the result.
-    pub(super) async fn exchanged(&self, exchange: &TokenExchange, token: &str) -> Result<String, String> {
+    pub(super) async fn exchange_token(
+        &self,
+        exchange: &TokenExchange,
+        token: &str,
+    ) -> Result<String, String> {
         let TokenExchange { endpoint, client, fields, .. } = exchange;
         let client = client.as_ref().map_or("", |(id, _)| id);
         let key =
             digest(&SHA256, format!("{endpoint} {client} {fields:?} {token}").as_bytes()).as_ref().to_vec();
         let now = Instant::now();
-        let all = || self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((token, _)) = all().get(&key).filter(|(_, end)| *end > now) {
+        let cache = || self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((token, _)) = cache().get(&key).filter(|(_, expires_at)| *expires_at > now) {
             return Ok(token.clone());
         }
-        let (token, life) = tollgate_upstream::exchanged(exchange, token).await?;
-        let mut all = all();
-        if all.len() >= MOST_KNOWN {
-            all.retain(|_, (_, end)| *end > now);
+        let (token, lifetime) = tollgate_upstream::exchange_token(exchange, token).await?;
+        let mut cache = cache();
+        if cache.len() >= MAX_CACHE_ENTRIES {
+            cache.retain(|_, (_, expires_at)| *expires_at > now);
         }
-        if all.len() < MOST_KNOWN {
-            all.insert(key, (token.clone(), now + life.saturating_sub(SPARE)));
+        if cache.len() < MAX_CACHE_ENTRIES {
+            cache.insert(key, (token.clone(), now + lifetime.saturating_sub(TOKEN_EXPIRY_MARGIN)));
         }
         Ok(token)
     }
 
     /// Returns a permit for one more open stream, or `None` at the limit.
-    pub(super) fn stream(&self) -> Option<OwnedSemaphorePermit> {
+    pub(super) fn try_acquire_stream(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.streams).try_acquire_owned().ok()
     }
 
     /// Whether a server is stateless, or `None` if that is not cached.
     pub(super) fn is_stateless(&self, server: &str) -> Option<bool> {
-        let known = self.stateless.lock().unwrap_or_else(PoisonError::into_inner);
-        known
+        let cache = self.stateless.lock().unwrap_or_else(PoisonError::into_inner);
+        cache
             .get(server)
-            .filter(|(_, since)| since.elapsed() < KNOWN_FOR)
+            .filter(|(_, cached_at)| cached_at.elapsed() < PROTOCOL_CACHE_TTL)
             .map(|(is_stateless, _)| *is_stateless)
     }
 
     /// Caches whether a server is stateless.
-    pub(super) fn learn(&self, server: String, is_stateless: bool) {
-        let mut known = self.stateless.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= MOST_KNOWN {
-            known.clear();
+    pub(super) fn record_protocol(&self, server: String, is_stateless: bool) {
+        let mut cache = self.stateless.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.len() >= MAX_CACHE_ENTRIES {
+            cache.clear();
         }
-        known.insert(server, (is_stateless, Instant::now()));
+        cache.insert(server, (is_stateless, Instant::now()));
     }
 
     /// Returns the cached gateway-owned session with a server.
-    pub(super) fn kept(&self, server: &str, subject: &str) -> Option<Leg> {
+    pub(super) fn gateway_session(&self, server: &str, session_key: &str) -> Option<BackendSession> {
         let sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
-        sessions.get(&(server.to_owned(), subject.to_owned())).cloned()
+        sessions.get(&(server.to_owned(), session_key.to_owned())).cloned()
     }
 
     /// Caches a gateway-owned session, or removes it if `session` is `None`.
-    pub(super) fn keep(&self, server: &str, subject: &str, leg: Option<Leg>) {
+    pub(super) fn set_gateway_session(
+        &self,
+        server: &str,
+        session_key: &str,
+        session: Option<BackendSession>,
+    ) {
         let mut sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (server.to_owned(), subject.to_owned());
-        if sessions.len() >= MOST_KNOWN {
+        let key = (server.to_owned(), session_key.to_owned());
+        if sessions.len() >= MAX_CACHE_ENTRIES {
             sessions.clear();
         }
-        match leg {
-            Some(leg) => sessions.insert(key, leg),
+        match session {
+            Some(session) => sessions.insert(key, session),
             None => sessions.remove(&key),
         };
     }

@@ -2,29 +2,29 @@
 
 use std::time::Instant;
 
-use tollgate_api::exchange::Seen;
+use tollgate_api::exchange::ResponseStats;
 use tollgate_ratelimit::modalities::{Modalities, Tokens};
-use tollgate_ratelimit::price::Aside;
+use tollgate_ratelimit::price::ExtraUsage;
 use tollgate_ratelimit::searches::Searches;
 use tollgate_ratelimit::{Certainty, Usage};
 
-use super::forward::Reply;
+use super::forward::ModelResponse;
 use super::route::Plan;
-use crate::telemetry::pace::Pace;
+use crate::telemetry::timing::OutputTiming;
 
 /// Bytes per token for estimates, when the provider reports no usage. This is typical of English text.
 const BYTES_PER_TOKEN: u64 = 4;
 
 /// A response that is being metered.
 pub(crate) struct Metered {
-    pub(crate) reply: Reply,
+    pub(crate) response: ModelResponse,
     pub(crate) plan: Plan,
-    pub(crate) pace: Pace,
+    pub(crate) timing: OutputTiming,
 }
 
 /// Starts metering a response.
-pub(crate) fn observe(reply: Reply, plan: Plan) -> Metered {
-    let mut metered = Metered { reply, plan, pace: Pace::default() };
+pub(crate) fn observe(response: ModelResponse, plan: Plan) -> Metered {
+    let mut metered = Metered { response, plan, timing: OutputTiming::default() };
     metered.tick(Instant::now());
     metered
 }
@@ -32,25 +32,25 @@ pub(crate) fn observe(reply: Reply, plan: Plan) -> Metered {
 impl Metered {
     /// Records the output timing. Call this after each chunk.
     pub(crate) fn tick(&mut self, now: Instant) {
-        if self.reply.reading.seen().output_events > 0 {
-            self.pace.record(now);
+        if self.response.processor.stats().output_events > 0 {
+            self.timing.record(now);
         }
     }
 }
 
 /// The usage of a request, and how reliable that number is.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Counted {
+pub(crate) struct MeteredUsage {
     pub(crate) usage: Usage,
     /// Usage that has its own price but no column in the ledger.
-    pub(crate) aside: Aside,
+    pub(crate) extra: ExtraUsage,
     pub(crate) certainty: Certainty,
 }
 
-impl Counted {
+impl MeteredUsage {
     /// The usage of an HTTPRoute request or an MCP tool call: one request, no tokens.
     pub(crate) fn no_tokens() -> Self {
-        Self { usage: Usage::default(), aside: Aside::default(), certainty: Certainty::Reported }
+        Self { usage: Usage::default(), extra: ExtraUsage::default(), certainty: Certainty::Reported }
     }
 }
 
@@ -58,65 +58,67 @@ impl Counted {
 ///
 /// The input is estimated from `request_bytes`, unless it contains audio or images. Each output event counts as at
 /// least one token.
-pub(crate) fn count(seen: &Seen, request_bytes: usize) -> Counted {
-    let (usage, certainty) = usage(seen, request_bytes);
-    let hour_cache_input = seen.usage.map_or(0, |reported| reported.hour_cache_input);
-    let aside = Aside {
+pub(crate) fn count(stats: &ResponseStats, request_bytes: usize) -> MeteredUsage {
+    let (usage, certainty) = usage(stats, request_bytes);
+    let hour_cache_input = stats.usage.map_or(0, |reported| reported.hour_cache_input);
+    let extra = ExtraUsage {
         hour_cache_input,
-        searches: searches(seen.searched.billed),
-        modalities: modalities(seen, &usage),
+        searches: to_priced_searches(stats.searches.billed),
+        modalities: modalities(stats, &usage),
     };
-    Counted { usage, aside, certainty }
+    MeteredUsage { usage, extra, certainty }
 }
 
 /// Converts search counts to the type that pricing uses.
-pub(crate) fn searches(made: tollgate_api::searches::Searches) -> Searches {
-    let tollgate_api::searches::Searches { web, files } = made;
+pub(crate) fn to_priced_searches(searches: tollgate_api::searches::Searches) -> Searches {
+    let tollgate_api::searches::Searches { web, files } = searches;
     Searches { web, files }
 }
 
 /// The audio and image tokens within `usage`.
-fn modalities(seen: &Seen, usage: &Usage) -> Modalities {
-    let tollgate_api::modalities::Modalities { audio, images } = seen.modalities;
+fn modalities(stats: &ResponseStats, usage: &Usage) -> Modalities {
+    let tollgate_api::modalities::Modalities { audio, images } = stats.modalities;
     let tokens = |tollgate_api::modalities::Tokens { input, cached_input, output }| Tokens {
         input,
         cached_input,
         // Without reported usage, all output of a media response counts as media.
-        output: if seen.usage.is_none() && seen.likely.is_some() { usage.output } else { output },
+        output: if stats.usage.is_none() && stats.estimate.is_some() { usage.output } else { output },
     };
     Modalities { audio: tokens(audio), images: tokens(images) }
 }
 
 /// Estimates the input tokens of a text request.
-pub(crate) fn likely_input(request_bytes: usize) -> u64 {
+pub(crate) fn estimate_input(request_bytes: usize) -> u64 {
     (request_bytes as u64).div_ceil(BYTES_PER_TOKEN)
 }
 
-fn usage(seen: &Seen, request_bytes: usize) -> (Usage, Certainty) {
-    let passed = seen.output_events.max(seen.output_bytes.div_ceil(BYTES_PER_TOKEN));
-    let passed = seen.likely.map_or(passed, |likely| likely.output.max(passed));
-    let input = seen.likely.map_or_else(|| likely_input(request_bytes), |likely| likely.input);
-    match seen.usage {
-        _ if seen.free => (Usage::default(), Certainty::Reported),
-        Some(reported) if seen.complete && reported.input > 0 => (converted(reported), Certainty::Reported),
+fn usage(stats: &ResponseStats, request_bytes: usize) -> (Usage, Certainty) {
+    let observed = stats.output_events.max(stats.output_bytes.div_ceil(BYTES_PER_TOKEN));
+    let observed = stats.estimate.map_or(observed, |likely| likely.output.max(observed));
+    let input = stats.estimate.map_or_else(|| estimate_input(request_bytes), |likely| likely.input);
+    match stats.usage {
+        _ if stats.free => (Usage::default(), Certainty::Reported),
+        Some(reported) if stats.complete && reported.input > 0 => {
+            (from_api_usage(reported), Certainty::Reported)
+        }
         Some(reported) => {
-            let mut usage = converted(reported);
+            let mut usage = from_api_usage(reported);
             // Every request has input, so 0 means that the provider omitted the count.
             usage.input = if usage.input == 0 { input } else { usage.input };
             // Anthropic reports the input at the start of a stream. The output so far is at least what was observed.
-            usage.output = if seen.complete { usage.output } else { usage.output.max(passed) };
+            usage.output = if stats.complete { usage.output } else { usage.output.max(observed) };
             usage.total = usage.input.saturating_add(usage.output);
             (usage, Certainty::Estimated)
         }
         None => {
             let usage =
-                Usage { input, output: passed, total: input.saturating_add(passed), ..Usage::default() };
+                Usage { input, output: observed, total: input.saturating_add(observed), ..Usage::default() };
             (usage, Certainty::Estimated)
         }
     }
 }
 
-fn converted(reported: tollgate_api::canonical::Usage) -> Usage {
+fn from_api_usage(reported: tollgate_api::canonical::Usage) -> Usage {
     let tollgate_api::canonical::Usage {
         input,
         cached_input,
@@ -130,7 +132,7 @@ fn converted(reported: tollgate_api::canonical::Usage) -> Usage {
 }
 
 /// Converts usage to the type that the dialects use.
-pub(crate) fn reported(usage: Usage) -> tollgate_api::canonical::Usage {
+pub(crate) fn to_api_usage(usage: Usage) -> tollgate_api::canonical::Usage {
     let Usage { input, cached_input, cache_creation_input, output, reasoning, total } = usage;
     tollgate_api::canonical::Usage {
         input,
@@ -152,12 +154,12 @@ mod tests {
         let reported =
             tollgate_api::canonical::Usage { input: 10, output: 3, total: 13, ..Default::default() };
         let no_input = tollgate_api::canonical::Usage { input: 0, ..reported };
-        let seen = |usage, complete, output_bytes, output_events| Seen {
+        let seen = |usage, complete, output_bytes, output_events| ResponseStats {
             usage,
             complete,
             output_bytes,
             output_events,
-            ..Seen::default()
+            ..ResponseStats::default()
         };
         #[rustfmt::skip]
         let cases = [

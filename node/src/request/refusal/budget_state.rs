@@ -8,49 +8,49 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use jiff::Timestamp;
 use tollgate_api::endpoint::Dialect;
-use tollgate_crds::KeptBudget;
+use tollgate_crds::CompiledBudget;
 use tollgate_ratelimit::budget::Budget;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::unit::{Amount, Unit};
 
-use crate::quota::Left;
+use crate::quota::Remaining;
 
 /// A reset later than this (100 years) means never. The ledger uses such times for budgets that do not reset.
 const NEVER_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1_000;
 
 /// Enough for two amounts plus a duration of up to 100 years or a timestamp.
-const LONGEST_TEXT: usize = 64;
+const HEADER_VALUES_CAPACITY: usize = 64;
 
 /// The names of the limit, remaining and reset headers.
-type Names = [HeaderName; 3];
+type HeaderNames = [HeaderName; 3];
 
-static OPENAI_REQUESTS: Names =
+static OPENAI_REQUESTS: HeaderNames =
     names(["x-ratelimit-limit-requests", "x-ratelimit-remaining-requests", "x-ratelimit-reset-requests"]);
-static OPENAI_TOKENS: Names =
+static OPENAI_TOKENS: HeaderNames =
     names(["x-ratelimit-limit-tokens", "x-ratelimit-remaining-tokens", "x-ratelimit-reset-tokens"]);
-static ANTHROPIC_REQUESTS: Names = names([
+static ANTHROPIC_REQUESTS: HeaderNames = names([
     "anthropic-ratelimit-requests-limit",
     "anthropic-ratelimit-requests-remaining",
     "anthropic-ratelimit-requests-reset",
 ]);
-static ANTHROPIC_INPUT_TOKENS: Names = names([
+static ANTHROPIC_INPUT_TOKENS: HeaderNames = names([
     "anthropic-ratelimit-input-tokens-limit",
     "anthropic-ratelimit-input-tokens-remaining",
     "anthropic-ratelimit-input-tokens-reset",
 ]);
-static ANTHROPIC_OUTPUT_TOKENS: Names = names([
+static ANTHROPIC_OUTPUT_TOKENS: HeaderNames = names([
     "anthropic-ratelimit-output-tokens-limit",
     "anthropic-ratelimit-output-tokens-remaining",
     "anthropic-ratelimit-output-tokens-reset",
 ]);
-static ANTHROPIC_TOKENS: Names = names([
+static ANTHROPIC_TOKENS: HeaderNames = names([
     "anthropic-ratelimit-tokens-limit",
     "anthropic-ratelimit-tokens-remaining",
     "anthropic-ratelimit-tokens-reset",
 ]);
 
-const fn names([limit, left, reset]: [&'static str; 3]) -> Names {
-    [HeaderName::from_static(limit), HeaderName::from_static(left), HeaderName::from_static(reset)]
+const fn names([limit, remaining, reset]: [&'static str; 3]) -> HeaderNames {
+    [HeaderName::from_static(limit), HeaderName::from_static(remaining), HeaderName::from_static(reset)]
 }
 
 /// The state of a budget when it refused a request.
@@ -60,14 +60,14 @@ pub(crate) struct BudgetState {
     unit: Unit,
     limit: Amount,
     /// The max amount that the request may use.
-    asked: Amount,
-    left: Left,
+    requested: Amount,
+    remaining: Remaining,
 }
 
 impl BudgetState {
-    pub(crate) fn new(budget: &KeptBudget, asked: Amount, left: Left) -> Self {
+    pub(crate) fn new(budget: &CompiledBudget, requested: Amount, remaining: Remaining) -> Self {
         let Budget { unit, limit, .. } = &budget.budget;
-        Self { budget: budget.resource.clone(), unit: unit.clone(), limit: *limit, asked, left }
+        Self { budget: budget.resource.clone(), unit: unit.clone(), limit: *limit, requested, remaining }
     }
 
     /// The budget's kind and name, such as `Budget default/acme`.
@@ -76,45 +76,45 @@ impl BudgetState {
     }
 
     /// The requested amount with its unit, such as `51 tokens`.
-    pub(crate) fn amount(&self) -> String {
-        shown(self.asked, &self.unit)
+    pub(crate) fn format_requested(&self) -> String {
+        format_amount(self.requested, &self.unit)
     }
 
     /// The time until more quota is available.
-    pub(crate) fn until(&self) -> Option<Duration> {
-        until(self.left)
+    pub(crate) fn reset_after(&self) -> Option<Duration> {
+        reset_after(self.remaining)
     }
 
     /// Writes the rate limit headers.
-    pub(crate) fn write(&self, dialect: Dialect, now_ms: u64, headers: &mut HeaderMap) {
-        write((&self.unit, self.limit), self.left, (dialect, now_ms), headers);
+    pub(crate) fn write_headers(&self, dialect: Dialect, now_ms: u64, headers: &mut HeaderMap) {
+        write_headers((&self.unit, self.limit), self.remaining, (dialect, now_ms), headers);
     }
 }
 
-fn until(left: Left) -> Option<Duration> {
-    left.until_ms.filter(|until_ms| *until_ms < NEVER_MS).map(Duration::from_millis)
+fn reset_after(remaining: Remaining) -> Option<Duration> {
+    remaining.until_ms.filter(|until_ms| *until_ms < NEVER_MS).map(Duration::from_millis)
 }
 
 /// Writes a budget's limit, remaining and reset headers.
-pub(crate) fn write(
+pub(crate) fn write_headers(
     (unit, limit): (&Unit, Amount),
-    left: Left,
+    remaining: Remaining,
     (dialect, now_ms): (Dialect, u64),
     headers: &mut HeaderMap,
 ) {
-    let Some([limit_name, left_name, reset_name]) = headers_of(unit, dialect) else { return };
+    let Some([limit_name, remaining_name, reset_name]) = header_names(unit, dialect) else { return };
     // This runs for every response, so the three values share one allocation.
-    let mut text = String::with_capacity(LONGEST_TEXT);
+    let mut text = String::with_capacity(HEADER_VALUES_CAPACITY);
     let mut digits = itoa::Buffer::new();
     text.push_str(digits.format(limit));
     let limit_end = text.len();
-    text.push_str(digits.format(left.amount.min(limit)));
-    let left_end = text.len();
-    let until = until(left);
+    text.push_str(digits.format(remaining.amount.min(limit)));
+    let remaining_end = text.len();
+    let until = reset_after(remaining);
     match dialect {
-        Dialect::OpenAi => until.into_iter().for_each(|until| span(until, &mut text)),
+        Dialect::OpenAi => until.into_iter().for_each(|until| write_duration(until, &mut text)),
         Dialect::Gemini | Dialect::Cohere => {}
-        Dialect::Anthropic => until.into_iter().for_each(|until| moment(now_ms, until, &mut text)),
+        Dialect::Anthropic => until.into_iter().for_each(|until| write_timestamp(now_ms, until, &mut text)),
     }
     let text = Bytes::from(text);
     let value = |range: Range<usize>| {
@@ -122,16 +122,16 @@ pub(crate) fn write(
     };
     // Several budgets may map to the same headers. All three must describe the budget that was written last.
     headers.insert(limit_name, value(0..limit_end));
-    headers.insert(left_name, value(limit_end..left_end));
-    if left_end < text.len() {
-        headers.insert(reset_name, value(left_end..text.len()));
+    headers.insert(remaining_name, value(limit_end..remaining_end));
+    if remaining_end < text.len() {
+        headers.insert(reset_name, value(remaining_end..text.len()));
     } else {
         headers.remove(reset_name);
     }
 }
 
 /// The header names for a unit. SDKs only read headers for requests and tokens.
-fn headers_of(unit: &Unit, dialect: Dialect) -> Option<&'static Names> {
+fn header_names(unit: &Unit, dialect: Dialect) -> Option<&'static HeaderNames> {
     let names = match (dialect, unit) {
         (_, Unit::Cost | Unit::Expression(_)) | (Dialect::Gemini | Dialect::Cohere, _) => return None,
         (Dialect::OpenAi, Unit::Requests) => &OPENAI_REQUESTS,
@@ -155,11 +155,11 @@ fn headers_of(unit: &Unit, dialect: Dialect) -> Option<&'static Names> {
 
 impl fmt::Display for BudgetState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (limit: {})", self.budget, shown(self.limit, &self.unit))
+        write!(f, "{} (limit: {})", self.budget, format_amount(self.limit, &self.unit))
     }
 }
 
-fn shown(amount: Amount, unit: &Unit) -> String {
+fn format_amount(amount: Amount, unit: &Unit) -> String {
     let name = match unit {
         Unit::Cost => return format_usd(amount),
         Unit::Requests => "requests",
@@ -174,7 +174,7 @@ fn shown(amount: Amount, unit: &Unit) -> String {
 }
 
 /// Writes a duration in OpenAI's format: `1h2m3s`, `6m0s`, `1.5s`, `20ms`.
-fn span(time: Duration, text: &mut String) {
+fn write_duration(time: Duration, text: &mut String) {
     let (s, ms) = (time.as_secs(), time.subsec_millis());
     let mut parts = |parts: &[(u64, &str)]| {
         for (number, unit) in parts {
@@ -195,8 +195,8 @@ fn span(time: Duration, text: &mut String) {
 }
 
 /// Writes a timestamp in Anthropic's format: RFC 3339, in whole seconds. Writes nothing if the time is out of range.
-fn moment(now_ms: u64, until: Duration, text: &mut String) {
-    let at_s = Duration::from_millis(now_ms).saturating_add(until).as_millis().div_ceil(1_000);
+fn write_timestamp(now_ms: u64, reset_after: Duration, text: &mut String) {
+    let at_s = Duration::from_millis(now_ms).saturating_add(reset_after).as_millis().div_ceil(1_000);
     if let Some(at) = i64::try_from(at_s).ok().and_then(|at_s| Timestamp::from_second(at_s).ok()) {
         write!(text, "{at}").expect("writing to a String cannot fail");
     }
@@ -207,8 +207,14 @@ mod tests {
     use super::*;
 
     fn state(unit: Unit, until: Option<u64>) -> BudgetState {
-        let left = Left { amount: 33, until_ms: until };
-        BudgetState { budget: "Budget default/b".to_owned(), unit, limit: 600, asked: 51, left }
+        let left = Remaining { amount: 33, until_ms: until };
+        BudgetState {
+            budget: "Budget default/b".to_owned(),
+            unit,
+            limit: 600,
+            requested: 51,
+            remaining: left,
+        }
     }
 
     #[test]
@@ -225,7 +231,7 @@ mod tests {
         ];
         for (state, dialect, want, why) in rows {
             let mut headers = HeaderMap::new();
-            state.write(dialect, 1_000, &mut headers);
+            state.write_headers(dialect, 1_000, &mut headers);
             let mut got: Vec<String> =
                 headers.iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
             got.sort();
@@ -238,8 +244,8 @@ mod tests {
     #[test]
     fn headers_describe_only_the_last_budget() {
         let mut headers = HeaderMap::new();
-        state(Unit::TotalTokens, Some(90_000)).write(Dialect::OpenAi, 0, &mut headers);
-        state(Unit::TotalTokens, None).write(Dialect::OpenAi, 0, &mut headers);
+        state(Unit::TotalTokens, Some(90_000)).write_headers(Dialect::OpenAi, 0, &mut headers);
+        state(Unit::TotalTokens, None).write_headers(Dialect::OpenAi, 0, &mut headers);
         assert_eq!(headers.get("x-ratelimit-reset-tokens"), None, "the last budget never resets");
     }
 
@@ -249,7 +255,7 @@ mod tests {
         let rows = [(20, "20ms"), (1_000, "1s"), (1_050, "1.05s"), (60_000, "1m0s"), (3_600_000, "1h0m0s"), (90_061_000, "25h1m1s")];
         for (ms, want) in rows {
             let mut text = String::new();
-            span(Duration::from_millis(ms), &mut text);
+            write_duration(Duration::from_millis(ms), &mut text);
             assert_eq!(text, want);
         }
     }

@@ -3,8 +3,8 @@
 //! Messages are for clients: they state what was expected and what was received. They never contain a secret, an
 //! upstream address or details of this machine.
 
+pub(super) mod budget;
 pub(super) mod budget_state;
-pub(super) mod unpaid;
 
 use std::time::{Duration, Instant};
 
@@ -12,13 +12,13 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use tollgate_api::endpoint::Dialect;
 use tollgate_api::error::{ApiError, ErrorKind, Malformed, Untranslatable};
-use tollgate_api::mcp::Fault;
-use tollgate_crds::Barred;
+use tollgate_api::mcp::JsonRpcError;
+use tollgate_crds::Forbidden;
 use tollgate_runtime::clock;
 
-use super::stream::ReplyBody;
-use crate::telemetry::context::{End, Setback, Trail};
-use unpaid::Unpaid;
+use super::stream::ResponseBody;
+use crate::telemetry::context::{EndReason, FailedAttempt, RequestContext};
+use budget::BudgetRefusal;
 
 /// The OpenAI and Anthropic SDKs follow this header instead of deciding by the status code.
 pub(crate) const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
@@ -40,7 +40,7 @@ pub(crate) enum Refusal {
     },
     /// Clients such as Codex fall back to HTTP when their WebSocket handshake gets 426.
     NoWebSocket,
-    EncodedBody {
+    UnsupportedEncoding {
         encoding: String,
     },
     TooLarge {
@@ -49,7 +49,7 @@ pub(crate) enum Refusal {
     BodyTimeout {
         timeout: Duration,
     },
-    BrokenBody {
+    UnreadableBody {
         reason: String,
     },
     Malformed(Malformed),
@@ -70,9 +70,9 @@ pub(crate) enum Refusal {
         key: String,
     },
     /// The client is authenticated, but not allowed to use this model, route or Gateway.
-    Barred {
-        who: String,
-        what: Barred,
+    Forbidden {
+        caller: String,
+        scope: Forbidden,
         model: String,
     },
     NoToken,
@@ -80,15 +80,15 @@ pub(crate) enum Refusal {
         reason: &'static str,
     },
     /// The issuer's JWKS is unavailable, so its tokens cannot be verified.
-    NoKeySet {
+    JwksUnavailable {
         issuer: String,
     },
     /// A budget refused the request.
-    Unpaid(Unpaid),
+    Budget(BudgetRefusal),
     Busy {
         limit: u64,
     },
-    NoRoom {
+    BodyMemoryFull {
         limit: usize,
     },
     Unreachable {
@@ -96,7 +96,7 @@ pub(crate) enum Refusal {
         reason: &'static str,
     },
     /// The backend rejected the gateway's credential.
-    NotTaken {
+    CredentialRejected {
         backend: String,
     },
     /// The backend has no ready endpoint.
@@ -107,7 +107,7 @@ pub(crate) enum Refusal {
         backend: String,
         timeout: Duration,
     },
-    BrokenAnswer {
+    InvalidResponse {
         backend: String,
         reason: String,
     },
@@ -119,9 +119,9 @@ pub(crate) enum Refusal {
     },
     BadQuery(ApiError),
     /// The upstream's stream reported an error before any output.
-    FailedAtOnce(ApiError),
+    EarlyStreamError(ApiError),
     /// An MCP message is invalid, or names something that does not exist.
-    Mcp(Box<Fault>),
+    Mcp(Box<JsonRpcError>),
     /// An MCPRoute's authorization rules deny the message. A token with `scopes` would be allowed.
     McpForbidden {
         message: String,
@@ -129,43 +129,47 @@ pub(crate) enum Refusal {
     },
 }
 
-impl From<Fault> for Refusal {
-    fn from(fault: Fault) -> Self {
-        Self::Mcp(Box::new(fault))
+impl From<JsonRpcError> for Refusal {
+    fn from(rpc_error: JsonRpcError) -> Self {
+        Self::Mcp(Box::new(rpc_error))
     }
 }
 
-impl From<Unpaid> for Refusal {
-    fn from(unpaid: Unpaid) -> Self {
-        Self::Unpaid(unpaid)
+impl From<BudgetRefusal> for Refusal {
+    fn from(refusal: BudgetRefusal) -> Self {
+        Self::Budget(refusal)
     }
 }
 
 impl Refusal {
     /// Builds the error response in the client's dialect, with the headers that control SDK retries.
-    pub(crate) fn into_response(self, dialect: Dialect, trail: &mut Trail) -> Response<ReplyBody> {
-        self.record(trail);
+    pub(crate) fn into_response(
+        self,
+        dialect: Dialect,
+        context: &mut RequestContext,
+    ) -> Response<ResponseBody> {
+        self.record(context);
         let retry = self.retry();
-        let state = if let Self::Unpaid(unpaid) = &self { unpaid.state().cloned() } else { None };
+        let state = if let Self::Budget(refusal) = &self { refusal.state().cloned() } else { None };
         let (status, headers, body) = if let Self::Upstream { status, headers, body } = self {
             (status, *headers, body)
         } else {
             let error = self.into_error();
-            let body = error.render(dialect, trail.request_id());
+            let body = error.render(dialect, context.request_id());
             (error.status, HeaderMap::new(), body)
         };
-        let mut response = Response::new(ReplyBody::whole(body));
+        let mut response = Response::new(ResponseBody::from_bytes(body));
         *response.status_mut() = status;
         *response.headers_mut() = headers;
         if let Some(state) = state {
-            state.write(dialect, clock::unix_ms(), response.headers_mut());
+            state.write_headers(dialect, clock::unix_ms(), response.headers_mut());
         }
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         match retry {
-            Retry::AsTheStatusSays => {}
+            Retry::ByStatus => {}
             Retry::After(after) => {
-                headers.insert(header::RETRY_AFTER, HeaderValue::from(unpaid::seconds(after)));
+                headers.insert(header::RETRY_AFTER, HeaderValue::from(budget::ceil_seconds(after)));
             }
             Retry::Never => {
                 headers.insert(SHOULD_RETRY, HeaderValue::from_static("false"));
@@ -175,20 +179,26 @@ impl Refusal {
     }
 
     /// Records this refusal as the request's outcome.
-    pub(crate) fn record(&self, trail: &mut Trail) {
-        trail.end = End::Refused(self.name());
-        trail.budget = self.budget().or(trail.budget.take());
-        trail.said = self.message();
+    pub(crate) fn record(&self, context: &mut RequestContext) {
+        context.end = EndReason::Refused(self.name());
+        context.budget = self.budget().or(context.budget.take());
+        context.client_message = self.message();
     }
 
     /// Records that this refusal made the request skip `candidate`.
-    pub(crate) fn record_failover(&self, candidate: usize, trail: &mut Trail) {
+    pub(crate) fn record_failover(&self, candidate: usize, context: &mut RequestContext) {
         let (reason, message, budget) = (self.name(), self.message(), self.budget());
-        trail.setbacks.push(Setback { at: Instant::now(), candidate, reason, message, budget });
+        context.failed_attempts.push(FailedAttempt {
+            at: Instant::now(),
+            candidate,
+            reason,
+            message,
+            budget,
+        });
     }
 
     fn budget(&self) -> Option<String> {
-        if let Self::Unpaid(unpaid) = self { unpaid.budget().map(str::to_owned) } else { None }
+        if let Self::Budget(refusal) = self { refusal.budget().map(str::to_owned) } else { None }
     }
 
     /// A fixed label for logs and metrics. It contains no client input.
@@ -198,10 +208,10 @@ impl Refusal {
             Self::Misdirected { .. } => "misdirected",
             Self::WrongMethod { .. } => "wrong_method",
             Self::NoWebSocket => "no_websocket",
-            Self::EncodedBody { .. } => "encoded_body",
+            Self::UnsupportedEncoding { .. } => "encoded_body",
             Self::TooLarge { .. } => "too_large",
             Self::BodyTimeout { .. } => "body_timeout",
-            Self::BrokenBody { .. } => "broken_body",
+            Self::UnreadableBody { .. } => "broken_body",
             Self::Malformed(_) => "malformed",
             Self::UnknownModel { .. } => "unknown_model",
             Self::NoBackend { .. } => "no_backend",
@@ -210,21 +220,21 @@ impl Refusal {
             Self::NoKey => "no_key",
             Self::UnknownKey => "unknown_key",
             Self::ExpiredKey { .. } => "expired_key",
-            Self::Barred { .. } => "barred",
+            Self::Forbidden { .. } => "barred",
             Self::NoToken => "no_token",
             Self::BadToken { .. } => "bad_token",
-            Self::NoKeySet { .. } => "no_key_set",
-            Self::Unpaid(unpaid) => unpaid.name(),
+            Self::JwksUnavailable { .. } => "no_key_set",
+            Self::Budget(refusal) => refusal.name(),
             Self::Busy { .. } => "busy",
-            Self::NoRoom { .. } => "no_room",
+            Self::BodyMemoryFull { .. } => "no_room",
             Self::Unreachable { .. } => "unreachable",
-            Self::NotTaken { .. } => "credential_not_taken",
+            Self::CredentialRejected { .. } => "credential_not_taken",
             Self::NoEndpoint { .. } => "no_endpoint",
             Self::UpstreamTimeout { .. } => "upstream_timeout",
-            Self::BrokenAnswer { .. } => "broken_answer",
+            Self::InvalidResponse { .. } => "broken_answer",
             Self::Upstream { .. } => "upstream_error",
             Self::BadQuery(_) => "bad_query",
-            Self::FailedAtOnce(_) => "failed_at_once",
+            Self::EarlyStreamError(_) => "failed_at_once",
             Self::Mcp(_) => "mcp_fault",
             Self::McpForbidden { .. } => "forbidden",
         }
@@ -232,15 +242,15 @@ impl Refusal {
 
     fn retry(&self) -> Retry {
         match self {
-            Self::Busy { .. } | Self::NoRoom { .. } | Self::NoKeySet { .. } => {
+            Self::Busy { .. } | Self::BodyMemoryFull { .. } | Self::JwksUnavailable { .. } => {
                 Retry::After(Duration::from_secs(1))
             }
-            Self::Unpaid(unpaid) => unpaid.pause().map_or(Retry::Never, Retry::After),
+            Self::Budget(refusal) => refusal.retry_after().map_or(Retry::Never, Retry::After),
             Self::UnknownPath { .. }
             | Self::Misdirected { .. }
             | Self::WrongMethod { .. }
             | Self::NoWebSocket
-            | Self::EncodedBody { .. }
+            | Self::UnsupportedEncoding { .. }
             | Self::TooLarge { .. }
             | Self::Malformed(_)
             | Self::UnknownModel { .. }
@@ -250,27 +260,27 @@ impl Refusal {
             | Self::NoKey
             | Self::UnknownKey
             | Self::ExpiredKey { .. }
-            | Self::Barred { .. }
-            | Self::NotTaken { .. }
+            | Self::Forbidden { .. }
+            | Self::CredentialRejected { .. }
             | Self::NoToken
             | Self::BadToken { .. }
             | Self::Mcp(_)
             | Self::McpForbidden { .. }
             | Self::BadQuery(_) => Retry::Never,
             Self::BodyTimeout { .. }
-            | Self::BrokenBody { .. }
+            | Self::UnreadableBody { .. }
             | Self::Unreachable { .. }
             | Self::NoEndpoint { .. }
             | Self::UpstreamTimeout { .. }
-            | Self::BrokenAnswer { .. }
-            | Self::FailedAtOnce(_)
-            | Self::Upstream { .. } => Retry::AsTheStatusSays,
+            | Self::InvalidResponse { .. }
+            | Self::EarlyStreamError(_)
+            | Self::Upstream { .. } => Retry::ByStatus,
         }
     }
 
     /// Converts the refusal to a dialect-independent error.
     pub(crate) fn into_error(self) -> ApiError {
-        let (status, kind) = self.outcome();
+        let (status, kind) = self.status_and_kind();
         let error = ApiError { status, kind, message: self.message(), code: None, param: None };
         match self {
             Self::Malformed(Malformed { param, .. }) | Self::Untranslatable(Untranslatable { param, .. }) => {
@@ -281,32 +291,32 @@ impl Refusal {
                 param: Some("model".to_owned()),
                 ..error
             },
-            Self::BadQuery(error) | Self::FailedAtOnce(error) => error,
+            Self::BadQuery(error) | Self::EarlyStreamError(error) => error,
             Self::UnknownPath { .. }
             | Self::Misdirected { .. }
             | Self::WrongMethod { .. }
             | Self::NoWebSocket
-            | Self::EncodedBody { .. }
+            | Self::UnsupportedEncoding { .. }
             | Self::TooLarge { .. }
             | Self::BodyTimeout { .. }
-            | Self::BrokenBody { .. }
+            | Self::UnreadableBody { .. }
             | Self::NoBackend { .. }
             | Self::MissingCredential { .. }
             | Self::NoKey
             | Self::UnknownKey
             | Self::ExpiredKey { .. }
-            | Self::Barred { .. }
-            | Self::NotTaken { .. }
+            | Self::Forbidden { .. }
+            | Self::CredentialRejected { .. }
             | Self::NoToken
             | Self::BadToken { .. }
-            | Self::NoKeySet { .. }
-            | Self::Unpaid(_)
+            | Self::JwksUnavailable { .. }
+            | Self::Budget(_)
             | Self::Busy { .. }
-            | Self::NoRoom { .. }
+            | Self::BodyMemoryFull { .. }
             | Self::Unreachable { .. }
             | Self::NoEndpoint { .. }
             | Self::UpstreamTimeout { .. }
-            | Self::BrokenAnswer { .. }
+            | Self::InvalidResponse { .. }
             | Self::Mcp(_)
             | Self::McpForbidden { .. }
             | Self::Upstream { .. } => error,
@@ -314,7 +324,7 @@ impl Refusal {
     }
 
     /// Maps each refusal to its HTTP status and error type.
-    fn outcome(&self) -> (StatusCode, ErrorKind) {
+    fn status_and_kind(&self) -> (StatusCode, ErrorKind) {
         use ErrorKind as Kind;
         use StatusCode as Code;
         match self {
@@ -322,10 +332,10 @@ impl Refusal {
             Self::Misdirected { .. } => (Code::MISDIRECTED_REQUEST, Kind::InvalidRequest),
             Self::WrongMethod { .. } => (Code::METHOD_NOT_ALLOWED, Kind::InvalidRequest),
             Self::NoWebSocket => (Code::UPGRADE_REQUIRED, Kind::InvalidRequest),
-            Self::EncodedBody { .. } => (Code::UNSUPPORTED_MEDIA_TYPE, Kind::InvalidRequest),
+            Self::UnsupportedEncoding { .. } => (Code::UNSUPPORTED_MEDIA_TYPE, Kind::InvalidRequest),
             Self::TooLarge { .. } => (Code::PAYLOAD_TOO_LARGE, Kind::TooLarge),
             Self::BodyTimeout { .. } => (Code::REQUEST_TIMEOUT, Kind::Timeout),
-            Self::BrokenBody { .. } | Self::Malformed(_) => (Code::BAD_REQUEST, Kind::InvalidRequest),
+            Self::UnreadableBody { .. } | Self::Malformed(_) => (Code::BAD_REQUEST, Kind::InvalidRequest),
             Self::NoBackend { .. } => (Code::INTERNAL_SERVER_ERROR, Kind::Internal),
             Self::Untranslatable(_) => (Code::UNPROCESSABLE_ENTITY, Kind::InvalidRequest),
             Self::MissingCredential { .. }
@@ -334,18 +344,19 @@ impl Refusal {
             | Self::ExpiredKey { .. }
             | Self::NoToken
             | Self::BadToken { .. } => (Code::UNAUTHORIZED, Kind::Authentication),
-            Self::Barred { .. } | Self::McpForbidden { .. } => (Code::FORBIDDEN, Kind::Permission),
-            Self::Mcp(fault) => (fault.status, Kind::InvalidRequest),
-            Self::Busy { .. } | Self::NoRoom { .. } | Self::NoKeySet { .. } | Self::NoEndpoint { .. } => {
-                (Code::SERVICE_UNAVAILABLE, Kind::Overloaded)
-            }
-            Self::Unpaid(unpaid) => unpaid.outcome(),
-            Self::Unreachable { .. } | Self::BrokenAnswer { .. } | Self::NotTaken { .. } => {
+            Self::Forbidden { .. } | Self::McpForbidden { .. } => (Code::FORBIDDEN, Kind::Permission),
+            Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest),
+            Self::Busy { .. }
+            | Self::BodyMemoryFull { .. }
+            | Self::JwksUnavailable { .. }
+            | Self::NoEndpoint { .. } => (Code::SERVICE_UNAVAILABLE, Kind::Overloaded),
+            Self::Budget(refusal) => refusal.status_and_kind(),
+            Self::Unreachable { .. } | Self::InvalidResponse { .. } | Self::CredentialRejected { .. } => {
                 (Code::BAD_GATEWAY, Kind::Upstream)
             }
             Self::UpstreamTimeout { .. } => (Code::GATEWAY_TIMEOUT, Kind::Timeout),
             Self::Upstream { status, .. } => (*status, Kind::Upstream),
-            Self::BadQuery(error) | Self::FailedAtOnce(error) => (error.status, error.kind),
+            Self::BadQuery(error) | Self::EarlyStreamError(error) => (error.status, error.kind),
         }
     }
 
@@ -361,14 +372,14 @@ impl Refusal {
             }
             Self::WrongMethod { got, path, expected } => format!("{path} requires {expected}, got {got}"),
             Self::NoWebSocket => "WebSocket is not supported on this path; use HTTP POST".to_owned(),
-            Self::EncodedBody { encoding } => {
+            Self::UnsupportedEncoding { encoding } => {
                 format!("unsupported content-encoding {encoding}; send the body as gzip or uncompressed")
             }
             Self::TooLarge { limit } => format!("the request body is larger than the limit of {limit} bytes"),
             Self::BodyTimeout { timeout } => {
                 format!("the complete request body was not received within {} s", timeout.as_secs())
             }
-            Self::BrokenBody { reason } => format!("could not read the request body: {reason}"),
+            Self::UnreadableBody { reason } => format!("could not read the request body: {reason}"),
             Self::Malformed(malformed) => malformed.message.clone(),
             Self::UnknownModel { model } => {
                 format!("no route serves the model `{model}`; GET /v1/models lists the available models")
@@ -386,51 +397,53 @@ impl Refusal {
             }
             Self::UnknownKey => "invalid API key".to_owned(),
             Self::ExpiredKey { key } => format!("the API key {key} has expired"),
-            Self::Barred { who, what, model } => barred(who, *what, model),
+            Self::Forbidden { caller, scope, model } => forbidden_message(caller, *scope, model),
             Self::NoToken => "missing token; send a JWT in the Authorization (Bearer) header".to_owned(),
             Self::BadToken { reason } => format!("invalid token: {reason}"),
-            Self::NoKeySet { issuer } => {
+            Self::JwksUnavailable { issuer } => {
                 format!("cannot verify the token: the JWKS of {issuer} is unavailable; try again")
             }
-            Self::Unpaid(unpaid) => unpaid.to_string(),
+            Self::Budget(refusal) => refusal.to_string(),
             Self::Busy { limit } => {
                 format!("this node has reached its limit of {limit} concurrent requests; try again")
             }
-            Self::NoRoom { limit } => {
+            Self::BodyMemoryFull { limit } => {
                 format!("this node has reached its limit of {limit} bytes for request bodies; try again")
             }
             Self::Unreachable { backend, reason } => {
                 format!("backend {backend} could not be reached: {reason}")
             }
-            Self::NotTaken { backend } => {
+            Self::CredentialRejected { backend } => {
                 format!("backend {backend} rejected the gateway's credential; contact the gateway operator")
             }
             Self::NoEndpoint { backend } => format!("backend {backend} has no ready endpoint; try again"),
             Self::UpstreamTimeout { backend, timeout } => {
                 format!("backend {backend} did not respond within {} ms", timeout.as_millis())
             }
-            Self::BrokenAnswer { backend, reason } => {
+            Self::InvalidResponse { backend, reason } => {
                 format!("backend {backend} returned an invalid response: {reason}")
             }
             Self::Upstream { status, .. } => format!("the backend responded with status {status}"),
-            Self::BadQuery(error) | Self::FailedAtOnce(error) => error.message.clone(),
-            Self::Mcp(fault) => fault.message.clone(),
+            Self::BadQuery(error) | Self::EarlyStreamError(error) => error.message.clone(),
+            Self::Mcp(rpc_error) => rpc_error.message.clone(),
             Self::McpForbidden { message, .. } => message.clone(),
         }
     }
 }
 
-fn barred(who: &str, what: Barred, model: &str) -> String {
-    match what {
-        Barred::Model if !model.is_empty() => format!("{who} is not allowed to use the model `{model}`"),
-        Barred::Model | Barred::Route => format!("{who} is not allowed to use this route"),
-        Barred::Gateway => format!("{who} is not allowed to use this Gateway"),
+fn forbidden_message(caller: &str, scope: Forbidden, model: &str) -> String {
+    match scope {
+        Forbidden::Model if !model.is_empty() => {
+            format!("{caller} is not allowed to use the model `{model}`")
+        }
+        Forbidden::Model | Forbidden::Route => format!("{caller} is not allowed to use this route"),
+        Forbidden::Gateway => format!("{caller} is not allowed to use this Gateway"),
     }
 }
 
 /// The retry advice for the client.
 enum Retry {
-    AsTheStatusSays,
+    ByStatus,
     After(Duration),
     Never,
 }

@@ -5,24 +5,24 @@ pub(super) mod models;
 use std::sync::Arc;
 
 use tollgate_api::endpoint::Endpoint;
-use tollgate_api::terms::Terms;
-use tollgate_crds::{Access, HttpAsked, HttpFound, HttpRule, McpPlace, Rule};
+use tollgate_api::terms::BillingTerms;
+use tollgate_crds::{Access, HttpMatchInput, HttpRule, MatchedHttpRule, McpEndpoint, Rule};
 
-use super::accept::{Accepted, Kind, Reading, path};
+use super::accept::{Accepted, Ingress, Kind, path};
 use super::gateway::Gateway;
 use super::identify::Caller;
 use super::mcp::McpRequest;
 use super::refusal::Refusal;
-use crate::config::Active;
-use crate::telemetry::context::Trail;
+use crate::config::ActiveConfig;
+use crate::telemetry::context::RequestContext;
 
 /// The matched rule and the caller, from which the later steps choose a backend.
 pub(crate) struct Plan {
-    pub(crate) config: Arc<Active>,
+    pub(crate) config: Arc<ActiveConfig>,
     pub(crate) rule: Arc<Rule>,
     pub(crate) caller: Caller,
     /// The billing options that the client requested, such as a service tier.
-    pub(crate) terms: Terms,
+    pub(crate) terms: BillingTerms,
     /// Set for requests that budgets and the ledger ignore: redirects, and MCP messages other than tool calls.
     pub(crate) is_free: bool,
 }
@@ -30,7 +30,7 @@ pub(crate) struct Plan {
 /// What the forward step needs besides the plan, for each kind of request.
 pub(crate) enum Destination {
     Model(Endpoint),
-    Http(HttpFound),
+    Http(MatchedHttpRule),
     Mcp(Box<McpRequest>),
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Routed<'a> {
 pub(crate) enum Matched {
     Model(Endpoint, Arc<Rule>),
     /// A rule of an HTTPRoute or an MCPRoute.
-    Http(HttpFound),
+    Http(MatchedHttpRule),
 }
 
 impl Matched {
@@ -64,43 +64,52 @@ impl Matched {
 }
 
 /// Finds the rule for a request. Authenticate the client before using it.
-pub(crate) fn find(config: &Active, accepted: &Accepted) -> Option<Matched> {
-    let Accepted { kind, host, door, peek, method, uri, headers, .. } = accepted;
-    let door = (*door)?;
+pub(crate) fn find(config: &ActiveConfig, accepted: &Accepted) -> Option<Matched> {
+    let Accepted { kind, host, listener, peek, method, uri, headers, .. } = accepted;
+    let listener = (*listener)?;
     if let Kind::Model(endpoint) = *kind {
-        let rule = config.snapshot.routes.find_guarded(door, host, &peek.model, headers)?;
+        let rule = config.snapshot.routes.find_including_protected(listener, host, &peek.model, headers)?;
         return Some(Matched::Model(endpoint, Arc::clone(rule)));
     }
     let query = uri.query().unwrap_or_default();
-    let find = |path| config.snapshot.http.find(&HttpAsked { host, door, method, path, query, headers });
+    let find = |path| {
+        config.snapshot.http.find(&HttpMatchInput {
+            host,
+            listener_id: listener,
+            method,
+            path,
+            query,
+            headers,
+        })
+    };
     let found = find(uri.path())?;
     // An upstream may decode an escaped slash. That must not lead to a path that another rule protects.
-    let decoded = path::with_slashes(uri.path());
+    let decoded = path::decode_slashes(uri.path());
     let is_same = |path| find(path).is_some_and(|other| Arc::ptr_eq(&other.rule, &found.rule));
     decoded.as_deref().is_none_or(is_same).then(|| Matched::Http(found))
 }
 
 /// Builds the plan from the rule that the caller was authenticated for.
 pub(crate) async fn plan(
-    reading: Reading<'_>,
+    ingress: Ingress<'_>,
     mut caller: Caller,
     accepted: &mut Accepted,
-    trail: &mut Trail,
+    context: &mut RequestContext,
 ) -> Result<(Plan, Destination), Refusal> {
     let matched = caller.rule.take().ok_or_else(|| not_found(accepted))?;
     let rule = Arc::clone(matched.rule());
-    trail.routed(&rule);
-    caller.may_call(&rule, &accepted.peek.model)?;
-    let config = Arc::clone(reading.config);
+    context.set_rule(&rule);
+    caller.authorize(&rule, &accepted.peek.model)?;
+    let config = Arc::clone(ingress.config);
     let mut plan = Plan { config, rule, caller, terms: accepted.peek.terms, is_free: false };
     let no_backend = |plan: &Plan| Refusal::NoBackend { route: plan.rule.route.to_string() };
     let destination = match matched {
         Matched::Model(endpoint, _) => Destination::Model(endpoint),
         Matched::Http(found) if accepted.kind == Kind::Mcp => {
             // Claims that authentication added as headers can select a rule of another kind.
-            let Some(McpPlace::Servers(route)) = &found.rule.mcp else { return Err(not_found(accepted)) };
+            let Some(McpEndpoint::Servers(route)) = &found.rule.mcp else { return Err(not_found(accepted)) };
             let request =
-                Box::pin(McpRequest::read(reading.gateway, route, &mut plan, accepted, trail)).await?;
+                Box::pin(McpRequest::read(ingress.gateway, route, &mut plan, accepted, context)).await?;
             return Ok((plan, Destination::Mcp(Box::new(request))));
         }
         Matched::Http(found) => {
@@ -127,5 +136,6 @@ fn not_found(accepted: &Accepted) -> Refusal {
 /// Gateway API, `HTTPRouteRule.backendRefs`: an invalid backend keeps its share of the requests, and they fail.
 fn picks_invalid_backend(http: &HttpRule) -> bool {
     let weights: u32 = http.rule.candidates.iter().map(|candidate| candidate.weight).sum();
-    http.lost > 0 && rand::random_range(0..weights.saturating_add(http.lost)) < http.lost
+    http.invalid_weight > 0
+        && rand::random_range(0..weights.saturating_add(http.invalid_weight)) < http.invalid_weight
 }

@@ -3,36 +3,44 @@
 use bytes::Bytes;
 use http::{HeaderValue, Response, header};
 use tollgate_api::endpoint::Dialect;
-use tollgate_crds::Holder;
+use tollgate_crds::KeyRecord;
 
-use crate::request::accept::{self, Incoming, Reading};
+use crate::request::accept::{self, Incoming, Ingress};
 use crate::request::identify;
 use crate::request::refusal::Refusal;
-use crate::request::stream::ReplyBody;
+use crate::request::stream::ResponseBody;
 
 /// Lists the models, or describes the one with `model_id`.
 pub(crate) async fn list(
-    Reading { gateway, config, door }: Reading<'_>,
+    Ingress { gateway, config, listener }: Ingress<'_>,
     incoming: Incoming,
     dialect: Dialect,
-    one: Option<&str>,
-) -> Result<Response<ReplyBody>, Refusal> {
-    let (head, _body) = incoming.request.into_parts();
-    let holder = identify::may_enter(&gateway.key_sets, config, door, (&head.headers, &head.uri)).await?;
-    let models =
-        door.map(|door| config.snapshot.routes.models(door, &accept::host_of(&head.uri, &head.headers)));
+    model_id: Option<&str>,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let (parts, _body) = incoming.request.into_parts();
+    let identity = identify::authenticate_for_listener(
+        &gateway.key_sets,
+        config,
+        listener,
+        (&parts.headers, &parts.uri),
+    )
+    .await?;
+    let models = listener.map(|listener| {
+        config.snapshot.routes.models(listener, &accept::host_of(&parts.uri, &parts.headers))
+    });
     let mut models = models.unwrap_or_default();
-    if let Some(Holder { consumer, allowed, .. }) = holder {
-        let all = [Some(&consumer.allowed), allowed.as_deref()];
-        models.retain(|model| all.into_iter().flatten().all(|allowed| allowed.model(&model.id)));
+    if let Some(KeyRecord { consumer, allowlist: allowed, .. }) = identity {
+        let allowlists = [Some(&consumer.allowlist), allowed.as_deref()];
+        models
+            .retain(|model| allowlists.into_iter().flatten().all(|allowed| allowed.allows_model(&model.id)));
     }
     // Routes from files have no creation time.
     for model in models.iter_mut().filter(|model| model.created_at_s == 0) {
         model.created_at_s = config.written_at_s;
     }
-    let body = match one {
+    let body = match model_id {
         None => {
-            let query = head.uri.query().unwrap_or_default();
+            let query = parts.uri.query().unwrap_or_default();
             tollgate_api::models::list(dialect, &models, query).map_err(Refusal::BadQuery)?
         }
         Some(id) => tollgate_api::models::one(dialect, &models, id)
@@ -41,8 +49,8 @@ pub(crate) async fn list(
     Ok(json(body))
 }
 
-fn json(body: Bytes) -> Response<ReplyBody> {
-    let mut response = Response::new(ReplyBody::whole(body));
+fn json(body: Bytes) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::from_bytes(body));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }

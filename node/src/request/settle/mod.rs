@@ -3,35 +3,35 @@
 use std::task::{Context, Poll};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
-use tollgate_api::exchange::{Mode, Seen};
-use tollgate_crds::{Cost, CostFacts};
+use tollgate_api::exchange::{Mode, ResponseStats};
+use tollgate_crds::{Cost, CostInputs};
 use tollgate_ratelimit::Certainty;
 use tollgate_ratelimit::money::format_usd;
 
-use super::accept::LONGEST_MODEL;
+use super::accept::MAX_MODEL_BYTES;
 use super::admit::Funds;
-use super::admit::{Admission, Work};
+use super::admit::{Admission, AttemptState};
 use super::forward::Content;
 use super::gateway::Gateway;
-use super::meter::{self, Counted, Metered};
+use super::meter::{self, Metered, MeteredUsage};
 use super::refusal::Refusal;
 use super::stream::relay::{Relay, Unmetered};
-use super::stream::{Flow, ReplyBody};
+use super::stream::{ModelStream, ResponseBody};
 use super::translate::hop;
-use crate::telemetry::context::{End, Trail};
+use crate::telemetry::context::{EndReason, RequestContext};
 
 /// The cost of the request, in US dollars.
-const COST: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
+const COST_HEADER: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
 /// The budget that truncated the response.
-const ENDED_BY: HeaderName = HeaderName::from_static("x-tollgate-ended-by");
+const ENDED_BY_HEADER: HeaderName = HeaderName::from_static("x-tollgate-ended-by");
 /// Capacity for the headers that are added to the upstream's: those of one or two budgets, and of the connection.
-const TOLD: usize = 8;
+const EXTRA_HEADERS: usize = 8;
 
 /// Settles a request when its response ends. It also settles on drop, so a client that disconnects is charged for the
 /// usage so far.
-pub(crate) struct Settling {
+pub(crate) struct SettlementGuard {
     admission: Option<Admission>,
-    trail: Trail,
+    context: RequestContext,
 }
 
 /// Builds the client's response to a model call. The request is settled when the body is complete.
@@ -39,29 +39,31 @@ pub(crate) fn when_done(
     gateway: &Gateway,
     mut metered: Metered,
     admission: Admission,
-    trail: &mut Trail,
-) -> Response<ReplyBody> {
-    let status = metered.reply.status;
+    context: &mut RequestContext,
+) -> Response<ResponseBody> {
+    let status = metered.response.status;
     // Drop the upstream's headers early: each value keeps the whole read buffer alive.
-    let upstream = std::mem::take(&mut metered.reply.headers);
-    let mut headers = answer_headers(&upstream, metered.reply.reading.mode());
-    admission.tell(gateway, trail.dialect(), &mut headers);
+    let upstream = std::mem::take(&mut metered.response.headers);
+    let mut headers = response_headers(&upstream, metered.response.processor.mode());
+    admission.write_budget_headers(gateway, context.dialect(), &mut headers);
     drop(upstream);
-    trail.status = status;
-    let mut settling = Settling { admission: Some(admission), trail: trail.take() };
+    context.status = status;
+    let mut settlement = SettlementGuard { admission: Some(admission), context: context.take() };
 
-    let body = match std::mem::replace(&mut metered.reply.content, Content::Whole(Vec::new())) {
-        Content::Whole(ready) => {
-            settling.trail.end = End::Whole;
-            if let Some(scarce) = metered.reply.cut_by.take() {
-                settling.trail.landed(scarce);
+    let body = match std::mem::replace(&mut metered.response.content, Content::Complete(Vec::new())) {
+        Content::Complete(chunks) => {
+            settlement.context.end = EndReason::Complete;
+            if let Some(exhausted) = metered.response.truncated_by.take() {
+                settlement.context.record_truncation(exhausted);
             }
-            settling.trail.reply_bytes = ready.iter().map(|piece| piece.len() as u64).sum();
-            settling.finish(&metered);
-            told(&settling.trail, &mut headers);
-            ReplyBody::pieces(ready)
+            settlement.context.reply_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+            settlement.finish(&metered);
+            write_cost_headers(&settlement.context, &mut headers);
+            ResponseBody::from_chunks(chunks)
         }
-        Content::Flowing(ready, upstream) => ReplyBody::flow(Flow::new(ready, upstream, metered, settling)),
+        Content::Streaming(chunks, upstream) => {
+            ResponseBody::streaming(ModelStream::new(chunks, upstream, metered, settlement))
+        }
     };
     let mut response = Response::new(body);
     *response.status_mut() = status;
@@ -73,60 +75,61 @@ pub(crate) fn when_done(
 pub(crate) fn unmetered(
     forwarded: Result<Response<Unmetered>, Refusal>,
     mut admission: Admission,
-    trail: &mut Trail,
-) -> Result<Response<ReplyBody>, Refusal> {
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
     let response = forwarded.inspect_err(|refusal| {
         // A request that the upstream may have run is charged. Any other counts only toward request limits.
         let never_ran = matches!(
             refusal,
-            Refusal::Unreachable { .. } | Refusal::NoEndpoint { .. } | Refusal::NotTaken { .. }
+            Refusal::Unreachable { .. } | Refusal::NoEndpoint { .. } | Refusal::CredentialRejected { .. }
         );
-        if never_ran || !admission.has_worked() {
-            admission.failed(Work::Refused);
+        if never_ran || !admission.was_received() {
+            admission.fail_attempt(AttemptState::Rejected);
         }
     })?;
-    trail.status = response.status();
-    let mut settling = Settling { admission: Some(admission), trail: trail.take() };
+    context.status = response.status();
+    let mut settlement = SettlementGuard { admission: Some(admission), context: context.take() };
     Ok(response.map(|body| match body {
         Unmetered::Complete(body) => {
-            let trail = settling.trail();
-            (trail.end, trail.reply_bytes) = (End::Whole, body.len() as u64);
-            ReplyBody::whole(body)
+            let context = settlement.context();
+            (context.end, context.reply_bytes) = (EndReason::Complete, body.len() as u64);
+            ResponseBody::from_bytes(body)
         }
-        Unmetered::Stream(source) => ReplyBody::Relay(Box::new(Relay::new(source, settling))),
+        Unmetered::Stream(source) => ResponseBody::Relay(Box::new(Relay::new(source, settlement))),
         Unmetered::Tunnel(tunnel) => {
-            tokio::spawn(tunnel.run(settling));
-            ReplyBody::pieces(Vec::new())
+            tokio::spawn(tunnel.run(settlement));
+            ResponseBody::from_chunks(Vec::new())
         }
     }))
 }
 
-impl Drop for Settling {
+impl Drop for SettlementGuard {
     /// A metered response is already settled at this point.
     fn drop(&mut self) {
         self.finish_unmetered();
     }
 }
 
-impl Settling {
+impl SettlementGuard {
     /// Settles a request that has no tokens. Later calls do nothing.
     pub(crate) fn finish_unmetered(&mut self) {
         if let Some(mut admission) = self.admission.take() {
-            self.trail.cost_nano_usd = admission.settle(Counted::no_tokens(), &Seen::default());
+            self.context.cost_nano_usd =
+                admission.settle(MeteredUsage::no_tokens(), &ResponseStats::default());
         }
     }
 
     /// The request context, for recording the rest of the response.
-    pub(crate) fn trail(&mut self) -> &mut Trail {
-        &mut self.trail
+    pub(crate) fn context(&mut self) -> &mut RequestContext {
+        &mut self.context
     }
 
     /// Polls whether more of the response may be read. Returns `Pending` while reading must wait for an extension.
-    pub(crate) fn poll_funds(&mut self, context: &mut Context<'_>, metered: &Metered) -> Poll<Funds> {
-        let Some(admission) = &mut self.admission else { return Poll::Ready(Funds::Enough) };
-        let funds = admission.poll_funds(context, metered.reply.reading.seen());
-        if funds == Poll::Ready(Funds::Short) {
-            self.trail.landed(admission.short_of());
+    pub(crate) fn poll_funds(&mut self, cx: &mut Context<'_>, metered: &Metered) -> Poll<Funds> {
+        let Some(admission) = &mut self.admission else { return Poll::Ready(Funds::Available) };
+        let funds = admission.poll_funds(cx, metered.response.processor.stats());
+        if funds == Poll::Ready(Funds::Exhausted) {
+            self.context.record_truncation(admission.exhausted_budget());
         }
         funds
     }
@@ -134,52 +137,52 @@ impl Settling {
     /// Settles the reservation with the metered usage. Later calls do nothing.
     pub(crate) fn finish(&mut self, metered: &Metered) {
         let Some(mut admission) = self.admission.take() else { return };
-        let seen = metered.reply.reading.seen();
-        let counted = meter::count(seen, self.trail.request_bytes);
+        let stats = metered.response.processor.stats();
+        let counted = meter::count(stats, self.context.request_bytes);
         let rule = &metered.plan.rule;
-        if let Some(model) = &seen.response_model {
-            admission.answered_by(model, &metered.plan.config.snapshot.quota.prices);
+        if let Some(model) = &stats.response_model {
+            admission.set_response_model(model, &metered.plan.config.snapshot.quota.prices);
         }
-        let kept_short = admission.kept_short(&counted).filter(|_| self.trail.end == End::Whole);
-        self.trail.cost_nano_usd = admission.settle(counted, seen);
+        let capped_by = admission.capped_by(&counted).filter(|_| self.context.end == EndReason::Complete);
+        self.context.cost_nano_usd = admission.settle(counted, stats);
         drop(admission);
-        if let Some(scarce) = kept_short {
-            self.trail.landed(scarce);
+        if let Some(exhausted) = capped_by {
+            self.context.record_truncation(exhausted);
         }
 
-        let named = seen.response_model.as_ref().filter(|model| model.len() <= LONGEST_MODEL);
-        self.trail.response_model = named.cloned();
-        self.trail.metered(counted.usage, counted.certainty, metered.pace);
-        if seen.complete && !seen.failed && counted.certainty == Certainty::Reported {
-            self.trail.costs = costs(&rule.costs, metered, &self.trail);
+        let response_model = stats.response_model.as_ref().filter(|model| model.len() <= MAX_MODEL_BYTES);
+        self.context.response_model = response_model.cloned();
+        self.context.record_usage(counted.usage, counted.certainty, metered.timing);
+        if stats.complete && !stats.failed && counted.certainty == Certainty::Reported {
+            self.context.costs = costs(&rule.costs, metered, &self.context);
         }
     }
 }
 
 /// Evaluates `llmRequestCosts`, once, at the end of a successful response.
-fn costs(costs: &[Cost], metered: &Metered, trail: &Trail) -> Vec<(String, Result<u64, String>)> {
+fn costs(costs: &[Cost], metered: &Metered, context: &RequestContext) -> Vec<(String, Result<u64, String>)> {
     if costs.is_empty() {
         return Vec::new();
     }
     let rule = &metered.plan.rule;
-    let backend = &rule.candidates[trail.candidate].backend.name;
+    let backend = &rule.candidates[context.candidate].backend.name;
     let backend = format!("{}.{}", backend.name, backend.namespace);
-    let facts = CostFacts {
-        model: trail.request_model(),
+    let facts = CostInputs {
+        model: context.request_model(),
         backend: &backend,
         route_name: &rule.route.name,
-        usage: metered.reply.reading.seen().usage.unwrap_or_default(),
+        usage: metered.response.processor.stats().usage.unwrap_or_default(),
     };
     costs.iter().map(|cost| (cost.metadata_key.clone(), cost.evaluate(&facts))).collect()
 }
 
 /// Adds the cost, and the budget that truncated the response, if any. Only a buffered response has these in time for
 /// its headers.
-fn told(trail: &Trail, headers: &mut HeaderMap) {
+fn write_cost_headers(context: &RequestContext, headers: &mut HeaderMap) {
     let cost =
-        trail.cost_nano_usd.map(|cost| HeaderValue::try_from(format_usd(cost).trim_end_matches(" USD")));
-    let ended_by = trail.budget.as_deref().map(HeaderValue::try_from);
-    for (name, value) in [(COST, cost), (ENDED_BY, ended_by)] {
+        context.cost_nano_usd.map(|cost| HeaderValue::try_from(format_usd(cost).trim_end_matches(" USD")));
+    let ended_by = context.budget.as_deref().map(HeaderValue::try_from);
+    for (name, value) in [(COST_HEADER, cost), (ENDED_BY_HEADER, ended_by)] {
         if let Some(Ok(value)) = value {
             headers.insert(name, value);
         }
@@ -187,9 +190,9 @@ fn told(trail: &Trail, headers: &mut HeaderMap) {
 }
 
 /// The upstream's response headers that the client receives.
-pub(super) fn answer_headers(upstream: &HeaderMap, mode: Mode) -> HeaderMap {
-    let mut headers = HeaderMap::with_capacity(upstream.len() + TOLD);
-    for (name, value) in hop::told_to_clients(upstream) {
+pub(super) fn response_headers(upstream: &HeaderMap, mode: Mode) -> HeaderMap {
+    let mut headers = HeaderMap::with_capacity(upstream.len() + EXTRA_HEADERS);
+    for (name, value) in hop::client_visible(upstream) {
         if mode == Mode::Pass || *name != header::CONTENT_LENGTH {
             headers.append(name.clone(), value.clone());
         }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tollgate_api::exchange::ClientStream;
 
-use super::patience::Patience;
+use super::timeouts::Timeouts;
 
 /// As the HTML standard advises for server-sent events (section 9.2.7, "Authoring notes").
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -14,23 +14,23 @@ const INTERVAL: Duration = Duration::from_secs(15);
 /// The keep-alive timer of one client stream.
 pub(super) struct KeepAlive {
     stream: ClientStream,
-    silence: Patience,
+    idle_timer: Timeouts,
 }
 
 impl KeepAlive {
     pub(super) fn new(stream: ClientStream) -> Self {
-        Self { stream, silence: Patience::new(None, Some(INTERVAL), Instant::now()) }
+        Self { stream, idle_timer: Timeouts::new(None, Some(INTERVAL), Instant::now()) }
     }
 
     /// Restarts the timer after data was sent to the client.
-    pub(super) fn sent(&mut self, now: Instant) {
-        self.silence.heard(now);
+    pub(super) fn record_activity(&mut self, now: Instant) {
+        self.idle_timer.record_activity(now);
     }
 
     /// Ready with the bytes to send when the stream has been idle for the interval.
-    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Bytes> {
-        ready!(self.silence.poll_over(context));
-        self.sent(Instant::now());
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Bytes> {
+        ready!(self.idle_timer.poll_expired(cx));
+        self.record_activity(Instant::now());
         Poll::Ready(self.stream.keep_alive())
     }
 }

@@ -2,10 +2,10 @@
 //!
 //! When a client disconnects, its body is dropped. That cancels the upstream request and settles the usage so far.
 
-mod gather;
+mod coalesce;
 mod keep_alive;
-pub(super) mod patience;
 pub(super) mod relay;
+pub(super) mod timeouts;
 pub(super) mod tunnel;
 pub(super) mod waiting;
 
@@ -19,120 +19,126 @@ use http::StatusCode;
 use hyper::body::{Body, Frame, SizeHint};
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::exchange::{ClientStream, Mode};
-use tollgate_upstream::answer::Answer;
+use tollgate_upstream::response::UpstreamResponse;
 
 use super::admit::Funds;
 use super::meter::{self, Metered};
-use super::settle::Settling;
-use crate::telemetry::context::End;
-use gather::Gather;
+use super::settle::SettlementGuard;
+use crate::telemetry::context::EndReason;
+use coalesce::Coalescer;
 use keep_alive::KeepAlive;
-use patience::Patience;
 use relay::Relay;
+use timeouts::Timeouts;
 use waiting::Waiting;
 
 /// The body of a response to a client.
-pub(crate) enum ReplyBody {
+pub(crate) enum ResponseBody {
     /// A body that is complete in memory.
-    Known { pieces: VecDeque<Bytes>, left_bytes: u64 },
+    Complete { chunks: VecDeque<Bytes>, remaining_bytes: u64 },
     /// Keep-alives, until a backend has output.
     Waiting(Box<Waiting>),
     /// A model response that is still arriving.
-    Flow(Box<Flow>),
+    Streaming(Box<ModelStream>),
     /// The response to an HTTPRoute request or an MCP message.
     Relay(Box<Relay>),
 }
 
 /// Forwards a model response while metering it and enforcing its budgets and timeouts.
-pub(crate) struct Flow {
-    ready: Gather,
-    upstream: Answer,
+pub(crate) struct ModelStream {
+    buffer: Coalescer,
+    upstream: UpstreamResponse,
     metered: Metered,
-    settling: Settling,
+    settlement: SettlementGuard,
     state: State,
-    patience: Patience,
+    timeouts: Timeouts,
     keep_alive: Option<KeepAlive>,
     scratch: Vec<Bytes>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    Flowing,
+    Streaming,
     /// The upstream body is finished. `buffer` may still contain chunks.
     Ended,
     /// The response failed, and the client's protocol cannot report an error. hyper discards unwritten data when a body
     /// fails, so this state gives it one turn to write.
-    Breaking,
+    Aborting,
     /// The next poll returns an error, which aborts the response.
-    Broken,
+    Aborted,
 }
 
 /// Aborts the client's response, because a normal end would make it look complete.
 #[derive(Debug, thiserror::Error)]
 #[error("the upstream response was interrupted")]
-pub(crate) struct BrokenOff;
+pub(crate) struct ResponseAborted;
 
-impl ReplyBody {
+impl ResponseBody {
     /// Creates a complete body from one chunk.
-    pub(crate) fn whole(body: Bytes) -> Self {
-        Self::pieces(vec![body])
+    pub(crate) fn from_bytes(body: Bytes) -> Self {
+        Self::from_chunks(vec![body])
     }
 
     /// Creates a complete body from several chunks.
-    pub(crate) fn pieces(pieces: Vec<Bytes>) -> Self {
-        let left_bytes = pieces.iter().map(|piece| piece.len() as u64).sum();
-        Self::Known { pieces: pieces.into(), left_bytes }
+    pub(crate) fn from_chunks(chunks: Vec<Bytes>) -> Self {
+        let remaining_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+        Self::Complete { chunks: chunks.into(), remaining_bytes }
     }
 
     /// Creates a streaming body.
-    pub(crate) fn flow(flow: Flow) -> Self {
-        Self::Flow(Box::new(flow))
+    pub(crate) fn streaming(stream: ModelStream) -> Self {
+        Self::Streaming(Box::new(stream))
     }
 }
 
-impl Flow {
-    pub(crate) fn new(ready: Vec<Bytes>, upstream: Answer, metered: Metered, settling: Settling) -> Self {
-        let patience = Patience::new(metered.reply.deadline, metered.reply.idle, Instant::now());
-        let mut flow = Self {
-            ready: Gather::due(ready),
-            keep_alive: metered.reply.reading.client_stream().map(KeepAlive::new),
+impl ModelStream {
+    pub(crate) fn new(
+        chunks: Vec<Bytes>,
+        upstream: UpstreamResponse,
+        metered: Metered,
+        settlement: SettlementGuard,
+    ) -> Self {
+        let timeouts =
+            Timeouts::new(metered.response.deadline, metered.response.idle_timeout, Instant::now());
+        let mut stream = Self {
+            buffer: Coalescer::new(chunks),
+            keep_alive: metered.response.processor.client_stream().map(KeepAlive::new),
             upstream,
             metered,
-            settling,
-            state: State::Flowing,
-            patience,
+            settlement,
+            state: State::Streaming,
+            timeouts,
             scratch: Vec::new(),
         };
-        if flow.has_last_byte() {
-            match flow.metered.reply.reading.mode() {
+        if stream.has_last_byte() {
+            match stream.metered.response.processor.mode() {
                 // An empty body has no usage to parse.
-                Mode::Pass if flow.ready.is_empty() => flow.conclude(),
-                Mode::Pass | Mode::Collect | Mode::Gather | Mode::Stream => flow.end(),
+                Mode::Pass if stream.buffer.is_empty() => stream.complete(),
+                Mode::Pass | Mode::Collect | Mode::Gather | Mode::Stream => stream.on_upstream_end(),
             }
         }
-        flow
+        stream
     }
 
-    fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
+    fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         loop {
-            if let Some(chunk) = self.ready.pop() {
-                self.settling.trail().reply_bytes += chunk.len() as u64;
+            if let Some(chunk) = self.buffer.pop() {
+                self.settlement.context().reply_bytes += chunk.len() as u64;
                 return Poll::Ready(Some(Ok(Frame::data(chunk))));
             }
             match self.state {
                 State::Ended => return Poll::Ready(None),
-                State::Breaking => {
-                    self.state = State::Broken;
-                    context.waker().wake_by_ref();
+                State::Aborting => {
+                    self.state = State::Aborted;
+                    cx.waker().wake_by_ref();
                     return Poll::Pending;
                 }
-                State::Broken => return Poll::Ready(Some(Err(BrokenOff))),
-                State::Flowing => {}
+                State::Aborted => return Poll::Ready(Some(Err(ResponseAborted))),
+                State::Streaming => {}
             }
-            let frame = match self.settling.poll_funds(context, &self.metered) {
-                Poll::Ready(Funds::Enough) => Pin::new(&mut self.upstream).poll_frame(context),
-                Poll::Ready(Funds::Short) => {
-                    self.land();
+            let frame = match self.settlement.poll_funds(cx, &self.metered) {
+                Poll::Ready(Funds::Available) => Pin::new(&mut self.upstream).poll_frame(cx),
+                Poll::Ready(Funds::Exhausted) => {
+                    self.truncate();
                     continue;
                 }
                 Poll::Pending => Poll::Pending,
@@ -140,48 +146,46 @@ impl Flow {
             match frame {
                 Poll::Ready(Some(Ok(frame))) => {
                     if let Ok(chunk) = frame.into_data() {
-                        self.take(chunk);
+                        self.on_chunk(chunk);
                     }
                 }
                 Poll::Ready(Some(Err(error))) => {
-                    self.break_off(End::UpstreamCut, &upstream_cut(&error.to_string()));
+                    self.fail(EndReason::UpstreamClosed, &read_error(&error.to_string()));
                 }
-                Poll::Ready(None) => self.end(),
-                Poll::Pending if !self.ready.is_empty() => {
-                    self.ready.silence();
-                    if !self.ready.is_due() {
+                Poll::Ready(None) => self.on_upstream_end(),
+                Poll::Pending if !self.buffer.is_empty() => {
+                    self.buffer.record_empty_poll();
+                    if !self.buffer.should_flush() {
                         // Yield, so that the upstream connection is polled before this body is polled again.
-                        context.waker().wake_by_ref();
+                        cx.waker().wake_by_ref();
                         return Poll::Pending;
                     }
                 }
                 Poll::Pending => {
-                    if let Some(Poll::Ready(bytes)) =
-                        self.keep_alive.as_mut().map(|timer| timer.poll(context))
-                    {
+                    if let Some(Poll::Ready(bytes)) = self.keep_alive.as_mut().map(|timer| timer.poll(cx)) {
                         return Poll::Ready(Some(Ok(Frame::data(bytes))));
                     }
-                    ready!(self.patience.poll_over(context));
-                    self.break_off(End::TimedOut, &timed_out());
+                    ready!(self.timeouts.poll_expired(cx));
+                    self.fail(EndReason::TimedOut, &timeout_error());
                 }
             }
         }
     }
 
-    fn take(&mut self, chunk: Bytes) {
-        let fed = self.metered.reply.reading.feed(chunk, &mut self.scratch);
+    fn on_chunk(&mut self, chunk: Bytes) {
+        let result = self.metered.response.processor.feed(chunk, &mut self.scratch);
         let now = Instant::now();
         if let (Some(keep_alive), false) = (&mut self.keep_alive, self.scratch.is_empty()) {
-            keep_alive.sent(now);
+            keep_alive.record_activity(now);
         }
-        self.ready.extend(self.scratch.drain(..));
+        self.buffer.extend(self.scratch.drain(..));
         self.metered.tick(now);
-        self.patience.heard(now);
-        match fed {
-            Ok(()) if self.has_last_byte() => self.end(),
-            Ok(()) if self.patience.is_over(now) => self.break_off(End::TimedOut, &timed_out()),
+        self.timeouts.record_activity(now);
+        match result {
+            Ok(()) if self.has_last_byte() => self.on_upstream_end(),
+            Ok(()) if self.timeouts.is_expired(now) => self.fail(EndReason::TimedOut, &timeout_error()),
             Ok(()) => {}
-            Err(malformed) => self.break_off(End::UpstreamBroken, &upstream_cut(&malformed.message)),
+            Err(malformed) => self.fail(EndReason::UpstreamMalformed, &read_error(&malformed.message)),
         }
     }
 
@@ -191,121 +195,126 @@ impl Flow {
         self.upstream.is_end_stream() || self.upstream.size_hint().exact() == Some(0)
     }
 
-    fn end(&mut self) {
-        let finished = self.metered.reply.reading.finish(&mut self.scratch);
-        self.ready.extend(self.scratch.drain(..));
+    fn on_upstream_end(&mut self) {
+        let finished = self.metered.response.processor.finish(&mut self.scratch);
+        self.buffer.extend(self.scratch.drain(..));
         match finished {
-            Ok(()) => self.conclude(),
-            Err(malformed) => self.break_off(End::UpstreamCut, &upstream_cut(&malformed.message)),
+            Ok(()) => self.complete(),
+            Err(malformed) => self.fail(EndReason::UpstreamClosed, &read_error(&malformed.message)),
         }
     }
 
-    fn conclude(&mut self) {
+    fn complete(&mut self) {
         self.state = State::Ended;
-        self.settling.trail().end = End::Whole;
-        self.settling.finish(&self.metered);
-        if self.settling.trail().end == End::Landed {
-            self.tell_why();
-            self.ready.extend(self.scratch.drain(..));
+        self.settlement.context().end = EndReason::Complete;
+        self.settlement.finish(&self.metered);
+        if self.settlement.context().end == EndReason::Truncated {
+            self.write_truncation_comment();
+            self.buffer.extend(self.scratch.drain(..));
         }
-        self.ready.close();
+        self.buffer.close();
     }
 
     /// Names the budget that truncated the response in an SSE comment. SDKs ignore it, but it is visible in the raw
     /// stream.
-    fn tell_why(&mut self) {
-        if self.metered.reply.reading.client_stream().is_some_and(ClientStream::allows_comments) {
-            self.scratch.push(Bytes::from(format!(": {}\n\n", self.settling.trail().said)));
+    fn write_truncation_comment(&mut self) {
+        if self.metered.response.processor.client_stream().is_some_and(ClientStream::allows_comments) {
+            self.scratch.push(Bytes::from(format!(": {}\n\n", self.settlement.context().client_message)));
         }
     }
 
     /// Ends the response because a budget is exhausted. A stream ends as if it had reached its max length, and any
     /// other response is aborted. The upstream request is cancelled.
-    fn land(&mut self) {
-        self.state = match self.metered.reply.reading.mode() {
+    fn truncate(&mut self) {
+        self.state = match self.metered.response.processor.mode() {
             Mode::Stream => {
-                let counted =
-                    meter::count(self.metered.reply.reading.seen(), self.settling.trail().request_bytes);
-                self.tell_why();
-                self.metered.reply.reading.land(&meter::reported(counted.usage), &mut self.scratch);
-                self.ready.extend(self.scratch.drain(..));
+                let counted = meter::count(
+                    self.metered.response.processor.stats(),
+                    self.settlement.context().request_bytes,
+                );
+                self.write_truncation_comment();
+                self.metered
+                    .response
+                    .processor
+                    .truncate(&meter::to_api_usage(counted.usage), &mut self.scratch);
+                self.buffer.extend(self.scratch.drain(..));
                 State::Ended
             }
-            Mode::Pass | Mode::Collect | Mode::Gather => State::Breaking,
+            Mode::Pass | Mode::Collect | Mode::Gather => State::Aborting,
         };
-        self.ready.close();
-        self.settling.finish(&self.metered);
+        self.buffer.close();
+        self.settlement.finish(&self.metered);
     }
 
     /// Ends a failed response with an error event if the client's protocol has one, and aborts it otherwise.
-    fn break_off(&mut self, end: End, error: &ApiError) {
-        self.state = match self.metered.reply.reading.mode() {
+    fn fail(&mut self, end: EndReason, error: &ApiError) {
+        self.state = match self.metered.response.processor.mode() {
             Mode::Stream => {
-                let request_id = self.settling.trail().request_id().to_owned();
-                self.metered.reply.reading.fail(error, &request_id, &mut self.scratch);
-                self.ready.extend(self.scratch.drain(..));
+                let request_id = self.settlement.context().request_id().to_owned();
+                self.metered.response.processor.fail(error, &request_id, &mut self.scratch);
+                self.buffer.extend(self.scratch.drain(..));
                 State::Ended
             }
-            Mode::Pass | Mode::Collect | Mode::Gather => State::Breaking,
+            Mode::Pass | Mode::Collect | Mode::Gather => State::Aborting,
         };
-        self.ready.close();
-        self.settling.trail().end = end;
-        self.settling.finish(&self.metered);
+        self.buffer.close();
+        self.settlement.context().end = end;
+        self.settlement.finish(&self.metered);
     }
 }
 
-impl Drop for Flow {
+impl Drop for ModelStream {
     fn drop(&mut self) {
         // Settles the request if the client disconnected. Does nothing if it is already settled.
-        self.settling.finish(&self.metered);
+        self.settlement.finish(&self.metered);
     }
 }
 
-impl Body for ReplyBody {
+impl Body for ResponseBody {
     type Data = Bytes;
-    type Error = BrokenOff;
+    type Error = ResponseAborted;
 
     fn poll_frame(
         self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         let this = self.get_mut();
         match this {
             Self::Waiting(waiting) => {
-                let Poll::Ready(body) = waiting.poll_body(context) else {
-                    return waiting.poll_keep_alive(context).map(|bytes| Some(Ok(Frame::data(bytes))));
+                let Poll::Ready(body) = waiting.poll_body(cx) else {
+                    return waiting.poll_keep_alive(cx).map(|bytes| Some(Ok(Frame::data(bytes))));
                 };
                 *this = body;
-                Pin::new(this).poll_frame(context)
+                Pin::new(this).poll_frame(cx)
             }
-            Self::Known { pieces, left_bytes } => {
-                let piece = pieces.pop_front();
-                Poll::Ready(piece.map(|piece| {
-                    *left_bytes -= piece.len() as u64;
-                    Ok(Frame::data(piece))
+            Self::Complete { chunks, remaining_bytes } => {
+                let chunk = chunks.pop_front();
+                Poll::Ready(chunk.map(|chunk| {
+                    *remaining_bytes -= chunk.len() as u64;
+                    Ok(Frame::data(chunk))
                 }))
             }
-            Self::Flow(flow) => flow.poll_chunk(context),
-            Self::Relay(relay) => relay.poll(context),
+            Self::Streaming(stream) => stream.poll_chunk(cx),
+            Self::Relay(relay) => relay.poll(cx),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Known { pieces, .. } => pieces.is_empty(),
+            Self::Complete { chunks, .. } => chunks.is_empty(),
             Self::Waiting(_) => false,
-            Self::Flow(flow) => flow.state == State::Ended && flow.ready.is_empty(),
+            Self::Streaming(stream) => stream.state == State::Ended && stream.buffer.is_empty(),
             Self::Relay(relay) => relay.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Self::Known { left_bytes, .. } => SizeHint::with_exact(*left_bytes),
+            Self::Complete { remaining_bytes, .. } => SizeHint::with_exact(*remaining_bytes),
             Self::Waiting(_) => SizeHint::default(),
-            Self::Flow(flow) => match flow.metered.reply.reading.mode() {
-                Mode::Pass => flow.upstream.size_hint().exact().map_or_else(SizeHint::default, |unread| {
-                    SizeHint::with_exact(unread + flow.ready.bytes() as u64)
+            Self::Streaming(stream) => match stream.metered.response.processor.mode() {
+                Mode::Pass => stream.upstream.size_hint().exact().map_or_else(SizeHint::default, |unread| {
+                    SizeHint::with_exact(unread + stream.buffer.bytes() as u64)
                 }),
                 Mode::Collect | Mode::Gather | Mode::Stream => SizeHint::default(),
             },
@@ -314,12 +323,12 @@ impl Body for ReplyBody {
     }
 }
 
-fn upstream_cut(reason: &str) -> ApiError {
+fn read_error(reason: &str) -> ApiError {
     let message = format!("could not read the backend's response: {reason}");
     ApiError { status: StatusCode::BAD_GATEWAY, kind: ErrorKind::Upstream, message, code: None, param: None }
 }
 
-fn timed_out() -> ApiError {
+fn timeout_error() -> ApiError {
     let message = "the backend's response exceeded the idle timeout or the request timeout".to_owned();
     ApiError {
         status: StatusCode::GATEWAY_TIMEOUT,

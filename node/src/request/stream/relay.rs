@@ -6,18 +6,18 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-use tollgate_upstream::ways::Seated;
+use tollgate_upstream::selection::InFlightGuard;
 
-use super::BrokenOff;
-use super::patience::Patience;
+use super::ResponseAborted;
+use super::timeouts::Timeouts;
 use super::tunnel::Tunnel;
 use crate::request::forward::send::PermitBody;
 use crate::request::mcp;
-use crate::request::settle::Settling;
-use crate::telemetry::context::End;
+use crate::request::settle::SettlementGuard;
+use crate::telemetry::context::EndReason;
 
 /// The next frame of a body, or the reason why it ends early.
-pub(crate) type NextFrame = Poll<Option<Result<Frame<Bytes>, End>>>;
+pub(crate) type NextFrame = Poll<Option<Result<Frame<Bytes>, EndReason>>>;
 
 /// A response body without token usage, before the settle step attaches the reservation.
 pub(crate) enum Unmetered {
@@ -29,64 +29,64 @@ pub(crate) enum Unmetered {
 
 /// The source of relayed frames.
 pub(crate) enum Source {
-    Http(Box<Passing>),
-    Mcp(Box<mcp::Flow>),
+    Http(Box<ProxiedBody>),
+    Mcp(Box<mcp::McpStream>),
 }
 
 /// The response body from an HTTPRoute's upstream.
-pub(crate) struct Passing {
+pub(crate) struct ProxiedBody {
     pub(crate) upstream: PermitBody,
-    pub(crate) patience: Patience,
-    pub(crate) _seated: Seated,
+    pub(crate) timeouts: Timeouts,
+    pub(crate) _in_flight: InFlightGuard,
 }
 
 /// A relayed body. It settles the request before its last frame, or when the client disconnects.
 pub(crate) struct Relay {
     source: Source,
-    settling: Settling,
+    settlement: SettlementGuard,
 }
 
 impl Relay {
-    pub(crate) fn new(source: Source, settling: Settling) -> Self {
-        let mut relay = Self { source, settling };
+    pub(crate) fn new(source: Source, settlement: SettlementGuard) -> Self {
+        let mut relay = Self { source, settlement };
         // hyper does not poll a body that is empty from the start.
         if relay.has_last_byte() {
-            relay.finish(End::Whole);
+            relay.finish(EndReason::Complete);
         }
         relay
     }
 
     pub(super) fn poll(
         &mut self,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         let frame = ready!(match &mut self.source {
-            Source::Http(passing) => passing.poll(context),
-            Source::Mcp(flow) => flow.poll(context),
+            Source::Http(body) => body.poll(cx),
+            Source::Mcp(flow) => flow.poll(cx),
         });
         match &frame {
             Some(Ok(frame)) => {
-                self.settling.trail().reply_bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
+                self.settlement.context().reply_bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
                 if frame.is_trailers() || self.has_last_byte() {
-                    self.finish(End::Whole);
+                    self.finish(EndReason::Complete);
                 }
             }
             Some(Err(end)) => self.finish(*end),
-            None => self.finish(End::Whole),
+            None => self.finish(EndReason::Complete),
         }
-        Poll::Ready(frame.map(|frame| frame.map_err(|_| BrokenOff)))
+        Poll::Ready(frame.map(|frame| frame.map_err(|_| ResponseAborted)))
     }
 
     pub(super) fn is_end_stream(&self) -> bool {
         match &self.source {
-            Source::Http(passing) => passing.upstream.is_end_stream(),
+            Source::Http(body) => body.upstream.is_end_stream(),
             Source::Mcp(flow) => flow.is_end_stream(),
         }
     }
 
     pub(super) fn size_hint(&self) -> SizeHint {
         match &self.source {
-            Source::Http(passing) => passing.upstream.size_hint(),
+            Source::Http(body) => body.upstream.size_hint(),
             Source::Mcp(flow) => flow.size_hint(),
         }
     }
@@ -96,22 +96,22 @@ impl Relay {
         self.is_end_stream() || self.size_hint().exact() == Some(0)
     }
 
-    fn finish(&mut self, end: End) {
-        let trail = self.settling.trail();
-        trail.end = end;
-        if let (Source::Mcp(flow), Some(message)) = (&self.source, &mut trail.tools) {
+    fn finish(&mut self, end: EndReason) {
+        let context = self.settlement.context();
+        context.end = end;
+        if let (Source::Mcp(flow), Some(message)) = (&self.source, &mut context.mcp) {
             message.progress = flow.progress_notifications();
         }
-        self.settling.finish_unmetered();
+        self.settlement.finish_unmetered();
     }
 }
 
-impl Passing {
-    fn poll(&mut self, context: &mut Context<'_>) -> NextFrame {
-        let Poll::Ready(frame) = Pin::new(&mut self.upstream).poll_frame(context) else {
-            return self.patience.poll_over(context).map(|()| Some(Err(End::TimedOut)));
+impl ProxiedBody {
+    fn poll(&mut self, cx: &mut Context<'_>) -> NextFrame {
+        let Poll::Ready(frame) = Pin::new(&mut self.upstream).poll_frame(cx) else {
+            return self.timeouts.poll_expired(cx).map(|()| Some(Err(EndReason::TimedOut)));
         };
-        self.patience.heard(Instant::now());
-        Poll::Ready(frame.map(|frame| frame.map_err(|_| End::UpstreamCut)))
+        self.timeouts.record_activity(Instant::now());
+        Poll::Ready(frame.map(|frame| frame.map_err(|_| EndReason::UpstreamClosed)))
     }
 }

@@ -6,10 +6,10 @@ use http::{HeaderMap, HeaderValue, header};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
-use tollgate_upstream::ways::Seated;
+use tollgate_upstream::selection::InFlightGuard;
 
-use crate::request::settle::Settling;
-use crate::telemetry::context::End;
+use crate::request::settle::SettlementGuard;
+use crate::telemetry::context::EndReason;
 
 /// A client's request to switch protocols.
 pub(crate) struct Upgrade {
@@ -21,38 +21,38 @@ pub(crate) struct Upgrade {
 pub(crate) struct Tunnel {
     client: OnUpgrade,
     upstream: OnUpgrade,
-    seated: Seated,
+    in_flight: InFlightGuard,
 }
 
 impl Upgrade {
     /// Takes the upgrade out of a request, if it has one.
-    pub(crate) fn asked(head: &mut Parts) -> Option<Self> {
-        let protocol = head.headers.get(header::UPGRADE)?.clone();
-        let client = head.extensions.remove::<OnUpgrade>()?;
+    pub(crate) fn from_request(parts: &mut Parts) -> Option<Self> {
+        let protocol = parts.headers.get(header::UPGRADE)?.clone();
+        let client = parts.extensions.remove::<OnUpgrade>()?;
         Some(Self { client, protocol })
     }
 
     /// Adds the upgrade headers, which were removed with the other hop-by-hop headers.
-    pub(crate) fn write(&self, headers: &mut HeaderMap) {
+    pub(crate) fn write_headers(&self, headers: &mut HeaderMap) {
         headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(header::UPGRADE, self.protocol.clone());
     }
 
-    pub(crate) fn accepted(self, upstream: OnUpgrade, seated: Seated) -> Box<Tunnel> {
-        Box::new(Tunnel { client: self.client, upstream, seated })
+    pub(crate) fn into_tunnel(self, upstream: OnUpgrade, in_flight: InFlightGuard) -> Box<Tunnel> {
+        Box::new(Tunnel { client: self.client, upstream, in_flight })
     }
 }
 
 impl Tunnel {
     /// Copies bytes until the connection ends, then settles the request.
-    pub(crate) async fn run(self, mut settling: Settling) {
-        let Self { client, upstream, seated: _seated } = self;
-        let trail = settling.trail();
-        trail.end = End::UpstreamCut;
+    pub(crate) async fn run(self, mut settlement: SettlementGuard) {
+        let Self { client, upstream, in_flight: _in_flight } = self;
+        let context = settlement.context();
+        context.end = EndReason::UpstreamClosed;
         if let (Ok(client), Ok(upstream)) = tokio::join!(client, upstream) {
             let copied = copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(upstream)).await;
-            trail.reply_bytes = copied.map_or(0, |(_, to_client)| to_client);
-            trail.end = End::Whole;
+            context.reply_bytes = copied.map_or(0, |(_, to_client)| to_client);
+            context.end = EndReason::Complete;
         }
     }
 }

@@ -16,7 +16,7 @@ use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::exchange::ClientStream;
 
 use super::keep_alive::KeepAlive;
-use super::{ReplyBody, upstream_cut};
+use super::{ResponseBody, read_error};
 use crate::request::accept::Accepted;
 use crate::request::admit::Admission;
 use crate::request::forward::{self, Failover};
@@ -24,13 +24,14 @@ use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
 use crate::request::route::{Plan, Routed};
 use crate::request::{meter, settle};
-use crate::telemetry::context::Trail;
+use crate::telemetry::context::RequestContext;
 
 /// How long the response headers are delayed for a backend that has sent nothing. A long delay lets errors keep their
 /// HTTP status, but it must stay below the common idle timeout of 30 s.
 const MAX_HEADER_DELAY: Duration = Duration::from_secs(25);
 
-type Forwarding = Pin<Box<dyn Future<Output = (Result<Response<ReplyBody>, Refusal>, Trail)> + Send>>;
+type Forwarding =
+    Pin<Box<dyn Future<Output = (Result<Response<ResponseBody>, Refusal>, RequestContext)> + Send>>;
 
 /// A streamed model call that has its reservation.
 pub(in crate::request) struct Admitted {
@@ -53,27 +54,27 @@ pub(crate) struct Waiting {
 pub(in crate::request) async fn forward(
     gateway: Arc<Gateway>,
     Admitted { plan, accepted, endpoint, mut admission }: Admitted,
-    trail: &mut Trail,
-) -> Result<Response<ReplyBody>, Refusal> {
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
     let stream = ClientStream::new(endpoint, &accepted.peek);
     // An explicitly configured timeout must result in status 504, so the headers cannot be sent early.
-    let has_default_timeouts = plan.rule.trying.headers_timeout.is_some();
+    let has_default_timeouts = plan.rule.retry_policy.headers_timeout.is_some();
     let early_headers = Arc::new(SetOnce::new());
     let mut forwarding: Forwarding = Box::pin({
-        let (early_headers, mut trail) = (Arc::clone(&early_headers), trail.take());
+        let (early_headers, mut context) = (Arc::clone(&early_headers), context.take());
         async move {
             let routed = Routed { gateway: &gateway, plan: &plan, accepted: &accepted };
             let failover = Failover::new(routed, endpoint, &admission).with_early_headers(&early_headers);
-            let reply = forward::first_output(failover, &mut admission, &mut trail).await;
+            let output = forward::first_output(failover, &mut admission, &mut context).await;
             let respond =
-                |reply| settle::when_done(&gateway, meter::observe(reply, plan), admission, &mut trail);
-            (reply.map(respond), trail)
+                |output| settle::when_done(&gateway, meter::observe(output, plan), admission, &mut context);
+            (output.map(respond), context)
         }
     });
     let mut headers = tokio::select! {
         biased;
         (response, returned) = &mut forwarding => {
-            *trail = returned;
+            *context = returned;
             return response;
         }
         headers = early_headers.wait() => headers.clone(),
@@ -86,30 +87,30 @@ pub(in crate::request) async fn forward(
         keep_alive: KeepAlive::new(stream),
         first: (!early_headers.initialized()).then(|| stream.keep_alive()),
     };
-    let mut response = Response::new(ReplyBody::Waiting(Box::new(waiting)));
+    let mut response = Response::new(ResponseBody::Waiting(Box::new(waiting)));
     *response.headers_mut() = headers;
     Ok(response)
 }
 
 impl Waiting {
     /// Ready with the body that replaces this one.
-    pub(super) fn poll_body(&mut self, context: &mut Context<'_>) -> Poll<ReplyBody> {
-        self.forwarding.as_mut().poll(context).map(|(response, mut trail)| {
+    pub(super) fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<ResponseBody> {
+        self.forwarding.as_mut().poll(cx).map(|(response, mut context)| {
             let error = match response {
                 Ok(response) if self.is_stream(response.headers()) => return response.into_body(),
-                Ok(_) => upstream_cut("it does not have the content type of a stream"),
+                Ok(_) => read_error("it does not have the content type of a stream"),
                 Err(refusal) => {
-                    trail.status = StatusCode::OK;
-                    refusal.record(&mut trail);
-                    error_of(refusal)
+                    context.status = StatusCode::OK;
+                    refusal.record(&mut context);
+                    to_stream_error(refusal)
                 }
             };
-            ReplyBody::pieces(self.stream.error(&error, trail.request_id()))
+            ResponseBody::from_chunks(self.stream.error(&error, context.request_id()))
         })
     }
 
-    pub(super) fn poll_keep_alive(&mut self, context: &mut Context<'_>) -> Poll<Bytes> {
-        self.first.take().map_or_else(|| self.keep_alive.poll(context), Poll::Ready)
+    pub(super) fn poll_keep_alive(&mut self, cx: &mut Context<'_>) -> Poll<Bytes> {
+        self.first.take().map_or_else(|| self.keep_alive.poll(cx), Poll::Ready)
     }
 
     fn is_stream(&self, headers: &HeaderMap) -> bool {
@@ -119,7 +120,7 @@ impl Waiting {
 }
 
 /// Converts a refusal to an error event, keeping the backend's own message and code.
-fn error_of(refusal: Refusal) -> ApiError {
+fn to_stream_error(refusal: Refusal) -> ApiError {
     let Refusal::Upstream { status, body, .. } = &refusal else { return refusal.into_error() };
-    ApiError { status: *status, kind: ErrorKind::of_status(*status), ..ApiError::of_event(body) }
+    ApiError { status: *status, kind: ErrorKind::from_status(*status), ..ApiError::from_event(body) }
 }

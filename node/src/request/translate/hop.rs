@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use crate::request::refusal::SHOULD_RETRY;
 
-const OF_ONE_HOP: [HeaderName; 9] = [
+const HOP_BY_HOP: [HeaderName; 9] = [
     header::CONNECTION,
     header::TE,
     header::TRAILER,
@@ -18,7 +18,7 @@ const OF_ONE_HOP: [HeaderName; 9] = [
 ];
 
 /// Response headers that concern the gateway's account or connection with the provider, not the client.
-const KEPT_BACK: [HeaderName; 9] = [
+const HIDDEN_FROM_CLIENT: [HeaderName; 9] = [
     header::SET_COOKIE,
     header::SERVER,
     header::ALT_SVC,
@@ -32,35 +32,36 @@ const KEPT_BACK: [HeaderName; 9] = [
 
 /// Returns all headers except the hop-by-hop ones.
 pub(crate) fn end_to_end(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
-    let names_some = headers.contains_key(header::CONNECTION);
-    let ends_here =
-        move |name: &HeaderName| OF_ONE_HOP.contains(name) || (names_some && is_named(headers, name));
-    headers.iter().filter(move |(name, _)| !ends_here(name))
+    let has_connection = headers.contains_key(header::CONNECTION);
+    let is_hop_by_hop = move |name: &HeaderName| {
+        HOP_BY_HOP.contains(name) || (has_connection && is_listed_in_connection(headers, name))
+    };
+    headers.iter().filter(move |(name, _)| !is_hop_by_hop(name))
 }
 
 /// Returns the upstream's response headers that the client may see.
-pub(crate) fn told_to_clients(upstream: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
-    end_to_end(upstream).filter(|(name, _)| !KEPT_BACK.contains(name))
+pub(crate) fn client_visible(upstream: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
+    end_to_end(upstream).filter(|(name, _)| !HIDDEN_FROM_CLIENT.contains(name))
 }
 
 /// Returns the headers of an upstream error that the client may see, such as `Retry-After` and the provider's rate
 /// limits.
-pub(crate) fn told_with_errors(headers: &HeaderMap) -> HeaderMap {
+pub(crate) fn error_headers(headers: &HeaderMap) -> HeaderMap {
     let mut kept = HeaderMap::new();
-    for (name, value) in told_to_clients(headers) {
-        let of_the_body =
+    for (name, value) in client_visible(headers) {
+        let describes_body =
             [header::CONTENT_TYPE, header::CONTENT_LENGTH, header::CONTENT_ENCODING].contains(name);
-        if !of_the_body && *name != header::LOCATION {
+        if !describes_body && *name != header::LOCATION {
             kept.append(name.clone(), value.clone());
         }
     }
     kept
 }
 
-fn is_named(headers: &HeaderMap, name: &HeaderName) -> bool {
+fn is_listed_in_connection(headers: &HeaderMap, name: &HeaderName) -> bool {
     headers.get_all(header::CONNECTION).iter().any(|listed| {
-        listed
-            .to_str()
-            .is_ok_and(|listed| listed.split(',').any(|one| one.trim().eq_ignore_ascii_case(name.as_str())))
+        listed.to_str().is_ok_and(|listed| {
+            listed.split(',').any(|token| token.trim().eq_ignore_ascii_case(name.as_str()))
+        })
     })
 }

@@ -8,8 +8,8 @@ use tollgate_api::providers::provider;
 
 use super::SpanIds;
 use crate::identity::consumer::Consumer;
-use crate::telemetry::context::{End, Trail};
-use crate::telemetry::incidents::beginning;
+use crate::telemetry::context::{EndReason, RequestContext};
+use crate::telemetry::incidents::truncate;
 
 const KIND_SERVER: u8 = 2;
 const STATUS_ERROR: u8 = 2;
@@ -20,73 +20,77 @@ pub(super) struct Span {
     name: String,
     /// The start and end time, in nanoseconds since the Unix epoch.
     times: (u128, u128),
-    texts: Vec<(&'static str, String)>,
-    numbers: Vec<(&'static str, u64)>,
+    string_attributes: Vec<(&'static str, String)>,
+    int_attributes: Vec<(&'static str, u64)>,
     /// The time, backend and reason of each failed attempt.
-    setbacks: Vec<(u128, String, &'static str)>,
+    failed_attempts: Vec<(u128, String, &'static str)>,
     has_failed: bool,
 }
 
 impl Span {
-    pub(super) fn of(ids: SpanIds, trail: &Trail) -> Self {
+    pub(super) fn new(ids: SpanIds, context: &RequestContext) -> Self {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let at = |then: Instant| now.saturating_sub(then.elapsed()).as_nanos();
-        let (backend, has_failed) = (trail.backend(), trail.end != End::Whole);
+        let unix_nanos = |instant: Instant| now.saturating_sub(instant.elapsed()).as_nanos();
+        let (backend, has_failed) = (context.backend(), context.end != EndReason::Complete);
         let backend_name = backend.map(|backend| backend.name.to_string());
-        let route = trail.rule.as_ref().map(|rule| rule.route.to_string());
-        let is_model = !trail.operation.is_empty();
-        let texts = [
-            ("gen_ai.operation.name", Some(trail.operation)),
+        let route = context.rule.as_ref().map(|rule| rule.route.to_string());
+        let is_model = !context.operation.is_empty();
+        let strings = [
+            ("gen_ai.operation.name", Some(context.operation)),
             (
                 "gen_ai.provider.name",
                 backend.filter(|_| is_model).map(|backend| provider(backend.schema).name),
             ),
-            ("gen_ai.request.model", Some(trail.request_model())),
-            ("gen_ai.response.model", trail.response_model.as_deref()),
-            ("gen_ai.original.model", Some(&*trail.original_model)),
-            ("http.request.method", Some(trail.method.as_str())),
-            ("url.path", Some(&*trail.path)),
-            ("error.type", has_failed.then(|| trail.end.name())),
-            ("tollgate.request_id", Some(trail.request_id())),
-            ("tollgate.consumer", trail.consumer.as_ref().map(Consumer::name)),
+            ("gen_ai.request.model", Some(context.request_model())),
+            ("gen_ai.response.model", context.response_model.as_deref()),
+            ("gen_ai.original.model", Some(&*context.original_model)),
+            ("http.request.method", Some(context.method.as_str())),
+            ("url.path", Some(&*context.path)),
+            ("error.type", has_failed.then(|| context.end.name())),
+            ("tollgate.request_id", Some(context.request_id())),
+            ("tollgate.consumer", context.consumer.as_ref().map(Consumer::name)),
             ("tollgate.route", route.as_deref()),
             ("tollgate.backend", backend_name.as_deref()),
-            ("tollgate.budget", trail.budget.as_deref()),
+            ("tollgate.budget", context.budget.as_deref()),
         ];
-        let usage = trail.usage.map(|(usage, _)| usage);
+        let usage = context.usage.map(|(usage, _)| usage);
         let numbers = [
             ("gen_ai.usage.input_tokens", usage.map(|usage| usage.input)),
             ("gen_ai.usage.output_tokens", usage.map(|usage| usage.output)),
-            ("http.response.status_code", Some(trail.status.as_u16().into())),
-            ("tollgate.cost_nano_usd", trail.cost_nano_usd),
+            ("http.response.status_code", Some(context.status.as_u16().into())),
+            ("tollgate.cost_nano_usd", context.cost_nano_usd),
         ];
-        let texts = texts.into_iter().filter_map(|(name, text)| Some((name, beginning(text?).to_owned())));
-        let setbacks = trail.setbacks.iter().filter_map(|one| {
-            Some((at(one.at), trail.backend_of(one.candidate)?.name.to_string(), one.reason))
+        let strings = strings.into_iter().filter_map(|(name, text)| Some((name, truncate(text?).to_owned())));
+        let failed_attempts = context.failed_attempts.iter().filter_map(|attempt| {
+            Some((
+                unix_nanos(attempt.at),
+                context.backend_of(attempt.candidate)?.name.to_string(),
+                attempt.reason,
+            ))
         });
         Self {
             ids,
             name: if is_model {
-                format!("{} {}", trail.operation, beginning(trail.request_model()))
+                format!("{} {}", context.operation, truncate(context.request_model()))
             } else {
-                trail.method.to_string()
+                context.method.to_string()
             },
-            times: (at(trail.started), now.as_nanos()),
-            texts: texts.filter(|(_, text)| !text.is_empty()).collect(),
-            numbers: numbers.into_iter().filter_map(|(name, number)| Some((name, number?))).collect(),
-            setbacks: setbacks.collect(),
+            times: (unix_nanos(context.started), now.as_nanos()),
+            string_attributes: strings.filter(|(_, text)| !text.is_empty()).collect(),
+            int_attributes: numbers.into_iter().filter_map(|(name, number)| Some((name, number?))).collect(),
+            failed_attempts: failed_attempts.collect(),
             has_failed,
         }
     }
 
-    pub(super) fn encoded(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         let numbers = self
-            .numbers
+            .int_attributes
             .iter()
             .map(|(name, number)| json!({"key": name, "value": {"intValue": number.to_string()}}));
-        let events = self.setbacks.iter().map(|(at, backend, reason)| {
+        let events = self.failed_attempts.iter().map(|(unix_nanos, backend, reason)| {
             let attributes = [attribute("tollgate.backend", backend), attribute("error.type", reason)];
-            json!({"timeUnixNano": at.to_string(), "name": "tollgate.not_served", "attributes": attributes})
+            json!({"timeUnixNano": unix_nanos.to_string(), "name": "tollgate.not_served", "attributes": attributes})
         });
         let mut span = json!({
             "traceId": format!("{:032x}", self.ids.trace),
@@ -99,7 +103,7 @@ impl Span {
             "status": {"code": if self.has_failed { STATUS_ERROR } else { 0 }},
         });
         span["attributes"] =
-            self.texts.iter().map(|(name, text)| attribute(name, text)).chain(numbers).collect();
+            self.string_attributes.iter().map(|(name, text)| attribute(name, text)).chain(numbers).collect();
         span["events"] = events.collect();
         span
     }

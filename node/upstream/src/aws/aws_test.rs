@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderValue, Method, Uri, header};
 use tollgate_api::edit::Segments;
 use tollgate_crds::{AwsKeys, Sensitive};
 
-use super::{Unsigned, sign};
+use super::{UnsignedRequest, sign};
 
 fn keys(token: Option<&str>) -> AwsKeys {
     AwsKeys {
@@ -21,7 +21,7 @@ fn signed(uri: &str, keys: &AwsKeys, headers: &mut HeaderMap) -> Result<(), Stri
     let body = Segments::from(Bytes::from_static(br#"{"messages":[]}"#));
     let at = "2026-11-23T09:00:05Z".parse().unwrap();
     sign(
-        &Unsigned { method: &Method::POST, uri: &uri, body: &body, at },
+        &UnsignedRequest { method: &Method::POST, uri: &uri, body: &body, at },
         (keys, "us-east-1", "bedrock"),
         headers,
     )

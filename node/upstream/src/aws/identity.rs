@@ -9,26 +9,31 @@ use serde_json::json;
 use tollgate_crds::{AwsKeys, Egress};
 use tollgate_runtime::clock;
 
+use super::credential_chain::CredentialChain;
 use super::sigv4::{self, Scope, Signable};
-use super::surroundings::Surroundings;
-use super::{host, machine};
+use super::{host, metadata};
 
 /// The placeholder for the region in a URL.
-const REGION: &str = "{region}";
+const REGION_PLACEHOLDER: &str = "{region}";
 
 /// Returns a serialized request for `url`, signed with this node's AWS credentials and bound to `audience`.
-pub async fn proof(url: &str, audience: &str, way: &Egress) -> Result<String, String> {
-    let around = Surroundings::of_this_process("", way.clone());
-    let named = ["AWS_REGION", "AWS_DEFAULT_REGION"].iter().find_map(|name| around.variable(name));
-    let region = match named {
+pub async fn subject_token(url: &str, audience: &str, egress: &Egress) -> Result<String, String> {
+    let chain = CredentialChain::from_env("", egress.clone());
+    let configured = ["AWS_REGION", "AWS_DEFAULT_REGION"].iter().find_map(|name| chain.variable(name));
+    let region = match configured {
         Some(region) => region,
-        None => machine::region(&around).await?,
+        None => metadata::region(&chain).await?,
     };
-    let found = around.find().await?;
-    signed(&url.replace(REGION, &region), audience, (&found.keys, &region), clock::now())
+    let credentials = chain.resolve().await?;
+    signed_request(
+        &url.replace(REGION_PLACEHOLDER, &region),
+        audience,
+        (&credentials.keys, &region),
+        clock::now(),
+    )
 }
 
-fn signed(
+fn signed_request(
     url: &str,
     audience: &str,
     (keys, region): (&AwsKeys, &str),
@@ -49,6 +54,6 @@ fn signed(
     let authorization = sigv4::authorization(keys, &Scope { region, service: "sts", at }, &signable);
     headers.push(("authorization", &authorization));
     let headers: Vec<_> = headers.iter().map(|(key, value)| json!({"key": key, "value": value})).collect();
-    let question = json!({"url": url, "method": "POST", "headers": headers}).to_string();
-    Ok(utf8_percent_encode(&question, NON_ALPHANUMERIC).to_string())
+    let request = json!({"url": url, "method": "POST", "headers": headers}).to_string();
+    Ok(utf8_percent_encode(&request, NON_ALPHANUMERIC).to_string())
 }

@@ -4,12 +4,12 @@
 //! backend.aws ─▶ Signer { region, Keyring } ─ keys ─ sign ─▶ host, x-amz-date, x-amz-security-token, authorization
 //! ```
 
+mod credential_chain;
 pub mod identity;
 mod keyring;
-mod machine;
+mod metadata;
 pub mod sigv4;
 mod sts;
-mod surroundings;
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub use keyring::Keyring;
 use sigv4::{Scope, Signable};
 
 /// The default service name in signatures.
-const SERVICE: &str = "bedrock";
+const DEFAULT_SERVICE: &str = "bedrock";
 
 const DATE: HeaderName = HeaderName::from_static("x-amz-date");
 const TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
@@ -36,7 +36,7 @@ pub struct Signer {
 }
 
 /// A request that is ready to be signed.
-pub struct Unsigned<'a> {
+pub struct UnsignedRequest<'a> {
     /// The HTTP method.
     pub method: &'a Method,
     /// The request URI.
@@ -50,7 +50,7 @@ pub struct Unsigned<'a> {
 impl Signer {
     /// Creates a signer for the backend's region and service.
     pub fn new(aws: &Aws, keyring: Arc<Keyring>) -> Self {
-        let service = aws.service.clone().unwrap_or_else(|| SERVICE.to_owned());
+        let service = aws.service.clone().unwrap_or_else(|| DEFAULT_SERVICE.to_owned());
         Self { region: aws.region.clone(), service, keyring }
     }
 
@@ -58,11 +58,11 @@ impl Signer {
     /// `headers`. Returns the gateway's keys if they were used. The error message is for operators.
     pub async fn sign(
         &self,
-        unsigned: &Unsigned<'_>,
-        own: Option<&AwsKeys>,
+        unsigned: &UnsignedRequest<'_>,
+        client_keys: Option<&AwsKeys>,
         headers: &mut HeaderMap,
     ) -> Result<Option<Arc<AwsKeys>>, String> {
-        if let Some(keys) = own {
+        if let Some(keys) = client_keys {
             sign(unsigned, (keys, &self.region, &self.service), headers)?;
             return Ok(None);
         }
@@ -72,21 +72,21 @@ impl Signer {
     }
 
     /// Reports that an upstream rejected these keys, which triggers an early refresh.
-    pub fn doubt(&self, keys: &Arc<AwsKeys>) {
+    pub fn report_rejected(&self, keys: &Arc<AwsKeys>) {
         match &*self.keyring {
-            Keyring::Given(_) => {}
-            Keyring::Lent(renewal) => renewal.doubt(keys),
+            Keyring::Static(_) => {}
+            Keyring::Temporary(renewal) => renewal.report_rejected(keys),
         }
     }
 }
 
 fn sign(
-    unsigned: &Unsigned<'_>,
+    unsigned: &UnsignedRequest<'_>,
     (keys, region, service): (&AwsKeys, &str, &str),
     headers: &mut HeaderMap,
 ) -> Result<(), String> {
-    let Unsigned { method, uri, body, at } = *unsigned;
-    let unfit = |_| "the AWS keys are not valid in an HTTP header".to_owned();
+    let UnsignedRequest { method, uri, body, at } = *unsigned;
+    let invalid_header = |_| "the AWS keys are not valid in an HTTP header".to_owned();
     let host = host(uri);
     headers.insert(header::HOST, HeaderValue::try_from(&host).map_err(|error| error.to_string())?);
     let date = sigv4::date(at);
@@ -94,7 +94,7 @@ fn sign(
     let mut signed = vec![("host", host.as_str()), ("x-amz-date", date.as_str())];
     headers.remove(TOKEN);
     if let Some(token) = keys.session_token.as_ref().map(Sensitive::expose) {
-        headers.insert(TOKEN, sensitive(token).map_err(unfit)?);
+        headers.insert(TOKEN, sensitive(token).map_err(invalid_header)?);
         signed.push(("x-amz-security-token", token));
     }
     let signable = Signable {
@@ -106,7 +106,7 @@ fn sign(
     };
     let scope = Scope { region, service, at };
     let authorization = sigv4::authorization(keys, &scope, &signable);
-    headers.insert(header::AUTHORIZATION, sensitive(&authorization).map_err(unfit)?);
+    headers.insert(header::AUTHORIZATION, sensitive(&authorization).map_err(invalid_header)?);
     Ok(())
 }
 
@@ -119,8 +119,8 @@ fn sensitive(text: &str) -> Result<HeaderValue, http::header::InvalidHeaderValue
 /// The `Host` header value. Omits the scheme's default port.
 fn host(uri: &Uri) -> String {
     let name = uri.host().unwrap_or_default();
-    let usual = if uri.scheme_str() == Some("https") { 443 } else { 80 };
-    match uri.port_u16().filter(|port| *port != usual) {
+    let default_port = if uri.scheme_str() == Some("https") { 443 } else { 80 };
+    match uri.port_u16().filter(|port| *port != default_port) {
         Some(port) => format!("{name}:{port}"),
         None => name.to_owned(),
     }

@@ -17,7 +17,7 @@ use tollgate_crds::AwsKeys;
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
 /// The characters to escape in a path. Every service except S3 requires the path to be encoded twice.
-const OUTSIDE_PATHS: &AsciiSet =
+const PATH_ESCAPES: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 /// The credential scope of a signature.
@@ -55,17 +55,17 @@ pub fn date(at: Timestamp) -> String {
 pub fn authorization(keys: &AwsKeys, scope: &Scope<'_>, signable: &Signable<'_>) -> String {
     let date = date(scope.at);
     let day = &date[..8];
-    let place = format!("{day}/{}/{}/aws4_request", scope.region, scope.service);
+    let credential_scope = format!("{day}/{}/{}/aws4_request", scope.region, scope.service);
     let (canonical, signed) = canonical(signable);
     let hash = hex::encode(digest(&SHA256, canonical.as_bytes()));
-    let text = format!("{ALGORITHM}\n{date}\n{place}\n{hash}");
+    let string_to_sign = format!("{ALGORITHM}\n{date}\n{credential_scope}\n{hash}");
 
     let secret = format!("AWS4{}", keys.secret_access_key.expose());
     let steps = [day, scope.region, scope.service, "aws4_request"];
     let key = steps.iter().fold(secret.into_bytes(), |key, step| mac(&key, step.as_bytes()));
-    let signature = hex::encode(mac(&key, text.as_bytes()));
+    let signature = hex::encode(mac(&key, string_to_sign.as_bytes()));
     let id = &keys.access_key_id;
-    format!("{ALGORITHM} Credential={id}/{place}, SignedHeaders={signed}, Signature={signature}")
+    format!("{ALGORITHM} Credential={id}/{credential_scope}, SignedHeaders={signed}, Signature={signature}")
 }
 
 /// Encodes bytes as lowercase hexadecimal, as signatures require.
@@ -77,7 +77,7 @@ pub fn hex(bytes: &[u8]) -> String {
 fn canonical(signable: &Signable<'_>) -> (String, String) {
     let Signable { method, path, query, headers, body_hash } = *signable;
     let path = if path.is_empty() { "/" } else { path };
-    let path = utf8_percent_encode(path, OUTSIDE_PATHS);
+    let path = utf8_percent_encode(path, PATH_ESCAPES);
     let mut query: Vec<(&str, &str)> = query
         .split('&')
         .filter(|pair| !pair.is_empty())

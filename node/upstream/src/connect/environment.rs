@@ -5,20 +5,20 @@ use std::sync::LazyLock;
 
 use http::Uri;
 use percent_encoding::percent_decode_str;
-use tollgate_crds::{Login, Proxy, Sensitive};
+use tollgate_crds::{Proxy, ProxyCredentials, Sensitive};
 
 /// Used if the proxy URL has no port.
-const USUAL_PORT: u16 = 80;
+const DEFAULT_PORT: u16 = 80;
 
 /// The proxy settings from environment variables.
 pub(super) struct Environment {
     proxy: Option<Result<Proxy, String>>,
-    exceptions: Vec<Exception>,
+    no_proxy: Vec<NoProxyRule>,
 }
 
 /// A `NO_PROXY` entry: hosts that are reached directly.
-enum Exception {
-    Everybody,
+enum NoProxyRule {
+    All,
     /// A domain and all its subdomains.
     Domain(String),
     /// An IP address and a prefix length.
@@ -31,19 +31,19 @@ pub(super) static ENVIRONMENT: LazyLock<Environment> =
 
 impl Environment {
     fn new(variable: &dyn Fn(&str) -> Option<String>) -> Self {
-        let said = |name: &str| {
-            let said = variable(name).or_else(|| variable(&name.to_lowercase()));
-            said.map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+        let lookup = |name: &str| {
+            let lookup = variable(name).or_else(|| variable(&name.to_lowercase()));
+            lookup.map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
         };
-        let exceptions = said("NO_PROXY").unwrap_or_default();
-        let exceptions = exceptions.split([',', ' ']).filter(|one| !one.is_empty()).map(Exception::read);
-        Self { proxy: said("HTTPS_PROXY").map(|url| read(&url)), exceptions: exceptions.collect() }
+        let no_proxy = lookup("NO_PROXY").unwrap_or_default();
+        let no_proxy = no_proxy.split([',', ' ']).filter(|entry| !entry.is_empty()).map(NoProxyRule::parse);
+        Self { proxy: lookup("HTTPS_PROXY").map(|url| parse_proxy(&url)), no_proxy: no_proxy.collect() }
     }
 
     /// Returns the proxy to use for `host`, if any. Fails if `HTTPS_PROXY` is invalid.
     pub(super) fn proxy(&self, host: &str) -> Result<Option<&Proxy>, &str> {
         match &self.proxy {
-            Some(proxy) if !self.exceptions.iter().any(|exception| exception.holds(host)) => {
+            Some(proxy) if !self.no_proxy.iter().any(|rule| rule.matches(host)) => {
                 proxy.as_ref().map(Some).map_err(String::as_str)
             }
             Some(_) | None => Ok(None),
@@ -52,30 +52,30 @@ impl Environment {
 }
 
 /// Parses a proxy URL. The error omits the URL, which may contain a password.
-fn read(url: &str) -> Result<Proxy, String> {
-    let wrong = || "HTTPS_PROXY: expected http://host:port, or http://user:password@host:port".to_owned();
+fn parse_proxy(url: &str) -> Result<Proxy, String> {
+    let invalid = || "HTTPS_PROXY: expected http://host:port, or http://user:password@host:port".to_owned();
     // The scheme is optional.
     let full = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
-    let uri: Uri = full.parse().map_err(|_| wrong())?;
+    let uri: Uri = full.parse().map_err(|_| invalid())?;
     let (Some("http"), Some(host), Some(authority)) = (uri.scheme_str(), uri.host(), uri.authority()) else {
-        return Err(wrong());
+        return Err(invalid());
     };
     let login = match authority.as_str().rsplit_once('@') {
         None => None,
         Some((login, _)) => {
             let (user, password) = login.split_once(':').unwrap_or((login, ""));
-            let plain = |text| percent_decode_str(text).decode_utf8().map_err(|_| wrong());
-            let (user, password) = (plain(user)?, plain(password)?);
-            Some(Login { user: user.into_owned(), password: Sensitive::new(password) })
+            let decode = |text| percent_decode_str(text).decode_utf8().map_err(|_| invalid());
+            let (user, password) = (decode(user)?, decode(password)?);
+            Some(ProxyCredentials { user: user.into_owned(), password: Sensitive::new(password) })
         }
     };
-    Ok(Proxy { address: format!("{host}:{}", uri.port_u16().unwrap_or(USUAL_PORT)), login })
+    Ok(Proxy { address: format!("{host}:{}", uri.port_u16().unwrap_or(DEFAULT_PORT)), credentials: login })
 }
 
-impl Exception {
-    fn read(text: &str) -> Self {
+impl NoProxyRule {
+    fn parse(text: &str) -> Self {
         if text == "*" {
-            return Self::Everybody;
+            return Self::All;
         }
         let (address, bits) =
             text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
@@ -88,13 +88,13 @@ impl Exception {
         }
     }
 
-    fn holds(&self, host: &str) -> bool {
+    fn matches(&self, host: &str) -> bool {
         match (self, host.parse::<IpAddr>()) {
-            (Self::Everybody, _) => true,
+            (Self::All, _) => true,
             (Self::Domain(domain), Err(_)) => {
                 let host = host.to_lowercase();
-                let above = host.strip_suffix(domain.as_str());
-                above.is_some_and(|above| above.is_empty() || above.ends_with('.'))
+                let subdomain = host.strip_suffix(domain.as_str());
+                subdomain.is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.'))
             }
             (Self::Network(IpAddr::V4(network), bits), Ok(IpAddr::V4(address))) => {
                 let differ = network.to_bits() ^ address.to_bits();
@@ -161,7 +161,7 @@ mod tests {
         for (url, address, login) in cases {
             let environment = environment(url, "");
             let proxy = environment.proxy("a").unwrap().unwrap();
-            let found = proxy.login.as_ref().map(|login| (&*login.user, login.password.expose()));
+            let found = proxy.credentials.as_ref().map(|login| (&*login.user, login.password.expose()));
             assert_eq!((&*proxy.address, found), (address, login), "{url}");
         }
         for url in ["socks5://proxy:1", "https://proxy:1", "http://me:s3cret@"] {

@@ -9,7 +9,7 @@ use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::task::JoinSet;
 
 /// Delay before the next address is tried in parallel (RFC 8305, section 5).
-const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to an IP address or host name.
 pub(super) async fn tcp(name: impl ToSocketAddrs) -> io::Result<TcpStream> {
@@ -20,36 +20,36 @@ pub(super) async fn tcp(name: impl ToSocketAddrs) -> io::Result<TcpStream> {
 
 /// Returns the first connection that succeeds. A slow address does not block the others.
 async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
-    let mut waiting = families_in_turn(addresses).into_iter();
+    let mut waiting = interleave_families(addresses).into_iter();
     let mut running = JoinSet::new();
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no addresses");
     loop {
         if let Some(address) = waiting.next() {
             running.spawn(TcpStream::connect(address));
         }
-        match tokio::time::timeout(NEXT_ADDRESS_AFTER, running.join_next()).await {
+        match tokio::time::timeout(ATTEMPT_DELAY, running.join_next()).await {
             Ok(Some(Ok(Ok(stream)))) => return Ok(stream),
             Ok(Some(Ok(Err(error)))) => failure = error,
-            Ok(Some(Err(broken))) => failure = broken.into(),
+            Ok(Some(Err(join_error))) => failure = join_error.into(),
             Ok(None) => return Err(failure),
-            Err(_nobody_answered_yet) => {}
+            Err(_still_connecting) => {}
         }
     }
 }
 
 /// Alternates IPv6 and IPv4 in the resolver's order (RFC 8305, section 4), because often a whole family is unreachable.
-fn families_in_turn(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
-    let of_first = addresses.first().is_some_and(SocketAddr::is_ipv6);
+fn interleave_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    let first_is_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let mut counts = [0, 0];
     let mut ranked: Vec<_> = addresses
         .into_iter()
         .map(|address| {
-            let family = usize::from(address.is_ipv6() != of_first);
+            let family = usize::from(address.is_ipv6() != first_is_ipv6);
             counts[family] += 1;
             (counts[family], family, address)
         })
         .collect();
-    ranked.sort_by_key(|(turn, family, _)| (*turn, *family));
+    ranked.sort_by_key(|(rank, family, _)| (*rank, *family));
     ranked.into_iter().map(|(.., address)| address).collect()
 }
 
@@ -103,7 +103,7 @@ mod tests {
     fn families_take_turns() {
         let sort = |addresses: &[&str]| -> Vec<String> {
             let addresses = addresses.iter().map(|text| SocketAddr::new(text.parse().unwrap(), 1)).collect();
-            families_in_turn(addresses).iter().map(|address| address.ip().to_string()).collect()
+            interleave_families(addresses).iter().map(|address| address.ip().to_string()).collect()
         };
         #[rustfmt::skip]
         let cases: [(&[&str], &[&str]); 4] = [

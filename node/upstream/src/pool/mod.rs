@@ -8,11 +8,11 @@
 //!
 //! Pool state is keyed by backend name and endpoint address, and survives configuration changes.
 
-mod figures;
 pub(crate) mod picker;
 mod prefix;
 mod score;
 mod scrape;
+mod server_metrics;
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,96 +21,105 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 use tokio::runtime::Handle;
 use tollgate_api::edit::Segments;
-use tollgate_crds::{self as crds, Backend, Distance, Picking, ResourceName, WhenSilent};
+use tollgate_crds::{self as crds, Backend, Distance, LoadBalancing, PickerFailureMode, ResourceName};
 
-use super::Nodes;
-use super::connect::Reach;
-use figures::Figures;
+use super::NodeCounter;
+use super::connect::TransportConfig;
 use picker::Picker;
-use prefix::Memory;
-use score::Standing;
+use prefix::PrefixIndex;
+use score::ScoreInputs;
 use scrape::Scraper;
+use server_metrics::ServerMetrics;
 
 /// All pools of this node.
 pub(super) struct Pools {
-    known: Mutex<HashMap<ResourceName, Arc<Pool>>>,
+    by_backend: Mutex<HashMap<ResourceName, Arc<Pool>>>,
     pickers: Mutex<HashMap<crds::Picker, Arc<Picker>>>,
     runtime: Handle,
-    nodes: Nodes,
+    node_count: NodeCounter,
 }
 
 /// The state of a pool's endpoints.
 pub(super) struct Pool {
-    loads: Mutex<HashMap<String, Arc<Load>>>,
-    memory: Mutex<Memory>,
+    loads: Mutex<HashMap<String, Arc<EndpointLoad>>>,
+    prefixes: Mutex<PrefixIndex>,
     /// Counts requests, so that an idle pool is not scraped.
-    asked: AtomicU64,
+    requests: AtomicU64,
 }
 
 /// The load of one endpoint.
-pub(crate) struct Load {
+pub(crate) struct EndpointLoad {
     /// Identifies the endpoint in the prefix index.
-    number: u32,
+    id: u32,
     /// Requests from this node only.
     in_flight: AtomicU32,
-    told: Mutex<Told>,
+    last_scrape: Mutex<Scrape>,
 }
 
 /// The last scraped metrics, and this node's in-flight requests at that time.
 #[derive(Clone, Copy, Default)]
-struct Told {
-    figures: Figures,
+struct Scrape {
+    metrics: ServerMetrics,
     in_flight: u32,
 }
 
 /// A pool as seen by one version of the configuration.
-pub(crate) struct Pooled {
+pub(crate) struct PoolHandle {
     pool: Arc<Pool>,
     /// In the order of the backend's endpoints.
-    loads: Vec<Arc<Load>>,
+    loads: Vec<Arc<EndpointLoad>>,
     /// The endpoint picker, if any, and the behavior while it is unavailable.
-    pub picker: Option<(Arc<Picker>, WhenSilent)>,
+    pub picker: Option<(Arc<Picker>, PickerFailureMode)>,
     _scraper: Option<Scraper>,
 }
 
 /// Counts a request as in flight at an endpoint until it is dropped.
-pub(crate) struct Seat(Arc<Load>);
+pub(crate) struct LoadGuard(Arc<EndpointLoad>);
 
 impl Pools {
     /// Picker connections and scrapers run on `runtime`.
-    pub(super) fn new(runtime: Handle, nodes: Nodes) -> Self {
-        Self { known: Mutex::default(), pickers: Mutex::default(), runtime, nodes }
+    pub(super) fn new(runtime: Handle, node_count: NodeCounter) -> Self {
+        Self { by_backend: Mutex::default(), pickers: Mutex::default(), runtime, node_count }
     }
 
     /// Returns the backend's pool, or `None` if it uses round robin. `addresses` lists its endpoints in order.
-    pub(super) fn of(&self, backend: &Backend, addresses: &[String]) -> Result<Option<Pooled>, String> {
-        let picker = match &backend.picking {
-            Picking::InTurn => return Ok(None),
-            Picking::ByLoad => None,
-            Picking::Asked(picker) => Some((self.picker(picker)?, picker.when_silent)),
+    pub(super) fn for_backend(
+        &self,
+        backend: &Backend,
+        addresses: &[String],
+    ) -> Result<Option<PoolHandle>, String> {
+        let picker = match &backend.load_balancing {
+            LoadBalancing::RoundRobin => return Ok(None),
+            LoadBalancing::ByLoad => None,
+            LoadBalancing::External(picker) => Some((self.picker(picker)?, picker.failure_mode)),
         };
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.by_backend.lock().unwrap_or_else(PoisonError::into_inner);
         let pool = Arc::clone(known.entry(backend.name.clone()).or_default());
-        let loads = pool.follow(addresses);
-        let picks = !matches!(picker, Some((_, WhenSilent::Refuse)));
-        let reach = backend.endpoints.first().map(|endpoint| Reach::of(backend, endpoint));
-        let scraper = reach.filter(|_| picks).map(|reach| {
-            let each = addresses.iter().cloned().zip(loads.iter().cloned()).collect();
-            Scraper::start(&reach, (Arc::clone(&pool), each), Arc::clone(&self.nodes), &self.runtime)
+        let loads = pool.sync_endpoints(addresses);
+        let needs_metrics = !matches!(picker, Some((_, PickerFailureMode::FailClose)));
+        let transport =
+            backend.endpoints.first().map(|endpoint| TransportConfig::for_endpoint(backend, endpoint));
+        let scraper = transport.filter(|_| needs_metrics).map(|transport| {
+            let targets = addresses.iter().cloned().zip(loads.iter().cloned()).collect();
+            Scraper::start(
+                &transport,
+                (Arc::clone(&pool), targets),
+                Arc::clone(&self.node_count),
+                &self.runtime,
+            )
         });
-        Ok(Some(Pooled { pool, loads, picker, _scraper: scraper.transpose()? }))
+        Ok(Some(PoolHandle { pool, loads, picker, _scraper: scraper.transpose()? }))
     }
 
     /// Drops the pools and pickers that no backend uses.
     pub(super) fn retain(&self, backends: &[Arc<Backend>]) {
-        let is_there = |name: &ResourceName| backends.iter().any(|backend| backend.name == *name);
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_there(name));
-        let asked = |picker: &crds::Picker| {
-            let asks =
-                |backend: &Arc<Backend>| matches!(&backend.picking, Picking::Asked(one) if one == picker);
-            backends.iter().any(asks)
+        let is_configured = |name: &ResourceName| backends.iter().any(|backend| backend.name == *name);
+        self.by_backend.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_configured(name));
+        let is_used = |picker: &crds::Picker| {
+            let uses_picker = |backend: &Arc<Backend>| matches!(&backend.load_balancing, LoadBalancing::External(other) if other == picker);
+            backends.iter().any(uses_picker)
         };
-        self.pickers.lock().unwrap_or_else(PoisonError::into_inner).retain(|picker, _| asked(picker));
+        self.pickers.lock().unwrap_or_else(PoisonError::into_inner).retain(|picker, _| is_used(picker));
     }
 
     fn picker(&self, wanted: &crds::Picker) -> Result<Arc<Picker>, String> {
@@ -126,81 +135,82 @@ impl Pools {
 
 impl Default for Pool {
     fn default() -> Self {
-        Self { loads: Mutex::default(), memory: Mutex::default(), asked: AtomicU64::new(0) }
+        Self { loads: Mutex::default(), prefixes: Mutex::default(), requests: AtomicU64::new(0) }
     }
 }
 
 impl Pool {
     /// Returns the load of each address, and drops the state of all other addresses.
-    fn follow(&self, addresses: &[String]) -> Vec<Arc<Load>> {
+    fn sync_endpoints(&self, addresses: &[String]) -> Vec<Arc<EndpointLoad>> {
         let mut known = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|address, _| addresses.contains(address));
-        let load = |address: &String| Arc::clone(known.entry(address.clone()).or_insert_with(Load::new));
+        let load =
+            |address: &String| Arc::clone(known.entry(address.clone()).or_insert_with(EndpointLoad::new));
         addresses.iter().map(load).collect()
     }
 }
 
-impl Load {
+impl EndpointLoad {
     fn new() -> Arc<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        Arc::new(Self { number, in_flight: AtomicU32::new(0), told: Mutex::default() })
+        let id = NEXT.fetch_add(1, Ordering::Relaxed);
+        Arc::new(Self { id, in_flight: AtomicU32::new(0), last_scrape: Mutex::default() })
     }
 
-    fn tell(&self, figures: Figures) {
+    fn record_scrape(&self, metrics: ServerMetrics) {
         let in_flight = self.in_flight.load(Ordering::Relaxed);
-        *self.told.lock().unwrap_or_else(PoisonError::into_inner) = Told { figures, in_flight };
+        *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner) = Scrape { metrics, in_flight };
     }
 
-    fn standing(&self, known: f64) -> Standing {
-        let Told { figures, in_flight } = *self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        let since = f64::from(self.in_flight.load(Ordering::Relaxed)) - f64::from(in_flight);
-        Standing { figures, since, known, distance: Distance::Far }
+    fn score_inputs(&self, cached_share: f64) -> ScoreInputs {
+        let Scrape { metrics, in_flight } = *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner);
+        let in_flight_delta = f64::from(self.in_flight.load(Ordering::Relaxed)) - f64::from(in_flight);
+        ScoreInputs { metrics, in_flight_delta, cached_share, distance: Distance::Far }
     }
 }
 
-impl Pooled {
+impl PoolHandle {
     /// Returns the indexes of the endpoints to try, best first. `usable` returns an endpoint's distance, or `None` to
     /// skip it.
-    pub(crate) fn best(
+    pub(crate) fn rank(
         &self,
         prompt: &Segments,
         usable: impl Fn(usize) -> Option<Distance>,
     ) -> SmallVec<[usize; 3]> {
-        self.pool.asked.fetch_add(1, Ordering::Relaxed);
-        let mut memory = self.pool.memory.lock().unwrap_or_else(PoisonError::into_inner);
-        let names = memory.names(prompt);
-        let mut known: HashMap<u32, usize> = HashMap::new();
-        memory.recall(&names, |server, blocks| {
-            let most = known.entry(server).or_default();
+        self.pool.requests.fetch_add(1, Ordering::Relaxed);
+        let mut prefixes = self.pool.prefixes.lock().unwrap_or_else(PoisonError::into_inner);
+        let hashes = prefixes.hashes(prompt);
+        let mut cached_blocks: HashMap<u32, usize> = HashMap::new();
+        prefixes.for_each_match(&hashes, |server, blocks| {
+            let matched = cached_blocks.entry(server).or_default();
             // Count only consecutive blocks, because a cached prefix cannot have gaps.
-            *most += usize::from(*most + 1 == blocks);
+            *matched += usize::from(*matched + 1 == blocks);
         });
-        let share = |load: &Load| {
-            let blocks = known.get(&load.number).copied().unwrap_or(0);
-            as_f64(blocks) / as_f64(names.len().max(1))
+        let share = |load: &EndpointLoad| {
+            let blocks = cached_blocks.get(&load.id).copied().unwrap_or(0);
+            as_f64(blocks) / as_f64(hashes.len().max(1))
         };
-        let usable = (0..self.loads.len()).filter_map(|at| Some((at, usable(at)?)));
-        let standing = |(at, distance): (usize, _)| {
-            (at, Standing { distance, ..self.loads[at].standing(share(&self.loads[at])) })
+        let usable = (0..self.loads.len()).filter_map(|index| Some((index, usable(index)?)));
+        let score_input = |(index, distance): (usize, _)| {
+            (index, ScoreInputs { distance, ..self.loads[index].score_inputs(share(&self.loads[index])) })
         };
-        let standings: SmallVec<[_; 16]> = usable.map(standing).collect();
-        let order = score::order(&standings, rand::random());
+        let inputs: SmallVec<[_; 16]> = usable.map(score_input).collect();
+        let order = score::order(&inputs, rand::random());
         if let Some(first) = order.first() {
-            memory.learn(&names, self.loads[*first].number);
+            prefixes.record(&hashes, self.loads[*first].id);
         }
         order
     }
 
     /// Counts a request as in flight at the endpoint with this index.
-    pub(crate) fn sit(&self, at: usize) -> Option<Seat> {
-        let load = Arc::clone(self.loads.get(at)?);
+    pub(crate) fn track_request(&self, index: usize) -> Option<LoadGuard> {
+        let load = Arc::clone(self.loads.get(index)?);
         load.in_flight.fetch_add(1, Ordering::Relaxed);
-        Some(Seat(load))
+        Some(LoadGuard(load))
     }
 }
 
-impl Drop for Seat {
+impl Drop for LoadGuard {
     fn drop(&mut self) {
         self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
@@ -217,10 +227,10 @@ mod tests {
 
     use super::*;
 
-    fn pooled(addresses: &[&str], pool: &Arc<Pool>) -> Pooled {
+    fn pooled(addresses: &[&str], pool: &Arc<Pool>) -> PoolHandle {
         let addresses: Vec<String> = addresses.iter().map(|one| (*one).to_owned()).collect();
-        let loads = pool.follow(&addresses);
-        Pooled { pool: Arc::clone(pool), loads, picker: None, _scraper: None }
+        let loads = pool.sync_endpoints(&addresses);
+        PoolHandle { pool: Arc::clone(pool), loads, picker: None, _scraper: None }
     }
 
     fn prompt(text: &str) -> Segments {
@@ -231,39 +241,39 @@ mod tests {
     fn a_conversation_stays_where_it_is_while_that_is_no_busier() {
         let pool = Arc::<Pool>::default();
         let pooled = pooled(&["a", "b", "c"], &pool);
-        let first = pooled.best(&prompt("x"), |_| Some(Distance::Far))[0];
+        let first = pooled.rank(&prompt("x"), |_| Some(Distance::Far))[0];
         let others: Vec<usize> = (0..3).filter(|at| *at != first).collect();
         for _ in 0..20 {
-            assert_eq!(pooled.best(&prompt("x"), |_| Some(Distance::Far))[0], first, "it knows the prompt");
+            assert_eq!(pooled.rank(&prompt("x"), |_| Some(Distance::Far))[0], first, "it knows the prompt");
         }
         assert_ne!(
-            pooled.best(&prompt("x"), |at| (at != first).then_some(Distance::Far))[0],
+            pooled.rank(&prompt("x"), |at| (at != first).then_some(Distance::Far))[0],
             first,
             "it can't be used"
         );
-        let busy = Figures { waiting: 9.0, running: 9.0, cache_used: 1.0 };
-        pooled.loads[first].tell(busy);
-        assert!(others.contains(&pooled.best(&prompt("x"), |_| Some(Distance::Far))[0]), "it is busy");
+        let busy = ServerMetrics { waiting: 9.0, running: 9.0, cache_used: 1.0 };
+        pooled.loads[first].record_scrape(busy);
+        assert!(others.contains(&pooled.rank(&prompt("x"), |_| Some(Distance::Far))[0]), "it is busy");
     }
 
     #[test]
     fn own_requests_count_until_the_server_tells() {
         let pool = Arc::<Pool>::default();
         let pooled = pooled(&["a", "b"], &pool);
-        let seats: Vec<Seat> = (0..4).filter_map(|_| pooled.sit(0)).collect();
+        let seats: Vec<LoadGuard> = (0..4).filter_map(|_| pooled.track_request(0)).collect();
         (0..20)
-            .for_each(|at| assert_eq!(pooled.best(&prompt(&at.to_string()), |_| Some(Distance::Far))[0], 1));
-        pooled.loads[0].tell(Figures { running: 4.0, ..Figures::default() });
-        assert!(pooled.loads[0].standing(0.0).since.abs() < 0.1, "they are in what it tells");
+            .for_each(|at| assert_eq!(pooled.rank(&prompt(&at.to_string()), |_| Some(Distance::Far))[0], 1));
+        pooled.loads[0].record_scrape(ServerMetrics { running: 4.0, ..ServerMetrics::default() });
+        assert!(pooled.loads[0].score_inputs(0.0).in_flight_delta.abs() < 0.1, "they are in what it tells");
         drop(seats);
-        assert!(pooled.loads[0].standing(0.0).since < -3.9, "and have ended since");
+        assert!(pooled.loads[0].score_inputs(0.0).in_flight_delta < -3.9, "and have ended since");
     }
 
     #[test]
     fn what_is_known_outlives_a_change_of_endpoints() {
         let pool = Arc::<Pool>::default();
         let first = pooled(&["a", "b"], &pool);
-        let _seat = first.sit(1);
+        let _seat = first.track_request(1);
         let second = pooled(&["c", "b"], &pool);
         assert!(Arc::ptr_eq(&first.loads[1], &second.loads[1]));
         assert_eq!(second.loads[1].in_flight.load(Ordering::Relaxed), 1);

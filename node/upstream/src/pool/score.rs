@@ -6,58 +6,61 @@
 use smallvec::SmallVec;
 use tollgate_crds::Distance;
 
-use super::figures::Figures;
+use super::server_metrics::ServerMetrics;
 
 /// A running request only takes a share of each decoding step, so it costs less than a queued one.
-const RUNNING: f64 = 0.25;
+const RUNNING_COST: f64 = 0.25;
 /// A server with a full KV cache evicts prompts and has to recompute them.
-const FULL_CACHE: f64 = 4.0;
+const FULL_CACHE_COST: f64 = 4.0;
 /// Recomputing a whole prompt takes about as long as this many queued requests.
-const KNOWN_PROMPT: f64 = 3.0;
+const CACHED_PROMPT_DISCOUNT: f64 = 3.0;
 /// Another zone costs as much as a short queue, and another region as much as a long one.
-const OTHER_ZONE: f64 = 2.0;
-const OTHER_REGION: f64 = 10.0;
+const OTHER_ZONE_COST: f64 = 2.0;
+const OTHER_REGION_COST: f64 = 10.0;
 /// Costs closer than this are a tie, broken at random. Otherwise all nodes would pick the same endpoint from slightly
 /// stale metrics.
-const ALIKE: f64 = 0.2;
+const TIE_MARGIN: f64 = 0.2;
 /// Max endpoints to try for one request.
-const MOST: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 /// The inputs to an endpoint's cost.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Standing {
+pub(super) struct ScoreInputs {
     /// The last scraped metrics.
-    pub(super) figures: Figures,
+    pub(super) metrics: ServerMetrics,
     /// The change in this node's in-flight requests since that scrape.
-    pub(super) since: f64,
+    pub(super) in_flight_delta: f64,
     /// The fraction of the prompt that the endpoint recently received as a prefix.
-    pub(super) known: f64,
+    pub(super) cached_share: f64,
     pub(super) distance: Distance,
 }
 
-impl Standing {
-    fn price(&self) -> f64 {
-        let Figures { waiting, running, cache_used } = self.figures;
+impl ScoreInputs {
+    fn cost(&self) -> f64 {
+        let ServerMetrics { waiting, running, cache_used } = self.metrics;
         // If the server already has a queue, new requests wait too.
-        let since = if waiting > 0.0 { self.since } else { self.since * RUNNING };
-        let way = match self.distance {
+        let delta_cost =
+            if waiting > 0.0 { self.in_flight_delta } else { self.in_flight_delta * RUNNING_COST };
+        let distance_cost = match self.distance {
             Distance::Zone => 0.0,
-            Distance::Region => OTHER_ZONE,
-            Distance::Far => OTHER_REGION,
+            Distance::Region => OTHER_ZONE_COST,
+            Distance::Far => OTHER_REGION_COST,
         };
-        way + waiting + running * RUNNING + since + cache_used * FULL_CACHE - self.known * KNOWN_PROMPT
+        distance_cost + waiting + running * RUNNING_COST + delta_cost + cache_used * FULL_CACHE_COST
+            - self.cached_share * CACHED_PROMPT_DISCOUNT
     }
 }
 
 /// Returns the indexes of the endpoints to try, best first. `random` is uniform in 0..2^32.
-pub(super) fn order(all: &[(usize, Standing)], draw: u32) -> SmallVec<[usize; MOST]> {
-    let mut prices: SmallVec<[(usize, f64); 16]> = all.iter().map(|(at, one)| (*at, one.price())).collect();
-    prices.sort_by(|(_, one), (_, other)| one.total_cmp(other));
-    let Some((_, best)) = prices.first().copied() else { return SmallVec::new() };
-    let alike = prices.iter().take_while(|(_, price)| price - best < ALIKE).count();
-    let chosen = usize::try_from((u64::from(draw) * alike as u64) >> 32).unwrap_or(0);
-    prices[..=chosen].rotate_right(1);
-    prices.iter().take(MOST).map(|(at, _)| *at).collect()
+pub(super) fn order(endpoints: &[(usize, ScoreInputs)], random: u32) -> SmallVec<[usize; MAX_ATTEMPTS]> {
+    let mut costs: SmallVec<[(usize, f64); 16]> =
+        endpoints.iter().map(|(index, item)| (*index, item.cost())).collect();
+    costs.sort_by(|(_, item), (_, other)| item.total_cmp(other));
+    let Some((_, best)) = costs.first().copied() else { return SmallVec::new() };
+    let tied = costs.iter().take_while(|(_, cost)| cost - best < TIE_MARGIN).count();
+    let chosen = usize::try_from((u64::from(random) * tied as u64) >> 32).unwrap_or(0);
+    costs[..=chosen].rotate_right(1);
+    costs.iter().take(MAX_ATTEMPTS).map(|(index, _)| *index).collect()
 }
 
 #[cfg(test)]
@@ -66,16 +69,16 @@ mod tests {
 
     #[test]
     fn the_best_endpoint_is_found() {
-        let one = |waiting: f64, running: f64, cache_used: f64| Standing {
-            figures: Figures { waiting, running, cache_used },
-            ..Standing::default()
+        let one = |waiting: f64, running: f64, cache_used: f64| ScoreInputs {
+            metrics: ServerMetrics { waiting, running, cache_used },
+            ..ScoreInputs::default()
         };
         let idle = one(0.0, 0.0, 0.0);
-        let since = |since: f64, one: Standing| Standing { since, ..one };
-        let known = |known: f64, one: Standing| Standing { known, ..one };
-        let near = |one: Standing| Standing { distance: Distance::Region, ..one };
+        let since = |since: f64, one: ScoreInputs| ScoreInputs { in_flight_delta: since, ..one };
+        let known = |known: f64, one: ScoreInputs| ScoreInputs { cached_share: known, ..one };
+        let near = |one: ScoreInputs| ScoreInputs { distance: Distance::Region, ..one };
         #[rustfmt::skip]
-        let rows: [(&[Standing], u32, &[usize], &str); 14] = [
+        let rows: [(&[ScoreInputs], u32, &[usize], &str); 14] = [
             (&[idle, near(one(2.0, 4.0, 0.1))],                    0, &[1, 0],    "the own region, though some wait there"),
             (&[idle, near(one(9.0, 4.0, 0.1))],                    0, &[0, 1],    "but not when it is full"),
             (&[],                                                  0, &[],        "nobody is there"),
@@ -92,7 +95,7 @@ mod tests {
             (&[idle, idle, one(9.0, 0.0, 0.0), idle, idle],        0, &[0, 1, 3], "three are tried, the worst not"),
         ];
         for (all, draw, want, why) in rows {
-            let all: Vec<(usize, Standing)> = all.iter().copied().enumerate().collect();
+            let all: Vec<(usize, ScoreInputs)> = all.iter().copied().enumerate().collect();
             assert_eq!(&order(&all, draw)[..], want, "{why}");
         }
     }

@@ -14,52 +14,56 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{Load, Pool, figures};
-use crate::Nodes;
-use crate::connect::{Connector, Reach};
+use super::{EndpointLoad, Pool, server_metrics};
+use crate::NodeCounter;
+use crate::connect::{Connector, TransportConfig};
 
 /// Short, because a queue changes within a few decoding steps.
-const EVERY: Duration = Duration::from_millis(250);
+const SCRAPE_INTERVAL: Duration = Duration::from_millis(250);
 /// Up to this many nodes scrape at every interval. In larger clusters they take turns, which bounds the load on each
 /// server.
-const MOST_LOOKING: u64 = 8;
+const MAX_SCRAPING_NODES: u64 = 8;
 /// Scraping stops this long after the last request.
-const WHILE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Metrics that take longer are too stale to use.
-const PATIENCE: Duration = Duration::from_secs(1);
-const LONGEST_ANSWER: usize = 4 << 20;
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_RESPONSE_BYTES: usize = 4 << 20;
 
-type Asker = Client<Connector, Full<Bytes>>;
+type ScrapeClient = Client<Connector, Full<Bytes>>;
 
 /// A scraping task, which stops when this is dropped.
 pub(super) struct Scraper(AbortHandle);
 
 /// The address of each endpoint and where to record its load.
-type Each = Vec<(String, Arc<Load>)>;
+type Targets = Vec<(String, Arc<EndpointLoad>)>;
 
 impl Scraper {
     pub(super) fn start(
-        reach: &Reach,
-        (pool, each): (Arc<Pool>, Each),
-        nodes: Nodes,
+        transport: &TransportConfig,
+        (pool, targets): (Arc<Pool>, Targets),
+        node_count: NodeCounter,
         runtime: &Handle,
     ) -> Result<Self, String> {
-        let scheme = if reach.is_tls() { "https" } else { "http" };
+        let scheme = if transport.is_tls() { "https" } else { "http" };
         let mut builder = Client::builder(TokioExecutor::new());
-        builder.pool_timer(TokioTimer::new()).timer(TokioTimer::new()).http2_only(reach.h2);
-        let client: Asker = builder.build(Connector::new(reach)?);
+        builder.pool_timer(TokioTimer::new()).timer(TokioTimer::new()).http2_only(transport.h2);
+        let client: ScrapeClient = builder.build(Connector::new(transport)?);
         let run = async move {
-            let mut tick = interval(EVERY);
+            let mut tick = interval(SCRAPE_INTERVAL);
             tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            let (mut seen, mut since) = (pool.asked.load(Ordering::Relaxed), None::<Instant>);
+            let (mut last_count, mut last_request_at) =
+                (pool.requests.load(Ordering::Relaxed), None::<Instant>);
             for turn in u64::from(rand::random::<u16>()).. {
                 tick.tick().await;
-                let asked = pool.asked.load(Ordering::Relaxed);
-                if asked != seen {
-                    (seen, since) = (asked, Some(Instant::now()));
+                let count = pool.requests.load(Ordering::Relaxed);
+                if count != last_count {
+                    (last_count, last_request_at) = (count, Some(Instant::now()));
                 }
-                if since.is_some_and(|since| since.elapsed() < WHILE) && is_turn(turn, nodes()) {
-                    join_all(each.iter().map(|(address, load)| ask(&client, (scheme, address), load))).await;
+                if last_request_at.is_some_and(|last_request_at| last_request_at.elapsed() < IDLE_TIMEOUT)
+                    && is_turn(turn, node_count())
+                {
+                    join_all(targets.iter().map(|(address, load)| scrape(&client, (scheme, address), load)))
+                        .await;
                 }
             }
         };
@@ -73,23 +77,23 @@ impl Drop for Scraper {
     }
 }
 
-fn is_turn(turn: u64, nodes: u64) -> bool {
-    turn.is_multiple_of(nodes.div_ceil(MOST_LOOKING).max(1))
+fn is_turn(turn: u64, node_count: u64) -> bool {
+    turn.is_multiple_of(node_count.div_ceil(MAX_SCRAPING_NODES).max(1))
 }
 
 /// Scrapes one endpoint. Errors are ignored, because circuit breakers track failures.
-async fn ask(client: &Asker, (scheme, address): (&str, &str), load: &Load) {
+async fn scrape(client: &ScrapeClient, (scheme, address): (&str, &str), load: &EndpointLoad) {
     let Ok(request) = Request::get(format!("{scheme}://{address}/metrics")).body(Full::default()) else {
         return;
     };
-    let told = async {
+    let fetch = async {
         let response =
             client.request(request).await.ok().filter(|response| response.status().is_success())?;
-        let body = Limited::new(response.into_body(), LONGEST_ANSWER).collect().await.ok()?.to_bytes();
-        figures::read(&String::from_utf8_lossy(&body))
+        let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await.ok()?.to_bytes();
+        server_metrics::parse(&String::from_utf8_lossy(&body))
     };
-    if let Ok(Some(figures)) = tokio::time::timeout(PATIENCE, told).await {
-        load.tell(figures);
+    if let Ok(Some(metrics)) = tokio::time::timeout(SCRAPE_TIMEOUT, fetch).await {
+        load.record_scrape(metrics);
     }
 }
 

@@ -12,7 +12,7 @@ use tollgate_crds::ServiceAccount;
 use super::SCOPE;
 
 /// The max lifetime that Google accepts.
-const LIFE_S: u64 = 3_600;
+const LIFETIME_S: u64 = 3_600;
 
 /// Signs with one service account's key.
 pub(super) struct Signer {
@@ -39,7 +39,7 @@ impl Signer {
             "scope": SCOPE,
             "aud": account.token_uri,
             "iat": now_s,
-            "exp": now_s + LIFE_S,
+            "exp": now_s + LIFETIME_S,
         });
         let signed = format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()));
         let mut signature = vec![0; self.key.public().modulus_len()];

@@ -4,38 +4,38 @@
 use bytes::Bytes;
 use http::Request;
 use http_body_util::Full;
-use tollgate_crds::{AzureApp, AzureProof, Egress};
+use tollgate_crds::{AzureApp, AzureAppCredential, Egress};
 
-use crate::ask::form;
+use crate::fetch::form_request;
 use crate::oidc;
 
 /// The OAuth scope that Azure's model APIs require.
 const SCOPE: &str = "https://cognitiveservices.azure.com/.default";
 const ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 /// The variable that overrides the authority for clouds other than the public one, as in the Azure SDKs.
-const AUTHORITY: &str = "AZURE_AUTHORITY_HOST";
-const PUBLIC: &str = "https://login.microsoftonline.com";
+const AUTHORITY_VAR: &str = "AZURE_AUTHORITY_HOST";
+const PUBLIC_AUTHORITY: &str = "https://login.microsoftonline.com";
 
 /// Builds the token request for an application.
-pub(super) async fn question(app: &AzureApp, way: &Egress) -> Result<Request<Full<Bytes>>, String> {
-    let uri = token_uri(app, std::env::var(AUTHORITY).ok().as_deref());
-    let about = [("grant_type", "client_credentials"), ("client_id", app.client_id.as_str())];
+pub(super) async fn token_request(app: &AzureApp, egress: &Egress) -> Result<Request<Full<Bytes>>, String> {
+    let uri = token_uri(app, std::env::var(AUTHORITY_VAR).ok().as_deref());
+    let common = [("grant_type", "client_credentials"), ("client_id", app.client_id.as_str())];
     let scope = ("scope", SCOPE);
-    match &app.proof {
-        AzureProof::Secret(secret) => {
-            form(&uri, &[about[0], about[1], ("client_secret", secret.expose()), scope])
+    match &app.credential {
+        AzureAppCredential::Secret(secret) => {
+            form_request(&uri, &[common[0], common[1], ("client_secret", secret.expose()), scope])
         }
-        AzureProof::Federated(client) => {
-            let token = oidc::token(client, way).await?;
-            let proof = [("client_assertion_type", ASSERTION), ("client_assertion", token.as_str())];
-            form(&uri, &[about[0], about[1], proof[0], proof[1], scope])
+        AzureAppCredential::Federated(client) => {
+            let token = oidc::token(client, egress).await?;
+            let assertion = [("client_assertion_type", ASSERTION), ("client_assertion", token.as_str())];
+            form_request(&uri, &[common[0], common[1], assertion[0], assertion[1], scope])
         }
     }
 }
 
 /// The tenant's token endpoint.
 fn token_uri(app: &AzureApp, authority: Option<&str>) -> String {
-    let authority = authority.filter(|authority| !authority.is_empty()).unwrap_or(PUBLIC);
+    let authority = authority.filter(|authority| !authority.is_empty()).unwrap_or(PUBLIC_AUTHORITY);
     format!("{}/{}/oauth2/v2.0/token", authority.trim_end_matches('/'), app.tenant)
 }
 
@@ -51,7 +51,7 @@ mod tests {
         let app = AzureApp {
             tenant: "t-1".to_owned(),
             client_id: "c-1".to_owned(),
-            proof: AzureProof::Secret(Sensitive::new("a&b=c d")),
+            credential: AzureAppCredential::Secret(Sensitive::new("a&b=c d")),
         };
         let rows = [
             (None, "https://login.microsoftonline.com/t-1/oauth2/v2.0/token"),
@@ -64,8 +64,14 @@ mod tests {
         for (authority, expected) in rows {
             assert_eq!(token_uri(&app, authority), expected);
         }
-        let body =
-            question(&app, &Egress::Straight).await.unwrap().into_body().collect().await.unwrap().to_bytes();
+        let body = token_request(&app, &Egress::Direct)
+            .await
+            .unwrap()
+            .into_body()
+            .collect()
+            .await
+            .unwrap()
+            .to_bytes();
         let expected = "grant_type=client_credentials&client_id=c-1&client_secret=a%26b%3Dc+d&scope=https%3A%2F%2Fcognitiveservices.azure.com%2F.default";
         assert_eq!(body, expected);
     }

@@ -18,21 +18,21 @@ use tollgate_crds::{Egress, GoogleFederation};
 use tollgate_runtime::clock;
 
 use super::SCOPE;
-use super::granted::Granted;
-use crate::ask::{ask, form};
+use super::token_response::TokenResponse;
+use crate::fetch::{fetch_text, form_request};
 use crate::oidc;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Lifetime of an impersonated token: the max that Google allows by default.
-pub(super) const LIFE_S: u64 = 3_600;
+pub(super) const LIFETIME_S: u64 = 3_600;
 
 /// Variables that override the two service endpoints (as in gcloud) and the domain (as in Google's SDKs).
-const STS: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_STS";
-const IAM_CREDENTIALS: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS";
-const DOMAIN: &str = "GOOGLE_CLOUD_UNIVERSE_DOMAIN";
+const STS_VAR: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_STS";
+const IAM_CREDENTIALS_VAR: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS";
+const DOMAIN_VAR: &str = "GOOGLE_CLOUD_UNIVERSE_DOMAIN";
 
 /// An external token and the parameters for exchanging it.
-pub(super) struct Subject<'a> {
+pub(super) struct SubjectToken<'a> {
     pub(super) token_url: &'a str,
     pub(super) audience: &'a str,
     pub(super) token: &'a str,
@@ -42,40 +42,43 @@ pub(super) struct Subject<'a> {
 /// The response of `generateAccessToken`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct OfAccount {
+struct ImpersonationResponse {
     access_token: String,
     expire_time: Timestamp,
 }
 
 /// Obtains a token through the federation that a policy configures.
-pub(super) async fn federated(federation: &GoogleFederation, way: &Egress) -> Result<Granted, String> {
+pub(super) async fn federated_token(
+    federation: &GoogleFederation,
+    egress: &Egress,
+) -> Result<TokenResponse, String> {
     let GoogleFederation { audience, client, service_account } = federation;
-    let token = oidc::token(client, way).await?;
-    let subject = Subject {
-        token_url: &format!("{}/v1/token", service(STS, "sts")),
+    let token = oidc::token(client, egress).await?;
+    let subject = SubjectToken {
+        token_url: &format!("{}/v1/token", service_url(STS_VAR, "sts")),
         audience,
         token: &token,
         token_type: "urn:ietf:params:oauth:token-type:jwt",
     };
-    let principal = exchange(&subject, way).await?;
+    let principal = exchange(&subject, egress).await?;
     let Some(account) = service_account else { return Ok(principal) };
-    let credentials = service(IAM_CREDENTIALS, "iamcredentials");
+    let credentials = service_url(IAM_CREDENTIALS_VAR, "iamcredentials");
     let url = format!("{credentials}/v1/projects/-/serviceAccounts/{account}:generateAccessToken");
-    impersonate(&url, &principal, (LIFE_S, &[]), way).await
+    impersonate(&url, &principal, (LIFETIME_S, &[]), egress).await
 }
 
 /// The base URL of a Google service, without a trailing slash.
-fn service(variable: &str, name: &str) -> String {
-    let said = |variable| std::env::var(variable).ok().filter(|value| !value.is_empty());
-    match said(variable) {
+fn service_url(variable: &str, name: &str) -> String {
+    let lookup = |variable| std::env::var(variable).ok().filter(|value| !value.is_empty());
+    match lookup(variable) {
         Some(url) => url.trim_end_matches('/').to_owned(),
-        None => format!("https://{name}.{}", said(DOMAIN).as_deref().unwrap_or("googleapis.com")),
+        None => format!("https://{name}.{}", lookup(DOMAIN_VAR).as_deref().unwrap_or("googleapis.com")),
     }
 }
 
 /// Exchanges an external token for a federated token.
-pub(super) async fn exchange(subject: &Subject<'_>, way: &Egress) -> Result<Granted, String> {
-    let Subject { token_url, audience, token, token_type } = subject;
+pub(super) async fn exchange(subject: &SubjectToken<'_>, egress: &Egress) -> Result<TokenResponse, String> {
+    let SubjectToken { token_url, audience, token, token_type } = subject;
     let fields = [
         ("grant_type", "urn:ietf:params:oauth:grant-type:token-exchange"),
         ("requested_token_type", "urn:ietf:params:oauth:token-type:access_token"),
@@ -84,25 +87,25 @@ pub(super) async fn exchange(subject: &Subject<'_>, way: &Egress) -> Result<Gran
         ("subject_token_type", token_type),
         ("subject_token", token),
     ];
-    Granted::ask(form(token_url, &fields)?, way).await
+    TokenResponse::fetch(form_request(token_url, &fields)?, egress).await
 }
 
 /// Obtains a service account's token on behalf of `principal`, through `delegates` if there are any.
 pub(super) async fn impersonate(
     url: &str,
-    principal: &Granted,
-    (life_s, delegates): (u64, &[String]),
-    way: &Egress,
-) -> Result<Granted, String> {
-    let body = json!({"scope": [SCOPE], "lifetime": format!("{life_s}s"), "delegates": delegates});
+    principal: &TokenResponse,
+    (lifetime_s, delegates): (u64, &[String]),
+    egress: &Egress,
+) -> Result<TokenResponse, String> {
+    let body = json!({"scope": [SCOPE], "lifetime": format!("{lifetime_s}s"), "delegates": delegates});
     let mut request = Request::post(url)
         .header(header::CONTENT_TYPE, "application/json")
         .body(Full::new(Bytes::from(body.to_string())))
         .map_err(|error| format!("cannot build a request for {url}: {error}"))?;
     request.headers_mut().insert(header::AUTHORIZATION, principal.authorization()?);
-    let answer = ask(request, TIMEOUT, way).await?;
-    let OfAccount { access_token, expire_time } = serde_json::from_str(&answer)
+    let response = fetch_text(request, TIMEOUT, egress).await?;
+    let ImpersonationResponse { access_token, expire_time } = serde_json::from_str(&response)
         .map_err(|_| format!("{url} returned a response without accessToken and expireTime"))?;
-    let life = expire_time.duration_since(clock::now());
-    Ok(Granted::new(access_token, Duration::try_from(life).unwrap_or_default()))
+    let lifetime = expire_time.duration_since(clock::now());
+    Ok(TokenResponse::new(access_token, Duration::try_from(lifetime).unwrap_or_default()))
 }

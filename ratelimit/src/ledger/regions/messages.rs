@@ -11,7 +11,7 @@ use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
 /// By region name, the amount of each of a budget's buckets that only that region may spend.
-pub type Reserved = BTreeMap<String, Amount>;
+pub type RegionReserves = BTreeMap<String, Amount>;
 
 /// A command for regional groups and reserves. All of them are idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub enum RegionCommand {
         /// The budget's name.
         name: String,
         /// The complete set of reserves.
-        reserved: Reserved,
+        reserved: RegionReserves,
     },
     /// Creates a group for a region, unless it has one.
     Found {
@@ -67,7 +67,7 @@ pub struct Report {
     pub sequence: u64,
     /// The number of notices that the group has applied.
     pub(super) heard: u64,
-    pub(super) news: Vec<News>,
+    pub(super) news: Vec<BucketDelta>,
     pub(super) rows: Vec<(RowKey, Row)>,
     /// No bucket delta was deferred to the next report.
     pub(super) is_whole: bool,
@@ -77,7 +77,7 @@ pub struct Report {
 
 /// The changes to one bucket since the last report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct News {
+pub(super) struct BucketDelta {
     pub(super) bucket: BucketName,
     pub(super) window: Span,
     /// The advance that was taken. Only set in a bucket's first delta.
@@ -92,12 +92,12 @@ pub(super) struct News {
     pub(super) idle: Amount,
     /// Whether nodes requested a grant recently. If so, a recall takes only part of the balance.
     pub(super) is_in_use: bool,
-    pub(super) wish: Wish,
+    pub(super) wish: BucketRequest,
 }
 
 /// A group's request concerning one bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Wish {
+pub(super) enum BucketRequest {
     Nothing,
     /// `want` restocks the group. `need` is the total shortfall of waiting requests, and `least` the smallest one.
     More {
@@ -123,10 +123,10 @@ pub struct Notices {
 
 /// A message from the global ledger to a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Notice(pub(super) Told);
+pub struct Notice(pub(super) NoticeKind);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Told {
+pub(super) enum NoticeKind {
     /// The pending report was applied. The notices that it caused follow.
     Taken {
         at: Timestamp,
@@ -145,7 +145,7 @@ pub(super) enum Told {
         window: Span,
         granted: Amount,
         covered: Amount,
-        outlook: Outlook,
+        outlook: Availability,
     },
     /// Asks the group to return its balance, except for `keep`, the remainder of the region's reserve.
     Recall {
@@ -167,7 +167,7 @@ pub(super) struct Advance {
 
 /// How much more of a bucket a group could get. This lets the group deny a request without asking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Outlook {
+pub(super) struct Availability {
     /// Available on request or through a recall.
     pub(super) soon: Amount,
     /// Available if all other holders returned everything.
@@ -195,8 +195,8 @@ pub(in crate::ledger) enum Urgency {
 
 impl Notices {
     /// An empty range for a regional ledger that has applied `applied` notices.
-    pub const fn none(heard: u64) -> Self {
-        Self { after: heard, notices: Vec::new(), is_all: true }
+    pub const fn none(applied: u64) -> Self {
+        Self { after: applied, notices: Vec::new(), is_all: true }
     }
 }
 

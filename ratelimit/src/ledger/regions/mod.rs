@@ -36,23 +36,23 @@ use serde::{Deserialize, Serialize};
 pub use self::borrower::Borrower;
 pub use self::lender::{Group, MANDATE_MS, Phase};
 pub(super) use self::messages::Urgency;
-pub use self::messages::{Notice, Notices, RegionCommand, Report, Reserved};
-pub use self::withheld::MOST_REGIONS;
+pub use self::messages::{Notice, Notices, RegionCommand, RegionReserves, Report};
+pub use self::withheld::MAX_REGIONS;
 use super::Ledger;
 use super::command::{NodeId, SessionId};
-use super::outcome::{Nudge, Outcome};
+use super::outcome::{LeaseNotification, Outcome};
 use crate::budget::BudgetId;
 use crate::unit::Amount;
 
 /// After this long without contact, a group refills rolling buckets itself. Longer than a leader election.
-const ALONE_AFTER_MS: u64 = 8_000;
+const DISCONNECTED_AFTER_MS: u64 = 8_000;
 /// A group stops this long before its mandate ends, because its clock may be behind.
 const SKEW_MS: u64 = 60_000;
 
 /// A ledger's regional state. In a cluster without groups or reserves, it is empty and omitted from snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Regions {
-    reserved: BTreeMap<BudgetId, Reserved>,
+    reserved: BTreeMap<BudgetId, RegionReserves>,
     /// By bucket, the spend of each region that has a reserve.
     spent: BTreeMap<u32, BTreeMap<String, Amount>>,
     /// Only in the global ledger. A group is identified by its session.
@@ -64,8 +64,8 @@ pub(super) struct Regions {
 impl Ledger {
     /// Sets each node's region. This is not stored in snapshots, so every member must set it after restoring one, and
     /// at the same log positions.
-    pub fn place(&mut self, places: BTreeMap<NodeId, String>) {
-        self.places = places;
+    pub fn set_node_regions(&mut self, node_regions: BTreeMap<NodeId, String>) {
+        self.node_regions = node_regions;
     }
 
     /// The groups that this ledger lends to.
@@ -78,19 +78,23 @@ impl Ledger {
         self.regions.borrower.as_deref()
     }
 
-    pub(super) fn region_command(&mut self, command: &RegionCommand, nudges: &mut Vec<Nudge>) -> Outcome {
-        let done = match command {
-            RegionCommand::Reserve { name, reserved } => self.reserve(name, reserved, nudges),
-            RegionCommand::Found { region, founder } => self.found_group(region, *founder),
+    pub(super) fn region_command(
+        &mut self,
+        command: &RegionCommand,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Outcome {
+        let result = match command {
+            RegionCommand::Reserve { name, reserved } => self.set_reserves(name, reserved, notifications),
+            RegionCommand::Found { region, founder } => self.create_group(region, *founder),
             RegionCommand::Close { group } => self.close_group(*group),
-            RegionCommand::GiveUp { group } => self.give_up_group(*group),
-            RegionCommand::Release { group } => self.release_group(*group, nudges),
+            RegionCommand::GiveUp { group } => self.abandon_group(*group),
+            RegionCommand::Release { group } => self.release_group(*group, notifications),
             RegionCommand::Report { group, voters, report } => {
-                self.take_report(*group, voters, report, nudges)
+                self.apply_report(*group, voters, report, notifications)
             }
-            RegionCommand::Hear(notices) => self.hear(notices, nudges),
+            RegionCommand::Hear(notices) => self.apply_notices(notices, notifications),
         };
-        done.map_or_else(Outcome::Rejected, |()| Outcome::Done)
+        result.map_or_else(Outcome::Rejected, |()| Outcome::Done)
     }
 }
 

@@ -1,17 +1,17 @@
 //! The part of a bucket's free amount that a session cannot be granted: advances and other regions' reserves.
 
-use super::messages::Reserved;
+use super::messages::RegionReserves;
 use crate::budget::{BucketName, BudgetId};
 use crate::ledger::Ledger;
 use crate::ledger::command::SessionId;
-use crate::ledger::limits::MOST_NAME_BYTES;
-use crate::ledger::outcome::{Nudge, Rejected};
+use crate::ledger::limits::MAX_NAME_BYTES;
+use crate::ledger::outcome::{LeaseNotification, Rejected};
 use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
 
 /// Max groups per cluster, and max reserves per budget.
-pub const MOST_REGIONS: usize = 64;
+pub const MAX_REGIONS: usize = 64;
 
 /// The amounts of one bucket that are withheld from one region.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,12 +23,12 @@ pub(in crate::ledger) struct Withheld {
     /// The part of other regions' reserves that is neither spent nor leased.
     reserved: i128,
     /// The same if those regions returned all their leases.
-    pub(in crate::ledger) barred: i128,
+    pub(in crate::ledger) reserved_unspent: i128,
 }
 
 impl Ledger {
     /// A budget's reserves.
-    pub fn reserved(&self, budget: BudgetId) -> Option<&Reserved> {
+    pub fn reserved(&self, budget: BudgetId) -> Option<&RegionReserves> {
         self.regions.reserved.get(&budget)
     }
 
@@ -36,20 +36,22 @@ impl Ledger {
     pub fn reserved_elsewhere(&self, name: &BucketName, start: Timestamp, region: &str) -> Amount {
         let Some(reserved) = self.reserved(name.budget) else { return 0 };
         match self.find(name, start) {
-            Some(slot) => Amount::try_from(self.withheld_from(slot, Some(region)).barred).unwrap_or(0),
+            Some(slot) => {
+                Amount::try_from(self.withheld_from(slot, Some(region)).reserved_unspent).unwrap_or(0)
+            }
             None => reserved.iter().filter(|(of, _)| *of != region).map(|(_, amount)| amount).sum(),
         }
     }
 
-    pub(super) fn reserve(
+    pub(super) fn set_reserves(
         &mut self,
         name: &str,
-        reserved: &Reserved,
-        nudges: &mut Vec<Nudge>,
+        reserved: &RegionReserves,
+        notifications: &mut Vec<LeaseNotification>,
     ) -> Result<(), Rejected> {
         let (id, budget) = self.budget(name).ok_or(Rejected::UnknownBudget)?;
-        if reserved.len() > MOST_REGIONS || reserved.keys().any(|region| region.len() > MOST_NAME_BYTES) {
-            return Err(Rejected::invalid("reserved", format!("at most {MOST_REGIONS} valid region names")));
+        if reserved.len() > MAX_REGIONS || reserved.keys().any(|region| region.len() > MAX_NAME_BYTES) {
+            return Err(Rejected::invalid("reserved", format!("at most {MAX_REGIONS} valid region names")));
         }
         let sum = reserved.values().copied().fold(0, Amount::saturating_add);
         if sum > budget.limit || sum > 0 && matches!(budget.window, Window::Rolling(_)) {
@@ -57,9 +59,9 @@ impl Ledger {
         }
         self.regions.reserved.insert(id, reserved.clone());
         self.regions.reserved.retain(|id, all| !all.is_empty() && self.budgets.contains_key(id));
-        self.brief_all(id);
+        self.broadcast_terms(id);
         for slot in self.buckets_of(id) {
-            self.tell_denied(slot, nudges);
+            self.notify_denied(slot, notifications);
         }
         Ok(())
     }
@@ -82,39 +84,40 @@ impl Ledger {
         self.withheld_from(slot, self.region_of(session))
     }
 
-    fn withheld_from(&self, slot: u32, asking: Option<&str>) -> Withheld {
+    fn withheld_from(&self, slot: u32, requester: Option<&str>) -> Withheld {
         let (bucket, mut all) = (&self.buckets[slot], Withheld::default());
         for (group, amount) in self.unclaimed(slot) {
-            *(if self.speaks(group) { &mut all.advanced } else { &mut all.silent }) += i128::from(amount);
+            *(if self.is_active(group) { &mut all.advanced } else { &mut all.silent }) += i128::from(amount);
         }
         let (mut own_untaken, mut own_unspent) = (0, 0);
-        for region in self.reserved(bucket.budget).into_iter().flat_map(Reserved::keys) {
+        for region in self.reserved(bucket.budget).into_iter().flat_map(RegionReserves::keys) {
             let left = self.reserve_left(slot, region);
             let (mut untaken, mut unspent) = (left, left);
-            let leased = self.chain(bucket).map(|(_, lease)| (lease.session, lease.outstanding()));
+            let leased = self.bucket_leases(bucket).map(|(_, lease)| (lease.session, lease.outstanding()));
             for (holder, amount) in leased.chain(self.unclaimed(slot)) {
                 if self.region_of(holder) == Some(region) {
                     untaken = untaken.saturating_sub(amount);
-                    unspent = unspent.saturating_sub(if self.speaks(holder) { 0 } else { amount });
+                    unspent = unspent.saturating_sub(if self.is_active(holder) { 0 } else { amount });
                 }
             }
-            if asking == Some(region) {
+            if requester == Some(region) {
                 (own_untaken, own_unspent) = (i128::from(untaken), i128::from(unspent));
             } else {
                 all.reserved += i128::from(untaken);
-                all.barred += i128::from(unspent);
+                all.reserved_unspent += i128::from(unspent);
             }
         }
         // Reserves created late in a window may exceed the remainder. Each region's own reserve then takes priority.
         let free = self.free(slot) - all.silent;
         all.reserved = all.reserved.min(free - all.advanced - own_untaken).max(0);
-        all.barred = all.barred.min(free + i128::from(bucket.outstanding) - own_unspent).max(0);
+        all.reserved_unspent =
+            all.reserved_unspent.min(free + i128::from(bucket.outstanding) - own_unspent).max(0);
         all
     }
 
     /// The unspent part of a region's reserve.
     pub(super) fn reserve_left(&self, slot: u32, region: &str) -> Amount {
-        let of = |all: Option<&Reserved>| all.and_then(|all| all.get(region)).copied().unwrap_or(0);
+        let of = |all: Option<&RegionReserves>| all.and_then(|all| all.get(region)).copied().unwrap_or(0);
         of(self.reserved(self.buckets[slot].budget)).saturating_sub(of(self.regions.spent.get(&slot)))
     }
 
@@ -131,6 +134,6 @@ impl Ledger {
 
     fn region_of(&self, session: SessionId) -> Option<&str> {
         let of_group = self.regions.groups.get(&session).map(|group| &group.region);
-        of_group.or_else(|| self.places.get(&self.sessions.get(&session)?.node)).map(String::as_str)
+        of_group.or_else(|| self.node_regions.get(&self.sessions.get(&session)?.node)).map(String::as_str)
     }
 }

@@ -5,13 +5,13 @@
 //! consumer ␟ key ␟ user ␟ end user ␟ organization ␟ team  |  model  |  backend ␟ served model ␟ route ␟ region ␟ tags
 //! ```
 
-use super::callers::MARK;
+use super::callers::SEPARATOR;
 use super::{RowKey, Rows};
 
 /// A longer value is recorded as [`Rows::OTHER`].
-const MOST_VALUE_BYTES: usize = 256;
+const MAX_VALUE_BYTES: usize = 256;
 /// The same limit for all tags of a row together.
-const MOST_TAGS_BYTES: usize = 1_000;
+const MAX_TAGS_BYTES: usize = 1_000;
 
 /// A text column of the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +43,7 @@ pub enum Column {
 }
 
 /// One value per [`Column`], in the order of [`Column::ALL`]. A missing value is empty.
-pub type Texts<'a> = [&'a str; Column::ALL.len()];
+pub type ColumnValues<'a> = [&'a str; Column::ALL.len()];
 
 impl Column {
     /// All columns, in declaration order.
@@ -93,14 +93,14 @@ impl Column {
 
 impl RowKey {
     /// Builds a key with all columns. Only valid for [archived](Rows::archive) tables.
-    pub fn detailed(texts: &Texts<'_>, hour: u32) -> Self {
+    pub fn detailed(texts: &ColumnValues<'_>, hour: u32) -> Self {
         let joined = |columns: &[Column]| {
             let mut all = String::with_capacity(96);
             for column in columns {
-                let most = if *column == Column::Tags { MOST_TAGS_BYTES } else { MOST_VALUE_BYTES };
+                let max = if *column == Column::Tags { MAX_TAGS_BYTES } else { MAX_VALUE_BYTES };
                 let text = texts[*column as usize];
-                all.push_str(if text.len() > most || text.contains(MARK) { Rows::OTHER } else { text });
-                all.push(MARK);
+                all.push_str(if text.len() > max || text.contains(SEPARATOR) { Rows::OTHER } else { text });
+                all.push(SEPARATOR);
             }
             all.pop();
             all
@@ -116,12 +116,12 @@ impl RowKey {
 }
 
 /// Splits a row's three strings into columns.
-pub(super) fn split([consumer, model, backend]: [&str; 3]) -> Texts<'_> {
-    let mut texts = Texts::default();
-    let (who, rest) = texts.split_at_mut(Column::Model as usize);
+pub(super) fn split([consumer, model, backend]: [&str; 3]) -> ColumnValues<'_> {
+    let mut texts = ColumnValues::default();
+    let (caller, rest) = texts.split_at_mut(Column::Model as usize);
     rest[0] = model;
-    let what = rest[1..].iter_mut().zip(backend.split(MARK));
-    for (text, part) in who.iter_mut().zip(consumer.split(MARK)).chain(what) {
+    let upstream = rest[1..].iter_mut().zip(backend.split(SEPARATOR));
+    for (text, part) in caller.iter_mut().zip(consumer.split(SEPARATOR)).chain(upstream) {
         *text = part;
     }
     texts

@@ -8,34 +8,34 @@
 mod callers;
 mod columns;
 mod entries;
-mod fold;
 mod names;
+mod period;
 mod query;
+mod rollup;
 mod snapshot;
-mod term;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::unit::Amount;
-use crate::usage::{Certainty, Usage, without};
-pub use columns::{Column, Texts};
+use crate::usage::{Certainty, Usage, subtract_part};
+pub use columns::{Column, ColumnValues};
 pub use entries::{Cursor, Entry};
-pub use fold::Retention;
 use names::{NameId, Names};
-pub use query::{Asking, GroupBy, Line, Query};
-pub use term::{Grain, Term};
+pub use period::{Granularity, TimePeriod};
+pub use query::{GroupBy, Line, Query, QueryScan};
+pub use rollup::Retention;
 
 /// Max named rows, and max corrections. Beyond this, new usage goes to the hour's [`Rows::OTHER`] row. Lower in tests,
 /// which reach the limit.
-const MOST_ROWS: usize = if cfg!(test) { 20_000 } else { 2_000_000 };
+const MAX_ROWS: usize = if cfg!(test) { 20_000 } else { 2_000_000 };
 /// Max hourly overflow rows. Beyond this, usage goes to the year's overflow row, which adds at most 9,000 rows.
-const MOST_OTHER_ROWS: usize = 4_000;
+const MAX_OTHER_ROWS: usize = 4_000;
 /// Max length of a name.
-const MOST_NAME_BYTES: usize = 256;
+const MAX_NAME_BYTES: usize = 256;
 /// Max length of a name that contains all columns.
-const MOST_DETAILED_BYTES: usize = 2_048;
+const MAX_DETAILED_BYTES: usize = 2_048;
 
 /// Identifies a row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ pub struct RowKey {
 impl RowKey {
     /// Joins a consumer and the name of its API key into one string.
     pub fn caller(consumer: &str, key: Option<&str>) -> String {
-        key.map_or_else(|| consumer.to_owned(), |key| format!("{consumer}{}{key}", callers::MARK))
+        key.map_or_else(|| consumer.to_owned(), |key| format!("{consumer}{}{key}", callers::SEPARATOR))
     }
 }
 
@@ -137,13 +137,13 @@ impl Row {
     /// and stays unchanged.
     pub(crate) fn minus(&self, other: &Self) -> Option<Self> {
         Some(Self {
-            requests: without(self.requests, other.requests)?,
-            estimated_requests: without(self.estimated_requests, other.estimated_requests)?,
+            requests: subtract_part(self.requests, other.requests)?,
+            estimated_requests: subtract_part(self.estimated_requests, other.estimated_requests)?,
             usage: self.usage.minus(other.usage)?,
             estimated_usage: self.estimated_usage.minus(other.estimated_usage)?,
-            unknown_requests: without(self.unknown_requests, other.unknown_requests)?,
+            unknown_requests: subtract_part(self.unknown_requests, other.unknown_requests)?,
             unknown_usage: self.unknown_usage.minus(other.unknown_usage)?,
-            cost_nano_usd: without(self.cost_nano_usd, other.cost_nano_usd)?,
+            cost_nano_usd: subtract_part(self.cost_nano_usd, other.cost_nano_usd)?,
             prices: self.prices,
         })
     }
@@ -175,21 +175,21 @@ impl Change {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rows {
     names: Names,
-    booked: BTreeMap<Place, Row>,
-    changes: BTreeMap<Place, Change>,
+    settled: BTreeMap<RowId, Row>,
+    changes: BTreeMap<RowId, Change>,
     /// The day of the last rollup.
-    folded_on: u32,
+    rolled_up_on: u32,
     /// See [`Rows::archive`].
     is_archived: bool,
 }
 
 /// The internal key of a row: interned names and a period, which is longer than an hour after a rollup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct Place {
+struct RowId {
     consumer: NameId,
     model: NameId,
     backend: NameId,
-    term: Term,
+    term: TimePeriod,
 }
 
 impl Rows {
@@ -200,90 +200,90 @@ impl Rows {
     /// Records one settlement.
     pub fn settle(&mut self, settlement: Settlement) {
         let Settlement { key, usage, certainty } = settlement;
-        let place = self.place(&key);
-        slot(&mut self.booked, place).add(usage, certainty);
+        let row_id = self.row_id(&key);
+        slot(&mut self.settled, row_id).add(usage, certainty);
     }
 
     /// Adds a row from a batch.
     pub fn add(&mut self, key: &RowKey, row: &Row) {
-        let place = self.place(key);
-        slot(&mut self.booked, place).merge(row);
+        let row_id = self.row_id(key);
+        slot(&mut self.settled, row_id).merge(row);
     }
 
     /// Records an operator's correction. The row's settled totals are not modified.
     pub fn change(&mut self, key: &RowKey, change: &Change) {
-        let place = self.place(key);
-        slot(&mut self.changes, place).merge(change);
+        let row_id = self.row_id(key);
+        slot(&mut self.changes, row_id).merge(change);
     }
 
     /// Adds all of `other`.
     pub fn merge(&mut self, other: &Self) {
-        for (theirs, row) in &other.booked {
-            let place = self.place_of(theirs, &other.names);
-            slot(&mut self.booked, place).merge(row);
+        for (other_id, row) in &other.settled {
+            let row_id = self.import_row_id(other_id, &other.names);
+            slot(&mut self.settled, row_id).merge(row);
         }
-        for (theirs, change) in &other.changes {
-            let place = self.place_of(theirs, &other.names);
-            slot(&mut self.changes, place).merge(change);
+        for (other_id, change) in &other.changes {
+            let row_id = self.import_row_id(other_id, &other.names);
+            slot(&mut self.changes, row_id).merge(change);
         }
     }
 
     /// All rows, ordered by consumer, model, backend and hour. A rolled-up row is keyed by its first hour; use
     /// [`Rows::query`] to see its period.
     pub fn rows(&self) -> impl Iterator<Item = (RowKey, &Row)> {
-        let mut rows: Vec<_> = self.booked.iter().map(|(place, row)| (self.key(place), row)).collect();
+        let mut rows: Vec<_> = self.settled.iter().map(|(row_id, row)| (self.key(row_id), row)).collect();
         rows.sort_by(|(one, _), (other, _)| one.cmp(other));
         rows.into_iter()
     }
 
-    fn place(&mut self, key: &RowKey) -> Place {
-        Place {
-            consumer: self.number(&key.consumer),
-            model: self.number(&key.model),
-            backend: self.number(&key.backend),
-            term: Term::of(Grain::Hour, key.hour),
+    fn row_id(&mut self, key: &RowKey) -> RowId {
+        RowId {
+            consumer: self.intern(&key.consumer),
+            model: self.intern(&key.model),
+            backend: self.intern(&key.backend),
+            term: TimePeriod::of(Granularity::Hour, key.hour),
         }
     }
 
-    fn place_of(&mut self, theirs: &Place, names: &Names) -> Place {
-        Place {
-            consumer: self.number(names.name(theirs.consumer)),
-            model: self.number(names.name(theirs.model)),
-            backend: self.number(names.name(theirs.backend)),
-            term: theirs.term,
+    fn import_row_id(&mut self, other_id: &RowId, names: &Names) -> RowId {
+        RowId {
+            consumer: self.intern(names.name(other_id.consumer)),
+            model: self.intern(names.name(other_id.model)),
+            backend: self.intern(names.name(other_id.backend)),
+            term: other_id.term,
         }
     }
 
     /// A full table gets no new rows, so it interns no new names.
-    fn number(&mut self, name: &str) -> NameId {
-        if self.booked.len() < MOST_ROWS {
-            self.names.number(name, if self.is_archived { MOST_DETAILED_BYTES } else { MOST_NAME_BYTES })
+    fn intern(&mut self, name: &str) -> NameId {
+        if self.settled.len() < MAX_ROWS {
+            self.names.intern(name, if self.is_archived { MAX_DETAILED_BYTES } else { MAX_NAME_BYTES })
         } else {
-            self.names.known(name).unwrap_or(NameId::OTHER)
+            self.names.lookup(name).unwrap_or(NameId::OTHER)
         }
     }
 
-    fn key(&self, place: &Place) -> RowKey {
+    fn key(&self, row_id: &RowId) -> RowKey {
         let name = |id| self.names.name(id).to_owned();
         RowKey {
-            consumer: name(place.consumer),
-            model: name(place.model),
-            backend: name(place.backend),
-            hour: place.term.first_hour,
+            consumer: name(row_id.consumer),
+            model: name(row_id.model),
+            backend: name(row_id.backend),
+            hour: row_id.term.first_hour,
         }
     }
 }
 
 /// The value for `row_id`, or the overflow row if the table is full.
-fn slot<T: Default>(table: &mut BTreeMap<Place, T>, place: Place) -> &mut T {
-    let place = if table.len() < MOST_ROWS || table.contains_key(&place) {
-        place
+fn slot<T: Default>(table: &mut BTreeMap<RowId, T>, row_id: RowId) -> &mut T {
+    let row_id = if table.len() < MAX_ROWS || table.contains_key(&row_id) {
+        row_id
     } else {
-        let full = table.len() >= MOST_ROWS + MOST_OTHER_ROWS;
-        let term = if full { place.term.within(Grain::Year) } else { place.term };
-        Place { consumer: NameId::OTHER, model: NameId::OTHER, backend: NameId::OTHER, term }
+        let full = table.len() >= MAX_ROWS + MAX_OTHER_ROWS;
+        let term = if full { row_id.term.within(Granularity::Year) } else { row_id.term };
+        RowId { consumer: NameId::OTHER, model: NameId::OTHER, backend: NameId::OTHER, term }
     };
-    table.entry(place).or_default()
+    table.entry(row_id).or_default()
 }
 
 #[cfg(test)]

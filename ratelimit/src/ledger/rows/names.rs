@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MOST_ROWS, Rows};
+use super::{MAX_ROWS, Rows};
 
 /// Three names per row.
-const MOST_NAMES: usize = 3 * MOST_ROWS;
+const MAX_NAMES: usize = 3 * MAX_ROWS;
 
 /// The ID of an interned name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ impl NameId {
     pub(super) const OTHER: Self = Self(0);
 
     /// The position in the name table.
-    pub(super) fn place(self) -> usize {
+    pub(super) fn index(self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
     }
 }
@@ -27,43 +27,43 @@ impl NameId {
 /// All names, indexed by ID and by name. The first is [`Rows::OTHER`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Names {
-    by_number: Vec<Arc<str>>,
+    by_id: Vec<Arc<str>>,
     by_name: BTreeMap<Arc<str>, NameId>,
 }
 
 impl Default for Names {
     fn default() -> Self {
         let other: Arc<str> = Rows::OTHER.into();
-        Self { by_number: vec![Arc::clone(&other)], by_name: BTreeMap::from([(other, NameId::OTHER)]) }
+        Self { by_id: vec![Arc::clone(&other)], by_name: BTreeMap::from([(other, NameId::OTHER)]) }
     }
 }
 
 impl Names {
     /// Returns a name's ID, assigning one if needed. Returns the ID of [`Rows::OTHER`] if the name is too long or the
     /// table is full.
-    pub(super) fn number(&mut self, name: &str, most_bytes: usize) -> NameId {
-        if let Some(known) = self.known(name) {
+    pub(super) fn intern(&mut self, name: &str, max_bytes: usize) -> NameId {
+        if let Some(known) = self.lookup(name) {
             return known;
         }
-        if name.len() > most_bytes || self.by_number.len() >= MOST_NAMES {
+        if name.len() > max_bytes || self.by_id.len() >= MAX_NAMES {
             return NameId::OTHER;
         }
         self.insert(name.into())
     }
 
     /// The ID of a name, if it is interned.
-    pub(super) fn known(&self, name: &str) -> Option<NameId> {
+    pub(super) fn lookup(&self, name: &str) -> Option<NameId> {
         self.by_name.get(name).copied()
     }
 
     /// The name for an ID, or [`Rows::OTHER`] for an unknown ID.
     pub(super) fn name(&self, id: NameId) -> &str {
-        self.by_number.get(id.place()).map_or(Rows::OTHER, |name| name)
+        self.by_id.get(id.index()).map_or(Rows::OTHER, |name| name)
     }
 
     /// Like `name`, but returns an owned handle.
     pub(super) fn shared(&self, id: NameId) -> Arc<str> {
-        Arc::clone(self.by_number.get(id.place()).unwrap_or(&self.by_number[0]))
+        Arc::clone(self.by_id.get(id.index()).unwrap_or(&self.by_id[0]))
     }
 
     /// All names in ID order, except [`Rows::OTHER`], which every table has.
@@ -73,7 +73,7 @@ impl Names {
 
     /// All names except the first `count`.
     pub(super) fn after(&self, count: usize) -> impl Iterator<Item = &Arc<str>> {
-        self.by_number.iter().skip(count)
+        self.by_id.iter().skip(count)
     }
 
     /// Appends the next name from a snapshot. Duplicates are not skipped, because that would shift all later IDs.
@@ -82,8 +82,8 @@ impl Names {
     }
 
     fn insert(&mut self, name: Arc<str>) -> NameId {
-        let id = NameId(u32::try_from(self.by_number.len()).expect("the name limit fits in a u32"));
-        self.by_number.push(Arc::clone(&name));
+        let id = NameId(u32::try_from(self.by_id.len()).expect("the name limit fits in a u32"));
+        self.by_id.push(Arc::clone(&name));
         self.by_name.insert(name, id);
         id
     }

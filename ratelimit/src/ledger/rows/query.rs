@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::callers::{Callers, TextId};
 use super::names::NameId;
-use super::{Change, Grain, Place, Row, Rows, Term};
+use super::{Change, Granularity, Row, RowId, Rows, TimePeriod};
 
 /// A dimension to group by. Rows are summed over all other dimensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ pub struct Line {
     /// The backend.
     pub backend: Option<String>,
     /// The period, at the requested granularity or coarser if the rows were rolled up.
-    pub term: Option<Term>,
+    pub term: Option<TimePeriod>,
     /// The settled usage.
     pub row: Row,
     /// Requests in rows without a price. Their cost is unknown and not included in `row`.
@@ -66,31 +66,31 @@ pub struct Line {
     /// Operators' corrections.
     pub change: Change,
     /// The period of the newest row in this line.
-    pub last: Option<Term>,
+    pub last: Option<TimePeriod>,
     /// The line includes rolled-up rows that are coarser than the query, so it covers more hours than requested: all of
     /// `term`, if set.
     pub coarse: bool,
 }
 
 /// The grouping key of a result line.
-type Group = (Option<TextId>, Option<TextId>, Option<NameId>, Option<NameId>, Option<Term>);
+type GroupKey = (Option<TextId>, Option<TextId>, Option<NameId>, Option<NameId>, Option<TimePeriod>);
 
 /// A query in progress. It counts all usage recorded before it began, and some of the usage recorded since.
 #[derive(Debug)]
-pub struct Asking {
+pub struct QueryScan {
     query: Query,
-    grain: Option<Grain>,
+    grain: Option<Granularity>,
     callers: Callers,
-    only: Only,
-    lines: BTreeMap<Group, Line>,
-    next: Next,
+    filters: Filters,
+    lines: BTreeMap<GroupKey, Line>,
+    phase: ScanPhase,
     /// A rollup moves rows, so the scan restarts when this changes.
-    folded_on: u32,
+    rolled_up_on: u32,
 }
 
 /// The query's filters, resolved to IDs.
 #[derive(Debug, Default)]
-struct Only {
+struct Filters {
     consumer: Option<TextId>,
     model: Option<NameId>,
     backend: Option<NameId>,
@@ -98,78 +98,81 @@ struct Only {
 
 /// The next phase of the scan, and the last row visited.
 #[derive(Clone, Copy, Debug)]
-enum Next {
+enum ScanPhase {
     Names,
-    Booked(Option<Place>),
-    Changes(Option<Place>),
-    Nothing,
+    Settled(Option<RowId>),
+    Changes(Option<RowId>),
+    Done,
 }
 
 impl Rows {
     /// Runs a query. The result is ordered by consumer, model, backend and time.
     pub fn query(&self, query: &Query) -> Vec<Line> {
-        let mut asking = Asking::new(query.clone());
-        while !asking.look(self, usize::MAX) {}
-        asking.lines()
+        let mut scan = QueryScan::new(query.clone());
+        while !scan.step(self, usize::MAX) {}
+        scan.lines()
     }
 }
 
 impl Line {
-    fn place(&self) -> ([Option<&str>; 4], Option<Term>) {
+    fn sort_key(&self) -> ([Option<&str>; 4], Option<TimePeriod>) {
         ([&self.consumer, &self.key, &self.model, &self.backend].map(Option::as_deref), self.term)
     }
 }
 
-impl Asking {
+impl QueryScan {
     /// Starts a scan.
     pub fn new(query: Query) -> Self {
-        let finest =
-            [(GroupBy::Hour, Grain::Hour), (GroupBy::Day, Grain::Day), (GroupBy::Month, Grain::Month)];
+        let finest = [
+            (GroupBy::Hour, Granularity::Hour),
+            (GroupBy::Day, Granularity::Day),
+            (GroupBy::Month, Granularity::Month),
+        ];
         Self {
             grain: finest.iter().find(|(group, _)| query.group_by.contains(group)).map(|(_, grain)| *grain),
             query,
             callers: Callers::default(),
-            only: Only::default(),
+            filters: Filters::default(),
             lines: BTreeMap::new(),
-            next: Next::Names,
-            folded_on: 0,
+            phase: ScanPhase::Names,
+            rolled_up_on: 0,
         }
     }
 
     /// Scans up to `max` more rows. Every call must pass the same table, which may have grown. Returns true when the
     /// scan is complete.
-    pub fn look(&mut self, rows: &Rows, most: usize) -> bool {
-        if !self.callers.read(&rows.names, most) {
+    pub fn step(&mut self, rows: &Rows, max: usize) -> bool {
+        if !self.callers.read(&rows.names, max) {
             return false;
         }
-        if self.folded_on != rows.folded_on {
-            (self.folded_on, self.next) = (rows.folded_on, Next::Names);
+        if self.rolled_up_on != rows.rolled_up_on {
+            (self.rolled_up_on, self.phase) = (rows.rolled_up_on, ScanPhase::Names);
             self.lines.clear();
         }
-        self.next = match self.next {
-            Next::Names => self.only(rows).map_or(Next::Nothing, |only| {
-                self.only = only;
-                Next::Booked(None)
+        self.phase = match self.phase {
+            ScanPhase::Names => self.resolve_filters(rows).map_or(ScanPhase::Done, |filters| {
+                self.filters = filters;
+                ScanPhase::Settled(None)
             }),
-            Next::Booked(after) => {
-                let add = |line: &mut Line, place: &Place, row: &Row| {
+            ScanPhase::Settled(after) => {
+                let add = |line: &mut Line, row_id: &RowId, row: &Row| {
                     line.row.merge(row);
-                    line.last = line.last.max(Some(place.term));
+                    line.last = line.last.max(Some(row_id.term));
                     if row.is_unpriced() {
                         line.unpriced_requests = line.unpriced_requests.saturating_add(row.requests);
                     }
                 };
-                let last = self.sum((&rows.booked, after), most, add);
-                last.map_or(Next::Changes(None), |last| Next::Booked(Some(last)))
+                let last = self.sum((&rows.settled, after), max, add);
+                last.map_or(ScanPhase::Changes(None), |last| ScanPhase::Settled(Some(last)))
             }
-            Next::Changes(after) => {
-                let add = |line: &mut Line, _: &Place, change: &Change| line.change.merge(change);
-                let last = self.sum((&rows.changes, after), most, add);
-                last.map_or(Next::Nothing, |last| Next::Changes(Some(last)))
+            ScanPhase::Changes(after) => {
+                let add = |line: &mut Line, _: &RowId, change: &Change| line.change.merge(change);
+                let last = self.sum((&rows.changes, after), max, add);
+                last.map_or(ScanPhase::Done, |last| ScanPhase::Changes(Some(last)))
             }
-            Next::Nothing => Next::Nothing,
+            ScanPhase::Done => ScanPhase::Done,
         };
-        matches!(self.next, Next::Nothing)
+        matches!(self.phase, ScanPhase::Done)
     }
 
     /// The result, once the scan is complete.
@@ -188,20 +191,20 @@ impl Asking {
                 ..line
             })
             .collect();
-        lines.sort_by(|one, other| one.place().cmp(&other.place()));
+        lines.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
         lines
     }
 
     /// `None` if a filter names a value that no row has.
-    fn only(&self, rows: &Rows) -> Option<Only> {
+    fn resolve_filters(&self, rows: &Rows) -> Option<Filters> {
         let Query { consumer, model, backend, .. } = &self.query;
         let number = |name: &Option<String>| match name {
-            Some(name) => rows.names.known(name).map(Some),
+            Some(name) => rows.names.lookup(name).map(Some),
             None => Some(None),
         };
-        Some(Only {
+        Some(Filters {
             consumer: match consumer {
-                Some(name) => Some(self.callers.known(name)?),
+                Some(name) => Some(self.callers.lookup(name)?),
                 None => None,
             },
             model: number(model)?,
@@ -212,30 +215,30 @@ impl Asking {
     /// Adds up to `max` more entries to their lines. Returns the last one visited, or `None` at the end of the table.
     fn sum<T>(
         &mut self,
-        (table, after): (&BTreeMap<Place, T>, Option<Place>),
-        most: usize,
-        add: impl Fn(&mut Line, &Place, &T),
-    ) -> Option<Place> {
-        let (mut last, mut seen) = (None, 0);
+        (table, after): (&BTreeMap<RowId, T>, Option<RowId>),
+        max: usize,
+        add: impl Fn(&mut Line, &RowId, &T),
+    ) -> Option<RowId> {
+        let (mut last, mut visited) = (None, 0);
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        for (place, entry) in table.range((from, Bound::Unbounded)).take(most) {
-            (last, seen) = (Some(*place), seen + 1);
-            if let Some(line) = self.line(place) {
-                add(line, place, entry);
+        for (row_id, entry) in table.range((from, Bound::Unbounded)).take(max) {
+            (last, visited) = (Some(*row_id), visited + 1);
+            if let Some(line) = self.line(row_id) {
+                add(line, row_id, entry);
             }
         }
-        last.filter(|_| seen == most)
+        last.filter(|_| visited == max)
     }
 
     /// The result line for a row. `None` if the query excludes the row.
-    fn line(&mut self, place: &Place) -> Option<&mut Line> {
-        let (first_hour, end_hour) = (place.term.first_hour, place.term.end_hour());
+    fn line(&mut self, row_id: &RowId) -> Option<&mut Line> {
+        let (first_hour, end_hour) = (row_id.term.first_hour, row_id.term.end_hour());
         let (since_hour, until_hour) = (self.query.since_hour, self.query.until_hour.unwrap_or(u32::MAX));
-        let (consumer, key) = self.callers.parts(place.consumer);
-        let named = self.only.consumer.is_none_or(|only| only == consumer)
-            && self.only.model.is_none_or(|only| only == place.model)
-            && self.only.backend.is_none_or(|only| only == place.backend);
-        if !named || end_hour <= since_hour || until_hour <= first_hour {
+        let (consumer, key) = self.callers.parts(row_id.consumer);
+        let is_match = self.filters.consumer.is_none_or(|filter| filter == consumer)
+            && self.filters.model.is_none_or(|filter| filter == row_id.model)
+            && self.filters.backend.is_none_or(|filter| filter == row_id.backend);
+        if !is_match || end_hour <= since_hour || until_hour <= first_hour {
             return None;
         }
         let is_by = |group: GroupBy| self.query.group_by.contains(&group);
@@ -243,11 +246,11 @@ impl Asking {
         let group = (
             (is_by(GroupBy::Consumer) || is_by(GroupBy::Key)).then_some(consumer),
             is_by(GroupBy::Key).then_some(key),
-            by(GroupBy::Model, place.model),
-            by(GroupBy::Backend, place.backend),
-            self.grain.map(|grain| place.term.within(grain)),
+            by(GroupBy::Model, row_id.model),
+            by(GroupBy::Backend, row_id.backend),
+            self.grain.map(|grain| row_id.term.within(grain)),
         );
-        let longer = self.grain.is_some_and(|grain| place.term.grain > grain);
+        let longer = self.grain.is_some_and(|grain| row_id.term.grain > grain);
         let line = self.lines.entry(group).or_default();
         line.coarse |= longer || first_hour < since_hour || until_hour < end_hour;
         Some(line)

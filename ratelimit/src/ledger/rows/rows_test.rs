@@ -1,7 +1,7 @@
 //! Tables of rows: sums, bounds, questions and folding.
 
 use super::*;
-use crate::dice::Dice;
+use crate::test_rng::TestRng;
 use crate::wire::snapshot::{Reader, Writer};
 
 /// 2024-10-04.
@@ -79,20 +79,20 @@ fn requests_without_a_price_are_told_apart_from_free_ones() {
 #[test]
 fn a_full_ledger_keeps_its_totals() {
     let mut ledger = Rows::default();
-    for model in 0..MOST_ROWS + 10 {
+    for model in 0..MAX_ROWS + 10 {
         ledger.settle(settlement(&model.to_string(), 1, Certainty::Reported));
     }
     let output: u64 = ledger.rows().map(|(_, row)| row.usage.output).sum();
-    assert_eq!(output, MOST_ROWS as u64 + 10);
-    assert_eq!(ledger.booked.len(), MOST_ROWS + 1, "one row more for all others of that hour");
+    assert_eq!(output, MAX_ROWS as u64 + 10);
+    assert_eq!(ledger.settled.len(), MAX_ROWS + 1, "one row more for all others of that hour");
     let known = ledger.names.clone();
 
     // Nor does a clock that shows any day make it grow for ever.
     for day in 0..20_000 {
         ledger.add(&key("bob", "new", day * 100), &row(1));
     }
-    assert!(ledger.booked.len() <= MOST_ROWS + MOST_OTHER_ROWS + 9_000, "{}", ledger.booked.len());
-    assert_eq!(total(&ledger).0, MOST_ROWS as u64 + 10 + 20_000);
+    assert!(ledger.settled.len() <= MAX_ROWS + MAX_OTHER_ROWS + 9_000, "{}", ledger.settled.len());
+    assert_eq!(total(&ledger).0, MAX_ROWS as u64 + 10 + 20_000);
     assert_eq!(ledger.names, known, "names that no row can have are not kept");
 }
 
@@ -194,7 +194,7 @@ fn old_rows_fold_into_whole_months_and_years() {
         (u32::MAX, &["2023 1 coarse", "2024 30 coarse"], "in the end, years"),
     ];
     for (today, want, why) in rows {
-        ledger.fold(today, retention);
+        ledger.roll_up(today, retention);
         assert_eq!(shown(&ledger.query(&Query { group_by: vec![GroupBy::Day], ..Query::default() })), want, "{why}");
         assert_eq!(total(&ledger), (31, -3), "nothing is lost: {why}");
     }
@@ -207,7 +207,7 @@ fn an_answer_says_where_it_holds_more_days_than_asked() {
     // 2024-01-10, folded into its month, and 2024-10-04.
     ledger.add(&key("alice", "a", 19_732), &row(1));
     ledger.add(&key("alice", "a", DAY), &row(2));
-    ledger.fold(DAY, Retention { days_of_hours: 0, keep_days: 30, keep_months: 100 });
+    ledger.roll_up(DAY, Retention { days_of_hours: 0, keep_days: 30, keep_months: 100 });
     let asked = |since_day: u32, until_day: u32, group_by: &[GroupBy]| Query {
         since_hour: since_day * 24,
         until_hour: Some(until_day.saturating_mul(24)),
@@ -229,9 +229,9 @@ fn an_answer_says_where_it_holds_more_days_than_asked() {
     ledger.add(&key("alice", "a", 19_732), &row(4));
     let january = asked(19_723, 19_754, &[GroupBy::Day]);
     assert_eq!(shown(&ledger.query(&january)), ["2024-01 1 coarse", "2024-01-10 4"], "a late settlement is an hour again");
-    ledger.fold(DAY, Retention { days_of_hours: 0, keep_days: 30, keep_months: 100 });
+    ledger.roll_up(DAY, Retention { days_of_hours: 0, keep_days: 30, keep_months: 100 });
     assert_eq!(shown(&ledger.query(&january)).len(), 2, "once a day is enough");
-    ledger.fold(DAY + 1, Retention { days_of_hours: 0, keep_days: 30, keep_months: 100 });
+    ledger.roll_up(DAY + 1, Retention { days_of_hours: 0, keep_days: 30, keep_months: 100 });
     assert_eq!(shown(&ledger.query(&january)), ["2024-01 5 coarse"], "until it folds too");
 }
 
@@ -260,7 +260,7 @@ fn hours_are_told_apart_until_they_fold_into_their_day() {
         (DAY + 9,  asked(0, u32::MAX, &[Hour]),            &["2024-10-04 3 coarse", "2024-10-05 4 coarse"], "a day later the next"),
     ];
     for (today, query, want, why) in rows {
-        ledger.fold(today, Retention::default());
+        ledger.roll_up(today, Retention::default());
         assert_eq!(shown(&ledger.query(&query)), want, "{why}");
     }
 }
@@ -268,16 +268,16 @@ fn hours_are_told_apart_until_they_fold_into_their_day() {
 #[test]
 fn a_crowded_table_keeps_only_todays_hours() {
     let mut ledger = Rows::default();
-    for model in 0..=u32::try_from(MOST_ROWS / 2).unwrap() / 2 {
+    for model in 0..=u32::try_from(MAX_ROWS / 2).unwrap() / 2 {
         for hour in [11, 12] {
             ledger.add(&at("alice", &model.to_string(), DAY * 24 + hour), &row(1));
         }
     }
-    let crowded = ledger.booked.len();
-    ledger.fold(DAY, Retention::default());
-    assert_eq!(ledger.booked.len(), crowded, "today is not over");
-    ledger.fold(DAY + 1, Retention::default());
-    assert_eq!(ledger.booked.len(), crowded / 2, "two hours a row");
+    let crowded = ledger.settled.len();
+    ledger.roll_up(DAY, Retention::default());
+    assert_eq!(ledger.settled.len(), crowded, "today is not over");
+    ledger.roll_up(DAY + 1, Retention::default());
+    assert_eq!(ledger.settled.len(), crowded / 2, "two hours a row");
     assert_eq!(total(&ledger).0, crowded as u64);
 }
 
@@ -287,7 +287,7 @@ fn a_year_does_not_fold_before_its_days_may() {
     ledger.add(&key("alice", "a", 19_722), &row(1)); // 2023-12-31
     let by_day = Query { group_by: vec![GroupBy::Day], ..Query::default() };
     for (today, want) in [(19_782, "2023-12-31 1"), (19_783, "2023 1 coarse")] {
-        ledger.fold(today, Retention { days_of_hours: 0, keep_days: 60, keep_months: 0 });
+        ledger.roll_up(today, Retention { days_of_hours: 0, keep_days: 60, keep_months: 0 });
         assert_eq!(shown(&ledger.query(&by_day)), [want]);
     }
 }
@@ -295,7 +295,7 @@ fn a_year_does_not_fold_before_its_days_may() {
 /// Whatever is booked and whenever it folds: by name, sums stay what they are without folding.
 #[test]
 fn folding_never_changes_a_total() {
-    let mut dice = Dice(5);
+    let mut dice = TestRng(5);
     for round in 0..40 {
         let (mut folded, mut plain) = (Rows::default(), Rows::default());
         let mut today = DAY;
@@ -314,7 +314,7 @@ fn folding_never_changes_a_total() {
                 keep_days: u32::try_from(dice.below(200)).unwrap(),
                 keep_months: u32::try_from(dice.below(30)).unwrap(),
             };
-            folded.fold(today, retention);
+            folded.roll_up(today, retention);
         }
         let by =
             Query { group_by: vec![GroupBy::Consumer, GroupBy::Model, GroupBy::Backend], ..Query::default() };
@@ -322,7 +322,7 @@ fn folding_never_changes_a_total() {
             ledger.query(&by).into_iter().map(|line| Line { last: None, ..line }).collect()
         };
         assert_eq!(sums(&folded), sums(&plain), "round {round}");
-        assert!(folded.booked.len() < plain.booked.len(), "round {round}: and something was folded");
+        assert!(folded.settled.len() < plain.settled.len(), "round {round}: and something was folded");
     }
 }
 
@@ -333,12 +333,12 @@ fn a_table_is_written_and_read_again_byte_for_byte() {
         ledger.add(&key("alice", &n.to_string(), DAY - n * 20), &row(u64::from(n)));
     }
     ledger.change(&key("bob", "a", DAY), &Change { requests: -2, ..Change::default() });
-    ledger.fold(DAY, Retention { days_of_hours: 0, keep_days: 30, keep_months: 6 });
+    ledger.roll_up(DAY, Retention { days_of_hours: 0, keep_days: 30, keep_months: 6 });
     let bytes = written(&ledger);
     let mut again = Rows::default();
     let mut reader = Reader::begin(bytes.as_slice()).unwrap();
     while let Some(chunk) = reader.chunk().unwrap() {
-        again.take(&chunk).unwrap();
+        again.restore(&chunk).unwrap();
     }
     assert_eq!(again, ledger);
     assert_eq!(written(&again), bytes);
@@ -396,22 +396,22 @@ fn in_pieces_the_answer_is_the_same() {
     let query = Query { group_by: vec![GroupBy::Consumer, GroupBy::Model], ..Query::default() };
     let before = ledger.query(&query);
     for most in [1, 7, 100, 1_000] {
-        let mut asking = Asking::new(query.clone());
+        let mut asking = QueryScan::new(query.clone());
         let mut looks = 1;
-        while !asking.look(&ledger, most) {
+        while !asking.step(&ledger, most) {
             looks += 1;
         }
         assert_eq!(asking.lines(), before, "{most} at once");
         assert!(looks >= 300 / most, "{looks} looks at {most}");
     }
     // What is written in between is in the answer or not; what was there before always is, once, also when it folds.
-    let mut asking = Asking::new(query);
+    let mut asking = QueryScan::new(query);
     let mut looks = 0;
-    while !asking.look(&ledger, 10) {
+    while !asking.step(&ledger, 10) {
         looks += 1;
         ledger.add(&by(1_000 + looks, DAY), &row(1));
         if looks == 25 {
-            ledger.fold(DAY + 1_000, Retention::default());
+            ledger.roll_up(DAY + 1_000, Retention::default());
         }
     }
     let lines = asking.lines();

@@ -1,31 +1,31 @@
 //! The part of the wallet that talks to the ledger. It has one owner and at most one batch in flight. A request that
 //! its lease covers never reaches this code.
 
-mod age;
-mod entry;
-mod hear;
-mod lent;
-mod say;
+mod allotment_state;
+mod receive;
+mod send;
+mod tick;
 mod tracked;
+mod used_allowance;
 mod wait;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::allotment::{Allotment, Terms};
-use super::notes::Notes;
-use super::{Full, Heartbeats, MOST_ALLOTMENTS, Settings};
+use super::shared::SharedState;
+use super::{Heartbeats, MAX_ALLOTMENTS, Settings, WalletFull};
 use crate::budget::BucketName;
 use crate::ledger::command::{LeaseId, SessionId};
 use crate::ledger::rows::{Row, RowKey};
 use crate::time::NodeTime;
-use entry::Entry;
-use say::Flight;
+use allotment_state::AllotmentState;
+use send::InFlightBatch;
 use wait::Waiter;
-pub use wait::{Asked, Ticket, Woken};
+pub use wait::{Enqueued, Ticket, WaitResult};
 
 /// Entries checked for eviction each time an allotment is added to a wallet that is at least half full.
-const SWEEP: usize = 64;
+const SWEEP_ENTRIES: usize = 64;
 /// The round-trip time assumed before the first response.
 const FIRST_ROUND_TRIP_MS: u64 = 50;
 
@@ -34,10 +34,10 @@ const FIRST_ROUND_TRIP_MS: u64 = 50;
 pub(super) struct Reporter {
     session: SessionId,
     settings: Settings,
-    notes: Arc<Notes>,
+    shared: Arc<SharedState>,
     /// Indexes into `entries`, by bucket name.
     names: BTreeMap<BucketName, u32>,
-    entries: Vec<Option<Entry>>,
+    entries: Vec<Option<AllotmentState>>,
     unused: Vec<u32>,
     swept: usize,
     /// Allotments to include in the next batch without delay.
@@ -48,7 +48,7 @@ pub(super) struct Reporter {
     minor: Vec<u32>,
     minor_at: NodeTime,
     /// Allotments whose idle leases the next report returns.
-    laid_down: BTreeSet<u32>,
+    released: BTreeSet<u32>,
     report_at: NodeTime,
     report_soon_at: NodeTime,
     heartbeat_at: NodeTime,
@@ -59,10 +59,10 @@ pub(super) struct Reporter {
     sequence: u64,
     /// The number of batch drafts, including empty ones.
     drafts: u64,
-    flight: Option<Flight>,
+    in_flight: Option<InFlightBatch>,
     /// Leases with a `Changed` notification since the in-flight batch was built. Each denial causes at most one.
     changed: BTreeSet<LeaseId>,
-    most_items: usize,
+    max_items: usize,
     round_trip_ms: u64,
     is_lost: bool,
     pub(super) heartbeats: Heartbeats,
@@ -98,11 +98,11 @@ pub struct Stats {
 }
 
 impl Reporter {
-    pub(super) fn new(session: SessionId, settings: Settings, notes: Arc<Notes>) -> Self {
+    pub(super) fn new(session: SessionId, settings: Settings, shared: Arc<SharedState>) -> Self {
         Self {
             session,
             settings,
-            notes,
+            shared,
             names: BTreeMap::new(),
             entries: Vec::new(),
             unused: Vec::new(),
@@ -111,7 +111,7 @@ impl Reporter {
             reports: VecDeque::new(),
             minor: Vec::new(),
             minor_at: NodeTime(0),
-            laid_down: BTreeSet::new(),
+            released: BTreeSet::new(),
             report_at: NodeTime(0),
             report_soon_at: NodeTime(0),
             heartbeat_at: NodeTime(0),
@@ -119,9 +119,9 @@ impl Reporter {
             rows: BTreeMap::new(),
             sequence: 0,
             drafts: 0,
-            flight: None,
+            in_flight: None,
             changed: BTreeSet::new(),
-            most_items: say::MOST_ITEMS,
+            max_items: send::MAX_ITEMS,
             round_trip_ms: FIRST_ROUND_TRIP_MS,
             is_lost: false,
             heartbeats: Heartbeats::Always,
@@ -136,88 +136,92 @@ impl Reporter {
     }
 
     /// Returns the named allotment, creating it or updating its terms as needed.
-    pub(super) fn allotment(&mut self, name: &BucketName, terms: &Terms) -> Result<Arc<Allotment>, Full> {
-        if let Some(place) = self.names.get(name).copied() {
-            let entry = self.entry(place).expect("every name indexes an entry");
+    pub(super) fn allotment(
+        &mut self,
+        name: &BucketName,
+        terms: &Terms,
+    ) -> Result<Arc<Allotment>, WalletFull> {
+        if let Some(index) = self.names.get(name).copied() {
+            let entry = self.entry(index).expect("every name indexes an entry");
             if entry.allotment.terms() != *terms {
                 change_terms(entry, terms);
             }
             return Ok(Arc::clone(&entry.allotment));
         }
-        if self.names.len() >= MOST_ALLOTMENTS / 2 {
+        if self.names.len() >= MAX_ALLOTMENTS / 2 {
             self.sweep();
         }
-        if self.names.len() >= MOST_ALLOTMENTS {
-            return Err(Full { most: MOST_ALLOTMENTS });
+        if self.names.len() >= MAX_ALLOTMENTS {
+            return Err(WalletFull { max: MAX_ALLOTMENTS });
         }
-        let place = self.unused.pop().unwrap_or_else(|| {
+        let index = self.unused.pop().unwrap_or_else(|| {
             self.entries.push(None);
             u32::try_from(self.entries.len() - 1).expect("the allotment limit fits in a u32")
         });
-        let allotment = Allotment::new(name.clone(), terms.clone(), place, &self.notes);
-        self.names.insert(name.clone(), place);
-        self.entries[place as usize] = Some(Entry::new(Arc::clone(&allotment)));
+        let allotment = Allotment::new(name.clone(), terms.clone(), index, &self.shared);
+        self.names.insert(name.clone(), index);
+        self.entries[index as usize] = Some(AllotmentState::new(Arc::clone(&allotment)));
         Ok(allotment)
     }
 
-    fn entry(&mut self, place: u32) -> Option<&mut Entry> {
-        self.entries.get_mut(place as usize)?.as_mut()
+    fn entry(&mut self, index: u32) -> Option<&mut AllotmentState> {
+        self.entries.get_mut(index as usize)?.as_mut()
     }
 
     /// Evicts unreferenced allotments that have no lease, a few per call.
     pub(super) fn sweep(&mut self) {
-        for _ in 0..SWEEP.min(self.entries.len()) {
+        for _ in 0..SWEEP_ENTRIES.min(self.entries.len()) {
             self.swept = (self.swept + 1) % self.entries.len();
             let Some(entry) = &self.entries[self.swept] else { continue };
             // The in-flight batch may refer to this index, and its response would go to whichever allotment reuses it.
-            let in_flight = self.flight.is_some() && entry.spoke_in == self.drafts;
-            if entry.is_forgettable() && !in_flight && Arc::strong_count(&entry.allotment) == 1 {
-                let place = entry.allotment.place;
+            let in_flight = self.in_flight.is_some() && entry.last_draft == self.drafts;
+            if entry.is_evictable() && !in_flight && Arc::strong_count(&entry.allotment) == 1 {
+                let index = entry.allotment.index;
                 self.names.remove(entry.allotment.name());
-                self.set_timer(place, None);
-                self.entries[place as usize] = None;
-                self.unused.push(place);
+                self.set_timer(index, None);
+                self.entries[index as usize] = None;
+                self.unused.push(index);
             }
         }
     }
 
-    fn set_timer(&mut self, place: u32, at: Option<NodeTime>) {
-        let Some(entry) = self.entries.get_mut(place as usize).and_then(Option::as_mut) else { return };
+    fn set_timer(&mut self, index: u32, at: Option<NodeTime>) {
+        let Some(entry) = self.entries.get_mut(index as usize).and_then(Option::as_mut) else { return };
         if entry.timer == at {
             return;
         }
         if let Some(before) = entry.timer {
-            self.timers.remove(&(before, place));
+            self.timers.remove(&(before, index));
         }
         entry.timer = at;
         if let Some(at) = at {
-            self.timers.insert((at, place));
+            self.timers.insert((at, index));
         }
     }
 
     /// Sets the allotment's timer to its next event.
-    fn reschedule(&mut self, place: u32, now: NodeTime) {
+    fn reschedule(&mut self, index: u32, now: NodeTime) {
         let round_trip_ms = self.round_trip_ms;
-        if let Some(entry) = self.entry(place) {
+        if let Some(entry) = self.entry(index) {
             let at = entry.due_at(now, round_trip_ms);
-            self.set_timer(place, at);
+            self.set_timer(index, at);
         }
     }
 
-    fn make_urgent(&mut self, place: u32) {
-        let Some(entry) = self.entries.get_mut(place as usize).and_then(Option::as_mut) else { return };
+    fn make_urgent(&mut self, index: u32) {
+        let Some(entry) = self.entries.get_mut(index as usize).and_then(Option::as_mut) else { return };
         if !entry.in_urgent {
             entry.in_urgent = true;
-            self.urgent.push_back(place);
+            self.urgent.push_back(index);
         }
-        self.notes.hurry();
+        self.shared.set_urgent();
     }
 
-    fn report_later(&mut self, place: u32) {
-        let Some(entry) = self.entries.get_mut(place as usize).and_then(Option::as_mut) else { return };
+    fn report_later(&mut self, index: u32) {
+        let Some(entry) = self.entries.get_mut(index as usize).and_then(Option::as_mut) else { return };
         if !entry.in_reports {
             entry.in_reports = true;
-            self.reports.push_back(place);
+            self.reports.push_back(index);
         }
     }
 
@@ -231,7 +235,7 @@ impl Reporter {
             ..Stats::default()
         };
         for tracked in self.entries.iter().flatten().flat_map(|entry| &entry.leases) {
-            let parts = tracked.leased.balance.lease.parts();
+            let parts = tracked.handle.balance.lease.parts();
             stats.leases += usize::from(tracked.id().is_some());
             stats.avail = stats.avail.saturating_add(parts.avail);
             stats.held = stats.held.saturating_add(parts.held().unwrap_or_default());
@@ -241,9 +245,9 @@ impl Reporter {
 }
 
 /// A larger allowance applies immediately. A smaller one applies to the part that is not in use.
-fn change_terms(entry: &mut Entry, terms: &Terms) {
+fn change_terms(entry: &mut AllotmentState, terms: &Terms) {
     entry.allotment.set_terms(terms);
-    entry.allotment.forget_denials();
+    entry.allotment.clear_denials();
     entry.adjust_allowances();
 }
 
@@ -253,7 +257,7 @@ impl Reporter {
     pub(super) fn held(&self) -> BTreeMap<LeaseId, crate::unit::Amount> {
         let leases = self.entries.iter().flatten().flat_map(|entry| &entry.leases);
         let held = |tracked: &tracked::TrackedLease| {
-            tracked.leased.balance.lease.parts().held().expect("invariant 2")
+            tracked.handle.balance.lease.parts().held().expect("invariant 2")
         };
         leases.filter_map(|tracked| Some((tracked.id()?, held(tracked)))).collect()
     }

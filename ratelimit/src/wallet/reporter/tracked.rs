@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::ledger::command::LeaseId;
 use crate::time::Span;
-use crate::unit::{Amount, MOST_AMOUNT};
-use crate::wallet::allotment::Leased;
+use crate::unit::{Amount, MAX_AMOUNT};
+use crate::wallet::allotment::LeaseHandle;
 
 /// The role of a lease in its allotment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,10 +29,10 @@ pub(super) struct Totals {
 /// The reporter's record of a lease.
 #[derive(Debug)]
 pub(super) struct TrackedLease {
-    pub(super) leased: Arc<Leased>,
+    pub(super) handle: Arc<LeaseHandle>,
     pub(super) role: Role,
     pub(super) window: Option<Span>,
-    pub(super) told: Totals,
+    pub(super) reported: Totals,
     /// The overrun that the ledger has covered. `restored` is the part of it added back to the allowance.
     pub(super) covered: Amount,
     pub(super) restored: Amount,
@@ -41,18 +41,26 @@ pub(super) struct TrackedLease {
 }
 
 impl TrackedLease {
-    pub(super) fn new(leased: Arc<Leased>, role: Role) -> Self {
-        Self { leased, role, window: None, told: Totals::default(), covered: 0, restored: 0, recalled: false }
+    pub(super) fn new(handle: Arc<LeaseHandle>, role: Role) -> Self {
+        Self {
+            handle,
+            role,
+            window: None,
+            reported: Totals::default(),
+            covered: 0,
+            restored: 0,
+            recalled: false,
+        }
     }
 
     pub(super) fn id(&self) -> Option<LeaseId> {
-        self.leased.id.get().copied()
+        self.handle.id.get().copied()
     }
 
     /// The current totals. `withdrawn` is read first: that amount is already unspendable, so settled plus returned
     /// never exceeds granted.
     pub(super) fn totals(&self) -> Totals {
-        let balance = &self.leased.balance;
+        let balance = &self.handle.balance;
         let returned = balance.lease.withdrawn();
         let settled = balance.lease.spent();
         Totals { settled, overrun: balance.overrun(), returned }
@@ -60,7 +68,7 @@ impl TrackedLease {
 
     /// Applies the ledger's totals and returns the newly granted amount.
     pub(super) fn install(&mut self, granted: Amount, covered: Amount) -> Amount {
-        let balance = &self.leased.balance;
+        let balance = &self.handle.balance;
         let more_covered = covered.saturating_sub(self.covered);
         self.covered = self.covered.max(covered);
         let restorable = balance.allowance.spent().saturating_sub(self.restored).min(more_covered);
@@ -68,13 +76,13 @@ impl TrackedLease {
             self.restored += restorable;
             balance.allowance.refill(restorable);
         }
-        balance.lease.grant(granted.min(MOST_AMOUNT))
+        balance.lease.grant(granted.min(MAX_AMOUNT))
     }
 
     /// The total taken from the lease and the allowance.
     pub(super) fn taken(&self) -> Amount {
         let [lease, allowance] =
-            [&self.leased.balance.lease, &self.leased.balance.allowance].map(|account| {
+            [&self.handle.balance.lease, &self.handle.balance.allowance].map(|account| {
                 let parts = account.parts();
                 parts.granted.saturating_sub(parts.withdrawn).saturating_sub(parts.avail)
             });
@@ -82,12 +90,12 @@ impl TrackedLease {
     }
 
     /// The size of this balance's allowance, excluding what was restored after the ledger covered it.
-    pub(super) fn lends(&self) -> Amount {
-        let parts = self.leased.balance.allowance.parts();
+    pub(super) fn allowance_size(&self) -> Amount {
+        let parts = self.handle.balance.allowance.parts();
         parts.granted.saturating_sub(parts.withdrawn).saturating_sub(self.restored)
     }
 
-    pub(super) fn has_uncovered_loan(&self) -> bool {
-        self.leased.balance.allowance.spent() > self.restored
+    pub(super) fn has_uncovered_overrun(&self) -> bool {
+        self.handle.balance.allowance.spent() > self.restored
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-pub use super::marker::Reached;
+pub use super::marker::LogProgress;
 
 /// The node that a log belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,34 +28,36 @@ pub enum OpenError {
     #[error(
         "{path}: the Raft log lost data: {}, found {}. This node must rejoin under a new ID: \
          remove its data folder, start it with --join, and remove the old node (tollgate node forget)",
-        .held.map_or("the marker file is missing".to_owned(), |held| format!("expected {}", what(held))),
-        .found.map_or("no usable log".to_owned(), what)
+        .expected.map_or("the marker file is missing".to_owned(), |expected| format!("expected {}", describe_progress(expected))),
+        .found.map_or("no usable log".to_owned(), describe_progress)
     )]
     Lost {
         /// The log's folder.
         path: PathBuf,
         /// The minimum that the log must contain. `None` if the marker is missing.
-        held: Option<Reached>,
+        expected: Option<LogProgress>,
         /// What the log contains. `None` if the log or its marker is missing.
-        found: Option<Reached>,
+        found: Option<LogProgress>,
     },
     /// The stored data is corrupt.
-    #[error("{path}: the Raft log is corrupt: {what}")]
+    #[error("{path}: the Raft log is corrupt: {detail}")]
     Corrupt {
         /// The file or folder.
         path: PathBuf,
         /// The location, and the expected and actual values.
-        what: String,
+        detail: String,
     },
     /// The log was written by a newer version of Tollgate.
-    #[error("{path}: format {found} was written by a newer Tollgate; this version supports up to {known}")]
+    #[error(
+        "{path}: format {found} was written by a newer Tollgate; this version supports up to {supported}"
+    )]
     Newer {
         /// The marker file.
         path: PathBuf,
         /// The marker's format version.
         found: u128,
         /// The newest supported format version.
-        known: u64,
+        supported: u64,
     },
     /// The log belongs to another node or cluster.
     #[error("{path}: the Raft log belongs to {found}, expected {expected}")]
@@ -83,7 +85,7 @@ pub enum OpenError {
     },
 }
 
-fn what(reached: Reached) -> String {
+fn describe_progress(reached: LogProgress) -> String {
     let entries = reached.index.map_or("no entries".to_owned(), |index| format!("entries up to {index}"));
     format!("{entries} and {} saved votes", reached.votes)
 }

@@ -16,7 +16,7 @@ use super::super::{Record, Slot};
 /// Maximum size of a value. Twenty values stay well below sled's page size limit.
 const PART_BYTES: usize = 4096;
 /// Size of the header before a body: previous chain, chain and length.
-const HEAD_BYTES: usize = 12;
+const HEADER_BYTES: usize = 12;
 /// Limited by the 16-bit part number in the key.
 const MAX_BODY_BYTES: usize = PART_BYTES * 65_535;
 
@@ -26,7 +26,7 @@ const SLOT: u8 = b's';
 pub(super) const ANCHOR: [u8; 1] = [b'a'];
 
 /// Describes a corrupt value. The caller adds the path.
-pub(super) type Damage = String;
+pub(super) type Corruption = String;
 
 /// The last purged entry, which the first remaining entry is chained to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(super) enum Key {
 }
 
 impl Key {
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self, Damage> {
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, Corruption> {
         let slot = |tag| Slot::ALL.into_iter().find(|slot| slot_tag(*slot) == tag).map(Self::Slot);
         let parsed = match bytes {
             [ENTRY, rest @ ..] => rest.split_first_chunk().and_then(|(index, part)| {
@@ -82,74 +82,74 @@ fn slot_tag(slot: Slot) -> u8 {
 }
 
 /// Encodes an entry. Returns its parts in order, and its chain. Fails if the body exceeds `MAX_BODY_BYTES`.
-pub(super) fn entry_values(record: &Record, before: u32) -> Result<(Vec<Vec<u8>>, u32), Damage> {
+pub(super) fn encode_entry(record: &Record, previous_chain: u32) -> Result<(Vec<Vec<u8>>, u32), Corruption> {
     let length = u32::try_from(record.body.len()).ok().filter(|_| record.body.len() <= MAX_BODY_BYTES);
     let Some(length) = length else {
-        let came = record.body.len();
-        return Err(format!("entry {}: expected at most {MAX_BODY_BYTES} bytes, got {came}", record.index));
+        let actual = record.body.len();
+        return Err(format!("entry {}: expected at most {MAX_BODY_BYTES} bytes, got {actual}", record.index));
     };
-    let chain = chain(record, before);
-    let (in_head, rest) = record.body.split_at(record.body.len().min(PART_BYTES - HEAD_BYTES));
-    let mut head = Vec::with_capacity(HEAD_BYTES + in_head.len());
-    head.extend_from_slice(&before.to_le_bytes());
-    head.extend_from_slice(&chain.to_le_bytes());
-    head.extend_from_slice(&length.to_le_bytes());
-    head.extend_from_slice(in_head);
-    let mut values = vec![head];
+    let chain = chain(record, previous_chain);
+    let (in_first_part, rest) = record.body.split_at(record.body.len().min(PART_BYTES - HEADER_BYTES));
+    let mut header = Vec::with_capacity(HEADER_BYTES + in_first_part.len());
+    header.extend_from_slice(&previous_chain.to_le_bytes());
+    header.extend_from_slice(&chain.to_le_bytes());
+    header.extend_from_slice(&length.to_le_bytes());
+    header.extend_from_slice(in_first_part);
+    let mut values = vec![header];
     values.extend(rest.chunks(PART_BYTES).map(<[u8]>::to_vec));
     Ok((values, chain))
 }
 
-fn chain(record: &Record, before: u32) -> u32 {
+fn chain(record: &Record, previous_chain: u32) -> u32 {
     let mut sum = crc32fast::Hasher::new();
-    sum.update(&before.to_le_bytes());
+    sum.update(&previous_chain.to_le_bytes());
     sum.update(&record.index.to_le_bytes());
     sum.update(&record.body);
     sum.finalize()
 }
 
 /// Reassembles an entry from its parts.
-pub(super) struct Parts {
+pub(super) struct EntryAssembler {
     index: u64,
-    before: u32,
+    previous_chain: u32,
     chain: u32,
     length: usize,
-    next: u16,
+    next_part: u16,
     body: Vec<u8>,
 }
 
 /// A complete entry with a verified checksum.
-pub(super) struct Whole {
+pub(super) struct VerifiedEntry {
     pub(super) record: Record,
     /// The chain of the previous entry.
-    pub(super) before: u32,
+    pub(super) previous_chain: u32,
     pub(super) chain: u32,
 }
 
-impl Parts {
+impl EntryAssembler {
     /// Starts with an entry's first part.
-    pub(super) fn begin(index: u64, head: &[u8]) -> Result<Self, Damage> {
-        let numbers = head.split_first_chunk::<HEAD_BYTES>().and_then(|(numbers, body)| {
-            let [before, chain, length] =
+    pub(super) fn begin(index: u64, header: &[u8]) -> Result<Self, Corruption> {
+        let numbers = header.split_first_chunk::<HEADER_BYTES>().and_then(|(numbers, body)| {
+            let [previous_chain, chain, length] =
                 [0, 4, 8].map(|at| numbers[at..at + 4].try_into().map(u32::from_le_bytes));
-            Some((before.ok()?, chain.ok()?, length.ok()?, body))
+            Some((previous_chain.ok()?, chain.ok()?, length.ok()?, body))
         });
-        let Some((before, chain, length, body)) = numbers else {
+        let Some((previous_chain, chain, length, body)) = numbers else {
             return Err(format!(
-                "entry {index}: expected a header of {HEAD_BYTES} bytes, got {}",
-                head.len()
+                "entry {index}: expected a header of {HEADER_BYTES} bytes, got {}",
+                header.len()
             ));
         };
-        Ok(Self { index, before, chain, length: length as usize, next: 1, body: body.to_vec() })
+        Ok(Self { index, previous_chain, chain, length: length as usize, next_part: 1, body: body.to_vec() })
     }
 
     /// Adds the next part.
-    pub(super) fn add(&mut self, index: u64, part: u16, value: &[u8]) -> Result<(), Damage> {
-        if (index, part) != (self.index, self.next) {
-            let (expected, next) = (self.index, self.next);
+    pub(super) fn add(&mut self, index: u64, part: u16, value: &[u8]) -> Result<(), Corruption> {
+        if (index, part) != (self.index, self.next_part) {
+            let (expected, next) = (self.index, self.next_part);
             return Err(format!("expected part {next} of entry {expected}, got part {part} of {index}"));
         }
-        self.next = self.next.wrapping_add(1);
+        self.next_part = self.next_part.wrapping_add(1);
         self.body.extend_from_slice(value);
         Ok(())
     }
@@ -159,57 +159,57 @@ impl Parts {
         self.chain
     }
 
-    pub(super) fn is_whole(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.body.len() >= self.length
     }
 
     /// Verifies the length and the checksum, and returns the entry.
-    pub(super) fn finish(self) -> Result<Whole, Damage> {
-        let (index, length, came) = (self.index, self.length, self.body.len());
-        if came != length {
-            return Err(format!("entry {index}: expected {length} bytes, got {came}"));
+    pub(super) fn finish(self) -> Result<VerifiedEntry, Corruption> {
+        let (index, length, actual) = (self.index, self.length, self.body.len());
+        if actual != length {
+            return Err(format!("entry {index}: expected {length} bytes, got {actual}"));
         }
         let record = Record { index, body: self.body };
-        let sum = chain(&record, self.before);
+        let sum = chain(&record, self.previous_chain);
         if sum != self.chain {
             let expected = self.chain;
             return Err(format!("entry {index}: expected checksum {expected:08x}, got {sum:08x}"));
         }
-        Ok(Whole { record, before: self.before, chain: sum })
+        Ok(VerifiedEntry { record, previous_chain: self.previous_chain, chain: sum })
     }
 }
 
 /// Encodes a slot's value, with the number of votes saved so far.
-pub(super) fn slot_value(count: u64, value: &[u8]) -> Vec<u8> {
-    summed(&[&count.to_le_bytes(), value].concat())
+pub(super) fn encode_slot(count: u64, value: &[u8]) -> Vec<u8> {
+    with_checksum(&[&count.to_le_bytes(), value].concat())
 }
 
 /// Decodes a slot into its vote count and its value.
-pub(super) fn parse_slot(slot: Slot, bytes: &[u8]) -> Result<(u64, Vec<u8>), Damage> {
-    let rest = checked(bytes).map_err(|damage| format!("{slot:?}: {damage}"))?;
+pub(super) fn parse_slot(slot: Slot, bytes: &[u8]) -> Result<(u64, Vec<u8>), Corruption> {
+    let rest = verify_checksum(bytes).map_err(|detail| format!("{slot:?}: {detail}"))?;
     let Some((count, value)) = rest.split_first_chunk() else {
         return Err(format!("{slot:?}: expected at least 8 bytes, got {}", rest.len()));
     };
     Ok((u64::from_le_bytes(*count), value.to_vec()))
 }
 
-pub(super) fn anchor_value(anchor: Anchor) -> Vec<u8> {
-    summed(&[anchor.index.to_le_bytes().as_slice(), &anchor.chain.to_le_bytes()].concat())
+pub(super) fn encode_anchor(anchor: Anchor) -> Vec<u8> {
+    with_checksum(&[anchor.index.to_le_bytes().as_slice(), &anchor.chain.to_le_bytes()].concat())
 }
 
-pub(super) fn parse_anchor(bytes: &[u8]) -> Result<Anchor, Damage> {
-    let rest = checked(bytes).map_err(|damage| format!("anchor: {damage}"))?;
+pub(super) fn parse_anchor(bytes: &[u8]) -> Result<Anchor, Corruption> {
+    let rest = verify_checksum(bytes).map_err(|detail| format!("anchor: {detail}"))?;
     let parsed = rest.split_first_chunk().and_then(|(index, chain)| {
         Some(Anchor { index: u64::from_le_bytes(*index), chain: u32::from_le_bytes(chain.try_into().ok()?) })
     });
     parsed.ok_or_else(|| format!("anchor: expected 12 bytes, got {}", rest.len()))
 }
 
-fn summed(bytes: &[u8]) -> Vec<u8> {
+fn with_checksum(bytes: &[u8]) -> Vec<u8> {
     [crc32fast::hash(bytes).to_le_bytes().as_slice(), bytes].concat()
 }
 
-fn checked(bytes: &[u8]) -> Result<&[u8], Damage> {
+fn verify_checksum(bytes: &[u8]) -> Result<&[u8], Corruption> {
     let Some((expected, rest)) = bytes.split_first_chunk() else {
         return Err(format!("expected a 4-byte checksum, got {} bytes", bytes.len()));
     };

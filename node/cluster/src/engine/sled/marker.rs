@@ -33,14 +33,14 @@ pub(super) const FORMAT: u64 = 1;
 
 /// How much a log contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reached {
+pub struct LogProgress {
     /// The last index, stored or purged.
     pub index: Option<u64>,
     /// The number of votes saved.
     pub votes: u64,
 }
 
-impl Reached {
+impl LogProgress {
     /// Whether this includes everything in `other`.
     pub(super) fn covers(self, other: Self) -> bool {
         self.index >= other.index && self.votes >= other.votes
@@ -48,38 +48,39 @@ impl Reached {
 }
 
 /// Reads the marker. Returns `None` if the file does not exist.
-pub(super) fn load(path: &Path, owner: Owner) -> Result<Option<Reached>, OpenError> {
+pub(super) fn load(path: &Path, owner: Owner) -> Result<Option<LogProgress>, OpenError> {
     let text = match fs::read(path) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(OpenError::Io { path: path.to_owned(), source }),
     };
-    let format = text.lines().next().and_then(|line| number(line, "tollgate-log", 10));
+    let format = text.lines().next().and_then(|line| parse_number(line, "tollgate-log", 10));
     if let Some(found) = format.filter(|found| *found > u128::from(FORMAT)) {
-        return Err(OpenError::Newer { path: path.to_owned(), found, known: FORMAT });
+        return Err(OpenError::Newer { path: path.to_owned(), found, supported: FORMAT });
     }
-    let (found, reached) = parse(&text).map_err(|what| OpenError::Corrupt { path: path.to_owned(), what })?;
+    let (found, progress) =
+        parse(&text).map_err(|detail| OpenError::Corrupt { path: path.to_owned(), detail })?;
     if found != owner {
         return Err(OpenError::Foreign { path: path.to_owned(), found, expected: owner });
     }
-    Ok(Some(reached))
+    Ok(Some(progress))
 }
 
 /// Replaces the marker atomically. The new marker is durable when this returns.
-pub(super) fn store(path: &Path, owner: Owner, reached: Reached) -> io::Result<()> {
+pub(super) fn store(path: &Path, owner: Owner, progress: LogProgress) -> io::Result<()> {
     let next = path.with_extension("next");
     let mut file = File::create(&next)?;
-    file.write_all(text(owner, reached).as_bytes())?;
+    file.write_all(render(owner, progress).as_bytes())?;
     file.sync_all()?;
     fs::rename(&next, path)?;
     let folder = path.parent().ok_or_else(|| io::Error::other("the marker has no parent folder"))?;
     File::open(folder)?.sync_all()
 }
 
-fn text(owner: Owner, reached: Reached) -> String {
+fn render(owner: Owner, progress: LogProgress) -> String {
     let Owner { cluster, node } = owner;
-    let index = reached.index.map_or("nothing".to_owned(), |index| index.to_string());
-    let votes = reached.votes;
+    let index = progress.index.map_or("nothing".to_owned(), |index| index.to_string());
+    let votes = progress.votes;
     let text = format!(
         "tollgate-log {FORMAT}\ncluster {cluster:032x}\nnode {node}\nreached {index}\nvotes {votes}\n"
     );
@@ -87,30 +88,30 @@ fn text(owner: Owner, reached: Reached) -> String {
     format!("{text}sum {sum:08x}\n")
 }
 
-fn parse(text: &str) -> Result<(Owner, Reached), String> {
+fn parse(text: &str) -> Result<(Owner, LogProgress), String> {
     let (body, sum) = text.split_at(text.rfind("sum ").unwrap_or(text.len()));
-    if number(sum.trim_end(), "sum", 16) != Some(u128::from(crc32fast::hash(body.as_bytes()))) {
+    if parse_number(sum.trim_end(), "sum", 16) != Some(u128::from(crc32fast::hash(body.as_bytes()))) {
         let expected = crc32fast::hash(body.as_bytes());
         return Err(format!("expected a last line \"sum {expected:08x}\", got {sum:?}"));
     }
     let lines: Vec<&str> = body.lines().collect();
-    let [_, cluster, node, reached, votes] = lines[..] else {
+    let [_, cluster, node, progress, votes] = lines[..] else {
         return Err(format!("expected 6 lines, got {}", lines.len() + 1));
     };
     let field = |line, name, radix| {
-        number(line, name, radix).ok_or_else(|| format!("expected `{name} <number>`, got {line:?}"))
+        parse_number(line, name, radix).ok_or_else(|| format!("expected `{name} <number>`, got {line:?}"))
     };
-    let small = |line, name| {
-        let wide = field(line, name, 10)?;
-        u64::try_from(wide).map_err(|_| format!("{name}: expected at most {}, got {wide}", u64::MAX))
+    let u64_field = |line, name| {
+        let value = field(line, name, 10)?;
+        u64::try_from(value).map_err(|_| format!("{name}: expected at most {}, got {value}", u64::MAX))
     };
-    let owner = Owner { cluster: field(cluster, "cluster", 16)?, node: small(node, "node")? };
-    let index = if reached == "reached nothing" { None } else { Some(small(reached, "reached")?) };
-    Ok((owner, Reached { index, votes: small(votes, "votes")? }))
+    let owner = Owner { cluster: field(cluster, "cluster", 16)?, node: u64_field(node, "node")? };
+    let index = if progress == "reached nothing" { None } else { Some(u64_field(progress, "reached")?) };
+    Ok((owner, LogProgress { index, votes: u64_field(votes, "votes")? }))
 }
 
 /// Parses a line of the form `name number`.
-fn number(line: &str, name: &str, radix: u32) -> Option<u128> {
+fn parse_number(line: &str, name: &str, radix: u32) -> Option<u128> {
     let (found, digits) = line.split_once(' ')?;
     (found == name).then(|| u128::from_str_radix(digits, radix).ok())?
 }

@@ -38,13 +38,13 @@ use std::path::PathBuf;
 
 use ::sled::{Batch, Db};
 
-pub use self::error::{OpenError, Owner, Reached};
-use self::frame::{Anchor, Parts};
-use self::scan::{damage, disk, scan};
+pub use self::error::{LogProgress, OpenError, Owner};
+use self::frame::{Anchor, EntryAssembler};
+use self::scan::{corruption_error, from_sled_error, scan};
 use super::{LogEngine, Record, Slot};
 
 /// Maximum entries removed per batch. sled keeps a batch in memory and blocks readers while it applies the batch.
-const REMOVED_AT_ONCE: u64 = 256;
+const REMOVE_BATCH_SIZE: u64 = 256;
 
 /// A log stored in a dedicated folder.
 pub struct SledEngine {
@@ -55,16 +55,16 @@ pub struct SledEngine {
     marker: PathBuf,
     tip: tip::Tip,
     owner: Owner,
-    held: Held,
+    summary: StoreSummary,
     /// The progress recorded in the marker.
-    marked: Reached,
+    marked: LogProgress,
     unsynced: bool,
     failure: Option<(io::ErrorKind, String)>,
 }
 
 /// A summary of the store's contents, including unsynced changes.
 #[derive(Clone, Copy, Debug, Default)]
-struct Held {
+struct StoreSummary {
     range: Option<(u64, u64)>,
     /// The chain of the last entry, or of the anchor. The next entry links to it.
     chain: u32,
@@ -72,14 +72,14 @@ struct Held {
     votes: u64,
 }
 
-impl Held {
-    fn reached(&self) -> Reached {
+impl StoreSummary {
+    fn progress(&self) -> LogProgress {
         let purged = self.anchor.map(|anchor| anchor.index);
-        Reached { index: self.range.map(|(_, last)| last).max(purged), votes: self.votes }
+        LogProgress { index: self.range.map(|(_, last)| last).max(purged), votes: self.votes }
     }
 
     /// Marks the log as empty, so that the next entry links to the anchor.
-    fn emptied(&mut self) {
+    fn set_empty(&mut self) {
         self.range = None;
         self.chain = self.anchor.map_or(0, |anchor| anchor.chain);
     }
@@ -87,71 +87,71 @@ impl Held {
 
 impl LogEngine for SledEngine {
     fn append(&mut self, entries: &[Record]) -> io::Result<()> {
-        self.finally(|engine| engine.insert(entries))
+        self.guarded(|engine| engine.insert(entries))
     }
 
     fn truncate_after(&mut self, last: Option<u64>) -> io::Result<()> {
-        self.finally(|engine| engine.cut_tail(last))
+        self.guarded(|engine| engine.remove_suffix(last))
     }
 
     fn purge(&mut self, last: u64) -> io::Result<()> {
-        self.finally(|engine| engine.cut_head(last))
+        self.guarded(|engine| engine.remove_prefix(last))
     }
 
     fn put(&mut self, slot: Slot, value: &[u8]) -> io::Result<()> {
-        self.finally(|engine| {
-            let votes = engine.held.votes + u64::from(slot == Slot::Vote);
-            let bytes = frame::slot_value(votes, value);
-            engine.db.insert(frame::slot_key(slot), bytes).map_err(disk)?;
-            engine.held.votes = votes;
+        self.guarded(|engine| {
+            let votes = engine.summary.votes + u64::from(slot == Slot::Vote);
+            let bytes = frame::encode_slot(votes, value);
+            engine.db.insert(frame::slot_key(slot), bytes).map_err(from_sled_error)?;
+            engine.summary.votes = votes;
             engine.unsynced = true;
             Ok(())
         })
     }
 
     fn read(&self, slot: Slot) -> io::Result<Option<Vec<u8>>> {
-        self.alive()?;
-        Ok(open::slot(&self.db, slot)?.map(|(_, value)| value))
+        self.check_failure()?;
+        Ok(open::read_slot(&self.db, slot)?.map(|(_, value)| value))
     }
 
     fn entries(&self, first: u64, end: u64) -> io::Result<Vec<Record>> {
-        self.alive()?;
-        let Some((lowest, highest)) = self.held.range else { return Ok(Vec::new()) };
+        self.check_failure()?;
+        let Some((lowest, highest)) = self.summary.range else { return Ok(Vec::new()) };
         let (first, end) = (first.max(lowest), end.min(highest.saturating_add(1)));
         if first >= end {
             return Ok(Vec::new());
         }
         let mut found = Vec::new();
-        for (index, whole) in (first..end).zip(scan(&self.db, first..=end - 1)) {
-            let record = whole?.record;
+        for (index, entry) in (first..end).zip(scan(&self.db, first..=end - 1)) {
+            let record = entry?.record;
             if record.index != index {
-                return Err(damage(format!("expected entry {index}, got entry {}", record.index)));
+                return Err(corruption_error(format!("expected entry {index}, got entry {}", record.index)));
             }
             found.push(record);
         }
         if found.len() as u64 != end - first {
             let missing = first + found.len() as u64;
-            return Err(damage(format!("entry {missing} is missing")));
+            return Err(corruption_error(format!("entry {missing} is missing")));
         }
         Ok(found)
     }
 
     fn range(&self) -> io::Result<Option<(u64, u64)>> {
-        self.alive()?;
-        Ok(self.held.range)
+        self.check_failure()?;
+        Ok(self.summary.range)
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        self.finally(|engine| {
-            let rests = !engine.unsynced;
+        self.guarded(|engine| {
+            let is_idle = !engine.unsynced;
             if engine.unsynced {
-                engine.db.flush().map_err(disk)?;
+                engine.db.flush().map_err(from_sled_error)?;
                 engine.file.sync_data()?;
-                engine.tip.raise(engine.held.reached().index.unwrap_or(0))?;
+                engine.tip.raise(engine.summary.progress().index.unwrap_or(0))?;
                 engine.unsynced = false;
             }
-            if rests || engine.held.votes != engine.marked.votes {
-                engine.mark(engine.held.reached())?;
+            if is_idle || engine.summary.votes != engine.marked.votes {
+                engine.update_marker(engine.summary.progress())?;
             }
             Ok(())
         })
@@ -161,48 +161,49 @@ impl LogEngine for SledEngine {
 impl SledEngine {
     /// If the log has lost its newest entries, returns the last index that it had.
     pub fn lost_up_to(&self) -> Option<u64> {
-        Some(self.tip.index()).filter(|tip| *tip > self.held.reached().index.unwrap_or(0))
+        Some(self.tip.index()).filter(|tip| *tip > self.summary.progress().index.unwrap_or(0))
     }
 
     fn insert(&mut self, entries: &[Record]) -> io::Result<()> {
         let mut batch = Batch::default();
-        let mut held = self.held;
+        let mut summary = self.summary;
         for record in entries {
-            if let Some(last) = held.reached().index.filter(|last| last.checked_add(1) != Some(record.index))
+            if let Some(last) =
+                summary.progress().index.filter(|last| last.checked_add(1) != Some(record.index))
             {
-                let what = format!("expected the entry after {last}, got entry {}", record.index);
-                return Err(io::Error::new(io::ErrorKind::InvalidInput, what));
+                let message = format!("expected the entry after {last}, got entry {}", record.index);
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
             }
-            let (values, chain) = frame::entry_values(record, held.chain).map_err(damage)?;
+            let (values, chain) = frame::encode_entry(record, summary.chain).map_err(corruption_error)?;
             for (part, value) in (0..).zip(values) {
                 batch.insert(&frame::entry_key(record.index, part), value);
             }
-            held.range = Some((held.range.map_or(record.index, |(first, _)| first), record.index));
-            held.chain = chain;
+            summary.range = Some((summary.range.map_or(record.index, |(first, _)| first), record.index));
+            summary.chain = chain;
         }
-        self.db.apply_batch(batch).map_err(disk)?;
-        self.held = held;
+        self.db.apply_batch(batch).map_err(from_sled_error)?;
+        self.summary = summary;
         self.unsynced = true;
         Ok(())
     }
 
-    fn cut_tail(&mut self, last: Option<u64>) -> io::Result<()> {
-        let Some((first, mut end)) = self.held.range.filter(|(_, end)| last < Some(*end)) else {
+    fn remove_suffix(&mut self, last: Option<u64>) -> io::Result<()> {
+        let Some((first, mut end)) = self.summary.range.filter(|(_, end)| last < Some(*end)) else {
             return Ok(());
         };
         let kept = last.filter(|last| *last >= first);
-        let anchored = self.held.anchor.map(|anchor| anchor.index);
+        let anchored = self.summary.anchor.map(|anchor| anchor.index);
         // Lower the marker first. Otherwise a crash between the two steps would look like data loss.
         if self.marked.index > kept.max(anchored) {
-            self.mark(Reached { index: kept.max(anchored), ..self.marked })?;
+            self.update_marker(LogProgress { index: kept.max(anchored), ..self.marked })?;
         }
         if self.lost_up_to().is_none() {
-            self.tip.fix(self.tip.index().min(kept.max(anchored).unwrap_or(0)))?;
+            self.tip.set_durably(self.tip.index().min(kept.max(anchored).unwrap_or(0)))?;
         }
         let lowest = kept.map_or(first, |kept| kept + 1);
         // Remove from the end, so that a crash between two batches leaves no gap.
         loop {
-            let from = lowest.max((end + 1).saturating_sub(REMOVED_AT_ONCE));
+            let from = lowest.max((end + 1).saturating_sub(REMOVE_BATCH_SIZE));
             self.remove(from..=end, None)?;
             if from == lowest {
                 break;
@@ -211,39 +212,39 @@ impl SledEngine {
         }
         match kept {
             Some(kept) => {
-                self.held.chain = self.chain_of(kept)?;
-                self.held.range = Some((first, kept));
+                self.summary.chain = self.chain_of(kept)?;
+                self.summary.range = Some((first, kept));
             }
-            None => self.held.emptied(),
+            None => self.summary.set_empty(),
         }
         Ok(())
     }
 
-    fn cut_head(&mut self, last: u64) -> io::Result<()> {
-        let Some((mut first, end)) = self.held.range else {
-            return if self.held.reached().index < Some(last) { self.stand_on(last) } else { Ok(()) };
+    fn remove_prefix(&mut self, last: u64) -> io::Result<()> {
+        let Some((mut first, end)) = self.summary.range else {
+            return if self.summary.progress().index < Some(last) { self.anchor_at(last) } else { Ok(()) };
         };
         while first <= last.min(end) {
-            let upto = last.min(end).min(first + (REMOVED_AT_ONCE - 1));
+            let upto = last.min(end).min(first + (REMOVE_BATCH_SIZE - 1));
             let anchor = Anchor { index: upto, chain: self.chain_of(upto)? };
             self.remove(first..=upto, Some(anchor))?;
-            self.held.anchor = Some(anchor);
+            self.summary.anchor = Some(anchor);
             if upto == end {
-                self.held.emptied();
-                return if last > end { self.stand_on(last) } else { Ok(()) };
+                self.summary.set_empty();
+                return if last > end { self.anchor_at(last) } else { Ok(()) };
             }
             first = upto + 1;
-            self.held.range = Some((first, end));
+            self.summary.range = Some((first, end));
         }
         Ok(())
     }
 
     /// Continues the log after an index that was never stored here because it came with a snapshot.
-    fn stand_on(&mut self, index: u64) -> io::Result<()> {
+    fn anchor_at(&mut self, index: u64) -> io::Result<()> {
         let anchor = Anchor { index, chain: 0 };
-        self.db.insert(frame::ANCHOR, frame::anchor_value(anchor)).map_err(disk)?;
-        self.held.anchor = Some(anchor);
-        self.held.emptied();
+        self.db.insert(frame::ANCHOR, frame::encode_anchor(anchor)).map_err(from_sled_error)?;
+        self.summary.anchor = Some(anchor);
+        self.summary.set_empty();
         self.unsynced = true;
         Ok(())
     }
@@ -252,34 +253,34 @@ impl SledEngine {
         let mut batch = Batch::default();
         let keys = frame::entry_key(*range.start(), 0)..=frame::entry_key(*range.end(), u16::MAX);
         for key in self.db.range(keys).keys() {
-            batch.remove(key.map_err(disk)?);
+            batch.remove(key.map_err(from_sled_error)?);
         }
         if let Some(anchor) = anchor {
-            batch.insert(&frame::ANCHOR, frame::anchor_value(anchor));
+            batch.insert(&frame::ANCHOR, frame::encode_anchor(anchor));
         }
-        self.db.apply_batch(batch).map_err(disk)?;
+        self.db.apply_batch(batch).map_err(from_sled_error)?;
         self.unsynced = true;
         Ok(())
     }
 
     /// Reads the chain from an entry's header.
     fn chain_of(&self, index: u64) -> io::Result<u32> {
-        let head = self.db.get(frame::entry_key(index, 0)).map_err(disk)?;
-        let head = head.ok_or_else(|| damage(format!("entry {index} is missing")))?;
-        Parts::begin(index, &head).map(|parts| parts.chain()).map_err(damage)
+        let header = self.db.get(frame::entry_key(index, 0)).map_err(from_sled_error)?;
+        let header = header.ok_or_else(|| corruption_error(format!("entry {index} is missing")))?;
+        EntryAssembler::begin(index, &header).map(|parts| parts.chain()).map_err(corruption_error)
     }
 
-    fn mark(&mut self, reached: Reached) -> io::Result<()> {
-        if reached != self.marked {
-            marker::store(&self.marker, self.owner, reached)?;
-            self.marked = reached;
+    fn update_marker(&mut self, progress: LogProgress) -> io::Result<()> {
+        if progress != self.marked {
+            marker::store(&self.marker, self.owner, progress)?;
+            self.marked = progress;
         }
         Ok(())
     }
 
     /// Runs `work`. If it fails, the engine fails permanently.
-    fn finally<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
-        self.alive()?;
+    fn guarded<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
+        self.check_failure()?;
         let result = work(self);
         if let Err(error) = &result {
             self.failure = Some((error.kind(), error.to_string()));
@@ -287,10 +288,10 @@ impl SledEngine {
         result
     }
 
-    fn alive(&self) -> io::Result<()> {
+    fn check_failure(&self) -> io::Result<()> {
         match &self.failure {
             None => Ok(()),
-            Some((kind, what)) => Err(io::Error::new(*kind, format!("the log failed earlier: {what}"))),
+            Some((kind, message)) => Err(io::Error::new(*kind, format!("the log failed earlier: {message}"))),
         }
     }
 }

@@ -11,9 +11,9 @@ use ::sled::Db;
 
 use super::super::{LogEngine, Slot};
 use super::frame;
-use super::scan::{damage, disk, scan};
+use super::scan::{corruption_error, from_sled_error, scan};
 use super::tip::Tip;
-use super::{Held, OpenError, Owner, Reached, SledEngine, marker};
+use super::{LogProgress, OpenError, Owner, SledEngine, StoreSummary, marker};
 
 /// sled's folder, and its data file in that folder.
 const STORE: &str = "sled";
@@ -23,37 +23,37 @@ const TIP: &str = "tip";
 /// Size of sled's page cache. The writer caches the newest entries, which are read most often.
 const CACHE_BYTES: u64 = 16 << 20;
 /// A store that this process just closed stays locked until its last thread exits.
-const LOCK_WAIT: Duration = Duration::from_secs(5);
-const LOCK_PAUSE: Duration = Duration::from_millis(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 impl SledEngine {
     /// Creates the log of a new node. Reuses an empty log left by an interrupted call.
     pub fn create(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
-        make_folder(folder).map_err(|source| OpenError::Io { path: folder.to_owned(), source })?;
+        create_folder(folder).map_err(|source| OpenError::Io { path: folder.to_owned(), source })?;
         let exists = OpenError::Exists { path: folder.to_owned() };
         let marked = marker::load(&folder.join(MARKER), owner)?;
-        if marked.is_some_and(|marked| marked != Reached::default()) {
+        if marked.is_some_and(|marked| marked != LogProgress::default()) {
             return Err(exists);
         }
-        let mut engine = start(folder, owner)?;
-        if engine.held.reached() != Reached::default() {
+        let mut engine = open_engine(folder, owner)?;
+        if engine.summary.progress() != LogProgress::default() {
             return Err(exists);
         }
-        let synced = engine.settle(folder);
+        let synced = engine.sync_new_store(folder);
         synced.map_err(|source| OpenError::Io { path: folder.to_owned(), source })?;
         Ok(engine)
     }
 
     /// Opens an existing log and reads all of it. Fails if it is corrupt, belongs to another node or has lost data.
     pub fn open(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
-        let held = marker::load(&folder.join(MARKER), owner)?;
-        let lost = |found| OpenError::Lost { path: folder.to_owned(), held, found };
+        let expected = marker::load(&folder.join(MARKER), owner)?;
+        let lost = |found| OpenError::Lost { path: folder.to_owned(), expected, found };
         // Check that the file exists, because sled would create a new one.
-        let Some(marked) = held.filter(|_| folder.join(STORE).join(STORE_FILE).exists()) else {
+        let Some(marked) = expected.filter(|_| folder.join(STORE).join(STORE_FILE).exists()) else {
             return Err(lost(None));
         };
-        let mut engine = start(folder, owner)?;
-        let found = engine.held.reached();
+        let mut engine = open_engine(folder, owner)?;
+        let found = engine.summary.progress();
         if !found.covers(marked) {
             return Err(lost(Some(found)));
         }
@@ -66,13 +66,13 @@ impl SledEngine {
 
     /// Like `open`, but accepts a log that has all its votes and lacks only its newest entries, which other nodes have.
     /// [`lost_up_to`](Self::lost_up_to) reports the loss until they are replicated again.
-    pub fn open_to_mend(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
+    pub fn open_for_repair(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
         match Self::open(folder, owner) {
-            Err(OpenError::Lost { held: Some(held), found: Some(found), path })
-                if found.index.is_some() && found.votes >= held.votes =>
+            Err(OpenError::Lost { expected: Some(expected), found: Some(found), path })
+                if found.index.is_some() && found.votes >= expected.votes =>
             {
                 Tip::open(&folder.join(TIP))
-                    .and_then(|mut tip| tip.fix(tip.index().max(held.index.unwrap_or(0))))
+                    .and_then(|mut tip| tip.set_durably(tip.index().max(expected.index.unwrap_or(0))))
                     .and_then(|()| marker::store(&folder.join(MARKER), owner, found))
                     .map_err(|source| OpenError::Io { path, source })?;
                 Self::open(folder, owner)
@@ -82,40 +82,41 @@ impl SledEngine {
     }
 
     /// Syncs the files that sled does not sync, then writes the marker, which records that the log exists.
-    fn settle(&mut self, folder: &Path) -> io::Result<()> {
+    fn sync_new_store(&mut self, folder: &Path) -> io::Result<()> {
         // A relative path may have no parent component.
         let folder = folder.canonicalize()?;
         let store = folder.join(STORE);
-        self.db.flush().map_err(disk)?;
+        self.db.flush().map_err(from_sled_error)?;
         for file in fs::read_dir(&store)? {
             File::open(file?.path())?.sync_all()?;
         }
         for folder in [Some(store.as_path()), Some(folder.as_path()), folder.parent()].into_iter().flatten() {
             sync_folder(folder)?;
         }
-        marker::store(&self.marker, self.owner, Reached::default())?;
+        marker::store(&self.marker, self.owner, LogProgress::default())?;
         self.unsynced = false;
         Ok(())
     }
 }
 
 /// Returns a slot's vote count and value.
-pub(super) fn slot(db: &Db, slot: Slot) -> io::Result<Option<(u64, Vec<u8>)>> {
-    let bytes = db.get(frame::slot_key(slot)).map_err(disk)?;
-    bytes.map(|bytes| frame::parse_slot(slot, &bytes).map_err(damage)).transpose()
+pub(super) fn read_slot(db: &Db, slot: Slot) -> io::Result<Option<(u64, Vec<u8>)>> {
+    let bytes = db.get(frame::slot_key(slot)).map_err(from_sled_error)?;
+    bytes.map(|bytes| frame::parse_slot(slot, &bytes).map_err(corruption_error)).transpose()
 }
 
-fn start(folder: &Path, owner: Owner) -> Result<SledEngine, OpenError> {
+fn open_engine(folder: &Path, owner: Owner) -> Result<SledEngine, OpenError> {
     let store = folder.join(STORE);
     // sled panics on some corruption instead of returning an error.
     let opened = catch_unwind(AssertUnwindSafe(|| {
         let db = open_store(&store)?;
-        let held = verify(&db)?;
+        let summary = verify(&db)?;
         let file = OpenOptions::new().read(true).write(true).open(store.join(STORE_FILE))?;
-        Ok((db, held, file))
+        Ok((db, summary, file))
     }));
-    let opened = opened.unwrap_or_else(|_| Err(damage("sled panicked while opening it".to_owned())));
-    let (db, held, file) = opened.map_err(|source| refused(store.join(STORE_FILE), source))?;
+    let opened =
+        opened.unwrap_or_else(|_| Err(corruption_error("sled panicked while opening it".to_owned())));
+    let (db, summary, file) = opened.map_err(|source| open_error(store.join(STORE_FILE), source))?;
     let marker = folder.join(MARKER);
     let tip =
         Tip::open(&folder.join(TIP)).map_err(|source| OpenError::Io { path: folder.join(TIP), source })?;
@@ -125,16 +126,16 @@ fn start(folder: &Path, owner: Owner) -> Result<SledEngine, OpenError> {
         file,
         marker,
         owner,
-        held,
-        marked: Reached::default(),
+        summary,
+        marked: LogProgress::default(),
         unsynced: true,
         failure: None,
     })
 }
 
-fn refused(path: PathBuf, source: io::Error) -> OpenError {
+fn open_error(path: PathBuf, source: io::Error) -> OpenError {
     if source.kind() == io::ErrorKind::InvalidData {
-        OpenError::Corrupt { path, what: source.to_string() }
+        OpenError::Corrupt { path, detail: source.to_string() }
     } else {
         OpenError::Io { path, source }
     }
@@ -149,7 +150,7 @@ fn remove_unfinished(store: &Path) -> io::Result<()> {
     };
     for file in files {
         let path = file?.path();
-        if path.extension().is_some_and(|ending| ending == "generating") {
+        if path.extension().is_some_and(|extension| extension == "generating") {
             fs::remove_file(path)?;
         }
     }
@@ -159,58 +160,59 @@ fn remove_unfinished(store: &Path) -> io::Result<()> {
 fn open_store(store: &Path) -> io::Result<Db> {
     remove_unfinished(store)?;
     let config = ::sled::Config::new().path(store).cache_capacity(CACHE_BYTES);
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         match config.open() {
             Err(::sled::Error::Io(error))
-                if error.to_string().contains("lock") && begun.elapsed() < LOCK_WAIT =>
+                if error.to_string().contains("lock") && started.elapsed() < LOCK_TIMEOUT =>
             {
-                thread::sleep(LOCK_PAUSE);
+                thread::sleep(LOCK_RETRY_INTERVAL);
             }
-            other => return other.map_err(disk),
+            other => return other.map_err(from_sled_error),
         }
     }
 }
 
 /// Reads and verifies the whole store.
-fn verify(db: &Db) -> io::Result<Held> {
+fn verify(db: &Db) -> io::Result<StoreSummary> {
     for key in db.iter().keys() {
-        frame::Key::parse(&key.map_err(disk)?).map_err(damage)?;
+        frame::Key::parse(&key.map_err(from_sled_error)?).map_err(corruption_error)?;
     }
-    let anchor = db.get(frame::ANCHOR).map_err(disk)?;
-    let anchor = anchor.map(|bytes| frame::parse_anchor(&bytes).map_err(damage)).transpose()?;
-    let mut held = Held { anchor, ..Held::default() };
-    for kept in Slot::ALL {
-        let count = slot(db, kept)?.map_or(0, |(count, _)| count);
-        held.votes += if kept == Slot::Vote { count } else { 0 };
+    let anchor = db.get(frame::ANCHOR).map_err(from_sled_error)?;
+    let anchor = anchor.map(|bytes| frame::parse_anchor(&bytes).map_err(corruption_error)).transpose()?;
+    let mut summary = StoreSummary { anchor, ..StoreSummary::default() };
+    for key_slot in Slot::ALL {
+        let count = read_slot(db, key_slot)?.map_or(0, |(count, _)| count);
+        summary.votes += if key_slot == Slot::Vote { count } else { 0 };
     }
-    held.emptied();
-    for whole in scan(db, 0..=u64::MAX) {
-        let whole = whole?;
-        let index = whole.record.index;
+    summary.set_empty();
+    for entry in scan(db, 0..=u64::MAX) {
+        let entry = entry?;
+        let index = entry.record.index;
         // The chain covers the index, so a missing entry also breaks it.
-        if whole.before != held.chain {
-            let place = held.reached().index.map_or("the start".to_owned(), |last| format!("entry {last}"));
-            let (expected, came) = (held.chain, whole.before);
-            return Err(damage(format!(
-                "broken checksum chain after {place}: expected {expected:08x}, entry {index} links to {came:08x}"
+        if entry.previous_chain != summary.chain {
+            let previous =
+                summary.progress().index.map_or("the start".to_owned(), |last| format!("entry {last}"));
+            let (expected, actual) = (summary.chain, entry.previous_chain);
+            return Err(corruption_error(format!(
+                "broken checksum chain after {previous}: expected {expected:08x}, entry {index} links to {actual:08x}"
             )));
         }
-        held.range = Some((held.range.map_or(index, |(first, _)| first), index));
-        held.chain = whole.chain;
+        summary.range = Some((summary.range.map_or(index, |(first, _)| first), index));
+        summary.chain = entry.chain;
     }
-    Ok(held)
+    Ok(summary)
 }
 
 #[cfg(unix)]
-fn make_folder(folder: &Path) -> io::Result<()> {
+fn create_folder(folder: &Path) -> io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     // The log contains key hashes and spending data, so only the owner may access it.
     DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
 #[cfg(not(unix))]
-fn make_folder(folder: &Path) -> io::Result<()> {
+fn create_folder(folder: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).create(folder)
 }
 

@@ -5,12 +5,12 @@ use std::ops::RangeInclusive;
 
 use ::sled::{Db, IVec};
 
-use super::frame::{Damage, Key, Parts, Whole, entry_key};
+use super::frame::{Corruption, EntryAssembler, Key, VerifiedEntry, entry_key};
 
 /// Iterates over complete entries in order. Verifies their checksums, but not the links between them.
 pub(super) struct Scan<I> {
     values: I,
-    parts: Option<Parts>,
+    parts: Option<EntryAssembler>,
 }
 
 /// Scans the entries in an index range.
@@ -22,7 +22,7 @@ pub(super) fn scan(
 }
 
 impl<I: Iterator<Item = ::sled::Result<(IVec, IVec)>>> Scan<I> {
-    fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), Damage> {
+    fn add_part(&mut self, key: &[u8], value: &[u8]) -> Result<(), Corruption> {
         let (index, part) = match Key::parse(key)? {
             Key::Entry { index, part } => (index, part),
             Key::Slot(_) | Key::Anchor => return Err(format!("expected an entry key, got {key:02x?}")),
@@ -30,7 +30,7 @@ impl<I: Iterator<Item = ::sled::Result<(IVec, IVec)>>> Scan<I> {
         match &mut self.parts {
             Some(parts) => parts.add(index, part, value),
             None if part == 0 => {
-                self.parts = Some(Parts::begin(index, value)?);
+                self.parts = Some(EntryAssembler::begin(index, value)?);
                 Ok(())
             }
             None => Err(format!("expected part 0 of entry {index}, got part {part}")),
@@ -39,41 +39,41 @@ impl<I: Iterator<Item = ::sled::Result<(IVec, IVec)>>> Scan<I> {
 }
 
 impl<I: Iterator<Item = ::sled::Result<(IVec, IVec)>>> Iterator for Scan<I> {
-    type Item = io::Result<Whole>;
+    type Item = io::Result<VerifiedEntry>;
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some(parts) = self.parts.take_if(|parts| parts.is_whole()) {
-                return Some(parts.finish().map_err(damage));
+            if let Some(parts) = self.parts.take_if(|parts| parts.is_complete()) {
+                return Some(parts.finish().map_err(corruption_error));
             }
             match self.values.next() {
                 Some(Ok((key, value))) => {
-                    if let Err(what) = self.take(&key, &value) {
-                        return Some(Err(damage(what)));
+                    if let Err(detail) = self.add_part(&key, &value) {
+                        return Some(Err(corruption_error(detail)));
                     }
                 }
-                Some(Err(error)) => return Some(Err(disk(error))),
+                Some(Err(error)) => return Some(Err(from_sled_error(error))),
                 // Any remaining entry is incomplete, which `finish` reports.
-                None => return self.parts.take().map(|parts| parts.finish().map_err(damage)),
+                None => return self.parts.take().map(|parts| parts.finish().map_err(corruption_error)),
             }
         }
     }
 }
 
-pub(super) fn damage(what: Damage) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+pub(super) fn corruption_error(detail: Corruption) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, detail)
 }
 
 /// Converts a sled error. I/O errors pass through, and all others become `InvalidData`.
-pub(super) fn disk(error: ::sled::Error) -> io::Error {
+pub(super) fn from_sled_error(error: ::sled::Error) -> io::Error {
     match error {
         ::sled::Error::Io(error) => error,
         ::sled::Error::Corruption { at, .. } => {
-            let place = at.map_or("an unknown offset".to_owned(), |at| format!("{at:?}"));
-            damage(format!("sled cannot read its file at {place}"))
+            let location = at.map_or("an unknown offset".to_owned(), |at| format!("{at:?}"));
+            corruption_error(format!("sled cannot read its file at {location}"))
         }
         other @ (::sled::Error::CollectionNotFound(_)
         | ::sled::Error::Unsupported(_)
-        | ::sled::Error::ReportableBug(_)) => damage(other.to_string()),
+        | ::sled::Error::ReportableBug(_)) => corruption_error(other.to_string()),
     }
 }

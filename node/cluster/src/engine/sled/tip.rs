@@ -18,8 +18,8 @@ impl Tip {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         let (mut index, mut sum) = ([0; 8], [0; 4]);
         let is_read = file.read_exact_at(&mut index, 0).and(file.read_exact_at(&mut sum, 8)).is_ok();
-        let is_whole = is_read && crc32fast::hash(&index).to_be_bytes() == sum;
-        Ok(Self { file, index: if is_whole { u64::from_be_bytes(index) } else { 0 } })
+        let is_valid = is_read && crc32fast::hash(&index).to_be_bytes() == sum;
+        Ok(Self { file, index: if is_valid { u64::from_be_bytes(index) } else { 0 } })
     }
 
     pub(super) const fn index(&self) -> u64 {
@@ -32,7 +32,7 @@ impl Tip {
     }
 
     /// Sets the index, even to a lower value, and syncs the file.
-    pub(super) fn fix(&mut self, index: u64) -> io::Result<()> {
+    pub(super) fn set_durably(&mut self, index: u64) -> io::Result<()> {
         self.write(index)?;
         self.file.sync_all()
     }

@@ -12,33 +12,37 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use openraft::{OptionalSend, RPCTypes};
 use tokio::time::timeout;
 
-use super::{Answered, Way};
+use super::{RaftClient, RpcResult};
 use crate::raft::types::Types;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::{CallError, Method};
 
 /// The response timeout, in heartbeat intervals. openraft allows one, which suits a heartbeat. Entries also wait for
 /// the disk, and resending them does not make it faster. A longer timeout delays only this follower.
-const HEARTBEATS: u32 = 3;
+const TIMEOUT_HEARTBEATS: u32 = 3;
 
 /// Opens the stream lazily, on the first request, and reports a connection failure as a stream item. After a failure,
 /// openraft applies its backoff only to the first request; an error returned directly would be retried immediately.
 pub(super) fn stream<S>(
-    way: &Way,
+    client: &RaftClient,
     mut input: S,
     heartbeat: Duration,
-) -> BoxStream<'_, Answered<StreamAppendResult<Types>>>
+) -> BoxStream<'_, RpcResult<StreamAppendResult<Types>>>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
 {
-    let patience = heartbeat * HEARTBEATS;
+    let response_timeout = heartbeat * TIMEOUT_HEARTBEATS;
     let opened = async move {
         let Some(first) = input.next().await else { return stream::empty().boxed() };
         let sent = Arc::new(AtomicU64::new(0));
         let requests = requests(stream::iter([first]).chain(input), Arc::clone(&sent));
-        match way.peers.stream(&way.target, Method::Append, requests, patience).await {
-            Ok(answers) => watched(way, answers, Clock { sent, answered: 0, patience }),
-            Err(error) => stream::iter([Err(way.failed(RPCTypes::AppendEntries, error))]).boxed(),
+        match client.peers.stream(&client.target, Method::Append, requests, response_timeout).await {
+            Ok(responses) => with_response_timeout(
+                client,
+                responses,
+                Progress { sent, received: 0, timeout: response_timeout },
+            ),
+            Err(error) => stream::iter([Err(client.to_rpc_error(RPCTypes::AppendEntries, error))]).boxed(),
         }
     };
     Box::pin(opened.flatten_stream())
@@ -56,41 +60,45 @@ where
 }
 
 /// Counts requests and responses to tell whether a response is outstanding.
-struct Clock {
+struct Progress {
     sent: Arc<AtomicU64>,
-    answered: u64,
-    patience: Duration,
+    received: u64,
+    timeout: Duration,
 }
 
 /// Yields the responses, and fails if an outstanding response times out. An idle stream never times out.
-fn watched<'s>(
-    way: &'s Way,
-    answers: stream::BoxStream<'static, Result<Bytes, CallError>>,
-    clock: Clock,
-) -> BoxStream<'s, Answered<StreamAppendResult<Types>>> {
-    Box::pin(stream::unfold(Some((answers, clock)), move |open| async move {
-        let (mut answers, mut clock) = open?;
+fn with_response_timeout<'s>(
+    client: &'s RaftClient,
+    responses: stream::BoxStream<'static, Result<Bytes, CallError>>,
+    progress: Progress,
+) -> BoxStream<'s, RpcResult<StreamAppendResult<Types>>> {
+    Box::pin(stream::unfold(Some((responses, progress)), move |open| async move {
+        let (mut responses, mut progress) = open?;
         loop {
-            let owed = clock.sent.load(Ordering::Relaxed) > clock.answered;
-            match timeout(clock.patience, answers.next()).await {
+            let is_outstanding = progress.sent.load(Ordering::Relaxed) > progress.received;
+            match timeout(progress.timeout, responses.next()).await {
                 Ok(None) => return None,
-                Ok(Some(Ok(answer))) => {
-                    clock.answered += 1;
-                    return Some(match unpack(&answer) {
-                        Ok(result) => (Ok(result), Some((answers, clock))),
-                        Err(why) => (Err(NetworkError::from_string(why).into()), None),
+                Ok(Some(Ok(response))) => {
+                    progress.received += 1;
+                    return Some(match unpack(&response) {
+                        Ok(result) => (Ok(result), Some((responses, progress))),
+                        Err(error) => (Err(NetworkError::from_string(error).into()), None),
                     });
                 }
-                Ok(Some(Err(error))) => return Some((Err(way.failed(RPCTypes::AppendEntries, error)), None)),
-                Err(_elapsed) if owed => return Some((Err(silent(way, clock.patience)), None)),
+                Ok(Some(Err(error))) => {
+                    return Some((Err(client.to_rpc_error(RPCTypes::AppendEntries, error)), None));
+                }
+                Err(_elapsed) if is_outstanding => {
+                    return Some((Err(timeout_error(client, progress.timeout)), None));
+                }
                 Err(_elapsed) => {}
             }
         }
     }))
 }
 
-fn silent(way: &Way, timeout: Duration) -> RPCError<Types> {
-    let (id, target) = (way.peers.here(), way.target.node);
+fn timeout_error(client: &RaftClient, timeout: Duration) -> RPCError<Types> {
+    let (id, target) = (client.peers.local_id(), client.target.node);
     Timeout { action: RPCTypes::AppendEntries, id, target, timeout }.into()
 }
 

@@ -16,7 +16,7 @@ const TTL: Duration = Duration::from_millis(170);
 /// A node that responds only to the first request of a stream.
 fn once() -> Handlers {
     let mut handlers = Handlers::default();
-    handlers.streamed(Method::Append, async |_, messages: Messages| {
+    handlers.streaming(Method::Append, async |_, messages: Messages| {
         let answer = pack(&StreamAppendResult::<Types>::Ok(None));
         let answers = messages.take(1).map(move |_| Ok(answer.clone())).chain(stream::pending());
         Ok(Box::pin(answers) as Messages)
@@ -38,7 +38,7 @@ async fn only_a_silence_in_which_an_answer_is_owed_ends_a_stream() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, once()).await;
     let target = Target { lane: Lane::Log, ..target(1, server.address()) };
-    let way = Way { peers: cluster.peers(2), target };
+    let way = RaftClient { peers: cluster.peers(2), target };
     let (say, said) = tokio::sync::mpsc::channel(4);
     let input = Box::pin(stream::unfold(said, |mut said| async { Some((said.recv().await?, said)) }));
     let mut answers = super::stream(&way, input, TTL);
@@ -46,7 +46,7 @@ async fn only_a_silence_in_which_an_answer_is_owed_ends_a_stream() {
     assert_eq!(answers.next().await.unwrap().unwrap(), Ok(None));
 
     // No request is outstanding, so there is no timeout.
-    let idle: Result<_, Elapsed> = timeout(3 * HEARTBEATS * TTL, answers.next()).await;
+    let idle: Result<_, Elapsed> = timeout(3 * TIMEOUT_HEARTBEATS * TTL, answers.next()).await;
     assert!(idle.is_err(), "{idle:?}");
 
     let began = Instant::now();
@@ -54,7 +54,7 @@ async fn only_a_silence_in_which_an_answer_is_owed_ends_a_stream() {
     let silent = timeout(Duration::from_mins(1), answers.next()).await.expect("it is noticed").unwrap();
     assert!(matches!(silent, Err(RPCError::Timeout(_))), "{silent:?}");
     // The timer may have started just before the request.
-    assert!(began.elapsed() >= HEARTBEATS * TTL, "{:?}", began.elapsed());
+    assert!(began.elapsed() >= TIMEOUT_HEARTBEATS * TTL, "{:?}", began.elapsed());
     assert!(answers.next().await.is_none());
 }
 
@@ -65,7 +65,7 @@ async fn nobody_is_dialled_before_there_is_something_to_say() {
     let cluster = Cluster::new();
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let target = Target { lane: Lane::Log, ..target(1, nobody) };
-    let way = Way { peers: cluster.peers(2), target };
+    let way = RaftClient { peers: cluster.peers(2), target };
     let (say, said) = tokio::sync::mpsc::channel(4);
     let input = Box::pin(stream::unfold(said, |mut said| async { Some((said.recv().await?, said)) }));
     let mut answers = super::stream(&way, input, TTL);

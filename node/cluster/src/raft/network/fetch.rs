@@ -8,27 +8,27 @@ use openraft::async_runtime::WatchReceiver;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::chunks::{self, ChunkVerifier, Message, TransferHeader};
 use super::offer::Offer;
-use super::parts::{self, Head, Message, Tally};
-use super::serve::Served;
-use super::snapshot::{Failed, blocking, contents, write};
-use crate::raft::snapshot::place;
-use crate::raft::types::SnapshotHead;
-use crate::snapshots::{Part, Shelf, SnapshotFile};
+use super::serve::HandlerContext;
+use super::snapshot::{SharedError, blocking, chunk_stream, write};
+use crate::raft::snapshot::position_of;
+use crate::raft::types::SnapshotMetadata;
+use crate::snapshots::{SnapshotFile, SnapshotStore, SnapshotWriter};
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::handlers::Messages;
 use crate::transport::{CallError, Handlers, Method, Peers, Refusal, Target};
 
 /// Maximum wait for the next chunk.
-const SILENCE: Duration = Duration::from_secs(30);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay between two attempts.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// If a source sends no chunk for this long, the download is abandoned and its data discarded.
-const GIVE_UP: Duration = Duration::from_mins(1);
+const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The request of a `Fetch` call.
 #[derive(Debug, Serialize, Deserialize)]
-struct Wish {
+struct FetchRequest {
     /// The requested snapshot. The source may send a newer one if no chunk has been received yet.
     of: Offer,
     /// The number of chunks already received.
@@ -37,90 +37,96 @@ struct Wish {
 
 /// The state of a download, which is preserved across reconnects.
 struct Download {
-    wish: Wish,
-    begun: Option<(Part, Tally)>,
-    heard_at: Instant,
+    request: FetchRequest,
+    partial: Option<(SnapshotWriter, ChunkVerifier)>,
+    last_chunk_at: Instant,
 }
 
 /// Downloads a snapshot from `source` that is at least as new as the offered one.
-pub(super) async fn from(
+pub(super) async fn download(
     peers: &Peers,
     source: &Target,
     offer: &Offer,
-    onto: &Shelf,
-) -> Result<(SnapshotHead, SnapshotFile), CallError> {
-    let mut download =
-        Download { wish: Wish { of: offer.clone(), parts: 0 }, begun: None, heard_at: Instant::now() };
+    snapshots: &SnapshotStore,
+) -> Result<(SnapshotMetadata, SnapshotFile), CallError> {
+    let mut state = Download {
+        request: FetchRequest { of: offer.clone(), parts: 0 },
+        partial: None,
+        last_chunk_at: Instant::now(),
+    };
     loop {
-        let error = match download.go_on(peers, source, onto).await {
-            Ok(file) => return Ok((download.wish.of.meta, file)),
+        let error = match state.resume(peers, source, snapshots).await {
+            Ok(file) => return Ok((state.request.of.meta, file)),
             Err(error) => error,
         };
-        let may_pass = if let CallError::Refused(refusal) = &error {
+        let is_retryable = if let CallError::Refused(refusal) = &error {
             matches!(refusal, Refusal::Busy { .. })
         } else {
-            download.wish.parts > 0
+            state.request.parts > 0
         };
-        if !may_pass || download.heard_at.elapsed() > GIVE_UP {
+        if !is_retryable || state.last_chunk_at.elapsed() > STALL_TIMEOUT {
             return Err(error);
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 impl Download {
-    async fn go_on(
+    async fn resume(
         &mut self,
         peers: &Peers,
         source: &Target,
-        onto: &Shelf,
+        snapshots: &SnapshotStore,
     ) -> Result<SnapshotFile, CallError> {
-        let wish = stream::once(ready(pack(&self.wish)));
-        let mut messages = peers.stream(source, Method::Fetch, wish, SILENCE).await?;
-        while let Ok(Some(message)) = timeout(SILENCE, messages.next()).await {
-            self.begun = Some(match (parts::read(&message?)?, self.begun.take()) {
-                (Message::Head(_), Some(begun)) if self.wish.parts > 0 => begun,
-                (Message::Head(head), _) => {
-                    self.wish.of.meta = head.meta;
-                    let onto = onto.clone();
-                    (blocking(move || onto.begin()).await?, Tally::new(head.bytes))
+        let request = stream::once(ready(pack(&self.request)));
+        let mut messages = peers.stream(source, Method::Fetch, request, CHUNK_TIMEOUT).await?;
+        while let Ok(Some(message)) = timeout(CHUNK_TIMEOUT, messages.next()).await {
+            self.partial = Some(match (chunks::decode(&message?)?, self.partial.take()) {
+                (Message::Header(_), Some(partial)) if self.request.parts > 0 => partial,
+                (Message::Header(header), _) => {
+                    self.request.of.meta = header.meta;
+                    let snapshots = snapshots.clone();
+                    (blocking(move || snapshots.begin()).await?, ChunkVerifier::new(header.bytes))
                 }
-                (Message::Part(bytes), Some((part, mut tally))) => {
-                    tally.add(&bytes)?;
-                    (self.wish.parts, self.heard_at) = (self.wish.parts + 1, Instant::now());
-                    (blocking(move || write(part, &bytes)).await?, tally)
+                (Message::Chunk(bytes), Some((writer, mut verifier))) => {
+                    verifier.add(&bytes)?;
+                    (self.request.parts, self.last_chunk_at) = (self.request.parts + 1, Instant::now());
+                    (blocking(move || write(writer, &bytes)).await?, verifier)
                 }
-                (Message::End { bytes, checksum }, Some((part, tally))) => {
-                    tally.close(bytes, checksum)?;
-                    return Ok(blocking(move || part.finish()).await?);
+                (Message::End { bytes, checksum }, Some((writer, verifier))) => {
+                    verifier.finish(bytes, checksum)?;
+                    return Ok(blocking(move || writer.finish()).await?);
                 }
                 (_, None) => return Err(Refusal::malformed("expected the snapshot header first").into()),
             });
         }
-        Err(CallError::Broken { why: "the snapshot stream ended early".to_owned() })
+        Err(CallError::Broken { reason: "the snapshot stream ended early".to_owned() })
     }
 }
 
 /// Registers the handler that serves this node's snapshots.
-pub(super) fn serve(handlers: &mut Handlers, served: &Served) {
-    let served = served.clone();
-    handlers.streamed(Method::Fetch, move |_caller, mut messages: Messages| {
-        let served = served.clone();
+pub(super) fn serve(handlers: &mut Handlers, context: &HandlerContext) {
+    let context = context.clone();
+    handlers.streaming(Method::Fetch, move |_caller, mut messages: Messages| {
+        let context = context.clone();
         async move {
             let first =
                 messages.next().await.ok_or_else(|| Refusal::malformed("the fetch request is missing"))?;
-            let mut wish: Wish = unpack(&first?)?;
-            if wish.parts == 0 {
-                wish.of.meta = as_new_as(&served, &wish.of.meta).await?;
+            let mut request: FetchRequest = unpack(&first?)?;
+            if request.parts == 0 {
+                request.of.meta = snapshot_at_least(&context, &request.of.meta).await?;
             }
-            rest(&served.shelf, wish)
+            remaining_chunks(&context.snapshots, request)
         }
     });
 }
 
 /// Returns this node's newest snapshot if it is at least as new as `wanted`. Otherwise, if this node has applied enough
 /// entries, triggers a snapshot and refuses with `Busy`.
-async fn as_new_as(Served { raft, .. }: &Served, wanted: &SnapshotHead) -> Result<SnapshotHead, Refusal> {
+async fn snapshot_at_least(
+    HandlerContext { raft, .. }: &HandlerContext,
+    wanted: &SnapshotMetadata,
+) -> Result<SnapshotMetadata, Refusal> {
     if raft.metrics().borrow_watched().last_applied < wanted.last_log_id {
         return Err(Refusal::failed("this node has not applied the requested entries either"));
     }
@@ -133,10 +139,16 @@ async fn as_new_as(Served { raft, .. }: &Served, wanted: &SnapshotHead) -> Resul
 }
 
 /// Streams the header and the chunks not yet received. Earlier chunks are still read, to compute the overall checksum.
-fn rest(shelf: &Shelf, Wish { of: Offer { vote, meta }, parts }: Wish) -> Result<Messages, Refusal> {
-    let file = shelf.snapshot(place(&meta)).map_err(Refusal::failed)?;
-    let head = parts::head(&Head { vote, meta, bytes: file.length() });
-    Ok(stream::once(ready(head)).chain(contents(file, Failed::default()).skip(parts)).map(Ok).boxed())
+fn remaining_chunks(
+    snapshots: &SnapshotStore,
+    FetchRequest { of: Offer { vote, meta }, parts }: FetchRequest,
+) -> Result<Messages, Refusal> {
+    let file = snapshots.snapshot(position_of(&meta)).map_err(Refusal::failed)?;
+    let header = chunks::encode_header(&TransferHeader { vote, meta, bytes: file.length() });
+    Ok(stream::once(ready(header))
+        .chain(chunk_stream(file, SharedError::default()).skip(parts))
+        .map(Ok)
+        .boxed())
 }
 
 #[cfg(test)]
@@ -151,28 +163,29 @@ mod tests {
     #[tokio::test]
     async fn a_transfer_that_breaks_goes_on_where_it_was() {
         let data = tempfile::tempdir().unwrap();
-        let shelf = |name| Shelf::open(Arc::new(Disk::open(data.path().join(name)).unwrap())).unwrap();
-        let (theirs, ours) = (shelf("theirs"), shelf("ours"));
-        let offer = Offer { vote: openraft::Vote::new_committed(7, 1), meta: SnapshotHead::default() };
+        let snapshots =
+            |name| SnapshotStore::open(Arc::new(Disk::open(data.path().join(name)).unwrap())).unwrap();
+        let (theirs, ours) = (snapshots("theirs"), snapshots("ours"));
+        let offer = Offer { vote: openraft::Vote::new_committed(7, 1), meta: SnapshotMetadata::default() };
         let content: Vec<u8> = (0..1_200_000_u32).flat_map(u32::to_be_bytes).collect();
         let mut part = theirs.begin().unwrap();
         part.write_all(&content).unwrap();
-        theirs.keep(part.finish().unwrap(), place(&offer.meta)).unwrap();
+        theirs.commit(part.finish().unwrap(), position_of(&offer.meta)).unwrap();
 
         let (mut handlers, asked) = (Handlers::default(), Arc::new(Mutex::new(Vec::new())));
         let noted = Arc::clone(&asked);
-        handlers.streamed(Method::Fetch, move |_, mut messages: Messages| {
+        handlers.streaming(Method::Fetch, move |_, mut messages: Messages| {
             let (theirs, noted) = (theirs.clone(), Arc::clone(&noted));
             async move {
-                let wish: Wish = unpack(&messages.next().await.unwrap()?)?;
-                noted.lock().unwrap().push(wish.parts);
-                Ok(rest(&theirs, wish)?.take(3).boxed()) // The head and two more.
+                let request: FetchRequest = unpack(&messages.next().await.unwrap()?)?;
+                noted.lock().unwrap().push(request.parts);
+                Ok(remaining_chunks(&theirs, request)?.take(3).boxed()) // The head and two more.
             }
         });
         let cluster = Cluster::new();
         let server = cluster.serve(1, handlers).await;
         let (_, mut file) =
-            from(&cluster.peers(2), &target(1, server.address()), &offer, &ours).await.unwrap();
+            download(&cluster.peers(2), &target(1, server.address()), &offer, &ours).await.unwrap();
         let mut came = Vec::new();
         file.read_to_end(&mut came).unwrap();
         assert!(came == content);

@@ -7,9 +7,9 @@
 //! ```
 
 mod append;
+mod chunks;
 mod fetch;
 mod offer;
-mod parts;
 mod serve;
 mod snapshot;
 
@@ -30,7 +30,7 @@ use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use self::serve::{Served, serve};
+pub use self::serve::{HandlerContext, serve};
 use super::types::{Member, Types};
 use crate::snapshots::SnapshotFile;
 use crate::transport::envelope::{pack, unpack};
@@ -48,7 +48,7 @@ pub struct Network {
 
 /// The Raft RPC client for one node and one lane.
 #[derive(Clone, Debug)]
-pub struct Way {
+pub struct RaftClient {
     peers: Peers,
     target: Target,
 }
@@ -59,62 +59,65 @@ impl Network {
         Self { peers }
     }
 
-    fn way(&self, node: u64, member: &Member, lane: Lane) -> Way {
-        Way { peers: self.peers.clone(), target: Target { node, address: member.address.clone(), lane } }
+    fn client(&self, node: u64, member: &Member, lane: Lane) -> RaftClient {
+        RaftClient {
+            peers: self.peers.clone(),
+            target: Target { node, address: member.address.clone(), lane },
+        }
     }
 }
 
 impl RaftNetworkFactory<Types> for Network {
-    type Network = Way;
+    type Network = RaftClient;
 
-    async fn new_client(&mut self, target: u64, node: &Member) -> Way {
-        self.way(target, node, Lane::Log)
+    async fn new_client(&mut self, target: u64, node: &Member) -> RaftClient {
+        self.client(target, node, Lane::Log)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> Way {
-        self.way(target, node, Lane::Heartbeat)
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> RaftClient {
+        self.client(target, node, Lane::Heartbeat)
     }
 
-    async fn new_snapshot_client(&mut self, target: u64, node: &Member) -> Way {
-        self.way(target, node, Lane::Snapshot)
+    async fn new_snapshot_client(&mut self, target: u64, node: &Member) -> RaftClient {
+        self.client(target, node, Lane::Snapshot)
     }
 }
 
-type Answered<T> = Result<T, RPCError<Types>>;
+type RpcResult<T> = Result<T, RPCError<Types>>;
 
-impl Way {
+impl RaftClient {
     /// Sends a small message on the heartbeat lane, where it cannot queue behind a large one.
-    async fn urgent<Q: Serialize, A: DeserializeOwned>(
+    async fn call_urgent<Q: Serialize, A: DeserializeOwned>(
         &self,
-        ask: Ask,
+        rpc_id: RpcId,
         message: &Q,
         option: RPCOption,
-    ) -> Answered<A> {
+    ) -> RpcResult<A> {
         let target = Target { lane: Lane::Heartbeat, ..self.target.clone() };
-        self.call(&target, ask, pack(message), option.soft_ttl()).await
+        self.call(&target, rpc_id, pack(message), option.soft_ttl()).await
     }
 
     async fn call<A: DeserializeOwned>(
         &self,
         target: &Target,
-        ask: Ask,
+        rpc_id: RpcId,
         message: Bytes,
         within: Duration,
-    ) -> Answered<A> {
-        let answer = self.peers.call(target, ask.method, message, within).await;
-        let answer = answer.map_err(|error| self.failed(ask.kind, error))?;
-        unpack(&answer).map_err(|why| NetworkError::from_string(why).into())
+    ) -> RpcResult<A> {
+        let response = self.peers.call(target, rpc_id.method, message, within).await;
+        let response = response.map_err(|error| self.to_rpc_error(rpc_id.kind, error))?;
+        unpack(&response).map_err(|error| NetworkError::from_string(error).into())
     }
 
     /// Maps a call error to openraft's error type. openraft retries `Timeout` and `Network` immediately, and
     /// `Unreachable` after a backoff.
-    fn failed(&self, action: RPCTypes, error: CallError) -> RPCError<Types> {
+    fn to_rpc_error(&self, action: RPCTypes, error: CallError) -> RPCError<Types> {
         match error {
             CallError::TimedOut { within } => {
-                let (id, target) = (self.peers.here(), self.target.node);
+                let (id, target) = (self.peers.local_id(), self.target.node);
                 Timeout { action, id, target, timeout: within }.into()
             }
-            CallError::Broken { why } => NetworkError::from_string(why).into(),
+            CallError::Broken { reason: why } => NetworkError::from_string(why).into(),
             CallError::Unreachable { .. } | CallError::TooLarge { .. } | CallError::Refused(_) => {
                 Unreachable::from_string(error).into()
             }
@@ -124,28 +127,28 @@ impl Way {
 
 /// An RPC's identifiers in the transport and in openraft.
 #[derive(Clone, Copy)]
-struct Ask {
+struct RpcId {
     method: Method,
     kind: RPCTypes,
 }
 
-impl RaftNetworkV2<Types> for Way {
+impl RaftNetworkV2<Types> for RaftClient {
     type SnapshotData = SnapshotFile;
 
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Answered<AppendEntriesResponse<Types>> {
-        let ask = Ask { method: Method::AppendOnce, kind: RPCTypes::AppendEntries };
-        self.call(&self.target, ask, pack(&rpc), option.soft_ttl()).await
+    ) -> RpcResult<AppendEntriesResponse<Types>> {
+        let rpc_id = RpcId { method: Method::AppendOnce, kind: RPCTypes::AppendEntries };
+        self.call(&self.target, rpc_id, pack(&rpc), option.soft_ttl()).await
     }
 
     fn stream_append<S>(
         &mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'_, Answered<BoxStream<'_, Answered<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'_, RpcResult<BoxStream<'_, RpcResult<StreamAppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -153,22 +156,22 @@ impl RaftNetworkV2<Types> for Way {
             // A heartbeat stream has a single message, so a unary call is cheaper.
             Lane::Heartbeat => stream_append_sequential(self, input, option),
             Lane::Log | Lane::Snapshot | Lane::Control => {
-                let answers = append::stream(self, input, option.hard_ttl());
-                Box::pin(std::future::ready(Ok(answers)))
+                let responses = append::stream(self, input, option.hard_ttl());
+                Box::pin(std::future::ready(Ok(responses)))
             }
         }
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Answered<VoteResponse<Types>> {
-        self.urgent(Ask { method: Method::Vote, kind: RPCTypes::Vote }, &rpc, option).await
+    async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> RpcResult<VoteResponse<Types>> {
+        self.call_urgent(RpcId { method: Method::Vote, kind: RPCTypes::Vote }, &rpc, option).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<Types>,
         option: RPCOption,
-    ) -> Answered<VoteResponse<Types>> {
-        self.urgent(Ask { method: Method::PreVote, kind: RPCTypes::Vote }, &rpc, option).await
+    ) -> RpcResult<VoteResponse<Types>> {
+        self.call_urgent(RpcId { method: Method::PreVote, kind: RPCTypes::Vote }, &rpc, option).await
     }
 
     async fn full_snapshot(
@@ -180,12 +183,12 @@ impl RaftNetworkV2<Types> for Way {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let offer = offer::Offer { vote, meta: snapshot.meta.clone() };
         let sent = async {
-            match offer::make(self, &offer).await {
+            match offer::send(self, &offer).await {
                 Err(CallError::Refused(Refusal::NoSuchCall { .. })) => {
                     snapshot::send(self, vote, snapshot, option).await
                 }
                 // Report any error as `Unreachable`, so that openraft backs off before retrying.
-                taken => taken.map_err(|error| Unreachable::from_string(error).into()),
+                result => result.map_err(|error| Unreachable::from_string(error).into()),
             }
         };
         tokio::select! {
@@ -198,9 +201,9 @@ impl RaftNetworkV2<Types> for Way {
         &mut self,
         rpc: TransferLeaderRequest<Types>,
         option: RPCOption,
-    ) -> Answered<TransferLeaderResponse<Types>> {
-        let ask = Ask { method: Method::TransferLeader, kind: RPCTypes::TransferLeader };
-        self.urgent(ask, &rpc, option).await
+    ) -> RpcResult<TransferLeaderResponse<Types>> {
+        let rpc_id = RpcId { method: Method::TransferLeader, kind: RPCTypes::TransferLeader };
+        self.call_urgent(rpc_id, &rpc, option).await
     }
 
     fn backoff(&self) -> Option<Backoff> {

@@ -20,68 +20,68 @@ use rand::seq::IteratorRandom;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinHandle;
 
-use super::serve::{Served, speaks_for_itself};
-use super::{Way, fetch};
-use crate::raft::snapshot::place;
+use super::serve::{HandlerContext, check_sender};
+use super::{RaftClient, fetch};
+use crate::raft::snapshot::position_of;
 use crate::raft::state_machine::StateMachine;
-use crate::raft::types::{SnapshotHead, Types};
+use crate::raft::types::{SnapshotMetadata, Types};
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::{CallError, Handlers, Lane, Method, Refusal, Target};
 
 /// How long a follower waits for the transfer before it responds that it is not done yet.
-const NOT_YET: Duration = Duration::from_secs(2);
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a new node waits for gossip to report the other nodes of its region.
-const GOSSIP: Duration = Duration::from_secs(2);
+const GOSSIP_WAIT: Duration = Duration::from_secs(2);
 /// Maximum number of nodes in the same region to try before the leader.
-const MOST_NEAR: usize = 3;
+const MAX_LOCAL_SOURCES: usize = 3;
 
 /// The leader's vote and the metadata of its snapshot.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Offer {
     pub(super) vote: VoteOf<Types>,
-    pub(super) meta: SnapshotHead,
+    pub(super) meta: SnapshotMetadata,
 }
 
 /// Repeats the offer until the follower has caught up with the snapshot or knows a newer leader.
-pub(super) async fn make(way: &Way, offer: &Offer) -> Result<SnapshotResponse<Types>, CallError> {
+pub(super) async fn send(client: &RaftClient, offer: &Offer) -> Result<SnapshotResponse<Types>, CallError> {
     loop {
-        let answer =
-            way.peers.call(&way.target, Method::Offer, pack(offer), Method::Offer.deadline()).await?;
-        if let Some(vote) = unpack(&answer)? {
+        let response =
+            client.peers.call(&client.target, Method::Offer, pack(offer), Method::Offer.deadline()).await?;
+        if let Some(vote) = unpack(&response)? {
             return Ok(SnapshotResponse::new(vote));
         }
     }
 }
 
 /// Registers the handler for offers.
-pub(super) fn serve(handlers: &mut Handlers, served: &Served) {
-    let taker = Arc::new(Taker { served: served.clone(), transfer: Mutex::default() });
-    handlers.once(Method::Offer, move |caller, message| {
-        let taker = Arc::clone(&taker);
+pub(super) fn serve(handlers: &mut Handlers, context: &HandlerContext) {
+    let receiver = Arc::new(OfferReceiver { context: context.clone(), transfer: Mutex::default() });
+    handlers.unary(Method::Offer, move |caller, message| {
+        let receiver = Arc::clone(&receiver);
         async move {
             let offer: Offer = unpack(&message)?;
-            speaks_for_itself(caller, &offer.vote)?;
-            let raft = &taker.served.raft;
-            if answer(raft, &offer).is_none() {
-                taker.go_on(&offer);
-                let (wait, index) = (raft.wait(Some(NOT_YET)), place(&offer.meta).index);
-                let _perhaps_not_yet = wait.applied_index_at_least(Some(index), "a snapshot").await;
+            check_sender(caller, &offer.vote)?;
+            let raft = &receiver.context.raft;
+            if vote_if_done(raft, &offer).is_none() {
+                receiver.ensure_transfer(&offer);
+                let (wait, index) = (raft.wait(Some(POLL_TIMEOUT)), position_of(&offer.meta).index);
+                let _may_time_out = wait.applied_index_at_least(Some(index), "a snapshot").await;
                 raft.metrics().borrow_watched().running_state.clone().map_err(Refusal::failed)?;
             }
-            Ok(pack(&answer(raft, &offer)))
+            Ok(pack(&vote_if_done(raft, &offer)))
         }
     });
 }
 
 /// Returns this node's vote if it has caught up with the offer or knows a newer leader.
-fn answer(raft: &Raft<Types, StateMachine>, offer: &Offer) -> Option<VoteOf<Types>> {
+fn vote_if_done(raft: &Raft<Types, StateMachine>, offer: &Offer) -> Option<VoteOf<Types>> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
     (metrics.vote > offer.vote || metrics.last_applied >= offer.meta.last_log_id).then_some(metrics.vote)
 }
 
-struct Taker {
-    served: Served,
+struct OfferReceiver {
+    context: HandlerContext,
     transfer: Mutex<Option<Transfer>>,
 }
 
@@ -91,24 +91,25 @@ struct Transfer {
     task: JoinHandle<()>,
 }
 
-impl Taker {
+impl OfferReceiver {
     /// Starts a transfer unless one is running, and records the leader's vote.
-    fn go_on(self: &Arc<Self>, offer: &Offer) {
+    fn ensure_transfer(self: &Arc<Self>, offer: &Offer) {
         let mut transfer = self.transfer();
-        let running = transfer.take().map(|before| before.task).filter(|task| !task.is_finished());
-        let task = running.unwrap_or_else(|| tokio::spawn(Arc::clone(self).take(offer.clone())));
+        let running = transfer.take().map(|previous| previous.task).filter(|task| !task.is_finished());
+        let task =
+            running.unwrap_or_else(|| tokio::spawn(Arc::clone(self).download_and_install(offer.clone())));
         *transfer = Some(Transfer { vote: offer.vote, task });
     }
 
-    async fn take(self: Arc<Self>, offer: Offer) {
-        let Served { raft, shelf, peers, region, .. } = &self.served;
+    async fn download_and_install(self: Arc<Self>, offer: Offer) {
+        let HandlerContext { raft, snapshots, peers, region, .. } = &self.context;
         if offer.meta.last_membership.nodes().any(|(_, member)| member.region != *region)
-            && peers.neighbours().is_empty()
+            && peers.nearby().is_empty()
         {
-            tokio::time::sleep(GOSSIP).await;
+            tokio::time::sleep(GOSSIP_WAIT).await;
         }
-        for source in sources(&offer, (peers.here(), region), &peers.neighbours()) {
-            let (meta, snapshot) = match fetch::from(peers, &source, &offer, shelf).await {
+        for source in sources(&offer, (peers.local_id(), region), &peers.nearby()) {
+            let (meta, snapshot) = match fetch::download(peers, &source, &offer, snapshots).await {
                 Ok(fetched) => fetched,
                 Err(error) => {
                     tracing::info!(node = source.node, "cannot download a snapshot: {error}");
@@ -118,9 +119,9 @@ impl Taker {
             tracing::info!(node = source.node, bytes = snapshot.length(), "downloaded a snapshot");
             let vote = self.transfer().as_ref().map_or(offer.vote, |transfer| transfer.vote);
             // A snapshot from a later term implies a newer leader, which will send its own offer.
-            if place(&meta).term <= vote.leader_id().term {
+            if position_of(&meta).term <= vote.leader_id().term {
                 let snapshot = SnapshotOf::<Types, _> { meta, snapshot };
-                let _its_end_is_told_elsewhere = raft.install_full_snapshot(vote, snapshot).await;
+                let _reported_in_metrics = raft.install_full_snapshot(vote, snapshot).await;
             }
             return;
         }
@@ -133,12 +134,15 @@ impl Taker {
 
 /// Returns the nodes to download from, in order. `nearby` comes from gossip and may include nodes that joined after the
 /// snapshot was written.
-fn sources(offer: &Offer, (here, region): (u64, &str), heard: &[u64]) -> Vec<Target> {
+fn sources(offer: &Offer, (local_id, region): (u64, &str), nearby: &[u64]) -> Vec<Target> {
     let (members, leader) = (&offer.meta.last_membership, offer.vote.leader_id().voted_for);
     let known = members.nodes().filter(|(_, member)| member.region == region).map(|(node, _)| *node);
-    let near: BTreeSet<u64> = known.chain(heard.iter().copied()).collect();
-    let is_far = !near.contains(&leader);
-    let first = near.into_iter().filter(|node| is_far && *node != here).sample(&mut rand::rng(), MOST_NEAR);
+    let in_region: BTreeSet<u64> = known.chain(nearby.iter().copied()).collect();
+    let is_leader_remote = !in_region.contains(&leader);
+    let first = in_region
+        .into_iter()
+        .filter(|node| is_leader_remote && *node != local_id)
+        .sample(&mut rand::rng(), MAX_LOCAL_SOURCES);
     let target = |node| {
         // If the snapshot does not list the node, the transport uses the address from gossip.
         let address = members.get_node(&node).map(|member| member.address.clone()).unwrap_or_default();
@@ -161,8 +165,10 @@ mod tests {
         let member = |region: &str| Member { region: region.to_owned(), ..Member::default() };
         let nodes: BTreeMap<u64, Member> = (1..).zip(["eu", "eu", "us", "us"].map(member)).collect();
         let members = Membership::new(vec![[1].into()], nodes).unwrap();
-        let meta =
-            SnapshotHead { last_membership: Memberships::new(None, members), ..SnapshotHead::default() };
+        let meta = SnapshotMetadata {
+            last_membership: Memberships::new(None, members),
+            ..SnapshotMetadata::default()
+        };
         let offer = Offer { vote: Vote::new_committed(7, 1), meta };
         for (here, region, asked) in [(4, "us", vec![3, 1]), (5, "eu", vec![1]), (5, "ap", vec![1])] {
             let found: Vec<u64> = sources(&offer, (here, region), &[]).iter().map(|one| one.node).collect();

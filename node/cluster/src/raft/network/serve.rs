@@ -11,18 +11,18 @@ use super::{fetch, offer, snapshot};
 use crate::raft::abstention::Abstention;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
-use crate::snapshots::Shelf;
+use crate::snapshots::SnapshotStore;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::handlers::Messages;
 use crate::transport::{Caller, Handlers, Method, Peers, Refusal};
 
 /// The state that the Raft RPC handlers need.
 #[derive(Clone)]
-pub struct Served {
+pub struct HandlerContext {
     /// This node's Raft instance.
     pub raft: Raft<Types, StateMachine>,
     /// The snapshot store, which also holds snapshots while they are received.
-    pub shelf: Shelf,
+    pub snapshots: SnapshotStore,
     /// The connections to other nodes.
     pub peers: Peers,
     /// This node's region.
@@ -32,39 +32,40 @@ pub struct Served {
 }
 
 /// Registers the handlers for all Raft RPCs.
-pub fn serve(handlers: &mut Handlers, served: &Served) {
-    let Served { raft, shelf, .. } = served;
+pub fn serve(handlers: &mut Handlers, context: &HandlerContext) {
+    let HandlerContext { raft, snapshots, .. } = context;
     serve_entries(handlers, raft);
-    serve_votes(handlers, served);
-    offer::serve(handlers, served);
-    fetch::serve(handlers, served);
-    let (raft, shelf) = (raft.clone(), shelf.clone());
-    handlers.streamed(Method::Snapshot, move |caller, messages| {
-        let (raft, shelf) = (raft.clone(), shelf.clone());
+    serve_votes(handlers, context);
+    offer::serve(handlers, context);
+    fetch::serve(handlers, context);
+    let (raft, snapshots) = (raft.clone(), snapshots.clone());
+    handlers.streaming(Method::Snapshot, move |caller, messages| {
+        let (raft, snapshots) = (raft.clone(), snapshots.clone());
         async move {
-            let (head, file) = snapshot::receive(messages, &shelf).await?;
-            speaks_for_itself(caller, &head.vote)?;
-            let snapshot = SnapshotOf::<Types, _> { meta: head.meta, snapshot: file };
-            let answer = raft.install_full_snapshot(head.vote, snapshot).await.map_err(Refusal::failed)?;
-            Ok(Box::pin(stream::once(future::ready(Ok(pack(&answer))))) as Messages)
+            let (header, file) = snapshot::receive(messages, &snapshots).await?;
+            check_sender(caller, &header.vote)?;
+            let snapshot = SnapshotOf::<Types, _> { meta: header.meta, snapshot: file };
+            let response =
+                raft.install_full_snapshot(header.vote, snapshot).await.map_err(Refusal::failed)?;
+            Ok(Box::pin(stream::once(future::ready(Ok(pack(&response))))) as Messages)
         }
     });
 }
 
 fn serve_entries(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
     let once = raft.clone();
-    handlers.once(Method::AppendOnce, move |caller, message| {
+    handlers.unary(Method::AppendOnce, move |caller, message| {
         let raft = once.clone();
         async move {
-            let request = entries(caller, &message)?;
+            let request = decode_append(caller, &message)?;
             Ok(pack(&raft.append_entries(request).await.map_err(Refusal::failed)?))
         }
     });
     let streamed = raft.clone();
-    handlers.streamed(Method::Append, move |caller, messages: Messages| {
+    handlers.streaming(Method::Append, move |caller, messages: Messages| {
         let raft = streamed.clone();
         async move {
-            let requests = messages.map(move |message| entries(caller, &message?));
+            let requests = messages.map(move |message| decode_append(caller, &message?));
             // On an error, end the stream. The sender then resends the unacknowledged entries.
             let requests = requests.take_while(move |request| {
                 if let Err(refusal) = request {
@@ -72,56 +73,59 @@ fn serve_entries(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
                 }
                 future::ready(request.is_ok())
             });
-            let answers = raft.stream_append(requests.filter_map(|request| future::ready(request.ok())));
-            let answers = answers.map(|answer| Ok(pack(&answer.map_err(Refusal::failed)?)));
-            Ok(Box::pin(answers) as Messages)
+            let responses = raft.stream_append(requests.filter_map(|request| future::ready(request.ok())));
+            let responses = responses.map(|response| Ok(pack(&response.map_err(Refusal::failed)?)));
+            Ok(Box::pin(responses) as Messages)
         }
     });
 }
 
-fn serve_votes(handlers: &mut Handlers, Served { raft, abstention, .. }: &Served) {
+fn serve_votes(handlers: &mut Handlers, HandlerContext { raft, abstention, .. }: &HandlerContext) {
     for method in [Method::Vote, Method::PreVote] {
         let (raft, abstention) = (raft.clone(), abstention.clone());
-        handlers.once(method, move |caller, message| {
-            let (raft, abstains) = (raft.clone(), abstention.lacks(&raft).is_some());
+        handlers.unary(method, move |caller, message| {
+            let (raft, abstains) = (raft.clone(), abstention.missing_entries(&raft).is_some());
             async move {
                 if abstains {
                     return Err(Refusal::Busy {
                         what: "this node lost log entries and cannot vote yet".to_owned(),
                     });
                 }
-                let asked = candidacy(caller, &message)?;
-                let answer =
-                    if method == Method::Vote { raft.vote(asked).await } else { raft.pre_vote(asked).await };
-                Ok(pack(&answer.map_err(Refusal::failed)?))
+                let vote_request = decode_vote(caller, &message)?;
+                let response = if method == Method::Vote {
+                    raft.vote(vote_request).await
+                } else {
+                    raft.pre_vote(vote_request).await
+                };
+                Ok(pack(&response.map_err(Refusal::failed)?))
             }
         });
     }
     let transfer = raft.clone();
-    handlers.once(Method::TransferLeader, move |caller, message| {
+    handlers.unary(Method::TransferLeader, move |caller, message| {
         let raft = transfer.clone();
         async move {
             let request: TransferLeaderRequest<Types> = unpack(&message)?;
-            speaks_for_itself(caller, request.from_leader())?;
+            check_sender(caller, request.from_leader())?;
             Ok(pack(&raft.handle_transfer_leader(request).await.map_err(Refusal::failed)?))
         }
     });
 }
 
-fn entries(caller: Caller, message: &Bytes) -> Result<AppendEntriesRequest<Types>, Refusal> {
+fn decode_append(caller: Caller, message: &Bytes) -> Result<AppendEntriesRequest<Types>, Refusal> {
     let request: AppendEntriesRequest<Types> = unpack(message)?;
-    speaks_for_itself(caller, &request.vote)?;
+    check_sender(caller, &request.vote)?;
     Ok(request)
 }
 
-fn candidacy(caller: Caller, message: &Bytes) -> Result<VoteRequest<Types>, Refusal> {
+fn decode_vote(caller: Caller, message: &Bytes) -> Result<VoteRequest<Types>, Refusal> {
     let request: VoteRequest<Types> = unpack(message)?;
-    speaks_for_itself(caller, &request.vote)?;
+    check_sender(caller, &request.vote)?;
     Ok(request)
 }
 
 /// Checks that the vote belongs to the authenticated caller, because openraft identifies the sender by the vote.
-pub(super) fn speaks_for_itself(caller: Caller, vote: &VoteOf<Types>) -> Result<(), Refusal> {
+pub(super) fn check_sender(caller: Caller, vote: &VoteOf<Types>) -> Result<(), Refusal> {
     let claimed = vote.leader_id().voted_for;
     if claimed == caller.node {
         return Ok(());
@@ -148,8 +152,8 @@ mod tests {
             (pack(&entries_of_two), pack(&VoteRequest::<Types>::new(vote, None)));
         for (node, expected) in [(2, None), (3, Some(Refusal::NotYourName { certificate: 3, claimed: 2 }))] {
             let caller = Caller { node };
-            assert_eq!(entries(caller, &entries_of_two).err(), expected);
-            assert_eq!(candidacy(caller, &candidate_two).err(), expected);
+            assert_eq!(decode_append(caller, &entries_of_two).err(), expected);
+            assert_eq!(decode_vote(caller, &candidate_two).err(), expected);
         }
     }
 }

@@ -13,38 +13,39 @@ use openraft::{ErrorSubject, ErrorVerb, RPCTypes, StorageError};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::Way;
-use super::parts::{self, Head, Message, PART_BYTES, Tally};
+use super::RaftClient;
+use super::chunks::{self, CHUNK_BYTES, ChunkVerifier, Message, TransferHeader};
 use crate::raft::types::Types;
-use crate::snapshots::{Part, Shelf, SnapshotFile};
+use crate::snapshots::{SnapshotFile, SnapshotStore, SnapshotWriter};
 use crate::transport::envelope::unpack;
 use crate::transport::handlers::Messages;
 use crate::transport::{CallError, Method, Refusal};
 
-pub(super) type Failed = Arc<Mutex<Option<io::Error>>>;
+pub(super) type SharedError = Arc<Mutex<Option<io::Error>>>;
 
 /// Sends a snapshot and waits until it is installed.
 pub(super) async fn send(
-    way: &Way,
+    client: &RaftClient,
     vote: VoteOf<Types>,
     snapshot: SnapshotOf<Types, SnapshotFile>,
     option: RPCOption,
 ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
     let SnapshotOf::<Types, SnapshotFile> { meta, snapshot: file } = snapshot;
     let signature = meta.signature();
-    let head = parts::head(&Head { vote, meta, bytes: file.length() });
-    let failed = Failed::default();
-    let messages = stream::once(std::future::ready(head)).chain(contents(file, Arc::clone(&failed)));
+    let header = chunks::encode_header(&TransferHeader { vote, meta, bytes: file.length() });
+    let read_error = SharedError::default();
+    let messages =
+        stream::once(std::future::ready(header)).chain(chunk_stream(file, Arc::clone(&read_error)));
     let within = option.soft_ttl();
-    let answer = timeout(within, async {
-        let mut answers = way.peers.stream(&way.target, Method::Snapshot, messages, within).await?;
-        answers
+    let response = timeout(within, async {
+        let mut responses = client.peers.stream(&client.target, Method::Snapshot, messages, within).await?;
+        responses
             .next()
             .await
-            .unwrap_or_else(|| Err(CallError::Broken { why: "no response to the snapshot".to_owned() }))
+            .unwrap_or_else(|| Err(CallError::Broken { reason: "no response to the snapshot".to_owned() }))
     });
-    let answer = answer.await.unwrap_or(Err(CallError::TimedOut { within }));
-    if let Some(error) = failed.lock().unwrap_or_else(PoisonError::into_inner).take() {
+    let response = response.await.unwrap_or(Err(CallError::TimedOut { within }));
+    if let Some(error) = read_error.lock().unwrap_or_else(PoisonError::into_inner).take() {
         return Err(StorageError::from_io_error(
             ErrorSubject::Snapshot(Some(signature)),
             ErrorVerb::Read,
@@ -52,40 +53,46 @@ pub(super) async fn send(
         )
         .into());
     }
-    let answer = answer.map_err(|error| streaming(way.failed(RPCTypes::InstallSnapshot, error)))?;
-    unpack(&answer).map_err(|why| NetworkError::from_string(why).into())
+    let response = response
+        .map_err(|error| to_streaming_error(client.to_rpc_error(RPCTypes::InstallSnapshot, error)))?;
+    unpack(&response).map_err(|error| NetworkError::from_string(error).into())
 }
 
 /// Streams the chunks and the trailer. On a read error, stores it in `read_error` and ends without a trailer.
-pub(super) fn contents(file: SnapshotFile, failed: Failed) -> impl Stream<Item = Bytes> + Send + 'static {
-    let tally = (0, crc32fast::Hasher::new());
-    stream::unfold(Some((file, tally, failed)), |open| async move {
-        let (file, (total, mut checksum), failed) = open?;
-        match next_part(file).await {
-            Ok((_file, part)) if part.is_empty() => Some((parts::end(total, checksum.finalize()), None)),
-            Ok((file, part)) => {
-                checksum.update(&part);
-                let tally = (total + part.len() as u64, checksum);
-                Some((parts::part(&part), Some((file, tally, failed))))
+pub(super) fn chunk_stream(
+    file: SnapshotFile,
+    read_error: SharedError,
+) -> impl Stream<Item = Bytes> + Send + 'static {
+    let totals = (0, crc32fast::Hasher::new());
+    stream::unfold(Some((file, totals, read_error)), |open| async move {
+        let (file, (total, mut checksum), read_error) = open?;
+        match read_chunk(file).await {
+            Ok((_file, chunk)) if chunk.is_empty() => {
+                Some((chunks::encode_end(total, checksum.finalize()), None))
+            }
+            Ok((file, chunk)) => {
+                checksum.update(&chunk);
+                let totals = (total + chunk.len() as u64, checksum);
+                Some((chunks::encode_chunk(&chunk), Some((file, totals, read_error))))
             }
             Err(error) => {
-                *failed.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+                *read_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
                 None
             }
         }
     })
 }
 
-async fn next_part(mut file: SnapshotFile) -> io::Result<(SnapshotFile, Vec<u8>)> {
+async fn read_chunk(mut file: SnapshotFile) -> io::Result<(SnapshotFile, Vec<u8>)> {
     spawn_blocking(move || {
-        let mut part = Vec::new();
-        file.by_ref().take(PART_BYTES).read_to_end(&mut part)?;
-        Ok((file, part))
+        let mut chunk = Vec::new();
+        file.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk)?;
+        Ok((file, chunk))
     })
     .await?
 }
 
-fn streaming(error: RPCError<Types>) -> StreamingError<Types> {
+fn to_streaming_error(error: RPCError<Types>) -> StreamingError<Types> {
     match error {
         RPCError::Timeout(error) => error.into(),
         RPCError::Unreachable(error) => error.into(),
@@ -96,36 +103,39 @@ fn streaming(error: RPCError<Types>) -> StreamingError<Types> {
 
 /// Receives a snapshot into a temporary file of the snapshot store. The file becomes permanent only when it is
 /// installed.
-pub(super) async fn receive(mut messages: Messages, shelf: &Shelf) -> Result<(Head, SnapshotFile), Refusal> {
-    let Message::Head(head) = next(&mut messages).await? else {
+pub(super) async fn receive(
+    mut messages: Messages,
+    snapshots: &SnapshotStore,
+) -> Result<(TransferHeader, SnapshotFile), Refusal> {
+    let Message::Header(header) = next_message(&mut messages).await? else {
         return Err(Refusal::malformed("expected the snapshot header first"));
     };
-    let shelf = shelf.clone();
-    let mut part = blocking(move || shelf.begin()).await?;
-    let mut tally = Tally::new(head.bytes);
+    let snapshots = snapshots.clone();
+    let mut writer = blocking(move || snapshots.begin()).await?;
+    let mut verifier = ChunkVerifier::new(header.bytes);
     loop {
-        match next(&mut messages).await? {
-            Message::Part(bytes) => {
-                tally.add(&bytes)?;
-                part = blocking(move || write(part, &bytes)).await?;
+        match next_message(&mut messages).await? {
+            Message::Chunk(bytes) => {
+                verifier.add(&bytes)?;
+                writer = blocking(move || write(writer, &bytes)).await?;
             }
             Message::End { bytes, checksum } => {
-                tally.close(bytes, checksum)?;
-                return Ok((*head, blocking(move || part.finish()).await?));
+                verifier.finish(bytes, checksum)?;
+                return Ok((*header, blocking(move || writer.finish()).await?));
             }
-            Message::Head(_) => return Err(Refusal::malformed("received the snapshot header twice")),
+            Message::Header(_) => return Err(Refusal::malformed("received the snapshot header twice")),
         }
     }
 }
 
-async fn next(messages: &mut Messages) -> Result<Message, Refusal> {
-    let cut = || Refusal::malformed("the snapshot stream ended early");
-    parts::read(&messages.next().await.ok_or_else(cut)??)
+async fn next_message(messages: &mut Messages) -> Result<Message, Refusal> {
+    let truncated = || Refusal::malformed("the snapshot stream ended early");
+    chunks::decode(&messages.next().await.ok_or_else(truncated)??)
 }
 
-pub(super) fn write(mut part: Part, bytes: &[u8]) -> io::Result<Part> {
-    part.write_all(bytes)?;
-    Ok(part)
+pub(super) fn write(mut writer: SnapshotWriter, bytes: &[u8]) -> io::Result<SnapshotWriter> {
+    writer.write_all(bytes)?;
+    Ok(writer)
 }
 
 pub(super) async fn blocking<T: Send + 'static>(

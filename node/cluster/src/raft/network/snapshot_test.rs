@@ -27,7 +27,7 @@ impl Receiver {
         let (tell, received) = mpsc::channel(4);
         let shelf = shelf(data.path());
         let mut handlers = Handlers::default();
-        handlers.streamed(Method::Snapshot, move |_, messages| {
+        handlers.streaming(Method::Snapshot, move |_, messages| {
             let (shelf, tell) = (shelf.clone(), tell.clone());
             async move {
                 let received = receive(messages, &shelf).await;
@@ -47,8 +47,8 @@ impl Receiver {
         Self { data, server, received, cluster }
     }
 
-    fn way(&self) -> Way {
-        Way { peers: self.cluster.peers(2), target: target(1, self.server.address()) }
+    fn way(&self) -> RaftClient {
+        RaftClient { peers: self.cluster.peers(2), target: target(1, self.server.address()) }
     }
 
     /// The number of files left after a snapshot was received and discarded.
@@ -57,8 +57,8 @@ impl Receiver {
     }
 }
 
-fn shelf(folder: &Path) -> Shelf {
-    Shelf::open(Arc::new(Disk::open(folder.to_owned()).unwrap())).unwrap()
+fn shelf(folder: &Path) -> SnapshotStore {
+    SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).unwrap())).unwrap()
 }
 
 fn vote() -> VoteOf<Types> {
@@ -66,7 +66,7 @@ fn vote() -> VoteOf<Types> {
 }
 
 /// Creates a snapshot of the given size in which all chunks differ.
-fn snapshot(shelf: &Shelf, bytes: usize) -> (Vec<u8>, SnapshotFile) {
+fn snapshot(shelf: &SnapshotStore, bytes: usize) -> (Vec<u8>, SnapshotFile) {
     let mut state = 88_172_645_463_325_252_u64;
     let words = std::iter::repeat_with(|| {
         state ^= state << 13;
@@ -97,10 +97,17 @@ async fn a_snapshot_goes_over_whole() {
 
 #[tokio::test]
 async fn what_is_changed_cut_or_out_of_order_is_refused() {
-    let head = |bytes| parts::head(&Head { vote: vote(), meta: SnapshotMetaOf::<Types>::default(), bytes });
+    let head = |bytes| {
+        chunks::encode_header(&TransferHeader {
+            vote: vote(),
+            meta: SnapshotMetaOf::<Types>::default(),
+            bytes,
+        })
+    };
     let (one, two) = (vec![1_u8; 1000], vec![2_u8; 500]);
     let checksum = crc32fast::hash(&[&one[..], &two].concat());
-    let (first, second, end) = (parts::part(&one), parts::part(&two), parts::end(1500, checksum));
+    let (first, second, end) =
+        (chunks::encode_chunk(&one), chunks::encode_chunk(&two), chunks::encode_end(1500, checksum));
     let flipped = {
         let mut flipped = first.to_vec();
         flipped[500] ^= 1;
@@ -147,9 +154,9 @@ async fn what_is_changed_cut_or_out_of_order_is_refused() {
 async fn a_node_that_takes_no_snapshot_is_given_up() {
     let cluster = Cluster::new();
     let mut handlers = Handlers::default();
-    handlers.streamed(Method::Snapshot, async |_, _: Messages| std::future::pending().await);
+    handlers.streaming(Method::Snapshot, async |_, _: Messages| std::future::pending().await);
     let server = cluster.serve(1, handlers).await;
-    let way = Way { peers: cluster.peers(2), target: target(1, server.address()) };
+    let way = RaftClient { peers: cluster.peers(2), target: target(1, server.address()) };
     let folder = tempfile::tempdir().unwrap();
     let (_content, file) = snapshot(&shelf(folder.path()), 10_000_000);
     let snapshot = SnapshotOf::<Types, _> { meta: SnapshotMetaOf::<Types>::default(), snapshot: file };

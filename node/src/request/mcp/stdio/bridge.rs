@@ -19,41 +19,41 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{broadcast, mpsc};
-use tollgate_api::mcp::{Block, Fault, Kind, Message};
+use tollgate_api::mcp::{Block, JsonRpcError, Kind, Message};
 
 use super::process::Process;
-use crate::config::mcp_servers::{Program, folder};
+use crate::config::mcp_servers::{Program, socket_dir};
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// Min and max delay before a restart. The delay doubles after each failed start.
-const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_mins(1)];
+const RESTART_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_mins(1)];
 /// Max size of a client message.
-const LARGEST: usize = 32 * 1024 * 1024;
+const MAX_MESSAGE_BYTES: usize = 32 * 1024 * 1024;
 
 /// Runs and serves a stdio server, and restarts it whenever it exits.
 pub(super) async fn serve(program: Program) {
-    let mut pause = PAUSES[0];
+    let mut delay = RESTART_DELAYS[0];
     loop {
-        match once(&program).await {
+        match run_once(&program).await {
             Ok(()) => {
                 tracing::warn!(server = %program.name, "stdio MCP server exited, restarting");
-                pause = PAUSES[0];
+                delay = RESTART_DELAYS[0];
             }
             Err(error) => {
                 tracing::warn!(server = %program.name, %error, "stdio MCP server failed to start");
-                pause = (pause * 2).min(PAUSES[1]);
+                delay = (delay * 2).min(RESTART_DELAYS[1]);
             }
         }
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(delay).await;
     }
 }
 
-async fn once(program: &Program) -> Result<(), String> {
+async fn run_once(program: &Program) -> Result<(), String> {
     let socket = program.socket();
     // Another node on this machine may already serve the same command. Use its socket while it does.
     while UnixStream::connect(&socket).await.is_ok() {
-        tokio::time::sleep(PAUSES[0]).await;
+        tokio::time::sleep(RESTART_DELAYS[0]).await;
     }
     let (process, _child) = Process::start(program).await?;
     let listener = bind(&socket).map_err(|error| format!("{}: {error}", socket.display()))?;
@@ -63,23 +63,24 @@ async fn once(program: &Program) -> Result<(), String> {
             let Ok((stream, _)) = listener.accept().await else { return };
             let process = Arc::clone(&process);
             tokio::spawn(async move {
-                let answer = service_fn(|request| {
+                let service = service_fn(|request| {
                     let process = Arc::clone(&process);
-                    async move { Ok::<_, Infallible>(answer(&process, request).await) }
+                    async move { Ok::<_, Infallible>(handle(&process, request).await) }
                 });
-                let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), answer);
+                let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
                 let mut connection = std::pin::pin!(connection);
                 tokio::select! {
                     _ = connection.as_mut() => return,
-                    () = process.ended() => connection.as_mut().graceful_shutdown(),
+                    () = process.exited() => connection.as_mut().graceful_shutdown(),
                 }
                 // Close the connection, so that the next request reaches the restarted process.
-                let _what_is_left_is_told = tokio::time::timeout(PAUSES[0], connection).await;
+                let _remaining_responses_may_time_out =
+                    tokio::time::timeout(RESTART_DELAYS[0], connection).await;
             });
         }
     };
     tokio::select! {
-        () = process.ended() => {}
+        () = process.exited() => {}
         () = accept => {}
     }
     let _another_node_may_have_it_by_now = fs::remove_file(&socket);
@@ -87,72 +88,77 @@ async fn once(program: &Program) -> Result<(), String> {
 }
 
 fn bind(socket: &Path) -> std::io::Result<UnixListener> {
-    let folder = folder();
+    let folder = socket_dir();
     DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-    let there = fs::symlink_metadata(&folder)?;
+    let metadata = fs::symlink_metadata(&folder)?;
     // A directory that is closed to others and writable by this user belongs to this user.
-    if !there.is_dir() || there.permissions().mode() & 0o077 != 0 {
+    if !metadata.is_dir() || metadata.permissions().mode() & 0o077 != 0 {
         return Err(std::io::Error::other("expected a socket directory that other users cannot access"));
     }
-    let _nobody_answers_there = fs::remove_file(socket);
+    let _stale_socket_may_not_exist = fs::remove_file(socket);
     UnixListener::bind(socket)
 }
 
-async fn answer(process: &Process, request: Request<Incoming>) -> Response<Body> {
+async fn handle(process: &Process, request: Request<Incoming>) -> Response<Body> {
     match *request.method() {
         Method::GET => {
-            let notices = unfold(process.notices.subscribe(), async |mut notices| {
+            let notifications = unfold(process.notifications.subscribe(), async |mut notifications| {
                 loop {
-                    match notices.recv().await {
-                        Ok(message) => return Some((Ok(event(message)), notices)),
+                    match notifications.recv().await {
+                        Ok(message) => return Some((Ok(event(message)), notifications)),
                         Err(broadcast::error::RecvError::Lagged(_)) => {}
                         Err(broadcast::error::RecvError::Closed) => return None,
                     }
                 }
             });
-            return stream(StreamBody::new(notices).boxed_unsync());
+            return sse_response(StreamBody::new(notifications).boxed_unsync());
         }
         Method::POST => {}
-        _ => return whole(StatusCode::METHOD_NOT_ALLOWED, Vec::new()),
+        _ => return buffered_response(StatusCode::METHOD_NOT_ALLOWED, Vec::new()),
     }
-    let Ok(body) = Limited::new(request.into_body(), LARGEST).collect().await else {
-        return whole(StatusCode::PAYLOAD_TOO_LARGE, Vec::new());
+    let Ok(body) = Limited::new(request.into_body(), MAX_MESSAGE_BYTES).collect().await else {
+        return buffered_response(StatusCode::PAYLOAD_TOO_LARGE, Vec::new());
     };
     let message = match Message::read(&body.to_bytes()) {
         Ok(message) => message,
-        Err(fault) => return whole(fault.status, fault.to_json(None)),
+        Err(error) => return buffered_response(error.status, error.to_json(None)),
     };
     let id = message.id().map(ToOwned::to_owned);
     match (message.kind(), &id) {
         (Kind::Request { method }, Some(id)) => match method.as_str() {
-            "initialize" => return whole(StatusCode::OK, Message::result(id, &process.greeting)),
+            "initialize" => {
+                return buffered_response(StatusCode::OK, Message::result(id, &process.initialize_result));
+            }
             // The server was initialized with a session-based protocol version, which has no discovery.
             "server/discover" => {
-                let fault = Fault::unknown_method(method, true);
-                return whole(fault.status, fault.to_json(Some(id)));
+                let error = JsonRpcError::unknown_method(method, true);
+                return buffered_response(error.status, error.to_json(Some(id)));
             }
             _ => {}
         },
-        (Kind::Request { .. } | Kind::Notification { .. } | Kind::Answer, _) => {
-            return whole(StatusCode::ACCEPTED, Vec::new());
+        (Kind::Request { .. } | Kind::Notification { .. } | Kind::Response, _) => {
+            return buffered_response(StatusCode::ACCEPTED, Vec::new());
         }
     }
     let wants_progress =
         message.params().object("_meta").is_some_and(|meta| meta.get("progressToken").is_some());
-    let ended = |why: &str| Fault::new(StatusCode::OK, -32_000, why).to_json(id.as_deref());
-    let mut answers = match process.ask(message).await {
-        Ok(answers) => answers,
-        Err(why) => return whole(StatusCode::OK, ended(&why)),
+    let error_json = |reason: &str| JsonRpcError::new(StatusCode::OK, -32_000, reason).to_json(id.as_deref());
+    let mut responses = match process.request(message).await {
+        Ok(responses) => responses,
+        Err(reason) => return buffered_response(StatusCode::OK, error_json(&reason)),
     };
     if wants_progress {
-        let answers = unfold(answers, async |mut answers: mpsc::Receiver<Vec<u8>>| {
-            let message = answers.recv().await?;
-            Some((Ok(event(message)), answers))
+        let responses = unfold(responses, async |mut responses: mpsc::Receiver<Vec<u8>>| {
+            let message = responses.recv().await?;
+            Some((Ok(event(message)), responses))
         });
-        return stream(StreamBody::new(answers).boxed_unsync());
+        return sse_response(StreamBody::new(responses).boxed_unsync());
     }
-    let answer = answers.recv().await;
-    whole(StatusCode::OK, answer.unwrap_or_else(|| ended("the MCP server exited before responding")))
+    let response = responses.recv().await;
+    buffered_response(
+        StatusCode::OK,
+        response.unwrap_or_else(|| error_json("the MCP server exited before responding")),
+    )
 }
 
 fn event(data: Vec<u8>) -> Frame<Bytes> {
@@ -161,7 +167,7 @@ fn event(data: Vec<u8>) -> Frame<Bytes> {
     Frame::data(out.into())
 }
 
-fn stream(body: Body) -> Response<Body> {
+fn sse_response(body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     response
         .headers_mut()
@@ -169,7 +175,7 @@ fn stream(body: Body) -> Response<Body> {
     response
 }
 
-fn whole(status: StatusCode, body: Vec<u8>) -> Response<Body> {
+fn buffered_response(status: StatusCode, body: Vec<u8>) -> Response<Body> {
     let has_body = !body.is_empty();
     let mut response = Response::new(Full::new(Bytes::from(body)).boxed_unsync());
     *response.status_mut() = status;

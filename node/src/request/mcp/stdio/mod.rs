@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
-use crate::config::mcp_servers::{Listed, Program};
+use crate::config::mcp_servers::{McpServersFile, Program};
 use crate::config::read_files_as_is;
 
 /// Interval between reads of the files.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Starts and stops stdio servers to match the files. Never returns.
 pub(crate) async fn run(files: Vec<PathBuf>) {
@@ -22,19 +22,19 @@ pub(crate) async fn run(files: Vec<PathBuf>) {
     loop {
         let mut wanted = Vec::new();
         for file in read_files_as_is(&files) {
-            let listed = file.text.ok().and_then(|text| Listed::read(&text));
-            wanted.extend(listed.into_iter().flat_map(|listed| listed.programs()));
+            let parsed = file.text.ok().and_then(|text| McpServersFile::parse(&text));
+            wanted.extend(parsed.into_iter().flat_map(|parsed| parsed.programs()));
         }
         running.retain(|program, task| {
-            let stays = wanted.contains(program);
-            if !stays {
+            let is_wanted = wanted.contains(program);
+            if !is_wanted {
                 task.abort(); // This also kills the process.
             }
-            stays
+            is_wanted
         });
         for program in wanted {
             running.entry(program.clone()).or_insert_with(|| tokio::spawn(bridge::serve(program)));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

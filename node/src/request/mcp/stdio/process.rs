@@ -12,16 +12,16 @@ use serde_json::value::RawValue;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::sync::{broadcast, mpsc};
-use tollgate_api::mcp::{Fault, Fields, Kind, Message, UNKNOWN_METHOD, WITH_SESSIONS};
+use tollgate_api::mcp::{Fields, JsonRpcError, Kind, Message, SESSION_VERSIONS, UNKNOWN_METHOD};
 
 use crate::config::mcp_servers::Program;
 
 /// Generous, because the first start may have to download a package.
-const GREETING: Duration = Duration::from_mins(2);
+const INITIALIZE_TIMEOUT: Duration = Duration::from_mins(2);
 /// Max notifications that a slow subscriber can lag behind.
-const NOTICES: usize = 256;
+const NOTIFICATION_CAPACITY: usize = 256;
 /// Capacity of the stdin queue and of each request's response channel.
-const WAITING: usize = 64;
+const CHANNEL_CAPACITY: usize = 64;
 
 /// The node's environment holds the admin token and provider keys. A server inherits only what the official SDK passes on
 /// (`DEFAULT_INHERITED_ENV_VARS` in the Python package `mcp`), the locale, the time zone and the temporary directory.
@@ -30,20 +30,20 @@ const INHERITED_VARIABLES: [&str; 10] =
 
 /// A running stdio server.
 pub(super) struct Process {
-    to: mpsc::Sender<Vec<u8>>,
-    asked: Mutex<HashMap<u64, Asked>>,
-    next: AtomicU64,
+    stdin: mpsc::Sender<Vec<u8>>,
+    pending: Mutex<HashMap<u64, PendingRequest>>,
+    next_id: AtomicU64,
     /// Notifications that do not belong to a request.
-    pub(super) notices: broadcast::Sender<Vec<u8>>,
+    pub(super) notifications: broadcast::Sender<Vec<u8>>,
     /// The server's `initialize` result.
-    pub(super) greeting: Fields,
-    ended: tokio::sync::watch::Sender<bool>,
+    pub(super) initialize_result: Fields,
+    exited: tokio::sync::watch::Sender<bool>,
 }
 
-struct Asked {
+struct PendingRequest {
     id: Box<RawValue>,
-    progress: Option<Box<RawValue>>,
-    to: mpsc::Sender<Vec<u8>>,
+    progress_token: Option<Box<RawValue>>,
+    reply: mpsc::Sender<Vec<u8>>,
 }
 
 impl Process {
@@ -53,17 +53,17 @@ impl Process {
         let inherited = INHERITED_VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
         command.args(&program.args).env_clear().envs(inherited).envs(&program.env);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-        if let Some(folder) = &program.cwd {
-            command.current_dir(folder);
+        if let Some(directory) = &program.cwd {
+            command.current_dir(directory);
         }
         let mut child = command.spawn().map_err(|error| format!("{}: {error}", program.command))?;
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let (Some(mut stdin), Some(stdout), Some(stderr)) = (stdin, stdout, stderr) else {
             return Err("cannot open the MCP server's standard streams".to_owned());
         };
-        let (to, mut from) = mpsc::channel::<Vec<u8>>(WAITING);
+        let (sender, mut receiver) = mpsc::channel::<Vec<u8>>(CHANNEL_CAPACITY);
         tokio::spawn(async move {
-            while let Some(mut line) = from.recv().await {
+            while let Some(mut line) = receiver.recv().await {
                 // A line break would start a second message, which nobody authorized. In valid JSON it is only whitespace.
                 line.retain(|byte| !matches!(byte, b'\n' | b'\r'));
                 line.push(b'\n');
@@ -80,28 +80,28 @@ impl Process {
             }
         });
         let mut process = Self {
-            to,
-            asked: Mutex::default(),
-            next: AtomicU64::new(1),
-            notices: broadcast::Sender::new(NOTICES),
-            greeting: Fields::default(),
-            ended: tokio::sync::watch::Sender::new(false),
+            stdin: sender,
+            pending: Mutex::default(),
+            next_id: AtomicU64::new(1),
+            notifications: broadcast::Sender::new(NOTIFICATION_CAPACITY),
+            initialize_result: Fields::default(),
+            exited: tokio::sync::watch::Sender::new(false),
         };
         let mut lines = BufReader::new(stdout);
-        let greeted = tokio::time::timeout(GREETING, process.greet(&mut lines)).await;
-        greeted.map_err(|_| "timed out waiting for the `initialize` response".to_owned())??;
+        let initialized = tokio::time::timeout(INITIALIZE_TIMEOUT, process.initialize(&mut lines)).await;
+        initialized.map_err(|_| "timed out waiting for the `initialize` response".to_owned())??;
         let process = Arc::new(process);
-        tokio::spawn(Arc::clone(&process).listen(lines));
+        tokio::spawn(Arc::clone(&process).read_stdout(lines));
         Ok((process, child))
     }
 
-    async fn greet(&mut self, lines: &mut BufReader<ChildStdout>) -> Result<(), String> {
+    async fn initialize(&mut self, lines: &mut BufReader<ChildStdout>) -> Result<(), String> {
         let params = json!({
-            "protocolVersion": WITH_SESSIONS[0],
+            "protocolVersion": SESSION_VERSIONS[0],
             "capabilities": {},
             "clientInfo": {"name": "tollgate", "version": env!("CARGO_PKG_VERSION")},
         });
-        self.say(Message::request(0, "initialize", &params).to_vec()).await?;
+        self.send(Message::request(0, "initialize", &params).to_vec()).await?;
         loop {
             let mut line = String::new();
             match lines.read_line(&mut line).await {
@@ -111,18 +111,21 @@ impl Process {
                 Ok(_) => {}
             }
             let Ok(message) = Message::read(line.as_bytes()) else { continue };
-            if *message.kind() == Kind::Answer {
-                self.greeting = message.outcome().ok_or("the MCP server rejected `initialize`")?;
-                return self.say(br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#.to_vec()).await;
+            if *message.kind() == Kind::Response {
+                self.initialize_result =
+                    message.result_fields().ok_or("the MCP server rejected `initialize`")?;
+                return self
+                    .send(br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#.to_vec())
+                    .await;
             }
         }
     }
 
-    async fn say(&self, message: Vec<u8>) -> Result<(), String> {
-        self.to.send(message).await.map_err(|_| "the MCP server has exited".to_owned())
+    async fn send(&self, message: Vec<u8>) -> Result<(), String> {
+        self.stdin.send(message).await.map_err(|_| "the MCP server has exited".to_owned())
     }
 
-    async fn listen(self: Arc<Self>, mut lines: BufReader<ChildStdout>) {
+    async fn read_stdout(self: Arc<Self>, mut lines: BufReader<ChildStdout>) {
         loop {
             let mut line = String::new();
             match lines.read_line(&mut line).await {
@@ -130,83 +133,83 @@ impl Process {
                 Ok(_) => {}
             }
             if let Ok(message) = Message::read(line.as_bytes()) {
-                self.hear(message).await;
+                self.dispatch(message).await;
             }
         }
-        self.ended.send_replace(true);
-        self.all_asked().clear(); // Closes the channels of all waiting requests.
+        self.exited.send_replace(true);
+        self.lock_pending().clear(); // Closes the channels of all waiting requests.
     }
 
-    async fn hear(&self, mut message: Message) {
+    async fn dispatch(&self, mut message: Message) {
         match message.kind() {
-            Kind::Answer => {
+            Kind::Response => {
                 let number = message.id().and_then(|id| id.get().parse().ok());
-                let Some(asked) = number.and_then(|number: u64| self.all_asked().remove(&number)) else {
+                let Some(pending) = number.and_then(|number: u64| self.lock_pending().remove(&number)) else {
                     return;
                 };
-                message.set_id(&asked.id);
-                let _the_client_may_be_gone = asked.to.send(message.to_json()).await;
+                message.set_id(&pending.id);
+                let _the_client_may_be_gone = pending.reply.send(message.to_json()).await;
             }
             Kind::Request { method } => {
                 let Some(id) = message.id() else { return };
-                let answer = if method == "ping" {
+                let response = if method == "ping" {
                     Message::result(id, &json!({}))
                 } else {
-                    Fault::new(
+                    JsonRpcError::new(
                         http::StatusCode::OK,
                         UNKNOWN_METHOD,
                         "requests to the client are not supported",
                     )
                     .to_json(Some(id))
                 };
-                let _it_may_have_ended = self.say(answer).await;
+                let _server_may_have_exited = self.send(response).await;
             }
             Kind::Notification { method } if method == "notifications/progress" => {
                 let number = message.params().number("progressToken");
-                let to = number.and_then(|number| {
-                    let all = self.all_asked();
-                    let asked = all.get(&number)?;
-                    Some((asked.progress.clone()?, asked.to.clone()))
+                let reply = number.and_then(|number| {
+                    let all = self.lock_pending();
+                    let pending = all.get(&number)?;
+                    Some((pending.progress_token.clone()?, pending.reply.clone()))
                 });
-                if let Some((token, to)) = to {
+                if let Some((token, reply)) = reply {
                     message.edit_params(|params| params.set("progressToken", &token));
-                    let _a_slow_client_misses_some = to.try_send(message.to_json());
+                    let _a_slow_client_misses_some = reply.try_send(message.to_json());
                 }
             }
             Kind::Notification { .. } => {
-                let _nobody_may_listen = self.notices.send(message.to_json());
+                let _there_may_be_no_subscribers = self.notifications.send(message.to_json());
             }
         }
     }
 
     /// Sends a request. The channel yields progress notifications, then the response. It closes without a response if
     /// the server exits.
-    pub(super) async fn ask(&self, mut message: Message) -> Result<mpsc::Receiver<Vec<u8>>, String> {
-        let number = self.next.fetch_add(1, Ordering::Relaxed);
+    pub(super) async fn request(&self, mut message: Message) -> Result<mpsc::Receiver<Vec<u8>>, String> {
+        let number = self.next_id.fetch_add(1, Ordering::Relaxed);
         let id = message.id().ok_or("expected a request with an `id`")?.to_owned();
-        let progress =
+        let progress_token =
             message.params().object("_meta").and_then(|meta| Some(meta.get("progressToken")?.to_owned()));
-        if progress.is_some() {
+        if progress_token.is_some() {
             message.edit_params(|params| params.edit("_meta", |meta| meta.set("progressToken", &number)));
         }
         message.set_id(&RawValue::from_string(number.to_string()).map_err(|error| error.to_string())?);
-        let (to, answers) = mpsc::channel(WAITING);
-        self.all_asked().insert(number, Asked { id, progress, to });
-        if *self.ended.borrow() {
-            self.all_asked().remove(&number); // The reader task has stopped.
+        let (reply, responses) = mpsc::channel(CHANNEL_CAPACITY);
+        self.lock_pending().insert(number, PendingRequest { id, progress_token, reply });
+        if *self.exited.borrow() {
+            self.lock_pending().remove(&number); // The reader task has stopped.
             return Err("the MCP server has exited".to_owned());
         }
-        self.say(message.to_json()).await?;
-        Ok(answers)
+        self.send(message.to_json()).await?;
+        Ok(responses)
     }
 
     /// Completes when the server has exited.
-    pub(super) async fn ended(&self) {
-        let mut ended = self.ended.subscribe();
-        let _the_sender_is_ours = ended.wait_for(|ended| *ended).await;
+    pub(super) async fn exited(&self) {
+        let mut exited = self.exited.subscribe();
+        let _the_sender_is_ours = exited.wait_for(|exited| *exited).await;
     }
 
-    fn all_asked(&self) -> MutexGuard<'_, HashMap<u64, Asked>> {
-        self.asked.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_pending(&self) -> MutexGuard<'_, HashMap<u64, PendingRequest>> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -13,88 +13,89 @@ use http::Uri;
 use tollgate_crds::{self as crds, Roots, UpstreamTls};
 use tower_service::Service;
 
-use crate::connect::{Connector, Link, Reach};
+use crate::connect::{Connector, TransportConfig, UpstreamConnection};
 
 /// Opens connections to a picker's endpoints in round-robin order.
 #[derive(Clone)]
-pub(super) struct Dial(Arc<Ways>);
+pub(super) struct PickerConnector(Arc<Inner>);
 
-struct Ways {
+struct Inner {
     addresses: Vec<Uri>,
-    turn: AtomicUsize,
+    next_index: AtomicUsize,
     /// Uses the configured TLS settings, or else accepts any certificate.
-    first: Connector,
+    tls: Connector,
     /// The plaintext fallback. Only set if no TLS settings are configured.
-    clear: Option<Connector>,
+    plaintext: Option<Connector>,
     /// The picker was found to use plaintext.
-    is_clear: AtomicBool,
+    uses_plaintext: AtomicBool,
 }
 
-impl Dial {
+impl PickerConnector {
     pub(super) fn new(picker: &crds::Picker) -> Result<Self, String> {
         let addresses = picker.endpoints.iter().map(|endpoint| {
             let address = endpoint.to_string();
             format!("http://{address}").parse().map_err(|error| format!("invalid address {address}: {error}"))
         });
-        let any = || UpstreamTls {
+        let unverified = || UpstreamTls {
             server_name: None,
             roots: Roots::System,
             alt_names: Vec::new(),
             skip_verify: true,
             offers_h2: true,
         };
-        let tls = picker.tls.clone().unwrap_or_else(any);
-        let clear = picker.tls.is_none().then(|| Connector::new(&Reach::h2(None))).transpose()?;
-        Ok(Self(Arc::new(Ways {
+        let tls = picker.tls.clone().unwrap_or_else(unverified);
+        let plaintext =
+            picker.tls.is_none().then(|| Connector::new(&TransportConfig::h2(None))).transpose()?;
+        Ok(Self(Arc::new(Inner {
             addresses: addresses.collect::<Result<_, String>>()?,
-            turn: AtomicUsize::new(0),
-            first: Connector::new(&Reach::h2(Some(tls)))?,
-            clear,
-            is_clear: AtomicBool::new(false),
+            next_index: AtomicUsize::new(0),
+            tls: Connector::new(&TransportConfig::h2(Some(tls)))?,
+            plaintext,
+            uses_plaintext: AtomicBool::new(false),
         })))
     }
 }
 
-impl Ways {
-    async fn open(&self) -> io::Result<Link> {
+impl Inner {
+    async fn open(&self) -> io::Result<UpstreamConnection> {
         if self.addresses.is_empty() {
             return Err(io::Error::other("the picker has no ready endpoints"));
         }
-        let address = &self.addresses[self.turn.fetch_add(1, Ordering::Relaxed) % self.addresses.len()];
-        let Some(clear) = &self.clear else { return self.first.clone().call(address.clone()).await };
-        if !self.is_clear.load(Ordering::Relaxed) {
-            match self.first.clone().call(address.clone()).await {
-                Err(error) if is_about_tls(&error) => self.is_clear.store(true, Ordering::Relaxed),
+        let address = &self.addresses[self.next_index.fetch_add(1, Ordering::Relaxed) % self.addresses.len()];
+        let Some(plaintext) = &self.plaintext else { return self.tls.clone().call(address.clone()).await };
+        if !self.uses_plaintext.load(Ordering::Relaxed) {
+            match self.tls.clone().call(address.clone()).await {
+                Err(error) if is_tls_mismatch(&error) => self.uses_plaintext.store(true, Ordering::Relaxed),
                 opened => return opened,
             }
         }
-        let opened = clear.clone().call(address.clone()).await;
+        let opened = plaintext.clone().call(address.clone()).await;
         if opened.is_err() {
-            self.is_clear.store(false, Ordering::Relaxed); // Its replacement may use TLS.
+            self.uses_plaintext.store(false, Ordering::Relaxed); // Its replacement may use TLS.
         }
         opened
     }
 }
 
 /// Whether the error suggests that the server accepted the connection but does not use TLS.
-fn is_about_tls(error: &io::Error) -> bool {
+fn is_tls_mismatch(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
     )
 }
 
-impl Service<Uri> for Dial {
-    type Response = Link;
+impl Service<Uri> for PickerConnector {
+    type Response = UpstreamConnection;
     type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Link>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = io::Result<UpstreamConnection>> + Send>>;
 
     fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, _name: Uri) -> Self::Future {
-        let ways = Arc::clone(&self.0);
-        Box::pin(async move { ways.open().await })
+        let inner = Arc::clone(&self.0);
+        Box::pin(async move { inner.open().await })
     }
 }

@@ -88,16 +88,16 @@ pub(super) struct ProcessingResponse {
 #[derive(Clone, PartialEq, Oneof)]
 pub(super) enum Response {
     #[prost(message, tag = "1")]
-    RequestHeaders(CommonAnswer),
+    RequestHeaders(PhaseResponse),
     #[prost(message, tag = "3")]
-    RequestBody(CommonAnswer),
+    RequestBody(PhaseResponse),
     #[prost(message, tag = "7")]
     Immediate(ImmediateResponse),
 }
 
 /// `HeadersResponse` and `BodyResponse`.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct CommonAnswer {
+pub(super) struct PhaseResponse {
     #[prost(message, optional, tag = "1")]
     pub response: Option<CommonResponse>,
 }
@@ -199,12 +199,12 @@ impl From<&str> for Value {
 
 impl Struct {
     /// Creates a struct with one field.
-    pub(super) fn of(name: &str, value: Value) -> Self {
+    pub(super) fn with_field(name: &str, value: Value) -> Self {
         Self { fields: BTreeMap::from([(name.to_owned(), value)]) }
     }
 
     /// Returns the string at `outer.inner`.
-    pub(super) fn text(&self, outer: &str, inner: &str) -> Option<&str> {
+    pub(super) fn nested_str(&self, outer: &str, inner: &str) -> Option<&str> {
         let Kind::Struct(fields) = self.fields.get(outer)?.kind.as_ref()? else { return None };
         let Kind::Text(text) = fields.fields.get(inner)?.kind.as_ref()? else { return None };
         Some(text)

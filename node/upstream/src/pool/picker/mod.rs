@@ -7,9 +7,9 @@
 //!  gateway ─▶ picker: response headers, serving endpoint; the stream ends with the response
 //! ```
 
-mod answer;
 mod dial;
 mod messages;
+mod response;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,14 +27,14 @@ use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
-use answer::Answer;
-use dial::Dial;
+use dial::PickerConnector;
 use messages::{
     FULL_DUPLEX_STREAMED, HeaderValue as Sent, HttpBody, HttpHeaders, Kind, ListValue, Metadata, PROCESS,
     ProcessingRequest, ProcessingResponse, ProtocolConfiguration, Request, Struct, Value,
 };
+use response::PickerResponse;
 
-pub(crate) use answer::Unpicked;
+pub(crate) use response::PickError;
 
 /// The header and metadata key in which a picker returns the selected endpoints.
 const DESTINATION: &str = "x-gateway-destination-endpoint";
@@ -44,15 +44,15 @@ const SUBSET: (&str, &str) = ("envoy.lb.subset_hint", "x-gateway-destination-end
 const SERVED: (&str, &str) = ("envoy.lb", "x-gateway-destination-endpoint-served");
 
 /// Max time to wait for a picker's decision.
-const PATIENCE: Duration = Duration::from_secs(10);
-const CONNECT: Duration = Duration::from_secs(5);
+const PICK_TIMEOUT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Max time to wait for a picker to close a finished stream.
-const PARTING: Duration = Duration::from_secs(5);
-const PING_EVERY: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// Envoy sends no larger body chunks, and some pickers reject them.
-const PIECE_BYTES: usize = 60_000;
+const CHUNK_BYTES: usize = 60_000;
 /// Max bytes that a picker may add to a body.
-const MOST_GROWTH: usize = 1 << 20;
+const MAX_BODY_GROWTH_BYTES: usize = 1 << 20;
 
 /// A client for one endpoint picker.
 pub(crate) struct Picker {
@@ -61,29 +61,29 @@ pub(crate) struct Picker {
 }
 
 /// The upstream request for which an endpoint is needed.
-pub(crate) struct Question<'a> {
+pub(crate) struct PickRequest<'a> {
     pub method: &'a Method,
     pub path: &'a str,
     pub headers: &'a HeaderMap,
     pub body: &'a Segments,
     /// The endpoints that the picker may select. `None` allows the whole pool.
-    pub among: Option<Vec<String>>,
+    pub subset: Option<Vec<String>>,
 }
 
 /// The endpoints that a picker selected and its changes to the request.
-pub(crate) struct Picked {
+pub(crate) struct PickResult {
     /// `ip:port`, to be tried in order.
     pub addresses: Vec<String>,
     pub set: Vec<(HeaderName, HeaderValue)>,
     pub remove: Vec<HeaderName>,
     /// `None` if the body is unchanged.
     pub body: Option<Bytes>,
-    pub conversation: Conversation,
+    pub picker_stream: PickerStream,
 }
 
 /// The gRPC stream of one request. It stays open until the response ends, so that the picker counts the request as in
 /// flight.
-pub(crate) struct Conversation {
+pub(crate) struct PickerStream {
     /// `None` once the stream is closed.
     open: Option<(mpsc::Sender<ProcessingRequest>, Streaming<ProcessingResponse>)>,
     runtime: Handle,
@@ -92,104 +92,109 @@ pub(crate) struct Conversation {
 impl Picker {
     /// Creates a client that connects on first use. The connection runs on `runtime`.
     pub(crate) fn new(picker: &crds::Picker, runtime: &Handle) -> Result<Self, String> {
-        let dial = Dial::new(picker)?;
+        let connector = PickerConnector::new(picker)?;
         let _entered = runtime.enter();
         // The connector ignores this host name. The scheme is "http" because the connector handles TLS, not tonic.
         let endpoint = Endpoint::from_static("http://endpoint-picker")
-            .connect_timeout(CONNECT)
-            .http2_keep_alive_interval(PING_EVERY)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_while_idle(true);
-        Ok(Self { channel: endpoint.connect_with_connector_lazy(dial), runtime: runtime.clone() })
+        Ok(Self { channel: endpoint.connect_with_connector_lazy(connector), runtime: runtime.clone() })
     }
 
     /// Asks the picker for endpoints, with a timeout.
-    pub(crate) async fn pick(&self, question: &Question<'_>) -> Result<Picked, Unpicked> {
-        let asked = tokio::time::timeout(PATIENCE, self.ask(question)).await;
-        asked
-            .unwrap_or_else(|_| Err(Unpicked::Silent(format!("no response within {} s", PATIENCE.as_secs()))))
+    pub(crate) async fn pick(&self, request: &PickRequest<'_>) -> Result<PickResult, PickError> {
+        let result = tokio::time::timeout(PICK_TIMEOUT, self.exchange(request)).await;
+        result.unwrap_or_else(|_| {
+            Err(PickError::Unavailable(format!("no response within {} s", PICK_TIMEOUT.as_secs())))
+        })
     }
 
-    async fn ask(&self, question: &Question<'_>) -> Result<Picked, Unpicked> {
-        let silent = |status: tonic::Status| Unpicked::Silent(status.to_string());
-        let (tell, told) = mpsc::channel(1);
-        let later = stream::unfold(told, |mut told: mpsc::Receiver<ProcessingRequest>| async {
-            told.recv().await.map(|message| (message, told))
+    async fn exchange(&self, request: &PickRequest<'_>) -> Result<PickResult, PickError> {
+        let unavailable = |status: tonic::Status| PickError::Unavailable(status.to_string());
+        let (sender, receiver) = mpsc::channel(1);
+        let later = stream::unfold(receiver, |mut receiver: mpsc::Receiver<ProcessingRequest>| async {
+            receiver.recv().await.map(|message| (message, receiver))
         });
-        let messages = stream::iter(question.messages()).chain(later);
+        let messages = stream::iter(request.messages()).chain(later);
         let mut grpc = Grpc::new(self.channel.clone());
-        grpc.ready().await.map_err(|error| Unpicked::Silent(error.to_string()))?;
+        grpc.ready().await.map_err(|error| PickError::Unavailable(error.to_string()))?;
         let codec = ProstCodec::<ProcessingRequest, ProcessingResponse>::default();
         let path = PathAndQuery::from_static(PROCESS);
-        let heard = grpc.streaming(tonic::Request::new(messages), path, codec).await.map_err(silent)?;
-        let mut heard = heard.into_inner();
-        let mut answer = Answer::new(question.body.len() + MOST_GROWTH);
-        while !answer.is_whole() {
-            let message = heard.message().await.map_err(silent)?;
-            answer.take(message.ok_or_else(|| Unpicked::Silent("the stream ended early".to_owned()))?)?;
+        let responses =
+            grpc.streaming(tonic::Request::new(messages), path, codec).await.map_err(unavailable)?;
+        let mut responses = responses.into_inner();
+        let mut response = PickerResponse::new(request.body.len() + MAX_BODY_GROWTH_BYTES);
+        while !response.is_complete() {
+            let message = responses.message().await.map_err(unavailable)?;
+            response
+                .apply(message.ok_or_else(|| PickError::Unavailable("the stream ended early".to_owned()))?)?;
         }
-        let addresses = answer.addresses()?;
-        let (set, remove) = (std::mem::take(&mut answer.set), std::mem::take(&mut answer.remove));
-        let conversation = Conversation { open: Some((tell, heard)), runtime: self.runtime.clone() };
-        Ok(Picked { addresses, set, remove, body: answer.into_body(), conversation })
+        let addresses = response.addresses()?;
+        let (set, remove) = (std::mem::take(&mut response.set), std::mem::take(&mut response.remove));
+        let picker_stream = PickerStream { open: Some((sender, responses)), runtime: self.runtime.clone() };
+        Ok(PickResult { addresses, set, remove, body: response.into_body(), picker_stream })
     }
 }
 
-impl Question<'_> {
+impl PickRequest<'_> {
     fn messages(&self) -> Vec<ProcessingRequest> {
         let pseudo = [(":method", self.method.as_str()), (":path", self.path)];
         let headers = headers(&pseudo, self.headers);
         let mode = ProtocolConfiguration { request_body_mode: FULL_DUPLEX_STREAMED, response_body_mode: 0 };
-        let among = self.among.as_ref().map(|all| {
-            let values = all.iter().map(|one| one.as_str().into()).collect();
+        let subset = self.subset.as_ref().map(|all| {
+            let values = all.iter().map(|address| address.as_str().into()).collect();
             metadata(SUBSET, Value { kind: Some(Kind::List(ListValue { values })) })
         });
         let mut messages = vec![ProcessingRequest {
             request: Some(Request::RequestHeaders(headers)),
-            metadata_context: among.clone(),
+            metadata_context: subset.clone(),
             protocol_config: Some(mode),
         }];
-        let pieces = self.body.parts().iter().flat_map(|part| {
-            (0..part.len()).step_by(PIECE_BYTES).map(|at| part.slice(at..part.len().min(at + PIECE_BYTES)))
+        let chunks = self.body.parts().iter().flat_map(|part| {
+            (0..part.len())
+                .step_by(CHUNK_BYTES)
+                .map(|start| part.slice(start..part.len().min(start + CHUNK_BYTES)))
         });
-        let piece = |body: Bytes, end_of_stream| ProcessingRequest {
+        let chunk = |body: Bytes, end_of_stream| ProcessingRequest {
             request: Some(Request::RequestBody(HttpBody { body, end_of_stream })),
-            metadata_context: among.clone(),
+            metadata_context: subset.clone(),
             protocol_config: None,
         };
-        messages.extend(pieces.map(|body| piece(body, false)));
-        messages.push(piece(Bytes::new(), true));
+        messages.extend(chunks.map(|body| chunk(body, false)));
+        messages.push(chunk(Bytes::new(), true));
         messages
     }
 }
 
-impl Conversation {
+impl PickerStream {
     /// Reports the serving endpoint and its response headers to the picker.
-    pub(crate) fn served(&self, by: &str, status: StatusCode, answer: &HeaderMap) {
-        let headers = headers(&[(":status", status.as_str())], answer);
+    pub(crate) fn report_served(&self, endpoint: &str, status: StatusCode, response_headers: &HeaderMap) {
+        let headers = headers(&[(":status", status.as_str())], response_headers);
         let message = ProcessingRequest {
             request: Some(Request::ResponseHeaders(headers)),
-            metadata_context: Some(metadata(SERVED, by.into())),
+            metadata_context: Some(metadata(SERVED, endpoint.into())),
             protocol_config: None,
         };
         // It is not an error if the picker has closed the stream.
-        let _gone = self.open.as_ref().map(|(tell, _)| tell.try_send(message));
+        let _gone = self.open.as_ref().map(|(sender, _)| sender.try_send(message));
     }
 }
 
-impl Drop for Conversation {
+impl Drop for PickerStream {
     /// Closes the stream gracefully, because a reset could lose the last message.
     fn drop(&mut self) {
-        let Some((tell, mut heard)) = self.open.take() else { return };
-        drop(tell);
+        let Some((sender, mut responses)) = self.open.take() else { return };
+        drop(sender);
         self.runtime.spawn(async move {
-            let end = async { while let Ok(Some(_)) = heard.message().await {} };
-            let _it_has_ended_or_never_will = tokio::time::timeout(PARTING, end).await;
+            let end = async { while let Ok(Some(_)) = responses.message().await {} };
+            let _closed_or_timed_out = tokio::time::timeout(CLOSE_TIMEOUT, end).await;
         });
     }
 }
 
 fn metadata((namespace, name): (&str, &str), value: Value) -> Metadata {
-    Metadata { filter_metadata: BTreeMap::from([(namespace.to_owned(), Struct::of(name, value))]) }
+    Metadata { filter_metadata: BTreeMap::from([(namespace.to_owned(), Struct::with_field(name, value))]) }
 }
 
 fn headers(pseudo: &[(&str, &str)], headers: &HeaderMap) -> HttpHeaders {

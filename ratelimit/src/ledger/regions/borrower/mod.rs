@@ -2,7 +2,7 @@
 //! has lent instead of the budget's limit. `notices` applies notices, `report` drafts reports, and `refuse` decides
 //! denials.
 
-mod hear;
+mod notices;
 mod refuse;
 mod report;
 
@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::messages::{Advance, Outlook, Report, Urgency};
-use super::{ALONE_AFTER_MS, SKEW_MS};
+use super::messages::{Advance, Availability, Report, Urgency};
+use super::{DISCONNECTED_AFTER_MS, SKEW_MS};
 use crate::budget::BudgetId;
 use crate::ledger::Ledger;
 use crate::ledger::bucket::Minted;
@@ -69,7 +69,7 @@ struct Borrowed {
     /// Reported as overrun and not yet covered.
     owed: Amount,
     /// The latest availability from the global ledger, and when it arrived.
-    outlook: Option<(Timestamp, Outlook)>,
+    outlook: Option<(Timestamp, Availability)>,
     /// The smallest need denied to a node since the last report.
     refused: Option<Amount>,
     /// When a node last requested a grant.
@@ -108,7 +108,7 @@ impl Borrower {
     }
 
     /// The number of rows that the global ledger has not confirmed.
-    pub fn untold_rows(&self) -> usize {
+    pub fn unconfirmed_rows(&self) -> usize {
         self.rows.len() + self.report.as_ref().map_or(0, |report| report.rows.len())
     }
 
@@ -124,7 +124,7 @@ impl Borrower {
 
 impl Ledger {
     /// Whether this is a regional ledger that has not received `budget` yet.
-    pub fn awaits(&self, budget: BudgetId) -> bool {
+    pub fn awaits_budget(&self, budget: BudgetId) -> bool {
         self.borrower().is_some() && budget.0 > self.next_budget
     }
 
@@ -141,8 +141,8 @@ impl Ledger {
     }
 
     /// Queues a row for the next report.
-    pub(in crate::ledger) fn pass_row_on(&mut self, key: &RowKey, row: &Row) {
-        self.borrowing().rows.entry(key.clone()).or_default().merge(row);
+    pub(in crate::ledger) fn queue_row(&mut self, key: &RowKey, row: &Row) {
+        self.borrower_mut().rows.entry(key.clone()).or_default().merge(row);
     }
 
     /// While disconnected, a group refills the unreported spend of a rolling bucket itself. The global ledger still
@@ -150,7 +150,8 @@ impl Ledger {
     pub(in crate::ledger) fn refill(&mut self, slot: u32) {
         let (Some(borrower), bucket) = (&mut self.regions.borrower, &mut self.buckets[slot]) else { return };
         let Window::Rolling(rolling) = &self.budgets[&bucket.budget].budget.window else { return };
-        let (from, rate) = (borrower.taken_at.plus(ALONE_AFTER_MS), borrower.advance(bucket.budget).rate);
+        let (from, rate) =
+            (borrower.taken_at.plus(DISCONNECTED_AFTER_MS), borrower.advance(bucket.budget).rate);
         if from < self.now
             && !borrower.has_lapsed(self.now)
             && let (Some(minted), Some(own)) = (&mut bucket.minted, borrower.buckets.get_mut(&slot))
@@ -164,38 +165,40 @@ impl Ledger {
     }
 
     /// Marks a bucket as changed for the next report.
-    pub(in crate::ledger) fn note_news(&mut self, slot: u32) {
+    pub(in crate::ledger) fn mark_changed(&mut self, slot: u32) {
         let now = self.now;
-        if let Some(Recalled { keep, .. }) = self.borrowed(slot).recalled.filter(|one| now < one.until) {
-            self.give_up(slot, self.unlent(slot), keep);
+        if let Some(Recalled { keep, .. }) = self.borrowed_mut(slot).recalled.filter(|one| now < one.until) {
+            self.return_to_global(slot, self.unlent(slot), keep);
         }
-        if self.want(slot) > 0 && self.outlook_now(slot).is_none_or(|outlook| outlook.soon > 0) {
-            self.borrowing().urgent.insert(slot);
+        if self.restock_amount(slot) > 0
+            && self.current_availability(slot).is_none_or(|availability| availability.soon > 0)
+        {
+            self.borrower_mut().urgent.insert(slot);
         }
-        self.borrowing().news.insert(slot);
+        self.borrower_mut().news.insert(slot);
     }
 
     /// Withdraws up to `max` from the bucket, to be reported as returned. The region retains `keep`, including its
     /// leases.
-    fn give_up(&mut self, slot: u32, most: Amount, keep: Amount) {
-        let amount = most.min((self.unlent(slot) + self.buckets[slot].outstanding).saturating_sub(keep));
+    fn return_to_global(&mut self, slot: u32, max: Amount, keep: Amount) {
+        let amount = max.min((self.unlent(slot) + self.buckets[slot].outstanding).saturating_sub(keep));
         let Some(minted) = self.buckets[slot].minted.as_mut().filter(|_| amount > 0) else { return };
         minted.total -= amount;
-        let own = self.borrowed(slot);
+        let own = self.borrowed_mut(slot);
         own.returned += amount;
         own.returned_ever = own.returned_ever.saturating_add(amount);
-        self.borrowing().urgent.insert(slot);
+        self.borrower_mut().urgent.insert(slot);
     }
 
     fn unlent(&self, slot: u32) -> Amount {
         Amount::try_from(self.free(slot)).unwrap_or(0)
     }
 
-    fn borrowing(&mut self) -> &mut Borrower {
+    fn borrower_mut(&mut self) -> &mut Borrower {
         self.regions.borrower.get_or_insert_default()
     }
 
-    fn borrowed(&mut self, slot: u32) -> &mut Borrowed {
-        self.borrowing().buckets.entry(slot).or_default()
+    fn borrowed_mut(&mut self, slot: u32) -> &mut Borrowed {
+        self.borrower_mut().buckets.entry(slot).or_default()
     }
 }

@@ -2,76 +2,81 @@
 //! ledger and refreshes it in the background, so a request waits for another region only if that is likely to help.
 
 use crate::ledger::Ledger;
-use crate::ledger::grant::{Ask, Decision, Reach, SILENT_AGAIN_MS};
+use crate::ledger::grant::{Decision, GrantRequest, SILENT_RETRY_MS, Shortfall};
 use crate::ledger::outcome::Verdict;
-use crate::ledger::regions::messages::{Outlook, Urgency};
+use crate::ledger::regions::messages::{Availability, Urgency};
 use crate::unit::Amount;
 use crate::window::{Minted, Window};
 
 /// How long an availability stays valid. Longer than a node caches a denial.
-const OUTLOOK_MS: u64 = 15_000;
+const AVAILABILITY_TTL_MS: u64 = 15_000;
 
 impl Ledger {
     /// Records that a node requested a grant from the bucket.
-    pub(in crate::ledger) fn note_use(&mut self, slot: u32) {
-        let (now, own) = (self.now, self.borrowed(slot));
+    pub(in crate::ledger) fn mark_used(&mut self, slot: u32) {
+        let (now, own) = (self.now, self.borrowed_mut(slot));
         (own.used_at, own.pause_ms) = (now, 0);
         own.recalled.take_if(|recalled| recalled.urgency != Urgency::Owed);
     }
 
-    pub(in crate::ledger) fn refuse_borrowed(&mut self, slot: u32, ask: Ask, here: Reach) -> Decision {
-        let (now, outlook) = (self.now, self.outlook_now(slot));
-        let own = self.borrowed(slot);
-        own.refused = Some(own.refused.map_or(ask.need, |least| least.min(ask.need)));
-        let lacking = ask.need.saturating_sub(self.unlent(slot));
-        let is_cut_off = self.borrowing().is_cut_off(now);
-        let verdict = match outlook {
-            Some(Outlook { most, .. }) if ask.need.saturating_add(here.idle) > most => {
+    pub(in crate::ledger) fn refuse_borrowed(
+        &mut self,
+        slot: u32,
+        request: GrantRequest,
+        local: Shortfall,
+    ) -> Decision {
+        let (now, global) = (self.now, self.current_availability(slot));
+        let own = self.borrowed_mut(slot);
+        own.refused = Some(own.refused.map_or(request.need, |smallest| smallest.min(request.need)));
+        let lacking = request.need.saturating_sub(self.unlent(slot));
+        let is_cut_off = self.borrower_mut().is_cut_off(now);
+        let verdict = match global {
+            Some(Availability { most, .. }) if request.need.saturating_add(local.idle) > most => {
                 Verdict::TooLarge { limit: most }
             }
-            Some(outlook) if here.missing > outlook.at_best => self.exhausted(slot, here, outlook),
-            _ if is_cut_off && (here.missing == 0 || self.refills(slot, here.missing)) => Verdict::Held,
+            Some(global) if local.missing > global.at_best => self.exhausted(slot, local, global),
+            _ if is_cut_off && (local.missing == 0 || self.can_refill(slot, local.missing)) => Verdict::Held,
             _ if is_cut_off => Verdict::Unreachable,
-            Some(outlook) if lacking > outlook.soon => Verdict::Held,
+            Some(global) if lacking > global.soon => Verdict::Held,
             Some(_) | None => Verdict::Wait,
         };
         if !matches!(verdict, Verdict::Wait | Verdict::Held) {
             return Decision::Deny(verdict);
         }
-        self.borrowing().urgent.insert(slot);
-        if here.may_recall { Decision::Recall } else { Decision::Deny(verdict) }
+        self.borrower_mut().urgent.insert(slot);
+        if local.may_recall { Decision::Recall } else { Decision::Deny(verdict) }
     }
 
-    fn exhausted(&self, slot: u32, here: Reach, outlook: Outlook) -> Verdict {
-        let (bucket, missing, now) = (&self.buckets[slot], here.missing - outlook.at_best, self.now);
+    fn exhausted(&self, slot: u32, local: Shortfall, global: Availability) -> Verdict {
+        let (bucket, missing, now) = (&self.buckets[slot], local.missing - global.at_best, self.now);
         let rule = &self.budgets[&bucket.budget].budget;
         let until = match &rule.window {
             Window::Rolling(rolling) => {
-                rolling.when(rule.limit, &Minted { upto: now, remainder: 0 }, now, missing)
+                rolling.available_at(rule.limit, &Minted { upto: now, remainder: 0 }, now, missing)
             }
             Window::Fixed(_) | Window::Lifetime => bucket.window.end,
         };
-        let may_return = missing <= here.silent.saturating_add(outlook.silent);
-        Verdict::Exhausted { until: if may_return { until.min(now.plus(SILENT_AGAIN_MS)) } else { until } }
+        let may_return = missing <= local.silent.saturating_add(global.silent);
+        Verdict::Exhausted { until: if may_return { until.min(now.plus(SILENT_RETRY_MS)) } else { until } }
     }
 
     /// Whether `missing` will be refilled locally, without the global ledger.
-    fn refills(&mut self, slot: u32, missing: Amount) -> bool {
+    fn can_refill(&mut self, slot: u32, missing: Amount) -> bool {
         let (budget, spent) = (self.buckets[slot].budget, self.buckets[slot].spent);
-        let own = self.borrowed(slot);
-        missing <= spent - own.spent - own.refilled && self.borrowing().advance(budget).rate > 0
+        let own = self.borrowed_mut(slot);
+        missing <= spent - own.spent - own.refilled && self.borrower_mut().advance(budget).rate > 0
     }
 
     /// The most that the global ledger could still lend, if known.
-    pub(in crate::ledger) fn left_in_world(&self, slot: u32) -> Option<Amount> {
-        self.outlook_now(slot).map(|outlook| outlook.at_best)
+    pub(in crate::ledger) fn global_remaining(&self, slot: u32) -> Option<Amount> {
+        self.current_availability(slot).map(|global| global.at_best)
     }
 
     /// The last availability from the global ledger, plus what was returned and refilled since.
-    pub(super) fn outlook_now(&self, slot: u32) -> Option<Outlook> {
+    pub(super) fn current_availability(&self, slot: u32) -> Option<Availability> {
         let own = self.borrower()?.buckets.get(&slot)?;
-        let (at, outlook) = own.outlook?;
-        let returned = own.returned_ever.saturating_sub(outlook.returned);
+        let (at, global) = own.outlook?;
+        let returned = own.returned_ever.saturating_sub(global.returned);
         let rule = &self.budgets[&self.buckets[slot].budget].budget;
         let more = match &rule.window {
             Window::Rolling(rolling) => {
@@ -79,10 +84,8 @@ impl Ledger {
             }
             Window::Fixed(_) | Window::Lifetime => 0,
         };
-        let (soon, at_best) = (
-            outlook.soon.saturating_add(more),
-            outlook.at_best.saturating_add(more).saturating_add(returned),
-        );
-        (self.now.since(at) < OUTLOOK_MS).then_some(Outlook { soon, at_best, ..outlook })
+        let (soon, at_best) =
+            (global.soon.saturating_add(more), global.at_best.saturating_add(more).saturating_add(returned));
+        (self.now.since(at) < AVAILABILITY_TTL_MS).then_some(Availability { soon, at_best, ..global })
     }
 }

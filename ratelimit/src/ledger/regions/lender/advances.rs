@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::Phase;
 use crate::budget::{BudgetId, Enforcement};
 use crate::ledger::Ledger;
-use crate::ledger::bucket::{Bucket, most_at_once};
+use crate::ledger::bucket::{Bucket, base_capacity};
 use crate::ledger::command::SessionId;
-use crate::ledger::regions::ALONE_AFTER_MS;
-use crate::ledger::regions::messages::{Advance, Told, Urgency};
+use crate::ledger::regions::DISCONNECTED_AFTER_MS;
+use crate::ledger::regions::messages::{Advance, NoticeKind, Urgency};
 use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
@@ -20,11 +20,11 @@ pub const MANDATE_MS: u64 = 75 * 60_000;
 /// Interval between renewals. Each renewal scans all buckets.
 const RENEWAL_MS: u64 = 10 * 60_000;
 /// Half of a budget is advanced to regions. The rest is granted on demand, without a recall.
-const ADVANCED_PART: u64 = 2;
+const ADVANCE_DIVISOR: u64 = 2;
 
 /// One group's advance on one budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Promised {
+pub(super) struct AdvanceState {
     /// The advance last sent to the group, and the number of that notice.
     pub(super) told: Advance,
     notice: u64,
@@ -45,15 +45,15 @@ impl Ledger {
     }
 
     /// Sends a changed budget to all groups. Unresponsive groups receive it when they return.
-    pub(in crate::ledger) fn brief_all(&mut self, budget: BudgetId) {
+    pub(in crate::ledger) fn broadcast_terms(&mut self, budget: BudgetId) {
         for id in self.groups().keys().copied().collect::<Vec<_>>() {
-            let speaks = self.speaks(id);
-            let group = self.group(id);
+            let is_active = self.is_active(id);
+            let group = self.group_mut(id);
             if group.advances.contains_key(&budget) {
                 group.changed.insert(budget);
             }
-            if speaks && group.reports > 0 {
-                self.brief(id, [budget].into());
+            if is_active && group.reports > 0 {
+                self.update_terms(id, [budget].into());
             } else {
                 group.regions = 0;
             }
@@ -61,48 +61,48 @@ impl Ledger {
     }
 
     /// Renews the mandate and updates the advances of a group that has reported.
-    pub(super) fn renew(&mut self, id: SessionId) {
+    pub(super) fn renew_group(&mut self, id: SessionId) {
         let (regions, until) = (self.region_count(), self.now.plus(MANDATE_MS));
-        let before = self.group(id).until;
+        let before = self.group_mut(id).until;
         if until.since(before) >= RENEWAL_MS {
-            self.group(id).until = until;
-            self.make_room(id, |bucket| (before..until).contains(&bucket.window.start));
-            self.group(id).tell(Told::Mandate { until });
+            self.group_mut(id).until = until;
+            self.recall_for_advance(id, |bucket| (before..until).contains(&bucket.window.start));
+            self.group_mut(id).push_notice(NoticeKind::Mandate { until });
         }
-        if std::mem::replace(&mut self.group(id).regions, regions) != regions {
+        if std::mem::replace(&mut self.group_mut(id).regions, regions) != regions {
             let known = self.groups()[&id].advances.keys().copied();
-            self.brief(id, self.budgets().map(|(budget, _)| budget).chain(known).collect());
+            self.update_terms(id, self.budgets().map(|(budget, _)| budget).chain(known).collect());
         }
     }
 
     /// Lowers the withheld amounts. The group has claimed everything that it took before the notices that it has
     /// confirmed.
-    pub(super) fn withhold_less(&mut self, id: SessionId) {
-        let (group, mut is_less) = (self.group(id), false);
-        for promised in group.advances.values_mut().filter(|promised| promised.notice <= group.confirmed) {
-            is_less |= std::mem::replace(&mut promised.withheld, promised.told) != promised.told;
+    pub(super) fn lower_withheld(&mut self, id: SessionId) {
+        let (group, mut is_lowered) = (self.group_mut(id), false);
+        for state in group.advances.values_mut().filter(|state| state.notice <= group.confirmed) {
+            is_lowered |= std::mem::replace(&mut state.withheld, state.told) != state.told;
         }
-        if is_less {
-            self.divide_again();
+        if is_lowered {
+            self.invalidate_advances();
             self.cede_rates(self.now);
         }
     }
 
     /// Recomputes each group's advances at its next report.
-    pub(super) fn divide_again(&mut self) {
+    pub(super) fn invalidate_advances(&mut self) {
         self.regions.groups.values_mut().for_each(|group| group.regions = 0);
     }
 
-    fn brief(&mut self, id: SessionId, budgets: BTreeSet<BudgetId>) {
+    fn update_terms(&mut self, id: SessionId, budgets: BTreeSet<BudgetId>) {
         let (mut raised, mut terms, regions) = (BTreeSet::new(), Vec::new(), self.region_count());
         for budget in budgets {
             let advance = self.advance(id, budget, regions);
             let has_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
-            let told = self.groups()[&id].advances.get(&budget).map(|promised| promised.told);
+            let told = self.groups()[&id].advances.get(&budget).map(|state| state.told);
             if has_buckets && told.is_none() && advance.is_some() {
-                self.tell_terms(id, budget, Some(Advance::default())); // Lets the group open buckets that cannot fit the advance.
+                self.send_terms(id, budget, Some(Advance::default())); // Lets the group open buckets that cannot fit the advance.
             }
-            let group = self.group(id);
+            let group = self.group_mut(id);
             if !group.changed.remove(&budget) && told == advance {
                 continue;
             }
@@ -111,38 +111,38 @@ impl Ledger {
                 group.advances.remove(&budget);
                 continue;
             };
-            let Promised { told, withheld, .. } = group.advances.entry(budget).or_default();
+            let AdvanceState { told, withheld, .. } = group.advances.entry(budget).or_default();
             raised.extend((has_buckets && advance.amount > told.amount).then_some(budget));
             *told = advance;
             *withheld =
                 Advance { amount: withheld.amount.max(told.amount), rate: withheld.rate.max(told.rate) };
         }
         if !raised.is_empty() {
-            self.make_room(id, |bucket| raised.contains(&bucket.budget));
+            self.recall_for_advance(id, |bucket| raised.contains(&bucket.budget));
         }
         for (budget, advance) in terms {
-            self.tell_terms(id, budget, advance);
+            self.send_terms(id, budget, advance);
         }
-        if self.group(id).is_alone {
+        if self.group_mut(id).is_alone {
             self.cede_rates(self.now);
         }
     }
 
-    fn tell_terms(&mut self, id: SessionId, number: BudgetId, advance: Option<Advance>) {
-        let budget = advance.and(self.numbered(number)).cloned().map(Box::new);
-        let group = self.group(id);
-        group.tell(Told::Terms { id: number, budget, advance: advance.unwrap_or_default() });
-        let notice = group.told();
-        group.advances.entry(number).and_modify(|promised| promised.notice = notice);
+    fn send_terms(&mut self, id: SessionId, budget_id: BudgetId, advance: Option<Advance>) {
+        let budget = advance.and(self.budget_by_id(budget_id)).cloned().map(Box::new);
+        let group = self.group_mut(id);
+        group.push_notice(NoticeKind::Terms { id: budget_id, budget, advance: advance.unwrap_or_default() });
+        let notice = group.notice_count();
+        group.advances.entry(budget_id).and_modify(|state| state.notice = notice);
     }
 
     /// Makes the group open, with its current advance, each selected bucket that may not fit a larger one. This
     /// includes claimed buckets, because a report that closes them may be in transit.
-    fn make_room(&mut self, id: SessionId, among: impl Fn(&Bucket) -> bool) {
-        let open = self.buckets.iter().filter(|(_, bucket)| among(bucket));
+    fn recall_for_advance(&mut self, id: SessionId, filter: impl Fn(&Bucket) -> bool) {
+        let open = self.buckets.iter().filter(|(_, bucket)| filter(bucket));
         for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
             if self.free_for(slot, id) < 0 || self.lease_of(id, slot).is_some() {
-                self.tell_recall(id, slot, Urgency::None);
+                self.send_recall(id, slot, Urgency::None);
             }
         }
     }
@@ -152,7 +152,7 @@ impl Ledger {
     fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
         let (rule, group) =
             (&self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget, &self.groups()[&id]);
-        if rule.is_away() || rule.enforcement == Enforcement::Shadow || group.phase == Phase::Closing {
+        if rule.is_retired() || rule.enforcement == Enforcement::Shadow || group.phase == Phase::Closing {
             return Some(Advance::default());
         }
         let reserved = self.reserved(budget);
@@ -160,26 +160,31 @@ impl Ledger {
         let all: Amount = reserved.into_iter().flat_map(BTreeMap::values).sum();
         let others = self.groups().iter().filter(|(other, _)| **other != id);
         let others = others.filter_map(|(_, other)| Some(other.advances.get(&budget)?.withheld));
-        let part = |whole: Amount, of: fn(Advance) -> Amount| {
-            let left = others.clone().map(of).fold(whole, Amount::saturating_sub);
-            left.min(own + whole.saturating_sub(all) / (ADVANCED_PART * regions as u64))
+        let part = |total: Amount, of: fn(Advance) -> Amount| {
+            let left = others.clone().map(of).fold(total, Amount::saturating_sub);
+            left.min(own + total.saturating_sub(all) / (ADVANCE_DIVISOR * regions as u64))
         };
         let rate =
             if matches!(rule.window, Window::Rolling(_)) { part(rule.limit, |one| one.rate) } else { 0 };
-        Some(Advance { amount: part(most_at_once(rule), |one| one.amount), rate })
+        Some(Advance { amount: part(base_capacity(rule), |one| one.amount), rate })
     }
 
     fn region_count(&self) -> usize {
         let live = self.groups().values().filter(|group| group.phase != Phase::Lost);
-        self.places.values().chain(live.map(|group| &group.region)).collect::<BTreeSet<_>>().len().max(1)
+        self.node_regions
+            .values()
+            .chain(live.map(|group| &group.region))
+            .collect::<BTreeSet<_>>()
+            .len()
+            .max(1)
     }
 
     /// Runs before each command. Cedes their share of rolling rates to groups that have stopped reporting, effective
     /// from when they became disconnected.
-    pub(in crate::ledger) fn notice_silence(&mut self) {
+    pub(in crate::ledger) fn detect_disconnected(&mut self) {
         let (now, mut since) = (self.now, None);
         for group in self.regions.groups.values_mut() {
-            let from = group.confirmed_at.plus(ALONE_AFTER_MS);
+            let from = group.confirmed_at.plus(DISCONNECTED_AFTER_MS);
             let is_alone = from < now && now < group.until;
             if std::mem::replace(&mut group.is_alone, is_alone) != is_alone {
                 since = Some(since.unwrap_or(now).min(if is_alone { from } else { now }));
@@ -192,8 +197,8 @@ impl Ledger {
 
     /// Refills rolling buckets at the old rate until `at`, and afterwards at the rate not ceded to disconnected groups.
     pub(super) fn cede_rates(&mut self, at: Timestamp) {
-        let is_other = |budget: &BudgetId| self.budgets[budget].ceded != self.ceded(*budget);
-        let changed: BTreeSet<BudgetId> = self.budgets.keys().copied().filter(is_other).collect();
+        let is_changed = |budget: &BudgetId| self.budgets[budget].ceded != self.ceded(*budget);
+        let changed: BTreeSet<BudgetId> = self.budgets.keys().copied().filter(is_changed).collect();
         if changed.is_empty() {
             return;
         }

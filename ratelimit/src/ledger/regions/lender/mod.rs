@@ -8,17 +8,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
+use self::advances::AdvanceState;
 pub use self::advances::MANDATE_MS;
-use self::advances::Promised;
-use self::reports::Lent;
-use super::messages::{Notice, Notices, Told};
-use super::{MOST_REGIONS, SKEW_MS};
+use self::reports::GroupLease;
+use super::messages::{Notice, NoticeKind, Notices};
+use super::{MAX_REGIONS, SKEW_MS};
 use crate::budget::BudgetId;
 use crate::ledger::Ledger;
 use crate::ledger::command::{NodeId, SessionId};
-use crate::ledger::limits::MOST_NAME_BYTES;
-use crate::ledger::outcome::{Nudge, Rejected};
-use crate::ledger::session::Standing;
+use crate::ledger::limits::MAX_NAME_BYTES;
+use crate::ledger::outcome::{LeaseNotification, Rejected};
+use crate::ledger::session::SessionStatus;
 use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
@@ -26,7 +26,7 @@ use crate::window::Window;
 /// A placeholder node ID for the sessions of groups.
 const NO_NODE: NodeId = NodeId(u64::MAX);
 /// Max notices per entry of a group's log. A budget definition can be large, so it counts as `TERMS_WEIGHT` notices.
-const MOST_NOTICES: usize = 8_192;
+const MAX_NOTICES: usize = 8_192;
 const TERMS_WEIGHT: usize = 256;
 
 /// The global ledger's record of a regional group.
@@ -42,7 +42,7 @@ pub struct Group {
     pub reports: u64,
     /// The end of the group's mandate.
     until: Timestamp,
-    advances: BTreeMap<BudgetId, Promised>,
+    advances: BTreeMap<BudgetId, AdvanceState>,
     /// Budgets that changed since they were last sent to the group.
     changed: BTreeSet<BudgetId>,
     /// The region count for which the advances were computed. 0 forces a recomputation.
@@ -56,7 +56,7 @@ pub struct Group {
     is_alone: bool,
     /// Buckets that the group was asked to claim.
     pub(super) recalled: BTreeSet<u32>,
-    pub(super) leases: BTreeMap<u32, Lent>,
+    pub(super) leases: BTreeMap<u32, GroupLease>,
 }
 
 /// The lifecycle phase of a group.
@@ -76,19 +76,19 @@ pub enum Phase {
 impl Group {
     /// The next notices for a regional ledger that has applied `applied` of them. `None` if this replica or that ledger
     /// is out of date.
-    pub fn notices(&self, heard: u64) -> Option<Notices> {
-        let known = usize::try_from(heard.checked_sub(self.confirmed)?).ok()?;
+    pub fn notices(&self, applied: u64) -> Option<Notices> {
+        let known = usize::try_from(applied.checked_sub(self.confirmed)?).ok()?;
         let (left, mut weight) = (self.notices.len().checked_sub(known)?, 0);
-        let fitting = self.notices.range(known..).take_while(|Notice(told)| {
-            weight += if matches!(told, Told::Terms { .. }) { TERMS_WEIGHT } else { 1 };
-            weight <= MOST_NOTICES
+        let fitting = self.notices.range(known..).take_while(|Notice(kind)| {
+            weight += if matches!(kind, NoticeKind::Terms { .. }) { TERMS_WEIGHT } else { 1 };
+            weight <= MAX_NOTICES
         });
         let notices: Vec<Notice> = fitting.cloned().collect();
-        Some(Notices { after: heard, is_all: notices.len() == left, notices })
+        Some(Notices { after: applied, is_all: notices.len() == left, notices })
     }
 
     /// When the group stops granting leases, unless its mandate is renewed.
-    pub const fn ends(&self) -> Timestamp {
+    pub const fn expires_at(&self) -> Timestamp {
         Timestamp(self.until.0.saturating_sub(SKEW_MS))
     }
 
@@ -97,34 +97,34 @@ impl Group {
         self.advances.iter().map(|(id, one)| (*id, one.withheld.amount)).filter(|(_, amount)| *amount > 0)
     }
 
-    fn tell(&mut self, told: Told) {
-        self.notices.push_back(Notice(told));
+    fn push_notice(&mut self, kind: NoticeKind) {
+        self.notices.push_back(Notice(kind));
     }
 
     /// The total number of notices issued.
-    fn told(&self) -> u64 {
+    fn notice_count(&self) -> u64 {
         self.confirmed + self.notices.len() as u64
     }
 }
 
 impl Ledger {
     /// Whether a group was abandoned or has closed. False for a group that is newer than this replica.
-    pub fn is_over(&self, group: SessionId) -> bool {
+    pub fn is_group_ended(&self, group: SessionId) -> bool {
         group.0 <= self.next_session && self.live_group(group).is_err()
     }
 
-    pub(super) fn found_group(&mut self, region: &str, founder: NodeId) -> Result<(), Rejected> {
+    pub(super) fn create_group(&mut self, region: &str, founder: NodeId) -> Result<(), Rejected> {
         if self.groups().values().any(|group| group.region == region && group.phase != Phase::Lost) {
             return Ok(());
         }
-        if self.borrower().is_some() || region.len() > MOST_NAME_BYTES {
+        if self.borrower().is_some() || region.len() > MAX_NAME_BYTES {
             return Err(Rejected::invalid(
                 "region",
-                format!("at most {MOST_NAME_BYTES} bytes, in the global ledger"),
+                format!("at most {MAX_NAME_BYTES} bytes, in the global ledger"),
             ));
         }
-        if self.groups().len() >= MOST_REGIONS || !self.has_room_for_session() {
-            return Err(Rejected::full("groups", MOST_REGIONS));
+        if self.groups().len() >= MAX_REGIONS || !self.ensure_session_capacity() {
+            return Err(Rejected::full("groups", MAX_REGIONS));
         }
         let id = self.add_session(NO_NODE, 0);
         let group = Group { region: region.to_owned(), voters: vec![founder], ..Group::default() };
@@ -136,23 +136,23 @@ impl Ledger {
         match self.live_group(id)?.phase {
             Phase::Forming => self.remove_group(id), // No node has used the group.
             Phase::Open => {
-                let group = self.group(id);
+                let group = self.group_mut(id);
                 (group.phase, group.regions) = (Phase::Closing, 0);
-                group.tell(Told::Close);
+                group.push_notice(NoticeKind::Close);
             }
             Phase::Closing | Phase::Lost => {}
         }
         Ok(())
     }
 
-    pub(super) fn give_up_group(&mut self, id: SessionId) -> Result<(), Rejected> {
+    pub(super) fn abandon_group(&mut self, id: SessionId) -> Result<(), Rejected> {
         if self.live_group(id)?.phase == Phase::Forming {
             return self.close_group(id);
         }
-        let group = self.group(id);
+        let group = self.group_mut(id);
         (group.phase, group.notices, group.leases) = (Phase::Lost, VecDeque::new(), BTreeMap::new());
         if let Some(session) = self.sessions.get_mut(&id) {
-            session.standing = Standing::Superseded;
+            session.standing = SessionStatus::Superseded;
         }
         // The empty leases remain, to record that the advances of their buckets were claimed.
         for lease in self.leases_of(id).collect::<Vec<_>>() {
@@ -161,33 +161,38 @@ impl Ledger {
         Ok(())
     }
 
-    pub(super) fn release_group(&mut self, id: SessionId, nudges: &mut Vec<Nudge>) -> Result<(), Rejected> {
+    pub(super) fn release_group(
+        &mut self,
+        id: SessionId,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Result<(), Rejected> {
         if self.live_group(id).is_ok() {
             return Err(Rejected::invalid("group", "a group that was abandoned"));
         }
         self.remove_group(id);
         let refusing = self.buckets.iter().filter(|(_, bucket)| bucket.leases > 0).map(|(slot, _)| slot);
         for slot in refusing.collect::<Vec<_>>() {
-            self.tell_denied(slot, nudges);
+            self.notify_denied(slot, notifications);
         }
         Ok(())
     }
 
     /// Frees the advances of lost groups for windows that began after their mandates ended.
-    pub(in crate::ledger) fn age_groups(&mut self) {
+    pub(in crate::ledger) fn expire_lost_groups(&mut self) {
         let now = self.now;
         let lapsed =
             self.groups().iter().filter(|(_, group)| group.phase == Phase::Lost && group.until <= now);
         for id in lapsed.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let (mut advances, until) = (std::mem::take(&mut self.group(id).advances), self.group(id).until);
+            let (mut advances, until) =
+                (std::mem::take(&mut self.group_mut(id).advances), self.group_mut(id).until);
             let before = advances.len();
-            advances.retain(|budget, promised| {
+            advances.retain(|budget, state| {
                 let window =
                     self.budgets.get(budget).filter(|entry| !entry.deleted).map(|entry| &entry.budget.window);
                 let span = window
                     .filter(|window| !matches!(window, Window::Rolling(_)))
                     .and_then(|one| one.span_at(now));
-                promised.withheld.amount > 0 && span.is_some_and(|span| span.start < until)
+                state.withheld.amount > 0 && span.is_some_and(|span| span.start < until)
             });
             if advances.is_empty() {
                 self.remove_group(id);
@@ -199,16 +204,16 @@ impl Ledger {
                 for lease in self.leases_of(id).filter(is_over).collect::<Vec<_>>() {
                     self.end_lease(lease);
                 }
-                self.divide_again();
+                self.invalidate_advances();
             }
-            self.group(id).advances = advances;
+            self.group_mut(id).advances = advances;
         }
     }
 
     fn remove_group(&mut self, id: SessionId) {
         if self.regions.groups.remove(&id).is_some() {
             self.close_session(id);
-            self.divide_again();
+            self.invalidate_advances();
             self.cede_rates(self.now);
         }
     }
@@ -217,12 +222,14 @@ impl Ledger {
         self.groups().get(&id).filter(|group| group.phase != Phase::Lost).ok_or(Rejected::UnknownSession)
     }
 
-    fn group(&mut self, id: SessionId) -> &mut Group {
+    fn group_mut(&mut self, id: SessionId) -> &mut Group {
         self.regions.groups.get_mut(&id).expect("callers check that the group exists")
     }
 
     /// A group has at most one lease per bucket.
     fn lease_of(&self, group: SessionId, slot: u32) -> Option<u32> {
-        self.chain(&self.buckets[slot]).find(|(_, lease)| lease.session == group).map(|(lease, _)| lease)
+        self.bucket_leases(&self.buckets[slot])
+            .find(|(_, lease)| lease.session == group)
+            .map(|(lease, _)| lease)
     }
 }

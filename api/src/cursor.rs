@@ -1,0 +1,127 @@
+//! A forward-only cursor over JSON text that builds no index. The text should already be validated. On invalid JSON the
+//! cursor stops early, and never panics.
+
+use std::borrow::Cow;
+
+use memchr::memchr2;
+
+use crate::scan::{skip_space, string_end, value_end};
+use crate::slice::string;
+
+/// A position before a JSON value, or at the end of the text.
+#[derive(Clone, Copy)]
+pub(crate) struct JsonCursor<'a> {
+    text: &'a str,
+    at: usize,
+}
+
+impl<'a> JsonCursor<'a> {
+    /// Creates a cursor at the start of `text`.
+    pub(crate) fn new(text: &'a str) -> Self {
+        Self { text, at: skip_space(text.as_bytes(), 0) }
+    }
+
+    /// The first byte of the next value.
+    pub(crate) fn peek_byte(&self) -> Option<u8> {
+        self.text.as_bytes().get(self.at).copied()
+    }
+
+    /// Consumes the next value and returns its raw JSON.
+    pub(crate) fn take_raw(&mut self) -> &'a str {
+        let start = self.at;
+        self.at = value_end(self.text.as_bytes(), start).unwrap_or(self.text.len());
+        &self.text[start..self.at]
+    }
+
+    /// Consumes a string without escapes, the common case, and returns its text. For other values the cursor does not
+    /// move.
+    pub(crate) fn take_plain_string(&mut self) -> Option<&'a str> {
+        let text = self.text.get(self.at..)?.strip_prefix('"')?;
+        let end = memchr2(b'"', b'\\', text.as_bytes()).filter(|end| text.as_bytes()[*end] == b'"')?;
+        self.at += end + 2;
+        Some(&text[..end])
+    }
+
+    /// Consumes an object. `each` receives each name with the cursor at the value, and must consume that value.
+    pub(crate) fn members(&mut self, mut each: impl FnMut(&str, &mut Self)) {
+        self.for_each_item(b'}', |cursor| {
+            let name = cursor.name();
+            cursor.expect(b':');
+            each(&name, cursor);
+        });
+    }
+
+    /// Consumes an array. `each` receives the cursor at each element, and must consume that element.
+    pub(crate) fn elements(&mut self, each: impl FnMut(&mut Self)) {
+        self.for_each_item(b']', each);
+    }
+
+    fn for_each_item(&mut self, close: u8, mut each: impl FnMut(&mut Self)) {
+        self.at = skip_space(self.text.as_bytes(), self.at + 1);
+        while self.peek_byte().is_some_and(|byte| byte != close) {
+            each(self);
+            self.at = skip_space(self.text.as_bytes(), self.at);
+            if self.peek_byte() != Some(b',') {
+                break;
+            }
+            self.expect(b',');
+        }
+        self.at = (self.at + 1).min(self.text.len());
+    }
+
+    /// Consumes a member name. A name with an unpaired surrogate becomes empty, so that later members are still
+    /// visited.
+    fn name(&mut self) -> Cow<'a, str> {
+        if let Some(name) = self.take_plain_string() {
+            return Cow::Borrowed(name);
+        }
+        let start = self.at;
+        self.at = string_end(self.text.as_bytes(), start).unwrap_or(self.text.len());
+        string(&self.text[start..self.at]).unwrap_or_default()
+    }
+
+    /// Consumes `delimiter` and the surrounding whitespace. If it is missing, moves to the end of the text.
+    fn expect(&mut self, delimiter: u8) {
+        self.at = skip_space(self.text.as_bytes(), self.at);
+        let is_present = self.peek_byte() == Some(delimiter);
+        self.at = if is_present { skip_space(self.text.as_bytes(), self.at + 1) } else { self.text.len() };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What is met on the way, in order.
+    fn met(cursor: &mut JsonCursor<'_>, out: &mut Vec<String>) {
+        match cursor.peek_byte() {
+            Some(b'{') => cursor.members(|name, cursor| {
+                out.push(format!("{name}:"));
+                met(cursor, out);
+            }),
+            Some(b'[') => cursor.elements(|cursor| met(cursor, out)),
+            _ => out.push(cursor.take_raw().to_owned()),
+        }
+    }
+
+    #[test]
+    fn all_is_met_once() {
+        #[rustfmt::skip]
+        let cases = [
+            (" { \"a\" : 1 , \"b\\n\":[ \"x,]\" ,{\"c\":[2,3]},[],{}], \"a\":null} ", "a: 1 b\n: \"x,]\" c: 2 3 a: null"),
+            ("7", "7"),
+            ("{}", ""),
+            (r#"{"a":[1,2"#, "a: 1 2"), // never valid, from here on
+            (r#"{"a" 1}"#,   "a: "),
+            (r#"{"a":[1 2]}"#, "a: 1"),
+            (r#"{"a"#,       ": "),
+            ("[",            ""),
+            ("",             ""),
+        ];
+        for (json, expected) in cases {
+            let mut out = Vec::new();
+            met(&mut JsonCursor::new(json), &mut out);
+            assert_eq!(out.join(" "), expected, "{json}");
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Vendor extensions: fields and tools of one provider's API that a client adds to a request in another dialect. They
+//! are passed on unchanged if the backend is that provider.
+//!
+//! | client sends (Google's fields in camel or snake case) | vendor | for other backends |
+//! | --- | --- | --- |
+//! | `safetySettings`, `labels`, `generationConfig` | Google | dropped: settings for its filters, billing and models |
+//! | `cachedContent` | Google | refused |
+//! | `extra_body.google`, with `thinking_config` and the fields above | Google, as at its OpenAI-compatible endpoint | as above |
+//! | tools whose type or key is `google_search`, `enterprise_search`, `url_context`, `google_maps` or `code_execution` | Google | refused |
+//! | `container`, `mcp_servers`, tools with a dated type such as `web_search_20250305` | Anthropic | refused |
+//! | `documents`, `citation_options` | Cohere | refused |
+//! | `prompt_cache_key`, `prompt_cache_retention` | OpenAI (Responses API) | dropped: cache hints |
+//! | `safety_mode` | Cohere | dropped: selects its safety preamble |
+//!
+//! The results of server-side tools reach the client only through the response text.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde_json::value::RawValue;
+
+use super::fields::Fields;
+use super::gemini::camel_name;
+use crate::canonical::{ExtensionKind, Vendor, VendorExtension};
+use crate::edit::Draft;
+use crate::error::Untranslatable;
+use crate::wire::Wire;
+
+/// Google's fields in camel and snake case, and whether dropping each would change the response.
+const GOOGLE_FIELDS: [(&str, &str, bool); 3] = [
+    ("safetySettings", "safety_settings", false),
+    ("labels", "labels", false),
+    ("cachedContent", "cached_content", true),
+];
+/// Other vendors' fields, and whether dropping each would change the response.
+const OTHER_VENDOR_FIELDS: [(Vendor, &str, bool); 7] = [
+    (Vendor::OpenAi, "prompt_cache_key", false),
+    (Vendor::OpenAi, "prompt_cache_retention", false),
+    (Vendor::Anthropic, "container", true),
+    (Vendor::Anthropic, "mcp_servers", true),
+    (Vendor::Cohere, "documents", true),
+    (Vendor::Cohere, "citation_options", true),
+    (Vendor::Cohere, "safety_mode", false),
+];
+
+/// Google's server-side tools: the type that clients send, and Google's key.
+const GOOGLE_TOOLS: [(&str, &str); 5] = [
+    ("google_search", "googleSearch"),
+    ("enterprise_search", "enterpriseWebSearch"),
+    ("url_context", "urlContext"),
+    ("google_maps", "googleMaps"),
+    ("code_execution", "codeExecution"),
+];
+
+/// Consumes the vendor extensions among a request's fields.
+pub(super) fn take(fields: &mut Fields<'_>) -> Result<Vec<VendorExtension>, Untranslatable> {
+    let mut extensions = Vec::new();
+    take_google_fields(fields, &mut extensions)?;
+    for (vendor, name, is_required) in OTHER_VENDOR_FIELDS {
+        let (value, path) = (fields.json(name)?, fields.path_of(name));
+        let value = value.filter(|value| value.0.get() != "[]");
+        extensions.extend(value.map(|value| VendorExtension {
+            vendor,
+            kind: ExtensionKind::Field(name),
+            value,
+            path,
+            is_required,
+        }));
+    }
+    let Some(mut extra) = fields.object("extra_body")? else { return Ok(extensions) };
+    if let Some(mut google) = extra.object("google")? {
+        take_google_fields(&mut google, &mut extensions)?;
+        let path = google.path_of("thinking_config");
+        let thinking =
+            google.json_as("thinking_config", |config| format!(r#"{{"thinkingConfig":{}}}"#, config.json))?;
+        extensions.extend(
+            thinking.map(|value| VendorExtension::optional_google(ExtensionKind::Settings, value, path)),
+        );
+        google.finish()?;
+    }
+    extra.finish()?;
+    Ok(extensions)
+}
+
+fn take_google_fields(
+    fields: &mut Fields<'_>,
+    extensions: &mut Vec<VendorExtension>,
+) -> Result<(), Untranslatable> {
+    let mut either = |camel: &str, snake: &str| {
+        let name = if fields.has(camel) { camel } else { snake };
+        Ok::<_, Untranslatable>(fields.json(name)?.map(|value| (value, fields.path_of(name))))
+    };
+    for (camel, snake, is_required) in GOOGLE_FIELDS {
+        let found = either(camel, snake)?;
+        let to_extension = |(value, path)| VendorExtension {
+            is_required,
+            ..VendorExtension::optional_google(ExtensionKind::Field(camel), value, path)
+        };
+        extensions.extend(found.map(to_extension));
+    }
+    let settings = either("generationConfig", "generation_config")?;
+    extensions.extend(
+        settings.map(|(value, path)| VendorExtension::optional_google(ExtensionKind::Settings, value, path)),
+    );
+    Ok(())
+}
+
+/// Decodes a server-side or vendor-specific tool. Returns `None` for any other tool.
+pub(super) fn tool(
+    kind: Option<&str>,
+    fields: &mut Fields<'_>,
+) -> Result<Option<VendorExtension>, Untranslatable> {
+    let path = fields.path();
+    if let Some(kind) = kind.filter(|kind| is_dated(kind)) {
+        let members = fields.take_remaining();
+        let value = fields.validate_json("type", format!(r#"{{"type":"{kind}"{members}}}"#))?;
+        let vendor = Vendor::Anthropic;
+        return Ok(Some(VendorExtension {
+            vendor,
+            kind: ExtensionKind::Tool,
+            value,
+            path,
+            is_required: true,
+        }));
+    }
+    for (name, google_key) in GOOGLE_TOOLS {
+        let is_match = kind.map_or_else(|| fields.has(name) || fields.has(google_key), |kind| kind == name);
+        if is_match {
+            let settings = fields.raw(name).or_else(|| fields.raw(google_key));
+            let settings = settings.map_or("{}", |settings| settings.json);
+            let value = fields.validate_json(name, format!(r#"{{"{google_key}":{settings}}}"#))?;
+            return Ok(Some(VendorExtension {
+                is_required: true,
+                ..VendorExtension::optional_google(ExtensionKind::Tool, value, path)
+            }));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether the type ends with a release date, as Anthropic's tool types do: `web_search_20250305`.
+fn is_dated(kind: &str) -> bool {
+    kind.rsplit_once('_').is_some_and(|(name, date)| {
+        let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte == b'_';
+        date.len() == 8 && date.bytes().all(|byte| byte.is_ascii_digit()) && name.bytes().all(is_plain)
+    })
+}
+
+/// Returns the extensions that `wire` supports. Any other extension is dropped, or refused if it affects the response.
+pub(crate) fn supported(
+    extensions: &[VendorExtension],
+    wire: Wire,
+) -> Result<Vec<&VendorExtension>, Untranslatable> {
+    let vendors = [
+        (Wire::GenerateContent, Vendor::Google),
+        (Wire::Messages, Vendor::Anthropic),
+        (Wire::CohereChat, Vendor::Cohere),
+        (Wire::Responses, Vendor::OpenAi),
+    ];
+    let (accepted, foreign): (Vec<_>, Vec<_>) =
+        extensions.iter().partition(|entry| vendors.contains(&(wire, entry.vendor)));
+    match foreign.iter().find(|entry| entry.is_required) {
+        None => Ok(accepted),
+        Some(VendorExtension { vendor, path, .. }) => {
+            let vendor_name = vendor.name();
+            let message = format!(
+                "`{path}` cannot be translated for this model: only {vendor_name}'s API supports it."
+            );
+            Err(Untranslatable::at(path.to_string(), message))
+        }
+    }
+}
+
+/// Adds extensions to an encoded request. They override translated values.
+pub(crate) fn apply(body: Vec<u8>, extensions: &[&VendorExtension]) -> Bytes {
+    let mut draft = Draft::read(Bytes::from(body));
+    for VendorExtension { kind, value, .. } in extensions {
+        let json = value.0.get();
+        match kind {
+            ExtensionKind::Field(name) => draft.set(name, Bytes::from(json.to_owned())),
+            ExtensionKind::Settings => {
+                let settings: BTreeMap<String, Box<RawValue>> =
+                    serde_json::from_str(json).unwrap_or_default();
+                let mut config = Draft::read(draft.value("generationConfig").unwrap_or_else(|| "{}".into()));
+                for (name, value) in settings {
+                    config.set(&camel_name(&name), Bytes::from(value.get().to_owned()));
+                }
+                draft.set("generationConfig", config.finish().concat());
+            }
+            ExtensionKind::Tool => {
+                let tools = draft.value("tools").unwrap_or_default();
+                let others = tools.strip_suffix(b"]").filter(|others| others.len() > 1);
+                let prefix = others.map_or_else(|| b"[".to_vec(), |others| [others, b","].concat());
+                draft.set("tools", Bytes::from([&prefix, json.as_bytes(), b"]"].concat()));
+            }
+        }
+    }
+    draft.finish().concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dated_types_are_anthropics() {
+        for (kind, is) in [
+            ("web_search_20250305", true),
+            ("code_execution_20250522", true),
+            ("function", false),
+            ("web_search", false),
+            ("web_search_preview_2025_03_11", false),
+            ("\"_20250305", false),
+        ] {
+            assert_eq!(is_dated(kind), is, "{kind}");
+        }
+    }
+}

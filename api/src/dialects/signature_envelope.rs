@@ -1,0 +1,52 @@
+//! Tags thinking signatures with their vendor. A conversation can move between vendors, and each vendor rejects the
+//! signatures of the others.
+//!
+//! | vendor | form in the canonical model, and for chat and Messages clients |
+//! | --- | --- |
+//! | Anthropic | unchanged |
+//! | Google | `google:<signature>` |
+//! | OpenAI | `openai:<reasoning ID>:<encrypted content>` |
+//!
+//! All vendors' signatures are base64, so they never contain a colon. Where an API has only a field for its own
+//! vendor's bytes, other signatures are wrapped in an envelope: a `tollgate:` prefix and the signature, encoded as
+//! base64.
+
+use base64::Engine;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
+
+/// The prefix of a wrapped signature, before base64 encoding.
+const SIGNATURE_PREFIX: &str = "tollgate:signature:";
+/// The prefix of wrapped redacted thinking.
+const REDACTED_PREFIX: &str = "tollgate:redacted:";
+
+/// The decoded contents of a signature field.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum SignatureData {
+    Signature(String),
+    /// A complete block of redacted thinking instead of a signature.
+    Redacted(String),
+}
+
+/// Unwraps an envelope. Returns `None` if the value is the vendor's own signature.
+pub(super) fn decode(encoded: &str) -> Option<SignatureData> {
+    // SDKs can re-encode the bytes in either base64 alphabet.
+    let bytes = BASE64_STANDARD.decode(encoded).or_else(|_| BASE64_URL_SAFE.decode(encoded)).ok()?;
+    let text = String::from_utf8(bytes).ok()?;
+    let signature =
+        text.strip_prefix(SIGNATURE_PREFIX).map(|signature| SignatureData::Signature(signature.to_owned()));
+    signature
+        .or_else(|| text.strip_prefix(REDACTED_PREFIX).map(|data| SignatureData::Redacted(data.to_owned())))
+}
+
+pub(super) fn wrap_signature(signature: &str) -> String {
+    BASE64_STANDARD.encode(format!("{SIGNATURE_PREFIX}{signature}"))
+}
+
+pub(super) fn wrap_redacted(data: &str) -> String {
+    BASE64_STANDARD.encode(format!("{REDACTED_PREFIX}{data}"))
+}
+
+/// Whether the signature has no vendor prefix. Anthropic rejects all others.
+pub(super) fn is_anthropic_signature(signature: &str) -> bool {
+    !signature.contains(':')
+}

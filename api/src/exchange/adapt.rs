@@ -1,0 +1,427 @@
+//! Adapts a canonical request to the target's restrictions before it is encoded. The client, or another model earlier
+//! in the conversation, may have used names or an order that the target rejects.
+//!
+//! | Input | Rejected by |
+//! | --- | --- |
+//! | tool call IDs with characters other than letters, digits, `_` and `-`, or longer than 64 | Anthropic, Bedrock |
+//! | tool call IDs longer than 40 characters | OpenAI |
+//! | tool call IDs that are not exactly 9 letters and digits | Mistral |
+//! | tool names with other characters, or longer than 64 | OpenAI, Bedrock, Gemini |
+//! | anything between tool calls and their results | all except the Responses API |
+//! | system messages after the first message | Gemini, Bedrock, older Claude models, chat templates such as Qwen's |
+//! | a final assistant message | Claude 4.6 and later |
+//! | some features of output schemas and strict tool schemas | Claude |
+//! | strict tools whose schema is not closed | OpenAI |
+//! | JSON output that the prompt does not mention | none, but Cohere's models may never stop generating |
+//! | tool calls and results in a request without tools | Bedrock's Converse |
+//!
+//! The client's tool names are restored in the response.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use super::{billing_line, image_history, turn_order};
+use crate::canonical::{Content, JsonPath, Part, Request, Role, Tool, ToolChoice, Turn};
+use crate::dialects::anthropic_messages::{JSON_OBJECT_INSTRUCTION, adapt_schemas, rejects_prefill};
+use crate::dialects::bedrock_converse::{accepts_result_images, accepts_tool_choice_none};
+use crate::dialects::is_closed;
+use crate::endpoint::Schema;
+use crate::error::Untranslatable;
+use crate::tokenizer::is_openai_model;
+use crate::wire::Wire;
+
+/// The max length of a tool name: `FunctionObject` at OpenAI, `ToolName` at Bedrock.
+const MAX_TOOL_NAME_BYTES: usize = 64;
+
+/// The minimum of `max_output_tokens` in OpenAI's API description. Clients probe a model with `max_tokens: 1`.
+const MIN_RESPONSES_OUTPUT_TOKENS: u64 = 16;
+
+/// The ID format that a target accepts. An invalid ID is replaced by as much of its start as fits, followed by its
+/// hash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum IdFormat {
+    /// Letters, digits, `_` and `-`.
+    Plain { max_len: usize },
+    /// Any characters.
+    Short { max_len: usize },
+    /// Exactly this many letters and digits.
+    Exactly(usize),
+    /// No restrictions.
+    Unrestricted,
+}
+
+/// Adapts the request to a model and API. Records renamed tools in `request.echo` for the response.
+pub(super) fn adapt(
+    request: &mut Request,
+    wire: Wire,
+    (schema, model): (Schema, &str),
+) -> Result<(), Untranslatable> {
+    let is_chat = wire == Wire::ChatCompletions;
+    // An Azure deployment can have any name.
+    let is_openai = is_openai_model(model) || schema == Schema::AzureOpenAi;
+    let ids = if matches!(wire, Wire::Messages | Wire::Converse) {
+        IdFormat::Plain { max_len: 64 }
+    } else if is_chat && is_mistral_model(model) {
+        IdFormat::Exactly(9)
+    } else if is_chat || wire == Wire::Responses {
+        IdFormat::Short { max_len: 40 }
+    } else {
+        IdFormat::Unrestricted
+    };
+    rename_calls(&mut request.turns, ids);
+    // Anthropic allows names twice as long.
+    let max_len = if wire == Wire::Messages { 2 * MAX_TOOL_NAME_BYTES } else { MAX_TOOL_NAME_BYTES };
+    rename_tools(request, max_len);
+    billing_line::remove_from_turns(&mut request.turns);
+    image_history::relocate_images(&mut request.turns, wire, model);
+    if wire == Wire::Responses {
+        request.max_output = request.max_output.map(|max| max.max(MIN_RESPONSES_OUTPUT_TOKENS));
+    } else {
+        turn_order::group_tool_results(&mut request.turns);
+    }
+    if is_chat && !is_openai {
+        turn_order::keep_one_system_message(&mut request.turns);
+    } else if matches!(wire, Wire::Messages | Wire::Converse | Wire::GenerateContent) {
+        turn_order::demote_later_system(&mut request.turns);
+    }
+    if is_openai && (is_chat || wire == Wire::Responses) {
+        let is_open = |tool: &&mut Tool| tool.schema.as_ref().is_some_and(|schema| !is_closed(schema));
+        request.tools.iter_mut().filter(is_open).for_each(|tool| tool.strict = None);
+    }
+    if wire == Wire::CohereChat && request.format.is_some() {
+        add_json_instruction(&mut request.turns);
+    }
+    if wire == Wire::Converse
+        && !accepts_tool_choice_none(model)
+        && request.tool_choice == Some(ToolChoice::None)
+    {
+        request.tools.clear(); // Removing the tools prevents tool calls.
+    }
+    if wire == Wire::Converse && !accepts_result_images(model) {
+        turn_order::lift_result_images(&mut request.turns);
+    }
+    if wire == Wire::Converse && request.tools.is_empty() {
+        tool_calls_to_text(&mut request.turns);
+    }
+    if matches!(wire, Wire::Messages | Wire::Converse) && rejects_prefill(model) {
+        add_continue_turn(&mut request.turns);
+    }
+    if wire == Wire::Messages || (wire == Wire::Converse && model.contains("claude")) {
+        adapt_schemas(request)?;
+    }
+    Ok(())
+}
+
+/// Whether the name belongs to a Mistral model family.
+fn is_mistral_model(model: &str) -> bool {
+    ["mistral", "magistral", "ministral", "codestral", "devstral", "pixtral"]
+        .iter()
+        .any(|name| model.contains(name))
+}
+
+/// Converts an ID to a form that Anthropic accepts.
+pub(super) fn plain_id(id: &str) -> Cow<'_, str> {
+    IdFormat::Plain { max_len: 64 }.normalize(id)
+}
+
+impl IdFormat {
+    fn normalize(self, id: &str) -> Cow<'_, str> {
+        let (max_len, is_allowed): (usize, fn(char) -> bool) = match self {
+            Self::Plain { max_len } => (max_len, is_plain),
+            Self::Short { max_len } => (max_len, |_| true),
+            Self::Exactly(length) => (length, |ch| ch.is_ascii_alphanumeric()),
+            Self::Unrestricted => return Cow::Borrowed(id),
+        };
+        let is_exact = !matches!(self, Self::Exactly(length) if id.len() != length);
+        if is_exact && (1..=max_len).contains(&id.len()) && id.chars().all(is_allowed) {
+            return Cow::Borrowed(id);
+        }
+        let hash = stable_hash(id);
+        Cow::Owned(match self {
+            Self::Exactly(length) => hash.chars().take(length).collect(),
+            Self::Plain { .. } | Self::Short { .. } | Self::Unrestricted => {
+                let prefix_len = max_len - hash.len() - 1;
+                let prefix: String = id.chars().filter(|ch| is_plain(*ch)).take(prefix_len).collect();
+                format!("{prefix}_{hash}")
+            }
+        })
+    }
+}
+
+fn is_plain(ch: char) -> bool {
+    ch.is_ascii_alphanumeric() || matches!(ch, '_' | '-')
+}
+
+/// Hashes a string to 12 letters and digits with FNV-1a. The result must be the same on every node and in every
+/// release, because providers' prompt caches depend on it.
+fn stable_hash(text: &str) -> String {
+    const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
+    let hash = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    let mut remaining = text.as_bytes().iter().fold(0xcbf2_9ce4_8422_2325, hash);
+    let digits = (0..12).map(|_| {
+        let digit = LETTERS[usize::try_from(remaining % 36).unwrap_or_default()];
+        remaining /= 36;
+        char::from(digit)
+    });
+    digits.collect()
+}
+
+fn rename_calls(turns: &mut [Turn], ids: IdFormat) {
+    for part in turns.iter_mut().flat_map(|turn| &mut turn.parts) {
+        let (Content::ToolCall { id, .. } | Content::ToolResult { call_id: id, .. }) = &mut part.content
+        else {
+            continue;
+        };
+        if let Cow::Owned(renamed) = ids.normalize(id) {
+            *id = renamed;
+        }
+    }
+}
+
+fn rename_tools(request: &mut Request, max_len: usize) {
+    let ids = IdFormat::Plain { max_len };
+    let mut originals = BTreeMap::new();
+    let mut rename = |name: &mut String| {
+        if let Cow::Owned(renamed) = ids.normalize(name) {
+            originals.insert(renamed.clone(), std::mem::replace(name, renamed));
+        }
+    };
+    request.tools.iter_mut().for_each(|tool| rename(&mut tool.name));
+    if let Some(ToolChoice::Named(name)) = &mut request.tool_choice {
+        rename(name);
+    }
+    for part in request.turns.iter_mut().flat_map(|turn| &mut turn.parts) {
+        if let Content::ToolCall { name, .. } = &mut part.content {
+            rename(name);
+        }
+    }
+    request.echo.original_names = originals;
+}
+
+/// Adds an instruction to generate JSON. "Otherwise the model may end up getting stuck", according to the `cohere`
+/// package's documentation of `response_format`.
+fn add_json_instruction(turns: &mut Vec<Turn>) {
+    let mentions_json = |part: &Part| matches!(&part.content, Content::Text(text) if text.contains("JSON") || text.contains("json"));
+    // Only the opening turns decide, so that a later one does not change the cached prefix.
+    let opening = turns.iter().take_while(|turn| turn.role != Role::Assistant);
+    if !opening.flat_map(|turn| &turn.parts).any(mentions_json) {
+        let content = Content::Text(JSON_OBJECT_INSTRUCTION.to_owned());
+        let part = Part { content, cache: None, path: JsonPath::default() };
+        let first = turns.iter().take_while(|turn| turn.role == Role::System).count();
+        turns.insert(first, Turn { role: Role::System, parts: vec![part] });
+    }
+}
+
+/// If the last turn is the assistant's, appends a user turn that asks the model to continue.
+fn add_continue_turn(turns: &mut Vec<Turn>) {
+    let last = turns.iter().rfind(|turn| turn.role != Role::System);
+    if last.is_some_and(|last| last.role == Role::Assistant) {
+        let content = Content::Text("Go on exactly where you stopped, and repeat nothing.".to_owned());
+        let part = Part { content, cache: None, path: JsonPath::default() };
+        turns.push(Turn { role: Role::User, parts: vec![part] });
+    }
+}
+
+/// Rewrites tool calls and results as text, for a request that defines no tools and so expects no calls.
+fn tool_calls_to_text(turns: &mut [Turn]) {
+    for turn in turns {
+        let parts = std::mem::take(&mut turn.parts);
+        for Part { content, cache, path } in parts {
+            let (text, rest) = match content {
+                Content::ToolCall { name, arguments, .. } => {
+                    (format!("[tool {name} was called with {arguments}]"), None)
+                }
+                Content::ToolResult { parts, is_error: false, .. } => {
+                    ("[it answered]".to_owned(), Some(parts))
+                }
+                Content::ToolResult { parts, is_error: true, .. } => ("[it failed]".to_owned(), Some(parts)),
+                other @ (Content::Text(_)
+                | Content::Image(_)
+                | Content::Document(_)
+                | Content::Audio(_)
+                | Content::Thinking { .. }
+                | Content::RedactedThinking { .. }) => {
+                    turn.parts.push(Part { content: other, cache, path });
+                    continue;
+                }
+            };
+            turn.parts.push(Part { content: Content::Text(text), cache: None, path });
+            turn.parts.extend(rest.into_iter().flatten());
+            if let Some(last) = turn.parts.last_mut() {
+                last.cache = cache.or(last.cache.take());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::dialects::openai_chat;
+
+    fn suited(body: &Value, wire: Wire, model: &str) -> Request {
+        let mut request = (openai_chat::CODEC.decode_request)(body.to_string().as_bytes()).unwrap();
+        adapt(&mut request, wire, (Schema::OpenAi, model)).unwrap();
+        request
+    }
+
+    /// Who speaks, and what: text as it is, calls and results by their ids.
+    fn told(request: &Request) -> String {
+        let part = |part: &Part| match &part.content {
+            Content::Text(text) => text.replace("\n\n", "/"),
+            Content::ToolCall { id, .. } => format!("call {id}"),
+            Content::ToolResult { call_id, .. } => format!("result {call_id}"),
+            Content::Image(_)
+            | Content::Document(_)
+            | Content::Audio(_)
+            | Content::Thinking { .. }
+            | Content::RedactedThinking { .. } => "something else".to_owned(),
+        };
+        let turn = |turn: &Turn| {
+            let parts: Vec<String> = turn.parts.iter().map(part).collect();
+            format!("{:?}: {}", turn.role, parts.join(", "))
+        };
+        request.turns.iter().map(turn).collect::<Vec<_>>().join("; ")
+    }
+
+    #[test]
+    fn ids_are_ones_that_the_api_takes() {
+        let long = format!("call_{}", "x".repeat(60));
+        #[rustfmt::skip]
+        let rows = [
+            // wire                  model              id                     stays   why
+            (Wire::Messages,         "claude-opus-5",   "toolu_01-a",          true,   "Anthropic's own"),
+            (Wire::Messages,         "claude-opus-5",   "functions.weather:0", false,  "Kimi's"),
+            (Wire::Messages,         "claude-opus-5",   "é",                   false,  "nothing of it is left"),
+            (Wire::Converse,         "anthropic.x",     "functions.weather:0", false,  "the same at Bedrock"),
+            (Wire::ChatCompletions,  "kimi-k2",         "functions.weather:0", true,   "it wants its own back"),
+            (Wire::ChatCompletions,  "gpt-5",           &long,                 false,  "too long"),
+            (Wire::Responses,        "gpt-5",           &long,                 false,  "too long"),
+            (Wire::ChatCompletions,  "mistral-large",   "toolu_01",            false,  "9 letters and digits"),
+            (Wire::ChatCompletions,  "mistral-large",   "aB3456789",           true,   "its own"),
+            (Wire::GenerateContent,  "gemini-3",        &long,                 true,   "any"),
+        ];
+        for (wire, model, id, stays, why) in rows {
+            let call = json!({"id": id, "type": "function", "function": {"name": "f", "arguments": "{}"}});
+            let body = json!({"model": "m", "tools": [{"type": "function", "function": {"name": "f"}}], "messages": [
+                {"role": "user", "content": "x"}, {"role": "assistant", "tool_calls": [call]},
+                {"role": "tool", "tool_call_id": id, "content": "4"}]});
+            let request = suited(&body, wire, model);
+            let [Content::ToolCall { id: call, .. }, Content::ToolResult { call_id, .. }] =
+                [&request.turns[1].parts[0].content, &request.turns[2].parts[0].content]
+            else {
+                panic!("{request:?}")
+            };
+            assert_eq!((call == id, call), (stays, call_id), "{why}");
+            let max_len = if wire == Wire::ChatCompletions || wire == Wire::Responses { 40 } else { 70 };
+            assert!(!call.is_empty() && call.len() <= max_len, "{why}: {call}");
+            assert!(stays || call.chars().all(is_plain), "{why}: {call}");
+        }
+    }
+
+    #[test]
+    fn long_names_of_tools_are_told_apart() {
+        let names = ["a", "b"].map(|end| format!("mcp__{}__{end}", "server".repeat(12)));
+        let tools: Vec<Value> =
+            names.iter().map(|name| json!({"type": "function", "function": {"name": name}})).collect();
+        let request =
+            suited(&json!({"model": "m", "messages": [], "tools": tools}), Wire::Responses, "gpt-5");
+        for (tool, originals) in request.tools.iter().zip(&names) {
+            assert!(
+                tool.name.len() <= MAX_TOOL_NAME_BYTES && tool.name.starts_with("mcp__server"),
+                "{}",
+                tool.name
+            );
+            assert_eq!(request.echo.original_names.get(&tool.name), Some(originals));
+        }
+        assert_ne!(request.tools[0].name, request.tools[1].name);
+    }
+
+    #[test]
+    fn instructions_stand_first_where_a_template_wants_them_there() {
+        let say = |role: &str, text: &str| json!({"role": role, "content": text});
+        let messages = json!([
+            say("system", "a"),
+            say("developer", "b"),
+            say("user", "c"),
+            say("assistant", "d"),
+            say("system", "e"),
+            say("user", "f")
+        ]);
+        let body = json!({"model": "m", "messages": messages});
+        let moved = "System: a/b; User: c; Assistant: d; User: e/f";
+        assert_eq!(told(&suited(&body, Wire::ChatCompletions, "qwen3")), moved);
+        let as_it_was = "System: a; System: b; User: c; Assistant: d; System: e; User: f";
+        assert_eq!(told(&suited(&body, Wire::ChatCompletions, "gpt-5")), as_it_was);
+    }
+
+    #[test]
+    fn only_what_openai_takes_is_strict() {
+        let tool = |closed: bool| {
+            json!({"type": "function", "function": {"name": "f", "strict": true,
+            "parameters": {"type": "object", "properties": {}, "additionalProperties": !closed}}})
+        };
+        let body = json!({"model": "m", "messages": [], "tools": [tool(true), tool(false)]});
+        #[rustfmt::skip]
+        let rows = [
+            (Wire::ChatCompletions, "gpt-5",        [Some(true), None]),
+            (Wire::Responses,       "gpt-5",        [Some(true), None]),
+            (Wire::ChatCompletions, "llama",        [Some(true); 2]), // others are not so particular
+            (Wire::CohereChat,      "command-a",    [Some(true); 2]),
+        ];
+        for (wire, model, strict) in rows {
+            let tools = suited(&body, wire, model).tools;
+            assert_eq!(tools.iter().map(|tool| tool.strict).collect::<Vec<_>>(), strict, "{wire:?} {model}");
+        }
+    }
+
+    #[test]
+    fn cohere_is_told_of_the_json_that_it_is_to_write() {
+        let say = |role: &str, text: &str| json!({"role": role, "content": text});
+        let spoken_of = format!("System: a; System: {JSON_OBJECT_INSTRUCTION}; User: b");
+        #[rustfmt::skip]
+        let rows = [
+            ("json_object", "b",         &*spoken_of),
+            ("text",        "b",         "System: a; User: b"),
+            ("json_object", "As JSON.",  "System: a; User: As JSON."), // it knows
+        ];
+        for (format, question, expected) in rows {
+            let messages = [say("system", "a"), say("user", question)];
+            let body = json!({"model": "m", "messages": messages, "response_format": {"type": format}});
+            assert_eq!(told(&suited(&body, Wire::CohereChat, "command-a")), expected);
+        }
+    }
+
+    #[test]
+    fn newer_claudes_are_asked_to_go_on() {
+        let body = json!({"model": "m", "messages": [
+            {"role": "user", "content": "x"}, {"role": "assistant", "content": "y"}]});
+        for (model, turns) in [("claude-sonnet-4-5", 2), ("claude-opus-4-6", 3), ("my-model", 2)] {
+            assert_eq!(suited(&body, Wire::Messages, model).turns.len(), turns, "{model}");
+        }
+    }
+
+    #[test]
+    fn calls_are_told_where_no_tools_are_given() {
+        let call = json!({"id": "c1", "type": "function", "function": {"name": "f", "arguments": "{}"}});
+        let messages = json!([{"role": "user", "content": "x"}, {"role": "assistant", "tool_calls": [call]},
+            {"role": "tool", "tool_call_id": "c1", "content": "4"}]);
+        let mut body = json!({"model": "m", "messages": messages});
+        let texts = "User: x; Assistant: [tool f was called with {}]; User: [it answered], 4";
+        assert_eq!(told(&suited(&body, Wire::Converse, "anthropic.claude")), texts);
+        body["tools"] = json!([{"type": "function", "function": {"name": "f"}}]);
+        body["tool_choice"] = json!("none");
+        // Claude can be told so, others have to do without.
+        for (model, tools) in [("anthropic.claude", 1), ("meta.llama4", 0)] {
+            let request = suited(&body, Wire::Converse, model);
+            assert_eq!((request.tools.len(), told(&request) == texts), (tools, tools == 0), "{model}");
+        }
+        body["tool_choice"] = json!("auto");
+        assert_eq!(
+            told(&suited(&body, Wire::Converse, "anthropic.claude")),
+            "User: x; Assistant: call c1; User: result c1"
+        );
+    }
+}

@@ -1,0 +1,80 @@
+//! JSON-RPC errors.
+
+use http::StatusCode;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+/// The gateway refused the request. JSON-RPC reserves -32000 to -32099 for server errors.
+pub const REFUSED: i64 = -32_000;
+/// The method is not known.
+pub const UNKNOWN_METHOD: i64 = -32_601;
+const PARSE_ERROR: i64 = -32_700;
+const INVALID_REQUEST: i64 = -32_600;
+const INVALID_PARAMS: i64 = -32_602;
+/// A header does not match the body (MCP 2026-07-28).
+const HEADER_MISMATCH: i64 = -32_020;
+/// The protocol version is not supported (MCP 2026-07-28).
+const UNSUPPORTED_VERSION: i64 = -32_022;
+
+/// A JSON-RPC error with its HTTP status.
+#[derive(Clone, Debug, PartialEq)]
+pub struct JsonRpcError {
+    /// The HTTP status, for clients that do not read the body.
+    pub status: StatusCode,
+    /// The JSON-RPC error code.
+    pub code: i64,
+    /// A description for people and models.
+    pub message: String,
+    /// Machine-readable details.
+    pub data: Option<Value>,
+}
+
+impl JsonRpcError {
+    /// An error with any status and code.
+    pub fn new(status: StatusCode, code: i64, message: impl Into<String>) -> Self {
+        Self { status, code, message: message.into(), data: None }
+    }
+
+    /// The body is not valid JSON.
+    pub(super) fn parse_error(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, PARSE_ERROR, message)
+    }
+
+    /// The body is not a valid JSON-RPC message.
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, INVALID_REQUEST, message)
+    }
+
+    /// A parameter is missing or names something that does not exist. The protocol requires HTTP status 200 for this.
+    pub fn invalid_params(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::OK, INVALID_PARAMS, message)
+    }
+
+    /// A header does not match the body.
+    pub fn header_mismatch(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, HEADER_MISMATCH, message)
+    }
+
+    /// The method does not exist. The stateless protocol requires HTTP status 404 for this.
+    pub fn unknown_method(method: &str, is_stateless: bool) -> Self {
+        let status = if is_stateless { StatusCode::NOT_FOUND } else { StatusCode::OK };
+        Self::new(status, UNKNOWN_METHOD, format!("Method not found: {method}"))
+    }
+
+    /// The requested protocol version is not supported.
+    pub fn unsupported_version(requested: &str, supported: &[String]) -> Self {
+        let data = json!({"requested": requested, "supported": supported});
+        let message = "Unsupported protocol version";
+        Self { data: Some(data), ..Self::new(StatusCode::BAD_REQUEST, UNSUPPORTED_VERSION, message) }
+    }
+
+    /// Encodes the error response to request `id`.
+    pub fn to_json(&self, id: Option<&RawValue>) -> Vec<u8> {
+        let mut error = json!({"code": self.code, "message": self.message});
+        if let Some(data) = &self.data {
+            error["data"] = data.clone();
+        }
+        let id = id.map_or("null", RawValue::get);
+        format!(r#"{{"jsonrpc":"2.0","id":{id},"error":{error}}}"#).into_bytes()
+    }
+}

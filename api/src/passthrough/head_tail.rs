@@ -1,0 +1,117 @@
+//! Fast path that reads the model and usage from the start and end of a long response. The middle is mostly one string
+//! or array of numbers, and parsing it would cost more than all other work on the response.
+//!
+//! This is correct because an unescaped `"usage"` cannot occur inside a string, and an object that closes at the body's
+//! last byte is the top-level object. Other layouts fall back to a full parse.
+
+use std::fmt;
+
+use memchr::memmem;
+use serde::Deserializer as _;
+use serde::de::{IgnoredAny, MapAccess, Visitor};
+
+use super::choices::Chunk;
+use crate::borrowed::Text;
+use crate::stats::ResponseStats;
+use crate::wire::Wire;
+
+/// Shorter bodies are parsed in full, because there is little to skip.
+const MIN_BODY_BYTES: usize = 256;
+/// A detailed usage object is a few hundred bytes, and the members after it are short too.
+pub(crate) const MAX_TAIL_BYTES: usize = 8 * 1024;
+
+/// Records the model and usage of `body`. Returns false, without recording anything, if a full parse is needed.
+pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> bool {
+    if body.len() < MIN_BODY_BYTES {
+        return false;
+    }
+    let Some(tail) = usage_object(body) else { return false };
+    let Some(chunk) = serde_json::from_slice::<Chunk<'_>>(&tail).ok().filter(Chunk::has_usage) else {
+        return false;
+    };
+    let Some(model) = model(body) else { return false };
+    chunk.record(stats);
+    stats.record_model(&model);
+    true
+}
+
+/// Records the usage of a response that was too large to buffer, given its last bytes.
+pub(crate) fn record_tail(wire: Wire, tail: &[u8], stats: &mut ResponseStats) {
+    if let Some(object) = usage_object(tail) {
+        let _estimated_on_error = super::unstreamed::record(wire, &object, stats);
+    }
+    stats.complete = true;
+}
+
+/// The members from the last `usage` or `usageMetadata` on, as an object. It is valid JSON only if they are top-level members.
+fn usage_object(body: &[u8]) -> Option<Vec<u8>> {
+    let tail = &body[body.len().saturating_sub(MAX_TAIL_BYTES)..];
+    let at = memmem::rfind(tail, b"\"usage\"").or_else(|| memmem::rfind(tail, b"\"usageMetadata\""))?;
+    Some([b"{", &tail[at..]].concat())
+}
+
+/// Returns the model if it precedes `choices` or `data`.
+fn model(body: &[u8]) -> Option<String> {
+    let mut visitor = ModelVisitor { model: None };
+    // The visitor stops early on purpose, which makes the deserializer return an error.
+    let _stopped_early = serde_json::Deserializer::from_slice(body).deserialize_map(&mut visitor);
+    visitor.model
+}
+
+struct ModelVisitor {
+    model: Option<String>,
+}
+
+impl<'de> Visitor<'de> for &mut ModelVisitor {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some(key) = map.next_key::<Text<'de>>()? {
+            match &*key {
+                "model" => {
+                    self.model = Some(map.next_value::<Text<'de>>()?.0.into_owned());
+                    break;
+                }
+                "choices" | "data" => break,
+                _ => drop(map.next_value::<IgnoredAny>()?),
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_top_level_usage_counts() {
+        let long = "x".repeat(MIN_BODY_BYTES);
+        let usage = r#""usage":{"prompt_tokens":3,"completion_tokens":4,"total_tokens":7}"#;
+        #[rustfmt::skip]
+        let cases = [
+            // body                                                                              input     why
+            (format!(r#"{{"model":"m","choices":["{long}"],{usage}}}"#),                         Some(3)), // the usual order
+            (format!(r#"{{"model":"m","data":["{long}"],{usage},"system_fingerprint":"f"}} "#),  Some(3)), // something behind it
+            (format!(r#"{{"choices":["{long}"],"model":"m",{usage}}}"#),                         None),    // the model is behind the long part
+            (format!(r#"{{"model":"m","choices":["{long}",{{{usage}}}]}}"#),                     None),    // not the top level's
+            (format!(r#"{{"model":"m","choices":["{long}\"usage\":{{}}"]}}"#),                   None),    // inside a string
+            (format!(r#"{{"model":"m",{usage},"choices":["{long}{long}{long}"]}}"#),             None),    // not at the end
+            (format!(r#"{{"model":"m","choices":["{long}"],"usage":null}}"#),                    None),    // none at all
+            (format!(r#"{{"model":"m","choices":["{long}"],{usage}"#),                           None),    // cut short
+            (format!(r#"{{"model":"m",{usage}}}"#),                                              None),    // short: read whole
+        ];
+        for (body, input) in cases {
+            let mut stats = ResponseStats::default();
+            let noted = record(body.as_bytes(), &mut stats);
+            let shown = format!("{}…{}", &body[..30], &body[body.len() - 30..]);
+            assert_eq!(noted, input.is_some(), "{shown}");
+            assert_eq!(stats.usage.map(|usage| usage.input), input, "{shown}");
+            assert_eq!(stats.response_model.as_deref(), input.map(|_| "m"), "{shown}");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Meters unstreamed responses, which are parsed once when they are complete.
+
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::error::Category;
+
+use super::choices::Chunk;
+use super::responses::Response;
+use super::tokens::AnthropicTokens;
+use super::{cohere, converse, generated, head_tail, media, reranked};
+use crate::borrowed::{Text, TextBytes};
+use crate::error::Malformed;
+use crate::modalities;
+use crate::searches;
+use crate::stats::ResponseStats;
+use crate::wire::Wire;
+
+/// Records the stats of a complete response in format `wire`. A body in an unexpected format is accepted, but a
+/// truncated one is an error.
+pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Result<(), Malformed> {
+    searches::record(wire, body, stats);
+    modalities::record(wire, body, stats);
+    let parsed = match wire {
+        Wire::ChatCompletions | Wire::Completions | Wire::Embeddings if head_tail::record(body, stats) => {
+            Ok(())
+        }
+        Wire::ChatCompletions | Wire::Completions | Wire::Embeddings => {
+            serde_json::from_slice::<Chunk<'_>>(body).map(|response| response.record(stats))
+        }
+        Wire::Responses => {
+            let output = read_or_default::<ResponseOutput>(body).output;
+            stats.record_output(output.iter().map(OutputItem::output_bytes).sum());
+            serde_json::from_slice::<Response<'_>>(body).map(|response| response.record(stats))
+        }
+        Wire::Rerank => {
+            serde_json::from_slice::<reranked::Ranking>(body).map(|response| response.record(stats))
+        }
+        Wire::Transcriptions | Wire::Translations => media::record_transcript(body, stats),
+        // Audio is not buffered, so there is nothing to parse.
+        Wire::Speech => Ok(()),
+        Wire::ImageGenerations | Wire::ImageEdits | Wire::ImageVariations | Wire::SystemOne => {
+            serde_json::from_slice::<Response<'_>>(body).map(|response| response.record(stats))
+        }
+        // The last three formats are always translated, and the translation reads their usage.
+        Wire::InputTokens
+        | Wire::CountTokens
+        | Wire::Tokenize
+        | Wire::CountContents
+        | Wire::CountConverse
+        | Wire::CountInvoke
+        | Wire::GoogleEmbeddings
+        | Wire::AmazonEmbeddings
+        | Wire::CohereEmbeddings => serde_json::from_slice::<IgnoredAny>(body).map(drop),
+        Wire::Messages => serde_json::from_slice::<Message<'_>>(body).map(|response| response.record(stats)),
+        Wire::GenerateContent => generated::record(body, stats),
+        Wire::CohereChat => {
+            serde_json::from_slice::<cohere::ChatResponse>(body).map(|response| response.record(stats))
+        }
+        Wire::Converse => {
+            serde_json::from_slice::<converse::ConverseResponse>(body).map(|response| response.record(stats))
+        }
+    };
+    match parsed.map_err(|error| error.classify()) {
+        Err(Category::Eof) => {
+            Err(Malformed::new(format!("the upstream's response is truncated after {} bytes", body.len())))
+        }
+        Ok(()) | Err(Category::Data | Category::Syntax | Category::Io) => {
+            stats.complete = true;
+            Ok(())
+        }
+    }
+}
+
+fn read_or_default<T: DeserializeOwned + Default>(body: &[u8]) -> T {
+    serde_json::from_slice(body).unwrap_or_default()
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ResponseOutput {
+    output: Vec<OutputItem>,
+}
+
+/// A message, reasoning item or tool call.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct OutputItem {
+    content: Option<Vec<Part>>,
+    summary: Option<Vec<Part>>,
+    arguments: TextBytes,
+    input: TextBytes,
+}
+
+/// A part of an item, or a block of a message.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Part {
+    text: TextBytes,
+    refusal: TextBytes,
+    thinking: TextBytes,
+    /// Tool arguments. They are a JSON object, so only their string values are counted.
+    input: TextBytes,
+}
+
+impl OutputItem {
+    fn output_bytes(&self) -> u64 {
+        let parts = [&self.content, &self.summary].into_iter().flatten().flatten();
+        parts.map(Part::output_bytes).sum::<u64>() + self.arguments.0 + self.input.0
+    }
+}
+
+impl Part {
+    pub(super) fn output_bytes(&self) -> u64 {
+        self.text.0 + self.refusal.0 + self.thinking.0 + self.input.0
+    }
+}
+
+#[derive(Deserialize)]
+struct Message<'a> {
+    #[serde(borrow, default)]
+    model: Text<'a>,
+    content: Option<Vec<Part>>,
+    usage: Option<AnthropicTokens>,
+}
+
+impl Message<'_> {
+    fn record(&self, stats: &mut ResponseStats) {
+        stats.record_model(&self.model);
+        stats.record_output(self.content.iter().flatten().map(Part::output_bytes).sum());
+        if let Some(usage) = &self.usage {
+            stats.usage = Some(usage.usage());
+            stats.terms = usage.terms();
+        }
+    }
+}

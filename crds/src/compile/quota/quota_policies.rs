@@ -1,0 +1,260 @@
+//! Compiles QuotaPolicies into strict budgets, with the semantics that Envoy AI Gateway documents: every matching
+//! bucket is charged, and a request is admitted while at least one bucket of its model has quota left.
+//!
+//! Windows are aligned to their unit in UTC, and usage never exceeds the quota within a window.
+
+use std::collections::BTreeMap;
+
+use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
+use tollgate_ratelimit::ledger::regions::RegionReserves;
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
+use tollgate_ratelimit::window::{Fixed, Period, Window};
+
+use super::budgets::{Context, add};
+use super::measures::{self, CostUnit};
+use super::selectors::{self, Selection};
+use crate::compile::index::Entry;
+use crate::load::Loaded;
+use crate::problem::{Problem, excerpt};
+use crate::resources::{
+    BucketRule, ModelQuota, PerModelQuota, QuotaDuration, QuotaMode, QuotaPolicySpec, QuotaValue,
+    ServiceQuota,
+};
+use crate::snapshot::{
+    BudgetBuilder, CompiledBudget, Condition, MissingDimension, ReservationMode, ResourceName,
+};
+
+/// The cost expression of a policy that sets none.
+const DEFAULT_EXPRESSION: &str = "total_tokens";
+/// The model name that stands for the `serviceQuota`, which covers all models of a backend.
+const ALL_MODELS: &str = "";
+
+/// A policy and one of its target backends.
+struct QuotaTarget<'s> {
+    loaded: &'s Loaded,
+    backend: ResourceName,
+}
+
+/// A QuotaPolicy bucket, from which one budget is built.
+struct Bucket<'b> {
+    /// The bucket's field in the policy. `name` is the last part of the budget's name.
+    path: &'b str,
+    name: String,
+    value: &'b QuotaValue,
+    cost_unit: CostUnit,
+    model: Option<&'b str>,
+    selected: Selection,
+    enforcement: Enforcement,
+    alternatives: Option<u32>,
+}
+
+/// Compiles every QuotaPolicy. If two policies cover the same model and backend, the first by name applies.
+pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, problems: &mut Vec<Problem>) {
+    let mut policies: Vec<Entry<'_, QuotaPolicySpec>> = context.index.quota_policies.iter().collect();
+    policies.sort_by_key(|policy| &policy.loaded.name);
+    let mut owners: BTreeMap<(ResourceName, String), ResourceName> = BTreeMap::new();
+    for Entry { loaded, spec } in policies {
+        let QuotaPolicySpec { target_refs, service_quota, per_model_quotas } = spec;
+        if target_refs.is_empty() {
+            problems.push(loaded.problem("spec.targetRefs", "none", "at least one AIServiceBackend"));
+        }
+        for (i, target) in target_refs.iter().enumerate() {
+            let backend = ResourceName::new(&*loaded.name.namespace, &*target.name);
+            if context.index.service_backends.find(&backend).is_none() {
+                let expected = context.index.missing("AIServiceBackend", &backend);
+                problems.push(loaded.problem(
+                    &format!("spec.targetRefs[{i}]"),
+                    excerpt(&target.name),
+                    expected,
+                ));
+                continue;
+            }
+            let scope = QuotaTarget { loaded, backend };
+            let mut claim = |model: &str, path: &str, problems: &mut Vec<Problem>| {
+                claim(&mut owners, &scope, (model, path), problems)
+            };
+            if let Some(quota) = service_quota
+                && claim(ALL_MODELS, "spec.serviceQuota", problems)
+            {
+                add_service_quota(context, &scope, quota, (budgets, problems));
+            }
+            for (number, PerModelQuota { model_name, quota }) in per_model_quotas.iter().enumerate() {
+                let path = format!("spec.perModelQuotas[{number}]");
+                if claim(model_name, &format!("{path}.modelName"), problems) {
+                    report_unused_model(context, &scope, (&path, model_name), problems);
+                    add_model_quota(context, &scope, (&path, model_name, quota), (budgets, problems));
+                }
+            }
+        }
+    }
+}
+
+fn claim(
+    owners: &mut BTreeMap<(ResourceName, String), ResourceName>,
+    scope: &QuotaTarget<'_>,
+    (model, path): (&str, &str),
+    problems: &mut Vec<Problem>,
+) -> bool {
+    let key = (scope.backend.clone(), model.to_owned());
+    if let Some(first) = owners.get(&key) {
+        let expected = format!(
+            "one quota per model and backend ({first} already sets this quota for {} and applies)",
+            scope.backend
+        );
+        problems.push(scope.loaded.problem(path, excerpt(model), expected));
+        return false;
+    }
+    owners.insert(key, scope.loaded.name.clone());
+    true
+}
+
+/// Reports a quota for a model that is never sent to the backend, because the quota would limit nothing.
+fn report_unused_model(
+    context: &Context<'_, '_>,
+    scope: &QuotaTarget<'_>,
+    (path, model): (&str, &str),
+    problems: &mut Vec<Problem>,
+) {
+    let asked = context.routed.rules.iter().any(|rule| {
+        let mut candidates =
+            rule.candidates.iter().filter(|candidate| candidate.backend.name == scope.backend);
+        candidates.any(|candidate| match candidate.fixed_model() {
+            Some(asked) => asked == model,
+            // A rule that names no model can send any model.
+            None => {
+                rule.models.is_empty()
+                    || rule.any_model
+                    || rule.models.iter().any(|asked| candidate.model(asked) == model)
+            }
+        })
+    });
+    if !asked {
+        let expected = format!(
+            "a model that a route rule sends to {} (a matched model or a modelNameOverride)",
+            scope.backend
+        );
+        problems.push(scope.loaded.problem(&format!("{path}.modelName"), excerpt(model), expected));
+    }
+}
+
+fn add_service_quota(
+    context: &Context<'_, '_>,
+    scope: &QuotaTarget<'_>,
+    ServiceQuota { cost_expression, quota }: &ServiceQuota,
+    (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
+) {
+    let path = "spec.serviceQuota";
+    let Some(counted) = cost_unit(scope, (path, cost_expression.as_deref()), problems) else { return };
+    let bucket = Bucket {
+        path,
+        name: "service".to_owned(),
+        value: quota,
+        cost_unit: counted,
+        model: None,
+        selected: Selection::default(),
+        enforcement: Enforcement::Strict,
+        alternatives: None,
+    };
+    add(context, (scope.loaded, path), bucket_budget(scope, bucket), (budgets, problems));
+}
+
+fn add_model_quota(
+    context: &Context<'_, '_>,
+    scope: &QuotaTarget<'_>,
+    (path, model, quota): (&str, &str, &ModelQuota),
+    (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
+) {
+    let ModelQuota { cost_expression, mode: QuotaMode::Shared, default_bucket, bucket_rules } = quota;
+    let path = format!("{path}.quota");
+    let Some(counted) = cost_unit(scope, (&path, cost_expression.as_deref()), problems) else { return };
+    if default_bucket.is_none() && bucket_rules.is_empty() {
+        problems.push(scope.loaded.problem(&path, "", "defaultBucket or bucketRules"));
+    }
+    let enforced = bucket_rules.iter().filter(|rule| !rule.shadow_mode).count();
+    let several = enforced + usize::from(default_bucket.is_some()) > 1;
+    let alternatives = several.then(|| budgets.next_alternative_group());
+    let mut add_bucket = |bucket: Bucket<'_>, problems: &mut Vec<Problem>| {
+        let path = bucket.path;
+        add(context, (scope.loaded, path), bucket_budget(scope, bucket), (&mut *budgets, problems));
+    };
+    if let Some(value) = default_bucket {
+        let bucket = Bucket {
+            path: &format!("{path}.defaultBucket"),
+            name: format!("{model}/default"),
+            value,
+            cost_unit: counted.clone(),
+            model: Some(model),
+            selected: Selection::default(),
+            enforcement: Enforcement::Strict,
+            alternatives,
+        };
+        add_bucket(bucket, problems);
+    }
+    for (number, BucketRule { client_selectors, quota, shadow_mode }) in bucket_rules.iter().enumerate() {
+        let path = format!("{path}.bucketRules[{number}]");
+        let Some(selected) = selectors::read(scope.loaded, &path, client_selectors, problems) else {
+            continue;
+        };
+        let bucket = Bucket {
+            path: &path,
+            name: format!("{model}/{number}"),
+            value: quota,
+            cost_unit: counted.clone(),
+            model: Some(model),
+            selected,
+            enforcement: if *shadow_mode { Enforcement::Shadow } else { Enforcement::Strict },
+            alternatives: alternatives.filter(|_| !shadow_mode),
+        };
+        add_bucket(bucket, problems);
+    }
+}
+
+fn cost_unit(
+    scope: &QuotaTarget<'_>,
+    (path, expression): (&str, Option<&str>),
+    problems: &mut Vec<Problem>,
+) -> Option<CostUnit> {
+    let source = expression.unwrap_or(DEFAULT_EXPRESSION);
+    let read = measures::from_source(source);
+    read.map_err(|expected| {
+        problems.push(scope.loaded.problem(&format!("{path}.costExpression"), excerpt(source), expected));
+    })
+    .ok()
+}
+
+fn bucket_budget(scope: &QuotaTarget<'_>, bucket: Bucket<'_>) -> CompiledBudget {
+    let QuotaTarget { loaded, backend } = scope;
+    let Bucket { path: _, name, value, cost_unit, model, selected, enforcement, alternatives } = bucket;
+    let QuotaValue { limit, duration } = value;
+    let every = match duration {
+        QuotaDuration::Second => Period::Second,
+        QuotaDuration::Minute => Period::Minute,
+        QuotaDuration::Hour => Period::Hour,
+        QuotaDuration::Day => Period::Day,
+    };
+    let Selection { mut matchers, mut conditions, per } = selected;
+    let (unit, expression) = cost_unit;
+    matchers.push(Matcher { dimension: Dimension::Backend, patterns: vec![backend.to_string()] });
+    conditions.extend(model.map(|model| Condition::UpstreamModel(model.to_owned())));
+    CompiledBudget {
+        reserved: RegionReserves::new(),
+        resource: format!("{} {}", loaded.kind, loaded.name),
+        budget: Budget {
+            name: format!("QuotaPolicy/{}/{}/{name}", loaded.name, backend.name),
+            covers: BudgetSelector { matchers },
+            per,
+            unit,
+            limit: *limit,
+            window: Window::Fixed(Fixed { every, zone: "UTC".to_owned(), boundaries: Vec::new() }),
+            enforcement,
+            on_exhausted: OnExhausted::NextPriority,
+        },
+        expression,
+        alternative_group: alternatives,
+        depends_on_backend: true,
+        conditions,
+        rules: None,
+        missing_dimension: MissingDimension::Skip,
+        reservation_mode: ReservationMode::MaxCost,
+    }
+}

@@ -1,0 +1,82 @@
+//! Selects the listener for a request: among the listeners on its port, the one with the most specific hostname. Routes
+//! attached only to other listeners are not considered.
+
+use std::collections::HashMap;
+use std::fmt;
+
+use super::host::HostMap;
+use super::{Listener, Protocol, Snapshot};
+
+/// An index into [`Snapshot::listeners`].
+pub type ListenerId = usize;
+
+/// The port and protocol on which a client connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InboundPort {
+    /// The port that the client connected to.
+    pub port: u16,
+    /// The protocol of the connection.
+    pub protocol: Protocol,
+    /// Whether this is the node's own listen address. If no listener uses its port, that address serves the listeners
+    /// of all ports. Among listeners with the same hostname, it serves the first.
+    pub is_node_address: bool,
+}
+
+/// An index of the listeners by port and host.
+#[derive(Debug, Default)]
+pub struct ListenerTable {
+    by_port: HashMap<(u16, Protocol), HostMap<Option<ListenerId>>>,
+    node_address: HashMap<Protocol, HostMap<Option<ListenerId>>>,
+}
+
+/// Formats a list of listener IDs.
+pub(super) struct ListenerIds<'a>(pub(super) &'a [ListenerId]);
+
+impl ListenerTable {
+    pub(crate) fn new(listeners: &[Listener]) -> Self {
+        let mut table = Self::default();
+        for (listener_id, Listener { port, protocol, hostname, .. }) in listeners.iter().enumerate() {
+            let by_host = table.by_port.entry((*port, *protocol)).or_default();
+            by_host.entry(hostname.as_ref()).get_or_insert(listener_id);
+            table
+                .node_address
+                .entry(*protocol)
+                .or_default()
+                .entry(hostname.as_ref())
+                .get_or_insert(listener_id);
+        }
+        table
+    }
+
+    /// Returns the listener that serves `host` (lowercase, without a port).
+    pub fn find(&self, inbound: InboundPort, host: &str) -> Option<ListenerId> {
+        let InboundPort { port, protocol, is_node_address } = inbound;
+        let fallback = || self.node_address.get(&protocol).filter(|_| is_node_address);
+        let by_host = self.by_port.get(&(port, protocol)).or_else(fallback)?;
+        by_host.matching(host).find_map(|(_, listener_id)| *listener_id)
+    }
+}
+
+impl Snapshot {
+    /// Returns the listener that serves `host` (lowercase, without a port).
+    pub fn find_listener(&self, inbound: InboundPort, host: &str) -> Option<ListenerId> {
+        self.listener_table.find(inbound, host)
+    }
+
+    /// Whether every listener is reachable through the node's own listen address on the given port.
+    pub fn serves_all_listeners_at(&self, node_port: u16) -> bool {
+        self.listeners.iter().enumerate().all(|(listener_id, Listener { port, protocol, hostname, .. })| {
+            let serves_all_ports = || !self.listener_table.by_port.contains_key(&(node_port, *protocol));
+            let first =
+                || self.listener_table.node_address.get(protocol)?.get(hostname.as_ref()).copied().flatten();
+            *port == node_port || (serves_all_ports() && first() == Some(listener_id))
+        })
+    }
+}
+
+impl fmt::Display for ListenerIds<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let numbers: Vec<String> = self.0.iter().map(ToString::to_string).collect();
+        write!(f, "listener {}", numbers.join(", "))
+    }
+}

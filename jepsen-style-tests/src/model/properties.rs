@@ -1,0 +1,153 @@
+//! The properties that are checked in every reachable state. They compare the ledger with the actual spend, which only
+//! the model knows.
+
+use stateright::Property;
+use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::budget::BudgetId;
+use tollgate_ratelimit::ledger::LeaseView;
+use tollgate_ratelimit::unit::Amount;
+
+use super::node::{LocalLease, Node, Run, Tally, Totals};
+use super::world::{TransitionError, WINDOW_MS, WINDOWS, World};
+use super::{QuotaModel, State};
+
+/// The main safety property. The other properties support it.
+pub const LIMITS_HOLD: &str = "no window is spent beyond its limit";
+
+/// The safety properties, and reachability properties that prove that the search covers the relevant states.
+pub(super) fn all() -> Vec<Property<QuotaModel>> {
+    vec![
+        Property::always(LIMITS_HOLD, |_, state: &State| within_limits(&state.world)),
+        Property::always("the ledger's invariants hold", |_, state: &State| {
+            state.world.wrong != Some(TransitionError::Stopped) && state.world.ledger.check().is_ok()
+        }),
+        Property::always("value is conserved", |_, state: &State| conserved(&state.world)),
+        Property::always("the ledger records only what happened", |_, state: &State| {
+            records_only_actual(&state.world)
+        }),
+        Property::always("a batch counts once", |_, state: &State| {
+            state.world.wrong != Some(TransitionError::Reapplied)
+        }),
+        Property::always("valid batches are accepted", |_, state: &State| {
+            state.world.wrong != Some(TransitionError::Disbelieved)
+        }),
+        Property::always("a lease belongs to the current window", |_, state: &State| {
+            state.world.wrong != Some(TransitionError::Window)
+        }),
+        Property::always("cluster time never runs backwards", |_, state: &State| {
+            state.world.wrong != Some(TransitionError::Backwards)
+        }),
+        Property::always("at rest, the ledger matches the actual spend", |_, state: &State| {
+            !is_quiescent(&state.world) || matches_ground_truth(&state.world)
+        }),
+        Property::always("at rest, every lease has a live holder", |_, state: &State| {
+            !is_quiescent(&state.world) || nothing_stranded(&state.world)
+        }),
+        Property::sometimes("a full limit is spent and reported", |_, state: &State| {
+            let truth = &state.world.truth;
+            is_quiescent(&state.world)
+                && truth.spent.iter().zip(&truth.highest).any(|(spent, limit)| spent >= limit)
+        }),
+        Property::sometimes("every event in the scope has occurred", |model: &QuotaModel, state: &State| {
+            let (scope, world) = (&model.scope, &state.world);
+            let counts = &world.spare;
+            let truth = &world.truth;
+            world.clock + 1 == scope.times_ms.len()
+                && (counts.crashes, counts.forgotten) == (scope.crashes, scope.forgotten)
+                && counts.limits == scope.limits.len()
+                && (is_quiescent(world) || scope.forgotten > 0)
+                && (world.window() == 0 || truth.spent.iter().all(|spent| *spent > 0))
+        }),
+    ]
+}
+
+fn runs(world: &World) -> impl Iterator<Item = &Run> {
+    world.nodes.iter().filter_map(|node| node.run.as_ref())
+}
+
+/// Open reservations count too, because nothing can prevent them from being spent.
+fn within_limits(world: &World) -> bool {
+    let mut used = world.truth.spent;
+    for (window, reserved) in runs(world).flat_map(Run::open_reservations) {
+        used[window.min(WINDOWS - 1)] += reserved;
+    }
+    let bounds = world.truth.highest.iter().zip(&world.truth.overran).map(|(limit, overran)| limit + overran);
+    used.iter().zip(bounds).all(|(used, bound)| *used <= bound)
+}
+
+fn outstanding(lease: &LeaseView) -> i128 {
+    i128::from(lease.record.granted) - i128::from(lease.record.settled) - i128::from(lease.record.returned)
+}
+
+fn conserved(world: &World) -> bool {
+    world.ledger.buckets().all(|bucket| {
+        let out: i128 = world.ledger.leases(&bucket.name, bucket.window.start).iter().map(outstanding).sum();
+        let overran: Amount = world.truth.overran.iter().sum();
+        let carried = bucket.adjusted <= 0 && bucket.adjusted.unsigned_abs() <= overran;
+        let allowed = i128::from(world.truth.limit) + i128::from(bucket.adjusted);
+        carried && i128::from(bucket.spent) + out + bucket.free == allowed
+    })
+}
+
+fn all_leases(ledger: &Ledger) -> impl Iterator<Item = LeaseView> {
+    ledger.buckets().flat_map(|bucket| ledger.leases(&bucket.name, bucket.window.start))
+}
+
+fn local_lease<'a>(world: &'a World, lease: &LeaseView) -> Option<&'a LocalLease> {
+    let run = runs(world).find(|run| run.session == lease.session)?;
+    run.leases.iter().find(|local| local.id == lease.record.lease)
+}
+
+/// The ledger records only amounts that were actually spent or returned, and no node holds more than it was granted.
+fn records_only_actual(world: &World) -> bool {
+    let buckets = world.ledger.buckets().all(|bucket| {
+        let window = usize::try_from(bucket.window.start.0 / WINDOW_MS).unwrap_or(usize::MAX);
+        let spent = world.truth.spent.get(window).copied().unwrap_or_default();
+        bucket.spent - bucket.forfeited <= spent
+    });
+    let leases = all_leases(&world.ledger).all(|lease| {
+        local_lease(world, &lease).is_none_or(|local| {
+            lease.record.settled <= local.totals.settled
+                && lease.record.returned <= local.totals.returned
+                && local.granted <= lease.record.granted
+        })
+    });
+    let (recorded, truth) = (recorded_total(world), world.truth.finished);
+    buckets && leases && recorded.requests <= truth.requests && recorded.cost <= truth.cost
+}
+
+fn recorded_total(world: &World) -> Tally {
+    let mut sum = Tally::default();
+    for (_, row) in world.ledger.rows().rows() {
+        sum.add(Tally { requests: row.requests, cost: row.usage.total });
+    }
+    sum
+}
+
+/// Every node is running, has had all its usage confirmed, and has no earlier run to settle.
+pub(super) fn is_quiescent(world: &World) -> bool {
+    let is_idle = |node: &Node| node.journal.is_none() && node.run.as_ref().is_some_and(Run::is_quiescent);
+    world.nodes.iter().all(is_idle)
+}
+
+fn matches_ground_truth(world: &World) -> bool {
+    let spent: Amount = world.truth.spent.iter().sum();
+    let counted = world.ledger.total_spent(BudgetId(1));
+    if world.truth.forfeited {
+        counted >= spent
+    } else {
+        counted == spent && recorded_total(world) == world.truth.finished
+    }
+}
+
+fn nothing_stranded(world: &World) -> bool {
+    all_leases(&world.ledger).all(|lease| {
+        let reported = Totals {
+            settled: lease.record.settled,
+            overrun: lease.record.overrun,
+            returned: lease.record.returned,
+        };
+        local_lease(world, &lease)
+            .is_some_and(|local| local.granted == lease.record.granted && local.totals == reported)
+    })
+}

@@ -1,0 +1,39 @@
+//! A budget that disappears from the configuration and returns keeps its identity if anything was spent in its current
+//! window. Budgets that an operator deletes by name, and rolling windows, are exempt.
+
+use tollgate_ratelimit::ledger::Ledger;
+use tollgate_ratelimit::ledger::command::Command;
+use tollgate_ratelimit::ledger::outcome::Outcome;
+use tollgate_ratelimit::window::Window;
+
+use super::Violation;
+use crate::sim::ground_truth::GroundTruth;
+
+pub(super) fn check(
+    command: &Command,
+    outcome: &Outcome,
+    truth: &GroundTruth,
+    ledger: &Ledger,
+) -> Result<(), Violation> {
+    let (Command::SetBudget(budget), Outcome::BudgetSet { budget: id }) = (command, outcome) else {
+        return Ok(());
+    };
+    let Some(window) = budget.window.span_at(ledger.now()) else { return Ok(()) };
+    if matches!(budget.window, Window::Rolling(_)) {
+        return Ok(());
+    }
+    let is_forgotten = |other| {
+        let was_missing = truth.missing.contains(&other) && !truth.recreated.contains(&other);
+        other != *id && was_missing && truth.budgets.get(&other).is_some_and(|one| one.name == budget.name)
+    };
+    let spent = truth.spent.iter().find(|((bucket, start), spent)| {
+        *start == window.start && spent.leased > 0 && is_forgotten(bucket.budget)
+    });
+    match spent {
+        None => Ok(()),
+        Some((bucket, spent)) => {
+            let detail = format!("{id:?} was recreated although {bucket:?} has spend: {spent:?}");
+            Err(Violation::new("budget is restored", detail))
+        }
+    }
+}

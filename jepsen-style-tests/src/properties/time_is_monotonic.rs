@@ -1,0 +1,14 @@
+//! Cluster time never runs backwards, even if a leader's clock does.
+
+use tollgate_ratelimit::ledger::Ledger;
+use tollgate_ratelimit::time::Timestamp;
+
+use super::Violation;
+
+pub(super) fn check(before: Timestamp, ledger: &Ledger) -> Result<(), Violation> {
+    let now = ledger.now();
+    if now >= before {
+        return Ok(());
+    }
+    Err(Violation::new("time is monotonic", format!("time went from {} back to {}", before.0, now.0)))
+}

@@ -1,0 +1,20 @@
+//! The totals that a node reports as spent and returned never exceed its grant and never decrease.
+
+use tollgate_ratelimit::ledger::command::Command;
+use tollgate_ratelimit::ledger::outcome::{ItemResponse, Outcome, Rejected};
+
+use super::Violation;
+
+pub(super) fn check(command: &Command, outcome: &Outcome) -> Result<(), Violation> {
+    let (Command::Batches(batches), Outcome::Answers(responses)) = (command, outcome) else { return Ok(()) };
+    for (batch, response) in batches.iter().zip(responses) {
+        for (item, item_response) in batch.items.iter().zip(&response.items) {
+            if let ItemResponse::Rejected(reason @ Rejected::Impossible { .. }) = item_response {
+                let detail =
+                    format!("session {} batch {}: {item:?}: {reason:?}", batch.session.0, batch.sequence);
+                return Err(Violation::new("totals are valid", detail));
+            }
+        }
+    }
+    Ok(())
+}

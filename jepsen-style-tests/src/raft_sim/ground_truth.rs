@@ -1,0 +1,77 @@
+//! The ground truth: what clients spent, reported and edited. The replicated state is checked against it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tollgate_ratelimit::budget::BudgetId;
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::{Ledger, Row};
+
+use crate::properties::Violation;
+
+/// The record of what clients did.
+#[derive(Default)]
+pub(super) struct GroundTruth {
+    /// The limit of each budget.
+    pub(super) limits: BTreeMap<BudgetId, Amount>,
+    /// The spend per budget and window.
+    spent: BTreeMap<(BudgetId, Timestamp), Amount>,
+    /// The sum of the rows that each client reported.
+    reported: BTreeMap<String, Row>,
+    /// The values of the acknowledged edits of each resource.
+    pub(super) edits: BTreeMap<&'static str, BTreeSet<u64>>,
+}
+
+impl GroundTruth {
+    /// Records a client's spend and checks the limit.
+    pub(super) fn spend(&mut self, bucket: (BudgetId, Timestamp), amount: Amount) -> Result<(), Violation> {
+        let spent = self.spent.entry(bucket).or_default();
+        *spent += amount;
+        let limit = self.limits.get(&bucket.0).copied().unwrap_or_default();
+        if *spent <= limit {
+            return Ok(());
+        }
+        Err(Violation::new("no budget is exceeded", format!("{bucket:?}: spent {spent}, limit {limit}")))
+    }
+
+    /// Records a row that a client added to a batch. Call this once per batch, not per retry.
+    pub(super) fn report(&mut self, client: &str, row: &Row) {
+        let sum = self.reported.entry(client.to_owned()).or_default();
+        sum.requests += row.requests;
+        sum.usage = sum.usage.plus(row.usage);
+    }
+
+    /// Records an acknowledged edit that set a resource to `number`.
+    pub(super) fn edit(&mut self, name: &'static str, number: u64) -> Result<(), Violation> {
+        if self.edits.entry(name).or_default().insert(number) {
+            return Ok(());
+        }
+        Err(Violation::new("no lost update", format!("two edits set {name} to {number}")))
+    }
+
+    /// Checks that the ledger matches the ground truth. Call this after every batch has been acknowledged.
+    pub(super) fn compare(&self, ledger: &Ledger) -> Result<(), Violation> {
+        ledger.check().map_err(|violation| Violation::new("the ledger's invariants hold", violation.0))?;
+        let mut rows: BTreeMap<String, Row> = BTreeMap::new();
+        for (key, row) in ledger.rows().rows() {
+            rows.entry(key.consumer).or_default().merge(row);
+        }
+        for (client, reported) in &self.reported {
+            let recorded = rows.get(client).copied().unwrap_or_default();
+            if (recorded.requests, recorded.usage) != (reported.requests, reported.usage) {
+                let detail = format!("{client} reported {reported:?}, the ledger has {recorded:?}");
+                return Err(Violation::new("each batch counts once", detail));
+            }
+        }
+        for budget in self.limits.keys() {
+            let actual = self.spent.range((*budget, Timestamp(0))..=(*budget, Timestamp::NEVER));
+            let actual: Amount = actual.map(|(_, amount)| amount).sum();
+            let counted = ledger.total_spent(*budget);
+            if actual != counted {
+                let detail = format!("clients spent {actual} from {budget:?}, the ledger has {counted}");
+                return Err(Violation::new("ledger matches spend", detail));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,90 @@
+//! Network faults: partitions and degraded links.
+
+use super::{Deadline, FaultOutcome};
+use crate::real::fleet::Fleet;
+use crate::real::schedule::{LinkQuality, PartitionKind};
+
+/// Partitions the network until the deadline.
+pub(super) async fn partition(
+    fleet: &Fleet,
+    kind: &PartitionKind,
+    targets: &[usize],
+    deadline: Deadline,
+) -> Result<Option<FaultOutcome>, String> {
+    let (network, pairs) = (&fleet.testbed.network, blocked_pairs(fleet.testbed.nodes, kind, targets));
+    pairs.iter().try_for_each(|(from, to)| network.block(*from, *to))?;
+    deadline.wait().await;
+    pairs.iter().try_for_each(|(from, to)| network.unblock(*from, *to))?;
+    Ok(Some(FaultOutcome::default()))
+}
+
+/// Adds latency, jitter and loss to the targets' links until the deadline.
+pub(super) async fn degrade(
+    fleet: &Fleet,
+    quality: LinkQuality,
+    targets: &[usize],
+    deadline: Deadline,
+) -> Result<Option<FaultOutcome>, String> {
+    for index in targets {
+        fleet.set_link(*index, quality).await?;
+        fleet.testbed.network.route_via_relay(*index)?;
+    }
+    deadline.wait().await;
+    for index in targets {
+        fleet.reset_link(*index).await?;
+    }
+    Ok(Some(FaultOutcome::default()))
+}
+
+/// The directions that a partition blocks, as `(from, to)`.
+fn blocked_pairs(nodes: usize, kind: &PartitionKind, targets: &[usize]) -> Vec<(usize, usize)> {
+    let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
+    let is_blocked = |from: usize, to: usize| {
+        let (is_from, is_to) = (targets.contains(&from), targets.contains(&to));
+        match kind {
+            PartitionKind::DropOutbound(_) => is_from && !is_to,
+            PartitionKind::DropInbound(_) => !is_from && is_to,
+            PartitionKind::Bridge(_) => {
+                !is_from
+                    && !is_to
+                    && is_in_first_half(nodes, from, targets) != is_in_first_half(nodes, to, targets)
+            }
+            PartitionKind::Ring => ![1, nodes - 1].contains(&from.abs_diff(to)),
+            PartitionKind::Halves(_) | PartitionKind::Isolated(_) => is_from != is_to,
+        }
+    };
+    pairs.filter(|(from, to)| from != to && is_blocked(*from, *to)).collect()
+}
+
+/// Whether a node is in the first of the two halves that a bridge node connects.
+fn is_in_first_half(nodes: usize, index: usize, bridge: &[usize]) -> bool {
+    let before = (0..index).filter(|other| !bridge.contains(other)).count();
+    before < (nodes - bridge.len()).div_ceil(2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::real::schedule::FaultTarget;
+
+    #[test]
+    fn a_partition_blocks_the_expected_directions() {
+        let whom = FaultTarget::Node(0);
+        for (nodes, cut, places, found) in [
+            (3, PartitionKind::DropOutbound(whom), vec![0], vec![(0, 1), (0, 2)]),
+            (3, PartitionKind::DropInbound(whom), vec![0], vec![(1, 0), (2, 0)]),
+            (3, PartitionKind::Isolated(whom), vec![0], vec![(0, 1), (0, 2), (1, 0), (2, 0)]),
+            (3, PartitionKind::Halves(vec![1]), vec![1], vec![(0, 1), (1, 0), (1, 2), (2, 1)]),
+            (3, PartitionKind::Bridge(whom), vec![0], vec![(1, 2), (2, 1)]),
+            (4, PartitionKind::Ring, vec![0, 1, 2, 3], vec![(0, 2), (1, 3), (2, 0), (3, 1)]),
+        ] {
+            assert_eq!(blocked_pairs(nodes, &cut, &places), found, "{cut:?}");
+        }
+    }
+
+    #[test]
+    fn a_bridge_among_five_nodes_has_two_on_each_side() {
+        let cut = blocked_pairs(5, &PartitionKind::Bridge(FaultTarget::Node(2)), &[2]);
+        assert_eq!(cut, [(0, 3), (0, 4), (1, 3), (1, 4), (3, 0), (3, 1), (4, 0), (4, 1)]);
+    }
+}

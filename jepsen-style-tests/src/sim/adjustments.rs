@@ -1,0 +1,93 @@
+//! Operator adjustments (bucket credits and row corrections), and the extension of calendar windows.
+
+use tollgate_ratelimit::RowKey;
+use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment, Command};
+use tollgate_ratelimit::ledger::rows::Change;
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::window::{Window, upcoming};
+
+use super::cost::PRICE;
+use super::world::World;
+
+/// A calendar is extended if it ends within this time.
+const EXTEND_AHEAD_MS: u64 = 20_000;
+/// The number of windows that an extension adds.
+const EXTENSION_WINDOWS: usize = 3;
+
+/// The window that an adjustment applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TargetWindow {
+    /// The current window.
+    Current,
+    /// The previous window.
+    Previous,
+}
+
+impl World {
+    pub(super) fn credit(&mut self, number: usize, user: u64, percent: i64, target: TargetWindow) {
+        let planned = &self.plan.config.budgets[number];
+        let Some((id, budget)) = self.cluster.ledger.budget(&planned.name) else { return };
+        let current = budget.window.span_at(self.cluster.ledger.now());
+        let window = match target {
+            TargetWindow::Current => None,
+            TargetWindow::Previous => {
+                let before = current.and_then(|span| span.start.0.checked_sub(1)).map(Timestamp);
+                let Some(span) = before.and_then(|at| budget.window.span_at(at)) else { return };
+                Some(span.start)
+            }
+        };
+        let amount = i64::try_from(planned.limit).expect("limits are small here") * percent / 100;
+        let change = BucketAdjustment { bucket: self.bucket(number, id, user), window, amount };
+        self.adjust(vec![change], Vec::new());
+    }
+
+    pub(super) fn correct(&mut self, user: u64, tokens: i64) {
+        let price = i64::try_from(PRICE).expect("a small price");
+        let key = RowKey {
+            consumer: format!("u{user}"),
+            model: format!("m{}", user % 3),
+            backend: "default/one".to_owned(),
+            hour: self.plan.config.start.plus(self.now_ms).hour(),
+        };
+        let change =
+            Change { output: tokens, total: tokens, cost_nano_usd: tokens * price, ..Change::default() };
+        self.adjust(Vec::new(), vec![(key, change)]);
+    }
+
+    /// Resubmits the last adjustment's id with different amounts. The ledger must ignore it if the original was
+    /// applied.
+    pub(super) fn repeat_adjustment(&mut self) {
+        let Some(mut adjustment) = self.last_adjustment.clone() else { return };
+        adjustment.buckets.iter_mut().for_each(|change| change.amount += 1);
+        adjustment.rows.iter_mut().for_each(|(_, change)| change.total += 1);
+        self.operator_command(Command::Adjust(Box::new(adjustment)));
+    }
+
+    fn adjust(&mut self, buckets: Vec<BucketAdjustment>, rows: Vec<(RowKey, Change)>) {
+        let adjustment = Adjustment {
+            id: format!("entry-{}-{}", self.now_ms, self.queue.pushed()),
+            by: "operator".to_owned(),
+            reason: "to see what happens".to_owned(),
+            buckets,
+            rows,
+        };
+        self.last_adjustment = Some(adjustment.clone());
+        self.operator_command(Command::Adjust(Box::new(adjustment)));
+    }
+
+    /// Extends calendars that are about to end. This runs at random, so that some calendars do run out.
+    pub(super) fn extend_calendars(&mut self) {
+        if !self.rng.chance(1, 8) {
+            return;
+        }
+        let by = self.cluster.ledger.now().plus(EXTEND_AHEAD_MS);
+        let ending: Vec<_> = self.cluster.ledger.running_out(by).cloned().collect();
+        for budget in ending {
+            let Window::Fixed(fixed) = &budget.window else { continue };
+            let Some(last) = fixed.boundaries.last() else { continue };
+            let boundaries = upcoming(fixed.every, &fixed.zone, *last, EXTENSION_WINDOWS);
+            let boundaries = boundaries.expect("every time zone database has these zones");
+            self.operator_command(Command::ExtendCalendar { name: budget.name, boundaries });
+        }
+    }
+}

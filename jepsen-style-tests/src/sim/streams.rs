@@ -1,0 +1,252 @@
+//! Streamed responses of unknown length. As in the gateway, the reservation grows with the response, and the request is
+//! cancelled when no more can be reserved. The provider keeps generating until the cancellation reaches it.
+
+use tollgate_ratelimit::response::{Growth, GrowthAction, ModelProfile, StreamProgress};
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::wallet::{Enqueued, Part, Refused, ReservedPart, Ticket, WalletReservation};
+
+use super::ground_truth::FinishedStream;
+use super::plan::{OutputLimit, StreamProfile};
+use super::world::{Event, World};
+
+/// The time that the gateway waits for a reservation extension.
+const EXTENSION_TIMEOUT_MS: u64 = 250;
+/// The maximum time until a provider notices a cancellation.
+const MAX_CANCEL_DELAY_MS: u64 = 100;
+
+/// A response that is being streamed.
+#[derive(Debug)]
+pub struct ResponseStream {
+    profile: StreamProfile,
+    growth: Growth,
+    started_ms: u64,
+    /// The number of chunks received.
+    chunks: u64,
+    extension: Option<PendingExtension>,
+    /// The node's estimate of the rate, in tokens per second.
+    rate: u64,
+    was_suspended: bool,
+}
+
+/// A pending reservation extension.
+#[derive(Debug)]
+struct PendingExtension {
+    /// The total tokens reserved if the extension is granted.
+    to: u64,
+    ticket: Option<Ticket>,
+}
+
+impl StreamProfile {
+    /// Tokens per second.
+    pub fn rate(self) -> u64 {
+        self.chunk_tokens * 1_000 / self.interval_ms
+    }
+}
+
+impl ResponseStream {
+    /// Starts a stream with `reserved` of at most `max_tokens` tokens reserved.
+    pub(super) fn new(
+        profile: StreamProfile,
+        (reserved, max_tokens): (u64, u64),
+        model: &ModelProfile,
+        now_ms: u64,
+    ) -> Self {
+        let rate = model.rate();
+        let growth = match profile.output_limit {
+            OutputLimit::Unset => Growth::new(reserved, max_tokens, rate),
+            OutputLimit::Ignored => Growth::with_output_limit(reserved, rate),
+        };
+        Self { profile, growth, started_ms: now_ms, chunks: 0, extension: None, rate, was_suspended: false }
+    }
+
+    /// The tokens received so far of a response with `length` tokens in total.
+    fn progress(&self, length: u64) -> StreamProgress {
+        let StreamProfile { chunk_tokens, .. } = self.profile;
+        StreamProgress { tokens: (self.chunks * chunk_tokens).min(length), largest_chunk: chunk_tokens }
+    }
+}
+
+impl World {
+    /// Receives the next chunk, or all chunks that arrived while the node was suspended.
+    pub(super) fn receive_chunk(&mut self, node: usize, number: u64) {
+        let now_ms = self.now_ms;
+        let Some(running) = self.nodes[node].running.get_mut(&number) else { return };
+        let Some(stream) = &mut running.stream else { return };
+        let chunks = (now_ms - stream.started_ms) / stream.profile.interval_ms;
+        stream.was_suspended |= chunks > stream.chunks + 1;
+        stream.chunks = chunks;
+        let next_ms = stream.started_ms + (chunks + 1) * stream.profile.interval_ms;
+        if stream.progress(running.request.actual).tokens == running.request.actual {
+            let length = running.request.actual;
+            self.finish_stream(node, number, (length, length));
+            return;
+        }
+        self.grow(node, number);
+        if self.nodes[node].running.contains_key(&number) {
+            self.queue.push(next_ms, Event::Chunk((node, self.nodes[node].run), number));
+        }
+        self.poll_soon(node);
+    }
+
+    /// Extends the reservation if the stream needs more, or truncates the stream.
+    fn grow(&mut self, node: usize, number: u64) {
+        loop {
+            let now = self.nodes[node].clock(self.now_ms);
+            let Some(running) = self.nodes[node].running.get_mut(&number) else { return };
+            let Some(stream) = &mut running.stream else { return };
+            let progress = stream.progress(running.request.actual);
+            match stream.growth.poll(progress, now) {
+                GrowthAction::Continue => return,
+                GrowthAction::Reserve(to) => {
+                    stream.extension = Some(PendingExtension { to, ticket: None });
+                    let Some(result) = self.request_extension(node, number, to) else { return };
+                    self.complete_extension(node, number, result);
+                }
+                GrowthAction::Wait if self.is_extension_late(node, number, progress) => return,
+                GrowthAction::Wait | GrowthAction::Truncate => {
+                    self.truncate(node, number, progress);
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Requests an extension. Returns `None` if the result is not known yet.
+    fn request_extension(&mut self, node: usize, number: u64, to: u64) -> Option<Result<(), Refused>> {
+        let now = self.nodes[node].clock(self.now_ms);
+        let wallet = self.nodes[node].serving().map(|serving| serving.wallet.clone())?;
+        let running = self.nodes[node].running.get_mut(&number)?;
+        let more = running.shortfall(to);
+        let before: Vec<ReservedPart> = running.reservation.reserved_parts().collect();
+        match running.reservation.extend(&more, now) {
+            Err(refused) if refused.reason.needs_lease() => {}
+            Err(refused) => return Some(Err(refused)),
+            Ok(()) => {
+                self.journal_extension(node, number, &before, to);
+                return Some(Ok(()));
+            }
+        }
+        let parts = running.parts.iter().zip(&more);
+        let parts: Vec<Part<'_>> =
+            parts.map(|((allotment, _), amount)| Part { allotment, amount: *amount }).collect();
+        match wallet.enqueue(&parts, now.plus(EXTENSION_TIMEOUT_MS), now) {
+            Enqueued::Ready(result) => Some(self.absorb_extension(node, number, result)),
+            Enqueued::Pending(ticket) => {
+                if let Some(ResponseStream { extension: Some(extension), .. }) = &mut running.stream {
+                    extension.ticket = Some(ticket);
+                }
+                self.nodes[node].growing.insert(ticket, number);
+                self.poll_soon(node);
+                None
+            }
+        }
+    }
+
+    fn absorb_extension(
+        &mut self,
+        node: usize,
+        number: u64,
+        result: Result<WalletReservation, Refused>,
+    ) -> Result<(), Refused> {
+        let more = result?;
+        let Some(running) = self.nodes[node].running.get_mut(&number) else { return Ok(()) };
+        let Some(ResponseStream { extension: Some(PendingExtension { to, .. }), .. }) = running.stream else {
+            return Ok(());
+        };
+        let before: Vec<ReservedPart> = running.reservation.reserved_parts().collect();
+        running.reservation.merge(more);
+        self.journal_extension(node, number, &before, to);
+        Ok(())
+    }
+
+    /// Handles the result of an extension request that had to wait.
+    pub(super) fn on_extension_result(
+        &mut self,
+        node: usize,
+        number: u64,
+        result: Result<WalletReservation, Refused>,
+    ) {
+        let result = self.absorb_extension(node, number, result);
+        self.complete_extension(node, number, result);
+        self.grow(node, number);
+    }
+
+    fn complete_extension(&mut self, node: usize, number: u64, result: Result<(), Refused>) {
+        let now = self.nodes[node].clock(self.now_ms);
+        let Some(running) = self.nodes[node].running.get_mut(&number) else { return };
+        let Some(stream) = &mut running.stream else { return };
+        let extension = stream.extension.take();
+        match result {
+            Ok(()) => {
+                stream.growth.grown(extension.map_or(0, |extension| extension.to));
+                self.stats.extensions += 1;
+            }
+            Err(_no_more) => stream.growth.refused(now),
+        }
+    }
+
+    /// Whether a pending extension is merely late: the ledger has enough, so tokens that arrive meanwhile will soon be
+    /// covered.
+    fn is_extension_late(&self, node: usize, number: u64, progress: StreamProgress) -> bool {
+        let stream = self.nodes[node].running[&number].stream.as_ref();
+        stream.is_some_and(|active| {
+            self.has_free(node, number, progress.tokens + active.growth.ahead(progress))
+        })
+    }
+
+    /// Whether each of the request's budgets has enough free to extend the reservation to `to` tokens.
+    fn has_free(&self, node: usize, number: u64, to: u64) -> bool {
+        let running = &self.nodes[node].running[&number];
+        let ledger = &self.cluster.ledger;
+        let is_free = |(index, more): (usize, Amount)| {
+            let name = running.parts[index].0.name();
+            let budget = ledger.budgets().find(|(id, _)| *id == name.budget);
+            let span = budget.and_then(|(_, budget)| budget.window.span_at(ledger.now()));
+            let free = span.and_then(|span| ledger.bucket(name, span.start)).map(|bucket| bucket.free);
+            free.is_some_and(|free| free >= i128::from(more))
+        };
+        running.shortfall(to).into_iter().enumerate().all(is_free)
+    }
+
+    /// Cancels the request, and charges for the tokens that the provider may generate before it stops.
+    fn truncate(&mut self, node: usize, number: u64, progress: StreamProgress) {
+        let delay_ms = self.rng.between(0, MAX_CANCEL_DELAY_MS);
+        let Some(running) = self.nodes[node].running.get_mut(&number) else { return };
+        let Some(stream) = &mut running.stream else { return };
+        stream.was_suspended |=
+            (self.now_ms - stream.started_ms) / stream.profile.interval_ms > stream.chunks + 1;
+        let charged = progress.tokens + stream.growth.ahead(progress);
+        let stopped_ms = self.now_ms + delay_ms - stream.started_ms;
+        let generated = (stopped_ms / stream.profile.interval_ms * stream.profile.chunk_tokens)
+            .min(running.request.actual);
+        self.stats.truncated += 1;
+        self.log(|| format!("node {node}: request {number} is truncated at {} tokens", progress.tokens));
+        self.finish_stream(node, number, (generated, charged));
+    }
+
+    /// Ends a stream for which the provider generated `generated` tokens and `charged` are charged.
+    fn finish_stream(&mut self, node: usize, number: u64, (generated, charged): (u64, u64)) {
+        let now_ms = self.now_ms;
+        let host = &mut self.nodes[node];
+        let Some(running) = host.running.get_mut(&number) else { return };
+        let Some(stream) = running.stream.take() else { return };
+        let ResponseStream { profile, rate, was_suspended, chunks, .. } = stream;
+        host.model_profile.record_length(charged, generated < running.request.actual);
+        host.model_profile.record_rate(chunks * profile.chunk_tokens, now_ms - stream.started_ms);
+        running.request.actual = charged;
+        let reserved = running.reserved;
+        self.truth.finished_stream =
+            Some(FinishedStream { generated, charged, reserved, profile, rate, was_suspended });
+        self.cancel_extension(node, stream.extension);
+        self.end(node, number);
+    }
+
+    fn cancel_extension(&mut self, node: usize, extension: Option<PendingExtension>) {
+        let Some(ticket) = extension.and_then(|extension| extension.ticket) else { return };
+        let host = &mut self.nodes[node];
+        host.growing.remove(&ticket);
+        if let Some(serving) = host.serving() {
+            serving.wallet.cancel(ticket);
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Cluster metrics of a node. Gauges and totals are read at scrape time. Other metrics are recorded where the event
+//! happens, and are only described here.
+
+use metrics::{counter, gauge};
+use openraft::Instant as _;
+
+use crate::gossip::{run as gossiping, socket};
+use crate::run::{Node, Wallets};
+use crate::wallet::NodeWalletStats;
+use crate::wallet::metric_names::{COMMIT, DENIED, FLUSH, GRANTED, RECALLED, ROUND_TRIP, WAIT};
+
+const RECORDS: &str = "tollgate.journal.records";
+
+const MISSING: &str = "tollgate.gossip.missing";
+
+const TERM: &str = "tollgate.raft.term";
+const LEADS: &str = "tollgate.raft.leads";
+const LEADER: &str = "tollgate.raft.leader";
+const VOTERS: &str = "tollgate.raft.voters";
+const LAST: &str = "tollgate.raft.last_entry";
+const APPLIED: &str = "tollgate.raft.applied_entry";
+const SNAPSHOT: &str = "tollgate.raft.snapshot_entry";
+const LAG: &str = "tollgate.raft.lag_entries";
+const FOLLOWER_LAG: &str = "tollgate.raft.follower_lag_entries";
+const QUORUM_AGE: &str = "tollgate.raft.quorum_age";
+const PROPOSED: &str = "tollgate.batches.entries";
+const CARRIED: &str = "tollgate.batches.carried";
+const SENT: &str = "tollgate.batches.sent";
+const RESENT: &str = "tollgate.batches.resent";
+const ITEMS: &str = "tollgate.batches.items";
+const REJECTED: &str = "tollgate.batches.items_rejected";
+const RECONNECTS: &str = "tollgate.batches.reconnects";
+const LEASES: &str = "tollgate.leases.open";
+const BUCKETS: &str = "tollgate.leases.buckets";
+const HELD: &str = "tollgate.leases.held";
+const FREE: &str = "tollgate.leases.free";
+const REGIONAL: &str = "tollgate.leases.regional";
+const WAITING: &str = "tollgate.leases.waiting";
+const WAITED: &str = "tollgate.leases.waited";
+const REFUSED: &str = "tollgate.leases.refused";
+const BYTES: &str = "tollgate.journal.bytes";
+const FLUSHES: &str = "tollgate.journal.flushes";
+const FAILS: &str = "tollgate.journal.fails";
+
+/// The name and help text of each metric.
+pub const DESCRIPTIONS: [(&str, &str); 43] = [
+    (COMMIT, "Seconds from proposing batches to applying them (leader only)."),
+    (FLUSH, "Journal flush duration in seconds."),
+    (ROUND_TRIP, "Batch round-trip time in seconds."),
+    (WAIT, "Seconds spent waiting for a lease, for requests that had to wait."),
+    (GRANTED, "Leases granted to this node or increased."),
+    (RECALLED, "Leases partly recalled from this node."),
+    (DENIED, "Denied lease requests, by reason."),
+    (RECORDS, "Records written to the journal."),
+    (TERM, "The current Raft term."),
+    (LEADS, "1 on the leader."),
+    (LEADER, "The leader's ID, or 0 if unknown."),
+    (VOTERS, "Number of voters."),
+    (LAST, "Index of this node's last log entry."),
+    (APPLIED, "Index of the last applied entry."),
+    (SNAPSHOT, "Index of the last entry in the newest snapshot."),
+    (LAG, "Log entries not yet applied."),
+    (FOLLOWER_LAG, "Log entries not yet replicated to a follower (leader only)."),
+    (QUORUM_AGE, "Seconds since the last contact with a quorum (leader only)."),
+    (PROPOSED, "Raft entries that this node proposed for batches as leader."),
+    (CARRIED, "Batches in the Raft entries that this node proposed."),
+    (SENT, "Batches sent to the leader."),
+    (RESENT, "Batch retries."),
+    (ITEMS, "Items in sent batches."),
+    (REJECTED, "Items rejected by the ledger. More than a few indicate a bug in Tollgate."),
+    (RECONNECTS, "Connections opened to a leader."),
+    (LEASES, "Leases on this node."),
+    (BUCKETS, "Buckets known to this node."),
+    (HELD, "Amount reserved by in-flight requests, in budget units."),
+    (FREE, "Amount leased but not reserved."),
+    (WAITING, "Requests currently waiting for a lease."),
+    (WAITED, "Requests that waited for a lease."),
+    (REFUSED, "Requests refused by budgets."),
+    (BYTES, "Journal file size in bytes."),
+    (FLUSHES, "Journal flushes."),
+    (gossiping::PEERS, "Live nodes, including this one."),
+    (MISSING, "Cluster members that gossip does not report as live."),
+    (gossiping::RESTARTS, "Gossip restarts."),
+    (socket::SENT, "Gossip datagrams sent."),
+    (socket::UNSENT, "Gossip datagrams that could not be sent."),
+    (socket::RECEIVED, "Gossip datagrams accepted."),
+    (socket::DROPPED, "Gossip datagrams dropped as unauthenticated, replayed or too old."),
+    (REGIONAL, "1 while leases come from the regional group."),
+    (FAILS, "1 while journal writes fail."),
+];
+
+/// Updates all gauges and totals to their current values.
+#[expect(clippy::cast_precision_loss, reason = "gauges are floats, and the values are far below 2^52")]
+pub fn observe(node: &Node, wallets: &Wallets) {
+    let set = |name: &'static str, value: u64| gauge!(name).set(value as f64);
+    let raft = node.metrics();
+    let applied = raft.last_applied.as_ref().map_or(0, |at| at.index);
+    let last = raft.last_log_index.unwrap_or(0);
+    set(TERM, raft.current_term);
+    set(LEADS, u64::from(raft.current_leader == Some(node.id())));
+    set(LEADER, raft.current_leader.unwrap_or(0));
+    set(VOTERS, raft.membership_config.membership().voter_ids().count() as u64);
+    set(LAST, last);
+    set(APPLIED, applied);
+    set(SNAPSHOT, raft.snapshot.as_ref().map_or(0, |at| at.index));
+    set(LAG, last.saturating_sub(applied));
+    for (follower, matched) in raft.replication.iter().flatten() {
+        let matched_index = matched.as_ref().map_or(0, |at| at.index);
+        gauge!(FOLLOWER_LAG, "node" => follower.to_string()).set(last.saturating_sub(matched_index) as f64);
+    }
+    if let Some(at) = raft.last_quorum_acked {
+        gauge!(QUORUM_AGE).set(at.elapsed().as_secs_f64());
+    }
+    let live = node.gossip().peers().borrow().clone();
+    let members = raft.membership_config.membership().nodes();
+    set(MISSING, members.filter(|(id, _)| !live.contains_key(*id)).count() as u64);
+    let batcher = node.batcher().stats();
+    counter!(PROPOSED).absolute(batcher.entries);
+    counter!(CARRIED).absolute(batcher.batches);
+
+    let NodeWalletStats {
+        wallet,
+        batches,
+        resends: copies,
+        items,
+        waits,
+        refused,
+        reconnects,
+        journal_bytes,
+        journal_flushes,
+        journal_records,
+    } = wallets.stats();
+    counter!(SENT).absolute(batches);
+    counter!(RESENT).absolute(copies);
+    counter!(ITEMS).absolute(items);
+    counter!(REJECTED).absolute(wallet.rejected);
+    counter!(RECONNECTS).absolute(reconnects);
+    set(LEASES, wallet.leases as u64);
+    set(BUCKETS, wallet.allotments as u64);
+    set(HELD, wallet.held);
+    set(FREE, wallet.avail);
+    set(WAITING, wallet.waiting as u64);
+    counter!(WAITED).absolute(waits);
+    counter!(REFUSED).absolute(refused);
+    set(BYTES, journal_bytes);
+    counter!(RECORDS).absolute(journal_records);
+    counter!(FLUSHES).absolute(journal_flushes);
+    set(REGIONAL, u64::from(wallets.is_regional()));
+    set(FAILS, u64::from(wallets.failure().is_some()));
+}

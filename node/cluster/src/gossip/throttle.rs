@@ -1,0 +1,72 @@
+//! Throttles gossip in large clusters. Each exchange carries a digest of all nodes, so a node starts fewer exchanges as
+//! the cluster grows, which keeps its traffic roughly constant. Heartbeats then arrive too irregularly for chitchat's
+//! failure detector, so a node counts as live while its last heartbeat is recent.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use chitchat::{Chitchat, ChitchatId, Heartbeat};
+
+use super::view::{View, build_view};
+
+/// Clusters up to this size are not throttled.
+const MAX_UNTHROTTLED_NODES: usize = 32;
+/// A node counts as dead after this many rounds without a heartbeat, multiplied by the slowdown factor.
+const SILENT_ROUNDS: u32 = 8;
+
+/// Decides which exchanges are started. Shared by the gossip task and the socket.
+#[derive(Debug, Default)]
+pub(super) struct Throttle {
+    slowdown: AtomicU32,
+    urgent: AtomicU32,
+}
+
+impl Throttle {
+    pub(super) fn set_cluster_size(&self, nodes: usize) {
+        self.slowdown.store(
+            u32::try_from(nodes.div_ceil(MAX_UNTHROTTLED_NODES)).unwrap_or(u32::MAX),
+            Ordering::Relaxed,
+        );
+    }
+
+    /// The slowdown factor N: one in N exchanges is started.
+    pub(super) fn slowdown(&self) -> u32 {
+        self.slowdown.load(Ordering::Relaxed).max(1)
+    }
+
+    /// Exempts one more exchange from throttling.
+    pub(super) fn exempt_next(&self) {
+        self.urgent.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn allows_exchange(&self) -> bool {
+        let is_urgent = self.urgent.load(Ordering::Relaxed) > 0;
+        self.urgent.fetch_sub(u32::from(is_urgent), Ordering::Relaxed); // Only the socket decrements.
+        is_urgent || rand::random_ratio(1, self.slowdown())
+    }
+}
+
+/// Each node's last heartbeat, and the number of rounds since it arrived.
+#[derive(Debug, Default)]
+pub(super) struct HeartbeatTracker(BTreeMap<ChitchatId, (Heartbeat, u32)>);
+
+impl HeartbeatTracker {
+    /// Advances by one round. Returns the live nodes if gossip is throttled.
+    pub(super) fn round(&mut self, chitchat: &Chitchat, slowdown: u32) -> Option<View> {
+        let states = chitchat.node_states();
+        self.0.retain(|id, _| states.contains_key(id));
+        for (id, state) in states {
+            let heartbeat = state.heartbeat();
+            match self.0.get_mut(id) {
+                Some((last, rounds)) => {
+                    (*rounds, *last) =
+                        (if *last == heartbeat { rounds.saturating_add(1) } else { 0 }, heartbeat);
+                }
+                // Peers also gossip about dead nodes, so a new node is not live until its heartbeat changes.
+                None => _ = self.0.insert(id.clone(), (heartbeat, u32::MAX)),
+            }
+        }
+        (slowdown > 1)
+            .then(|| build_view(states.iter().filter(|(id, _)| self.0[*id].1 < SILENT_ROUNDS * slowdown)))
+    }
+}

@@ -1,0 +1,139 @@
+//! Schedules heartbeats and elections based on the measured round-trip times.
+//!
+//! A follower has at most one heartbeat in flight, so a distant follower receives fewer. When the leader goes silent,
+//! the voters start elections one after another, each in a slot that is long enough to win. Purely random timeouts
+//! would split the vote on high-latency links.
+//!
+//! ```text
+//!  last heartbeat ── lease ──┬─ first voter ── slot ──┬─ second ── slot ──┬─ … then the first again
+//! ```
+
+use std::time::Duration;
+
+use openraft::async_runtime::Instant as _;
+use openraft::storage::RaftStateMachine;
+use openraft::type_config::TypeConfigExt;
+use openraft::vote::RaftVote;
+use openraft::{AsyncRuntime, Raft, RaftState, ServerState};
+use rand::RngExt as _;
+
+use super::abstention::Abstention;
+use super::settings::LEASE_MS;
+use super::types::RaftTypes;
+
+/// Minimum time between two heartbeats.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+const LEASE: Duration = Duration::from_millis(LEASE_MS);
+/// The time allowed for the candidate and a voter to persist a vote.
+const VOTE_PERSIST_TIME: Duration = Duration::from_millis(150);
+
+/// Triggers heartbeats and elections until Raft stops. `round_trip` returns the round-trip time to the farthest voter.
+pub async fn run<C: RaftTypes, M: RaftStateMachine<C>>(
+    raft: Raft<C, M>,
+    local_id: u64,
+    abstention: Abstention,
+    round_trip: impl Fn() -> Duration,
+) {
+    let random_jitter = || C::AsyncRuntime::thread_rng().random_range(0..100);
+    let (mut election_at, mut jitter) = (None, random_jitter());
+    while let Ok(role) = raft.with_raft_state(move |state| Role::of(state, local_id)).await {
+        let mut pause = HEARTBEAT_INTERVAL;
+        match role {
+            Role::Leader => _ = raft.trigger().heartbeat().await,
+            Role::Voter(voter) if abstention.missing_entries(&raft).is_none() => {
+                let since_election = election_at.map(|at| C::now().saturating_duration_since(at));
+                let wait = voter.election_delay(since_election, round_trip(), jitter);
+                if wait.is_zero() {
+                    // Pre-vote keeps a rejoining node from disrupting a healthy cluster.
+                    _ = raft.trigger().elect(voter.voters > 1).await;
+                    (election_at, jitter) = (Some(C::now()), random_jitter());
+                } else {
+                    pause = pause.min(wait);
+                }
+            }
+            Role::Voter(_) | Role::Learner => {}
+        }
+        C::sleep(pause).await;
+    }
+}
+
+enum Role {
+    Leader,
+    Voter(Voter),
+    Learner,
+}
+
+/// The election state of a voter that is not the leader.
+#[derive(Clone, Copy, Debug)]
+struct Voter {
+    /// The time since this node last received a message from a leader or voted.
+    silence: Duration,
+    /// The number of voters whose slots come before this node's.
+    rank: u32,
+    voters: u32,
+}
+
+impl Role {
+    fn of<C: RaftTypes>(state: &RaftState<C>, local_id: u64) -> Self {
+        if state.server_state == ServerState::Leader {
+            return Self::Leader;
+        }
+        let (effective, committed) = (state.membership_state.effective(), state.membership_state.committed());
+        // A voter that is being removed still counts: it may be the only node with the entry that removes it.
+        if !effective.voter_ids().chain(committed.voter_ids()).any(|voter| voter == local_id) {
+            return Self::Learner;
+        }
+        let vote = state.vote_ref();
+        let silent_leader = vote.is_committed().then(|| vote.leader_id().voted_for);
+        let others = || effective.voter_ids().filter(|voter| *voter != local_id);
+        let before = others().filter(|voter| *voter < local_id && Some(*voter) != silent_leader);
+        Self::Voter(Voter {
+            silence: state.vote_last_modified().map_or(Duration::MAX, |at| at.elapsed()),
+            rank: before.map(|_| 1).sum(),
+            voters: 1 + others().map(|_| 1).sum::<u32>(),
+        })
+    }
+}
+
+impl Voter {
+    /// Returns the delay until this node starts an election. `since_election` is the time since its last attempt.
+    /// `jitter`, below 100, separates voters that computed the same rank.
+    fn election_delay(self, since_election: Option<Duration>, round_trip: Duration, jitter: u32) -> Duration {
+        if self.voters == 1 && since_election.is_none() {
+            return Duration::ZERO;
+        }
+        // A slot covers a pre-vote and a vote.
+        let slot = 2 * round_trip + VOTE_PERSIST_TIME;
+        // Other voters may have received the last heartbeat one round trip later, and the vote request takes half a
+        // round trip to reach them.
+        let first = LEASE + round_trip / 2 + slot * self.rank + slot * (25 + jitter) / 500;
+        let retry = slot * self.voters + slot * jitter / 100;
+        first.saturating_sub(self.silence).max(retry.saturating_sub(since_election.unwrap_or(Duration::MAX)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn voters_ask_in_turn() {
+        #[rustfmt::skip]
+        let rows = [
+            // voters rank silence asked   trip  wait
+            (3,       0,   0,      None,      0,  1_315, "the lease first"),
+            (3,       0,   1_315,  None,      0,      0, "it is over"),
+            (3,       1,   1_315,  None,      0,    150, "the second lets the first try"),
+            (3,       0,   1_300,  None,    400,    295, "far away the others' leases end later"),
+            (3,       1,   1_300,  None,    400,  1_245, "and a turn is longer"),
+            (3,       0,   9_000,  Some(0),   0,    487, "again after all had theirs"),
+            (1,       0,   0,      None,      0,      0, "alone nobody is waited for"),
+            (1,       0,   100,    Some(100), 0,  1_215, "but a slow disk is"),
+        ];
+        let ms = Duration::from_millis;
+        for (voters, rank, silence, asked, trip, wait, why) in rows {
+            let voter = Voter { silence: ms(silence), rank, voters };
+            assert_eq!(voter.election_delay(asked.map(ms), ms(trip), 25).as_millis(), wait, "{why}");
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Background tasks of a node: membership reconciliation on the leader, and peer address tracking and certificate
+//! renewal on every node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::{ChangeMembers, Raft};
+use tokio::sync::watch;
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+
+use super::join_hooks::open_authority;
+use crate::consensus::Changes;
+use crate::gossip::view::View;
+use crate::identity::node_identity::NodeIdentity;
+use crate::members::history::{History, Observation, Thresholds};
+use crate::members::plan::{PlanInput, plan};
+use crate::raft::membership::{COMMIT_TIMEOUT, apply_change, leader_status};
+use crate::raft::replica::Replica;
+use crate::raft::state_machine::StateMachine;
+use crate::raft::types::{Member, Types};
+use crate::transport::{Credentials, Keys, Peers};
+
+/// Time between two runs of the membership controller.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
+/// Time between two checks whether the certificate must be renewed.
+const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_hours(1);
+
+/// The membership controller.
+#[derive(Clone)]
+pub(super) struct Controller {
+    pub(super) raft: Raft<Types, StateMachine>,
+    pub(super) replica: Replica,
+    pub(super) view: watch::Receiver<View>,
+}
+
+impl Controller {
+    /// Runs for as long as the node does, and acts only while it is the leader.
+    pub(super) async fn run(self) {
+        let started = Instant::now();
+        let mut history = None;
+        let mut ticker = interval(RECONCILE_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticker.tick().await;
+            let Some((membership, replication)) = leader_status(&self.raft) else {
+                history = None; // A new leader waits the full time before it considers a node ready or lost.
+                continue;
+            };
+            if self.sync_members().await {
+                continue; // The membership has changed.
+            }
+            let (gone, wanted, preferred) = self.replica.with_state(|state| {
+                let gone: BTreeSet<u64> = state.nodes().forgotten().map(|(node, _)| node).collect();
+                let cluster = state.cluster();
+                let wanted = cluster.map_or(1, |cluster| cluster.voters);
+                (gone, wanted, cluster.map_or_else(Vec::new, |cluster| cluster.preferred.clone()))
+            });
+            let leader = replication.leader;
+            let history = history.get_or_insert_with(|| History::new(Thresholds::default()));
+            let statuses = {
+                let view = self.view.borrow();
+                let observation = Observation {
+                    view: &view,
+                    membership: &membership,
+                    replication: &replication,
+                    leaving: &gone,
+                };
+                history.observe(observation, started.elapsed())
+            };
+            let (membership, statuses) = (&membership, &statuses);
+            let scene =
+                PlanInput { leader, membership, statuses, voter_count: wanted.into(), preferred: &preferred };
+            let Some(change) = plan(scene) else { continue };
+            match apply_change(&self.raft, &change).await {
+                Ok(()) => tracing::info!("membership: {}", change.step),
+                Err(error) => tracing::info!("membership: {}: {error}", change.step),
+            }
+        }
+    }
+
+    /// Adds registered nodes as learners and updates the addresses of members that moved. Returns whether the
+    /// membership changed.
+    async fn sync_members(&self) -> bool {
+        let members: BTreeMap<u64, Member> = {
+            let metrics = self.raft.metrics().borrow_watched().clone();
+            metrics.membership_config.nodes().map(|(node, member)| (*node, member.clone())).collect()
+        };
+        let registered: BTreeMap<u64, Member> = self
+            .replica
+            .with_state(|state| state.nodes().all().map(|(id, node)| (id, node.member.clone())).collect());
+        let mut moved = BTreeMap::new();
+        for (node, registered_as) in &registered {
+            let gossiped = self.view.borrow().get(node).map(|peer| peer.info.member.clone());
+            let current = gossiped.as_ref().unwrap_or(registered_as);
+            match members.get(node) {
+                None => return self.add_learner(*node, current.clone()).await,
+                Some(known) if known != current => _ = moved.insert(*node, current.clone()),
+                Some(_) => {}
+            }
+        }
+        if moved.is_empty() {
+            return false;
+        }
+        // This is safe because the peer at the new address must still present the node's certificate.
+        let change = self.raft.change_membership(ChangeMembers::SetNodes(moved), true);
+        log_change("update addresses", timeout(COMMIT_TIMEOUT, change).await)
+    }
+
+    async fn add_learner(&self, node: u64, member: Member) -> bool {
+        let description = format!("add {member} as node {node}");
+        let change = self.raft.add_learner(node, member, false);
+        log_change(&description, timeout(COMMIT_TIMEOUT, change).await)
+    }
+}
+
+/// Logs the result of a membership change. Returns whether it succeeded.
+fn log_change<T, E: std::fmt::Display>(
+    description: &str,
+    result: Result<Result<T, E>, tokio::time::error::Elapsed>,
+) -> bool {
+    match result {
+        Ok(Ok(_)) => {
+            tracing::info!("membership: {description}");
+            true
+        }
+        Ok(Err(error)) => {
+            tracing::info!("membership: {description}: postponed: {error}");
+            false
+        }
+        Err(_elapsed) => {
+            tracing::info!("membership: {description}: not committed within {COMMIT_TIMEOUT:?}");
+            false
+        }
+    }
+}
+
+/// Keeps the transport's peer addresses current. Prefers the address from gossip and falls back to the registered one,
+/// because gossip cannot see a node that was offline during a gossip key rotation.
+pub(super) async fn track_addresses(
+    mut view: watch::Receiver<View>,
+    (replica, mut changes): (Replica, watch::Receiver<Changes>),
+    peers: Peers,
+) {
+    let local_id = peers.local_id();
+    loop {
+        changes.mark_unchanged();
+        let mut known: BTreeMap<u64, String> = replica.with_state(|state| {
+            state.nodes().all().map(|(id, node)| (id, node.member.address.clone())).collect()
+        });
+        known.extend(view.borrow_and_update().iter().map(address));
+        known.remove(&local_id);
+        peers.set_missing(known.keys().copied().filter(|node| !view.borrow().contains_key(node)).collect());
+        peers.set_addresses(known);
+        peers.set_nearby(nodes_in_region(&view.borrow(), local_id));
+        let is_closed = tokio::select! {
+            view_changed = view.changed() => view_changed.is_err(),
+            state_changed = changes.changed() => state_changed.is_err(),
+        };
+        if is_closed {
+            return;
+        }
+    }
+}
+
+fn nodes_in_region(view: &View, local_id: u64) -> Vec<u64> {
+    let region = view.get(&local_id).map(|own| &own.info.member.region);
+    view.iter()
+        .filter(|(_, peer)| peer.applied > 0 && Some(&peer.info.member.region) == region)
+        .map(|(node, _)| *node)
+        .collect()
+}
+
+fn address((node, peer): (&u64, &crate::gossip::view::Peer)) -> (u64, String) {
+    (*node, peer.info.member.address.clone())
+}
+
+/// Renews this node's certificate when it is due. Every node has the cluster's CA key and signs its own certificate.
+pub(super) async fn renew_certificate(identity: Arc<Mutex<NodeIdentity>>, replica: Replica, keys: Keys) {
+    let mut ticker = interval(RENEWAL_CHECK_INTERVAL);
+    loop {
+        ticker.tick().await;
+        let now = SystemTime::now();
+        if !identity.lock().unwrap_or_else(PoisonError::into_inner).renewal_is_due(now) {
+            continue;
+        }
+        let renewed =
+            open_authority(&replica, &identity).map_err(|error| error.to_string()).and_then(|authority| {
+                let mut identity = identity.lock().unwrap_or_else(PoisonError::into_inner);
+                identity.renew(&authority, now).map_err(|error| error.to_string())?;
+                keys.replace(&Credentials::from_identity(&identity)).map_err(|error| error.to_string())
+            });
+        match renewed {
+            Ok(()) => tracing::info!("renewed this node's certificate"),
+            Err(error) => tracing::warn!("cannot renew this node's certificate: {error}"),
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The gRPC service for peers: authorizes each call, applies its limits and dispatches it to a handler.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use tokio::time::timeout;
+use tonic::body::Body;
+use tonic::codegen::{Service, http};
+use tonic::metadata::MetadataMap;
+use tonic::server::{Grpc, StreamingService, UnaryService};
+use tonic::{Request, Response, Status, Streaming};
+
+use super::codec::RawCodec;
+use super::envelope::{CallHeader, GROUP_HEADER};
+use super::handlers::{Caller, Handler, Handlers, MembershipCheck, Messages, StreamingHandler, UnaryHandler};
+use super::incoming::PeerInfo;
+use super::method::{MAX_RESPONSE_BYTES, Method};
+use super::refusal::Refusal;
+use super::tls::Keys;
+
+/// The gRPC service for authenticated nodes.
+#[derive(Clone)]
+pub(super) struct PeerService {
+    pub(super) keys: Keys,
+    pub(super) handlers: Arc<Handlers>,
+    pub(super) is_member: MembershipCheck,
+}
+
+impl Service<http::Request<Body>> for PeerService {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
+
+    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let service = self.clone();
+        Box::pin(async move { Ok(service.dispatch(request).await) })
+    }
+}
+
+impl PeerService {
+    async fn dispatch(&self, request: http::Request<Body>) -> http::Response<Body> {
+        let (method, caller) = match self.authorize(&request) {
+            Ok(authorized) => authorized,
+            Err(refusal) => {
+                metrics::counter!("tollgate_cluster_calls_refused_total").increment(1);
+                let address = request.extensions().get::<PeerInfo>().map(|peer| peer.address);
+                tracing::warn!(?address, call = request.uri().path(), "refused a call: {refusal}");
+                return refusal.status().into_http();
+            }
+        };
+        let mut grpc = Grpc::new(RawCodec)
+            .max_decoding_message_size(method.max_request_bytes())
+            .max_encoding_message_size(MAX_RESPONSE_BYTES);
+        let handler = match self.handler(&request, method) {
+            Ok(handler) => handler,
+            Err(refusal) => return refusal.status().into_http(),
+        };
+        match &handler {
+            Some(Handler::Unary(handler_fn)) => {
+                let unary = Unary { handler: Arc::clone(handler_fn), caller, deadline: method.deadline() };
+                grpc.unary(unary, request).await
+            }
+            Some(Handler::Streaming(handler_fn)) => {
+                let (handler_fn, idle_timeout) = (Arc::clone(handler_fn), method.idle_timeout());
+                grpc.streaming(Bidirectional { handler: handler_fn, caller, idle_timeout }, request).await
+            }
+            None => no_such_call(request.uri().path()).status().into_http(),
+        }
+    }
+
+    fn handler(&self, request: &http::Request<Body>, method: Method) -> Result<Option<Handler>, Refusal> {
+        let Some(group) = request.headers().get(GROUP_HEADER) else {
+            return Ok(self.handlers.get(method).cloned());
+        };
+        let (group, groups) =
+            (group.to_str().ok().and_then(|text| text.parse().ok()), self.handlers.groups().lock());
+        let unknown_group =
+            || Refusal::Busy { what: "this node does not run that regional group".to_owned() };
+        Ok(group.and_then(|group: u32| groups.get(&group)).ok_or_else(unknown_group)?.get(method).cloned())
+    }
+
+    /// Checks the call header against the caller's certificate and this node's identity. Returns the method and the
+    /// caller.
+    fn authorize(&self, request: &http::Request<Body>) -> Result<(Method, Caller), Refusal> {
+        let name = request.extensions().get::<PeerInfo>().and_then(|peer| peer.name);
+        let name = name.ok_or_else(|| Refusal::failed("the caller presented no node certificate"))?;
+        let call = CallHeader::read(&MetadataMap::from_headers(request.headers().clone()))?;
+        let local_name = self.keys.current().name;
+        if call.cluster != local_name.cluster {
+            return Err(Refusal::OtherCluster { here: local_name.cluster, asked: call.cluster });
+        }
+        if call.from != name.node {
+            return Err(Refusal::NotYourName { certificate: name.node, claimed: call.from });
+        }
+        if call.to != local_name.node {
+            return Err(Refusal::OtherNode { here: local_name.node, asked: call.to });
+        }
+        if !(self.is_member)(call.from) {
+            return Err(Refusal::Forgotten { node: call.from });
+        }
+        let path = request.uri().path();
+        let method = Method::from_path(path).ok_or_else(|| no_such_call(path))?;
+        Ok((method, Caller { node: call.from }))
+    }
+}
+
+fn no_such_call(path: &str) -> Refusal {
+    Refusal::NoSuchCall { path: path.to_owned() }
+}
+
+struct Unary {
+    handler: UnaryHandler,
+    caller: Caller,
+    deadline: Duration,
+}
+
+impl UnaryService<Bytes> for Unary {
+    type Response = Bytes;
+    type Future = Pin<Box<dyn Future<Output = Result<Response<Bytes>, Status>> + Send>>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        let (response, deadline) = ((self.handler)(self.caller, request.into_inner()), self.deadline);
+        Box::pin(async move {
+            match timeout(deadline, response).await {
+                Ok(Ok(response)) => Ok(Response::new(response)),
+                Ok(Err(refusal)) => Err(refusal.status()),
+                Err(_elapsed) => {
+                    Err(Refusal::OutcomeUnknown { why: format!("no response within {deadline:?}") }.status())
+                }
+            }
+        })
+    }
+}
+
+struct Bidirectional {
+    handler: StreamingHandler,
+    caller: Caller,
+    idle_timeout: Option<Duration>,
+}
+
+impl StreamingService<Bytes> for Bidirectional {
+    type Response = Bytes;
+    type ResponseStream = Pin<Box<dyn futures_util::Stream<Item = Result<Bytes, Status>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = Result<Response<Self::ResponseStream>, Status>> + Send>>;
+
+    fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
+        let response = (self.handler)(self.caller, request_stream(request.into_inner(), self.idle_timeout));
+        Box::pin(async move {
+            let responses = response.await.map_err(|refusal| refusal.status())?;
+            let responses = responses.map(|response| response.map_err(|refusal| refusal.status()));
+            Ok(Response::new(Box::pin(responses) as Self::ResponseStream))
+        })
+    }
+}
+
+/// Wraps the caller's messages in an optional idle timeout. An error or a timeout ends the stream with a refusal.
+fn request_stream(messages: Streaming<Bytes>, idle_timeout: Option<Duration>) -> Messages {
+    Box::pin(stream::unfold(Some(messages), move |messages| async move {
+        let mut messages = messages?;
+        let next = match idle_timeout {
+            Some(limit) => match timeout(limit, messages.message()).await {
+                Ok(next) => next,
+                Err(_elapsed) => {
+                    let why = format!("the stream was idle for {limit:?}");
+                    return Some((Err(Refusal::OutcomeUnknown { why }), None));
+                }
+            },
+            None => messages.message().await,
+        };
+        match next.transpose()? {
+            Ok(message) => Some((Ok(message), Some(messages))),
+            Err(status) => Some((Err(Refusal::OutcomeUnknown { why: status.to_string() }), None)),
+        }
+    }))
+}
+
+impl fmt::Debug for PeerService {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Gate({:?}, {:?})", self.keys, self.handlers)
+    }
+}

@@ -1,0 +1,469 @@
+//! The task that exchanges a wallet's batches with the leader. It runs at a fixed interval, and immediately when a
+//! request waits for a lease.
+
+use std::borrow::Cow;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use std::{future, io};
+
+use futures_util::{StreamExt, stream};
+use metrics::{counter, histogram};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use tollgate_ratelimit::Command;
+use tollgate_ratelimit::journal::{BootId, LastBatch, Opened, Record};
+use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId, Target as Asked};
+use tollgate_ratelimit::ledger::outcome::{
+    BatchResponse, BatchVerdict, ItemResponse, NotificationReason as NudgeReason, Outcome, Rejected,
+    UnfinishedSession, Verdict,
+};
+use tollgate_ratelimit::wallet::{Settings, Wallet};
+
+use super::batcher::Batcher;
+use super::journal::Journal;
+use super::metric_names;
+use super::recover::{read_previous_journals, recover, write};
+use super::{Shared, WalletCounters, clock};
+use crate::identity::node_identity::NodeIdentity;
+use crate::raft::forward::Forward;
+use crate::transport::refusal::Leader;
+use crate::transport::wallet::{self, LeaderMessage, LeaderStream, WalletMessage};
+use crate::transport::{Lane, Peers, Target};
+
+/// The poll interval, which bounds how late a deadline is noticed.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Maximum time between two flushes of the journal.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(50);
+/// Time between two checks whether the journal needs a checkpoint.
+const CHECKPOINT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout for opening the stream to the leader.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Minimum time between two attempts to open a new session.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay between two attempts to connect to the leader.
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+
+/// The state of the task that drives one wallet.
+pub(super) struct Driver {
+    shared: Arc<Shared>,
+    cluster: ClusterHandles,
+    session: SessionId,
+    /// The batch that awaits a response. `send_count` is how often it was sent.
+    in_flight: Option<Batch>,
+    send_count: u64,
+    /// The sequence number of the last batch that was written to the journal.
+    journaled_sequence: u64,
+    sent_at: Instant,
+    link: Link,
+    /// The task that opens a new session after the current one was lost.
+    reopening: Option<Reopening>,
+    reopened_at: Option<Instant>,
+    /// The last session whose leases were forfeited.
+    forfeited: Option<SessionId>,
+    flushed_at: Instant,
+    checkpoint_checked_at: Instant,
+}
+
+/// A task that opens a session and also returns the node's unfinished earlier sessions.
+type Reopening = JoinHandle<io::Result<(Opened, Vec<UnfinishedSession>)>>;
+
+/// The handles that a wallet needs to reach the leader and open sessions.
+#[derive(Clone)]
+pub(crate) struct ClusterHandles {
+    pub(crate) forward: Forward,
+    pub(crate) peers: Peers,
+    pub(crate) batcher: Batcher,
+    pub(crate) identity: Arc<Mutex<NodeIdentity>>,
+}
+
+/// The state of the stream to the leader.
+enum Link {
+    None { since: Instant },
+    Opening(JoinHandle<Option<OpenLink>>),
+    Open(OpenLink),
+}
+
+struct OpenLink {
+    leader: u64,
+    requests: mpsc::Sender<WalletMessage>,
+    replies: LeaderStream,
+}
+
+impl Driver {
+    /// Opens a session and its journal.
+    pub(super) async fn start(cluster: ClusterHandles, folder: &Path) -> io::Result<Self> {
+        let boot = cluster.identity().boot_id();
+        let journal_folder = folder.to_owned();
+        let previous_runs = spawn_blocking(move || read_previous_journals(&journal_folder, BootId(boot)))
+            .await
+            .map_err(io::Error::other)??;
+        let (opened, earlier) = cluster.open_session().await?;
+        let journal = Journal::create(folder, previous_runs.next_number(), opened)?;
+        tokio::spawn(recover(cluster.forward.clone(), earlier, previous_runs));
+        let shared = Arc::new(Shared {
+            wallet: Wallet::new(opened.session, Settings::default()),
+            journal,
+            waiting: Mutex::default(),
+            unsettled: Mutex::default(),
+            wake: tokio::sync::Notify::new(),
+            counters: WalletCounters::default(),
+        });
+        let now = Instant::now();
+        Ok(Self {
+            shared,
+            cluster,
+            session: opened.session,
+            in_flight: None,
+            send_count: 0,
+            journaled_sequence: 0,
+            sent_at: now,
+            link: Link::None { since: now },
+            reopening: None,
+            reopened_at: None,
+            forfeited: None,
+            flushed_at: now,
+            checkpoint_checked_at: now,
+        })
+    }
+
+    pub(super) fn shared(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+
+    /// Runs until `stopped` completes.
+    pub(super) async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
+        let mut ticker = interval(POLL_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        loop {
+            let shared = Arc::clone(&self.shared);
+            tokio::select! {
+                _ = ticker.tick() => {}
+                () = shared.wake.notified() => {}
+                reply = self.link.next() => self.handle_message(reply).await,
+                opened = reopened(&mut self.reopening) => self.switch_session(opened).await,
+                _ = &mut stopped => break,
+            }
+            self.maintain_link();
+            self.tick().await;
+        }
+        self.finish().await;
+    }
+
+    /// Advances the wallet's time, maintains the journal, and sends a batch if one is due.
+    async fn tick(&mut self) {
+        let shared = Arc::clone(&self.shared);
+        shared.dispatch(shared.wallet.tick(clock::now()));
+        if shared.wallet.session_is_lost() {
+            self.reopen();
+        }
+        if self.flushed_at.elapsed() >= FLUSH_INTERVAL {
+            self.flushed_at = Instant::now();
+            let _already_logged = blocking(&self.shared, Journal::flush).await;
+        }
+        if shared.journal.may_have_lost_records.swap(false, Ordering::Relaxed) {
+            self.forfeit();
+        }
+        if self.checkpoint_checked_at.elapsed() >= CHECKPOINT_CHECK_INTERVAL {
+            self.checkpoint_checked_at = Instant::now();
+            let _already_logged = blocking(&self.shared, Journal::checkpoint_if_needed).await;
+            let ended = std::mem::take(&mut *shared.unsettled());
+            for settlement in ended {
+                shared.settle(settlement);
+            }
+        }
+        if self.reopening.is_some() {
+            return;
+        }
+        let Some(batch) = shared.wallet.poll(clock::now()) else { return };
+        if self.in_flight.as_ref().is_none_or(|previous| previous.sequence != batch.sequence) {
+            self.shared.counters.pending_since.store(clock::now().0, Ordering::Relaxed);
+        }
+        self.in_flight = Some(batch);
+        self.sent_at = Instant::now();
+        self.send().await;
+    }
+
+    /// Closes the session, so that all its leases count as spent. Otherwise a later run could return quota that a lost
+    /// record had spent. If the disk recovers while this process runs, the usage rows are reported under a new session.
+    fn forfeit(&mut self) {
+        if self.forfeited.replace(self.session) != Some(self.session) {
+            tracing::error!("the journal may have lost records: this node's leases count as spent");
+            let (forward, session) = (self.cluster.forward.clone(), self.session);
+            tokio::spawn(async move { write(&forward, Command::CloseSession { session }).await });
+        }
+    }
+
+    /// Sends the in-flight batch once it is durable in the journal.
+    async fn send(&mut self) {
+        let Some(batch) = self.in_flight.clone() else { return };
+        if batch.sequence > self.journaled_sequence {
+            let rows = Cow::Borrowed(batch.rows.as_slice());
+            let record = Record::Sent { sequence: batch.sequence, rows };
+            let appended = self.shared.journal.append(&mut self.shared.journal.lock(), record);
+            if appended.is_err() {
+                return; // The wallet retries the batch.
+            }
+            self.journaled_sequence = batch.sequence;
+            self.send_count = 0;
+            self.shared.counters.batches.fetch_add(1, Ordering::Relaxed);
+            self.shared.counters.items.fetch_add(batch.items.len() as u64, Ordering::Relaxed);
+        }
+        if blocking(&self.shared, Journal::flush).await.is_err() {
+            return;
+        }
+        let Link::Open(open) = &self.link else { return };
+        if open.requests.try_send(WalletMessage { group: 0, batch }).is_ok() {
+            self.send_count += 1;
+            if self.send_count > 1 {
+                self.shared.counters.resends.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+    }
+
+    async fn handle_message(&mut self, reply: Option<LeaderMessage>) {
+        match reply {
+            Some(LeaderMessage::Response { group: _, response }) if response.session == self.session => {
+                self.handle_response(&response);
+            }
+            Some(LeaderMessage::Notification { group: _, notification })
+                if notification.session == self.session =>
+            {
+                if notification.why == NudgeReason::Recalled {
+                    counter!(metric_names::RECALLED).increment(1);
+                }
+                self.shared.wallet.notify(&notification, clock::now());
+            }
+            None if matches!(self.link, Link::Open(_)) => {
+                // Resend the in-flight batch. The ledger applies each sequence number only once.
+                self.shared.counters.reconnects.fetch_add(1, Ordering::Relaxed);
+                self.send().await;
+            }
+            Some(LeaderMessage::Response { .. } | LeaderMessage::Notification { .. }) | None => {}
+        }
+    }
+
+    /// Writes a response to the journal before any request can spend the leases that it grants.
+    fn handle_response(&mut self, response: &BatchResponse) {
+        let woken = {
+            let mut file = self.shared.journal.lock();
+            let is_ours = self.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);
+            if is_ours && response.verdict == BatchVerdict::Applied {
+                let Some(batch) = &self.in_flight else { return };
+                for (item, item_response) in batch.items.iter().zip(&response.items) {
+                    let record = match (&item.target, item_response) {
+                        (Asked::Current(bucket), ItemResponse::Lease(state)) => {
+                            Record::Leased { bucket: Cow::Borrowed(bucket), lease: state.lease }
+                        }
+                        (Asked::Lease(lease), ItemResponse::Closed) => Record::Ended { lease: *lease },
+                        _ => continue,
+                    };
+                    if self.shared.journal.append(&mut file, record).is_err() {
+                        return; // The batch is resent and gets the same response.
+                    }
+                }
+                let reported = Record::Reported { sequence: response.sequence };
+                if self.shared.journal.append(&mut file, reported).is_err() {
+                    return;
+                }
+                self.in_flight = None;
+                self.shared.counters.pending_since.store(0, Ordering::Relaxed);
+                histogram!(metric_names::ROUND_TRIP).record(self.sent_at.elapsed());
+                record_verdicts(&response.items);
+            }
+            self.shared.wallet.handle(response, clock::now())
+        };
+        self.shared.dispatch(woken);
+    }
+
+    /// Starts opening a new session, under a new incarnation, after the ledger has dropped the current one. Waiting
+    /// requests still time out in the meantime.
+    fn reopen(&mut self) {
+        let is_due = self.reopened_at.is_none_or(|at| at.elapsed() >= REOPEN_INTERVAL);
+        if self.reopening.is_some() || !is_due {
+            return;
+        }
+        self.reopened_at = Some(Instant::now());
+        tracing::warn!(session = self.session.0, "the ledger no longer knows this node's session");
+        let incremented = self.cluster.identity().next_incarnation();
+        if let Err(error) = incremented {
+            return tracing::error!("cannot open a new session: {error}");
+        }
+        let cluster = self.cluster.clone();
+        self.reopening = Some(tokio::spawn(async move { cluster.open_session().await }));
+    }
+
+    /// Switches the journal and the wallet to a newly opened session.
+    async fn switch_session(&mut self, opened: io::Result<(Opened, Vec<UnfinishedSession>)>) {
+        let (opened, earlier) = match opened {
+            Ok(opened) => opened,
+            Err(error) => return tracing::error!("cannot open a new session: {error}"),
+        };
+        let last = if self.send_count <= 1 { LastBatch::Refused } else { LastBatch::Unknown };
+        let shared = Arc::clone(&self.shared);
+        let resumed = spawn_blocking(move || shared.journal.resume(opened, last)).await;
+        if let Ok(Err(error)) = resumed {
+            return tracing::error!("cannot create the journal for a new session: {error}");
+        }
+        (self.session, self.in_flight, self.send_count, self.journaled_sequence) =
+            (opened.session, None, 0, 0);
+        self.shared.counters.pending_since.store(0, Ordering::Relaxed);
+        self.shared.wallet.resume(opened.session, clock::now());
+        for unfinished in earlier {
+            // The old session's rows are reported under the new session. Its leases are forfeited.
+            let forward = self.cluster.forward.clone();
+            tokio::spawn(async move {
+                write(&forward, Command::CloseSession { session: unfinished.session }).await;
+            });
+        }
+    }
+
+    /// Reconnects if the stream is closed or the leader has changed.
+    fn maintain_link(&mut self) {
+        let leader = self.cluster.forward.known_leader();
+        let is_due = match &self.link {
+            Link::None { since } => since.elapsed() >= RECONNECT_DELAY,
+            Link::Open(open) => leader.as_ref().is_some_and(|leader| leader.node != open.leader),
+            Link::Opening(_) => false,
+        };
+        if let (true, Some(leader)) = (is_due, leader) {
+            self.link = Link::Opening(tokio::spawn(self.cluster.clone().connect(leader)));
+        }
+    }
+
+    /// If everything has been reported, closes the session and removes the journal. Otherwise flushes the journal for
+    /// the next run.
+    async fn finish(&mut self) {
+        if !self.shared.wallet.drained() || self.in_flight.is_some() {
+            let _already_logged = blocking(&self.shared, Journal::flush).await;
+            return;
+        }
+        let clean = self.shared.journal.append(&mut self.shared.journal.lock(), Record::Clean);
+        if clean.is_ok() && blocking(&self.shared, Journal::flush).await.is_ok() {
+            write(&self.cluster.forward, Command::CloseSession { session: self.session }).await;
+            self.shared.journal.remove();
+        }
+    }
+}
+
+impl Link {
+    /// Returns the next message from the leader, or `None` when the link changes state.
+    async fn next(&mut self) -> Option<LeaderMessage> {
+        match self {
+            Self::None { .. } => future::pending().await,
+            Self::Opening(opening) => {
+                let opened = opening.await.ok().flatten();
+                *self = opened.map_or_else(|| Self::None { since: Instant::now() }, Self::Open);
+                None
+            }
+            Self::Open(open) => {
+                if let Some(Ok(reply)) = open.replies.next().await {
+                    return Some(reply);
+                }
+                *self = Self::None { since: Instant::now() };
+                None
+            }
+        }
+    }
+}
+
+impl ClusterHandles {
+    /// Opens a session for the incarnation stored in the data folder.
+    async fn open_session(&self) -> io::Result<(Opened, Vec<UnfinishedSession>)> {
+        let (node, mut incarnation, boot) = {
+            let identity = self.identity();
+            (NodeId(identity.name().node), identity.incarnation(), BootId(identity.boot_id()))
+        };
+        loop {
+            match write(&self.forward, Command::OpenSession { node, incarnation }).await {
+                Outcome::SessionOpened { session, earlier } => {
+                    return Ok((Opened { session, incarnation, node, boot }, earlier));
+                }
+                Outcome::Rejected(Rejected::OldIncarnation { newest }) => {
+                    // The data folder was restored from an older copy.
+                    tracing::warn!(
+                        incarnation,
+                        newest,
+                        "this incarnation number was already used; skipping ahead"
+                    );
+                    while incarnation <= newest {
+                        incarnation = self.identity().next_incarnation().map_err(io::Error::other)?;
+                    }
+                }
+                Outcome::Rejected(Rejected::UnknownNode) => {
+                    return Err(io::Error::other(
+                        "this node was forgotten by its cluster: start with an empty data folder, as a new node",
+                    ));
+                }
+                other @ (Outcome::Done
+                | Outcome::BudgetSet { .. }
+                | Outcome::Answers(_)
+                | Outcome::Rejected(_)) => {
+                    return Err(io::Error::other(format!("cannot open a session: {other:?}")));
+                }
+            }
+        }
+    }
+
+    async fn connect(self, Leader { node: leader, member }: Leader) -> Option<OpenLink> {
+        if leader == self.peers.local_id() {
+            let (requests, from_batcher) = self.batcher.attach(leader).ok()?;
+            let replies = stream::unfold(from_batcher, |mut from_batcher| async {
+                Some((Ok(from_batcher.recv().await?), from_batcher))
+            });
+            return Some(OpenLink { leader, requests, replies: replies.boxed() });
+        }
+        let target = Target { node: leader, address: member.address, lane: Lane::Control };
+        let (requests, sent) = mpsc::channel(4);
+        let sent = stream::unfold(sent, |mut sent: mpsc::Receiver<WalletMessage>| async {
+            Some((sent.recv().await?, sent))
+        });
+        let replies = wallet::open(&self.peers, &target, sent, CONNECT_TIMEOUT).await;
+        let replies =
+            replies.inspect_err(|error| tracing::debug!("cannot connect to the leader: {error}")).ok()?;
+        Some(OpenLink { leader, requests, replies })
+    }
+
+    fn identity(&self) -> std::sync::MutexGuard<'_, NodeIdentity> {
+        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Waits for the task that opens a session. Never completes if there is no such task.
+async fn reopened(reopening: &mut Option<Reopening>) -> io::Result<(Opened, Vec<UnfinishedSession>)> {
+    let Some(task) = reopening else { return future::pending().await };
+    let opened = task.await;
+    *reopening = None;
+    opened.map_err(io::Error::other)?
+}
+
+/// Updates the metrics for granted and denied leases.
+fn record_verdicts(responses: &[ItemResponse]) {
+    for response in responses {
+        let ItemResponse::Lease(state) = response else { continue };
+        let reason = match state.verdict {
+            Verdict::Granted => {
+                counter!(metric_names::GRANTED).increment(1);
+                continue;
+            }
+            Verdict::Wait => "wait",
+            Verdict::Held => "held",
+            Verdict::Exhausted { .. } => "exhausted",
+            Verdict::TooLarge { .. } => "too_large",
+            Verdict::Unreachable => "cut_off",
+            Verdict::NotKept => "not_kept",
+        };
+        counter!(metric_names::DENIED, "reason" => reason).increment(1);
+    }
+}
+
+/// Runs a journal operation on the blocking thread pool.
+async fn blocking(
+    shared: &Arc<Shared>,
+    call: impl FnOnce(&Journal) -> io::Result<()> + Send + 'static,
+) -> io::Result<()> {
+    let shared = Arc::clone(shared);
+    spawn_blocking(move || call(&shared.journal)).await.map_err(io::Error::other)?
+}

@@ -1,0 +1,137 @@
+//! Which answer a request gets, as tables.
+
+use serde_json::json;
+
+use super::*;
+
+const VOICE: GenerationOptions =
+    GenerationOptions { seed: 1, tokens: 20, chunk_tokens: 1, persona: Persona::Filler };
+
+fn ask(question: &str, choice: ToolChoice) -> ModelRequest {
+    let tool = |name: &str| Tool {
+        name: name.to_owned(),
+        schema: json!({"type": "object", "required": ["city"], "properties": {"city": {"type": "string"}}}),
+    };
+    ModelRequest {
+        user_message: question.to_owned(),
+        choice,
+        tools: vec![tool("get_weather"), tool("get_time")],
+        ..ModelRequest::new("m")
+    }
+}
+
+#[test]
+fn calls_tools_when_asked_to() {
+    let named = || ToolChoice::Named("get_time".to_owned());
+    #[rustfmt::skip]
+    let cases: Vec<(&str, ToolChoice, &[&str])> = vec![
+        ("hello",                     ToolChoice::Auto,  &[]),                         // nobody asked
+        ("use a tool",                ToolChoice::Auto,  &["get_weather"]),            // the word
+        ("a stool please",            ToolChoice::Auto,  &[]),                         // only as a word
+        ("call get_time.",            ToolChoice::Auto,  &["get_time"]),               // a tool's name
+        ("use a tool, twice",         ToolChoice::Auto,  &["get_weather", "get_weather"]),
+        ("get_time, get_weather twice", ToolChoice::Any, &["get_weather", "get_time"]), // in the list's order
+        ("hello",                     ToolChoice::Any,   &["get_weather"]),            // forced
+        ("hello",                     named(),           &["get_time"]),               // forced by name
+        ("use a tool",                ToolChoice::Never, &[]),                         // forbidden
+    ];
+    for (question, choice, expected) in cases {
+        let answer = generate(&ask(question, choice.clone()), &VOICE, 7);
+        let called: Vec<&str> = answer.calls().map(|call| call.name.as_str()).collect();
+        assert_eq!(called, expected, "{question:?} {choice:?}");
+        for call in answer.calls() {
+            let arguments: Value = serde_json::from_str(&call.arguments.concat()).unwrap();
+            assert_eq!(arguments, json!({"city": "example"}));
+        }
+        assert_eq!(answer.finish == FinishReason::Tools, !expected.is_empty());
+    }
+}
+
+#[test]
+fn calls_tools_as_they_are_written_out() {
+    let named = || ToolChoice::Named("get_time".to_owned());
+    #[rustfmt::skip]
+    let cases: Vec<(&str, ToolChoice, &[&str])> = vec![
+        (r#"get_time {"city": "Oslo"}"#,           ToolChoice::Auto,  &[r#"get_time {"city":"Oslo"}"#]),
+        (r#"call `Get_Time`: {"a": [{}]}, now"#,   ToolChoice::Auto,  &[r#"get_time {"a":[{}]}"#]),          // marks between
+        (r#"get_time{} get_weather {"a": 1}"#,     ToolChoice::Auto,  &["get_time {}", r#"get_weather {"a":1}"#]),
+        (r#"get_time {"a": "get_weather {}"}"#,    ToolChoice::Any,   &[r#"get_time {"a":"get_weather {}"}"#]), // a text is no call
+        (r#"get_time {"a": "twice"}"#,             ToolChoice::Any,   &[r#"get_time {"a":"twice"}"#]),       // nor a wish
+        (r#"get_time {"city": "Os"#,               ToolChoice::Auto,  &[r#"get_time {"city":"example"}"#]),  // no JSON
+        (r#"get_times {"city": "Oslo"}"#,          ToolChoice::Auto,  &[]),                                  // no such tool
+        (r#"get_weather {} get_time {"a": 1}"#,    named(),           &[r#"get_time {"a":1}"#]),             // forced by name
+        ("get_time {}",                            ToolChoice::Never, &[]),                                  // forbidden
+    ];
+    for (question, choice, expected) in cases {
+        let answer = generate(&ask(question, choice), &VOICE, 7);
+        let called = answer.calls().map(|call| format!("{} {}", call.name, call.arguments.concat()));
+        assert_eq!(called.collect::<Vec<_>>(), expected, "{question}");
+    }
+}
+
+#[test]
+fn a_tool_result_is_answered_with_text() {
+    let mut asked = ask("use a tool", ToolChoice::Any);
+    asked.after_tool_result = true;
+    assert_eq!(generate(&asked, &VOICE, 7).calls().count(), 0);
+}
+
+#[test]
+fn parallel_calls_can_be_forbidden() {
+    let mut asked = ask("use a tool twice", ToolChoice::Auto);
+    asked.parallel = ParallelCalls::Forbidden;
+    assert_eq!(generate(&asked, &VOICE, 7).calls().count(), 1);
+    asked.user_message = "get_time {} get_weather {}".to_owned();
+    assert_eq!(generate(&asked, &VOICE, 7).calls().count(), 1);
+}
+
+#[test]
+fn keeps_within_the_cap() {
+    #[rustfmt::skip]
+    let cases = [
+        // reasoning cap       output thought finish          why
+        (0,          None,      20,    0, FinishReason::Stop),   // --tokens
+        (0,          Some(100), 20,    0, FinishReason::Stop),   // a high cap changes nothing
+        (0,          Some(20),  20,    0, FinishReason::Stop),   // just enough
+        (0,          Some(5),    5,    0, FinishReason::Length), // cut
+        (8,          None,      28,    8, FinishReason::Stop),   // thought is output
+        (8,          Some(10),  10,    8, FinishReason::Length), // and counts first
+        (8,          Some(3),    3,    3, FinishReason::Length), // even alone
+    ];
+    for (reasoning, output_cap, output, thought, finish) in cases {
+        let asked = ModelRequest { output_cap, reasoning, ..ModelRequest::new("m") };
+        let answer = generate(&asked, &VOICE, 7);
+        let got = (answer.output_tokens(), answer.reasoning_tokens(), answer.finish);
+        assert_eq!(got, (output, thought, finish), "{reasoning} {output_cap:?}");
+    }
+}
+
+#[test]
+fn ends_at_the_first_stop_sequence() {
+    let whole = generate(&ModelRequest::new("m"), &VOICE, 7).text();
+    let second = whole.split(' ').nth(2).unwrap().to_owned();
+    let asked = ModelRequest {
+        stop_sequences: vec!["never said".to_owned(), second.clone()],
+        ..ModelRequest::new("m")
+    };
+    let answer = generate(&asked, &VOICE, 7);
+    assert_eq!(answer.finish, FinishReason::StopSequence(second.clone()));
+    assert_eq!(answer.text(), whole[..whole.find(&second).unwrap()]);
+}
+
+#[test]
+fn answers_in_json_of_the_schema() {
+    let asked = ModelRequest {
+        schema: Some(json!({"required": ["n"], "properties": {"n": {"type": "integer"}}})),
+        ..ModelRequest::new("m")
+    };
+    assert_eq!(generate(&asked, &VOICE, 7).text(), r#"{"n":1}"#);
+}
+
+#[test]
+fn the_demo_echoes_the_question() {
+    let voice = GenerationOptions { persona: Persona::Demo, ..VOICE };
+    let asked = ModelRequest { user_message: "Is it \"on\"?".to_owned(), ..ModelRequest::new("m") };
+    let text = generate(&asked, &voice, 7).text();
+    assert!(text.contains("tollgate-demo") && text.contains("Is it \"on\"?"), "{text}");
+}

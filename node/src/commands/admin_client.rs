@@ -1,0 +1,140 @@
+//! The CLI's blocking client for a node's admin API.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, Request, StatusCode, Uri, header};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+
+use crate::settings::AdminArgs;
+
+/// Timeout for a whole request, including the response body.
+const TIMEOUT: Duration = Duration::from_mins(1);
+/// Maximum size of a response body.
+const MAX_BYTES: usize = 256 << 20;
+
+/// A request body and its content type.
+pub(super) struct RequestBody {
+    pub(super) content_type: &'static str,
+    pub(super) body: Bytes,
+}
+
+/// Sends a request without a body. Returns the response body or an error message.
+pub(super) fn call_admin(target: &AdminArgs, method: Method, path: &str) -> Result<String, String> {
+    call_admin_with_body(target, method, path, None)
+}
+
+/// Like `call_admin`, with an optional request body.
+pub(super) fn call_admin_with_body(
+    target: &AdminArgs,
+    method: Method,
+    path: &str,
+    payload: Option<RequestBody>,
+) -> Result<String, String> {
+    send_request(target, method, path, payload)?.into_text(target)
+}
+
+/// A response of the admin API.
+pub(super) struct AdminResponse {
+    status: StatusCode,
+    text: String,
+}
+
+impl AdminResponse {
+    /// Returns the body on success, and otherwise the node's error message.
+    pub(super) fn into_text(self, target: &AdminArgs) -> Result<String, String> {
+        if self.status.is_success() {
+            return Ok(self.text);
+        }
+        Err(error_message(&self.text).unwrap_or_else(|| format!("{}: {}", target.admin, self.status)))
+    }
+}
+
+/// Sends a request and returns the response, whatever its status. An error means that no complete response arrived.
+pub(super) fn send_request(
+    target: &AdminArgs,
+    method: Method,
+    path: &str,
+    payload: Option<RequestBody>,
+) -> Result<AdminResponse, String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
+    let timeout = if path.starts_with("/v1/ledger") {
+        TIMEOUT + tollgate_ledger::query::MAX_QUERY_DURATION
+    } else {
+        TIMEOUT
+    };
+    let response = async { tokio::time::timeout(timeout, exchange(target, method, path, payload)).await };
+    runtime
+        .block_on(response)
+        .map_err(|_elapsed| format!("{}: no response within {timeout:?}", target.admin))?
+}
+
+async fn exchange(
+    target: &AdminArgs,
+    method: Method,
+    path: &str,
+    payload: Option<RequestBody>,
+) -> Result<AdminResponse, String> {
+    let AdminArgs { admin, admin_token } = target;
+    let mut request = Request::builder().method(method).uri(admin_url(admin, path)?);
+    if let Some(token) = admin_token {
+        request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+    }
+    if let Ok(name) = std::env::var("TOLLGATE_OPERATOR").or_else(|_| std::env::var("USER")) {
+        request = request.header(crate::admin::audit::OPERATOR_HEADER, super::inspect::escape_query(&name));
+    }
+    let body = payload.map_or_else(Bytes::new, |RequestBody { content_type: kind, body }| {
+        request = std::mem::take(&mut request).header(header::CONTENT_TYPE, kind);
+        body
+    });
+    let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
+    let client: Client<HttpConnector, Full<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
+    let response = client.request(request).await.map_err(|error| {
+        let cause = std::error::Error::source(&error).map_or(String::new(), |cause| format!(": {cause}"));
+        format!("cannot reach {admin}{cause}; is a node running there?")
+    })?;
+    let status = response.status();
+    let body = Limited::new(response.into_body(), MAX_BYTES).collect().await;
+    let body = body.map_err(|error| format!("{admin}: cannot read the response: {error}"))?.to_bytes();
+    let text = String::from_utf8_lossy(&body).into_owned();
+    Ok(AdminResponse { status, text })
+}
+
+/// Builds the URL of an admin API path. The scheme is optional, so the address given to `tollgate run --admin` also
+/// works.
+fn admin_url(admin: &str, path: &str) -> Result<Uri, String> {
+    let scheme = if admin.contains("://") { "" } else { "http://" };
+    let uri = format!("{scheme}{}{path}", admin.trim_end_matches('/')).parse().ok();
+    let uri = uri.filter(|uri: &Uri| uri.scheme_str() == Some("http") && uri.authority().is_some());
+    uri.ok_or_else(|| format!("--admin: expected an address such as 127.0.0.1:1064, got `{admin}`"))
+}
+
+/// Extracts the message from an error response.
+fn error_message(text: &str) -> Option<String> {
+    let value: serde_json::Value = serde_json::from_str(text).ok()?;
+    value.pointer("/error/message")?.as_str().map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::admin_url;
+
+    #[test]
+    fn an_admin_api_is_named_by_its_address_or_url() {
+        for (admin, url) in [
+            ("http://[::1]:7/", "http://[::1]:7/v1/status"),
+            ("127.0.0.1:1064", "http://127.0.0.1:1064/v1/status"),
+            ("node-2:80", "http://node-2:80/v1/status"),
+        ] {
+            assert_eq!(admin_url(admin, "/v1/status").unwrap(), url);
+        }
+        for admin in ["https://a", "http://", "", "a b"] {
+            let refused = admin_url(admin, "/v1/status").unwrap_err();
+            assert!(refused.contains("expected an address") && refused.contains(admin), "{admin}: {refused}");
+        }
+    }
+}

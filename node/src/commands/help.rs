@@ -1,0 +1,45 @@
+//! `tollgate completions` and `tollgate man`: generate shell completions and man pages.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::CommandFactory as _;
+use clap_complete::Shell;
+
+use super::fail;
+use super::inspect::print;
+use crate::settings::Cli;
+
+pub(crate) fn completions(shell: Shell) -> ExitCode {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "tollgate", &mut script);
+    print(&String::from_utf8_lossy(&script))
+}
+
+/// Writes one man page per command into `folder`.
+pub(crate) fn write_man_pages(folder: &Path) -> ExitCode {
+    match clap_mangen::generate_to(Cli::command(), folder) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => fail(&format!("{}: {error}", folder.display())),
+    }
+}
+
+/// Prints the man page of a subcommand, such as `budget give`.
+pub(crate) fn man(path: &[String]) -> ExitCode {
+    let mut command = Cli::command();
+    command.build();
+    for name in path {
+        let Some(found) = command.find_subcommand(name) else {
+            return fail(&format!(
+                "`{}` has no command `{name}`",
+                command.get_bin_name().unwrap_or("tollgate")
+            ));
+        };
+        command = found.clone();
+    }
+    let mut page = Vec::new();
+    match clap_mangen::Man::new(command).render(&mut page) {
+        Ok(()) => print(&String::from_utf8_lossy(&page)),
+        Err(error) => fail(&error.to_string()),
+    }
+}

@@ -1,0 +1,235 @@
+//! The `status`, `node`, `rotate` and `snapshot` commands, and the output formatting that all commands share.
+
+use std::fmt::Write as _;
+use std::process::ExitCode;
+
+use http::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+
+use super::admin_client::call_admin;
+use super::{fail, regions};
+use crate::settings::{AdminArgs, NodeCommand, QueryArgs, RotateCommand};
+
+pub(crate) fn status(look: &QueryArgs) -> ExitCode {
+    let mut is_healthy = true;
+    let shown = show(look, "/v1/status", |status| {
+        let cluster = &status["cluster"];
+        let failure = cluster["failure"].as_str();
+        is_healthy = failure.is_none();
+        let mut text = format!(
+            "cluster {}\nnode {} ({}), leader {}, term {}, entry {} applied, {} behind\n\n",
+            format_value(&cluster["id"]),
+            format_value(&cluster["node"]),
+            format_value(&cluster["name"]),
+            format_value(&cluster["leader"]),
+            format_value(&cluster["term"]),
+            format_value(&cluster["applied"]),
+            format_value(&cluster["lag"]),
+        );
+        if let Some(failure) = failure {
+            let _to_a_string_always_succeeds = writeln!(text, "{failure}\n");
+        }
+        text += &table(&cluster["nodes"], NODE_COLUMNS);
+        text += &regions::status_table(&look.ask);
+        let wallet = &cluster["wallet"];
+        let _to_a_string_always_succeeds = writeln!(
+            text,
+            "\nleases {}, requests running {}, waiting for leases {}",
+            format_value(&wallet["leases"]),
+            format_value(&status["running_requests"]),
+            format_value(&wallet["waiting"]),
+        );
+        for problem in status["config"]["problems"].as_array().into_iter().flatten() {
+            let _to_a_string_always_succeeds = writeln!(
+                text,
+                "problem: {} {}: expected {}",
+                format_value(&problem["resource"]),
+                format_value(&problem["field"]),
+                format_value(&problem["expected"])
+            );
+        }
+        text
+    });
+    if is_healthy { shown } else { ExitCode::FAILURE }
+}
+
+pub(crate) fn nodes(command: &NodeCommand) -> ExitCode {
+    match command {
+        NodeCommand::List(look) => show(look, "/v1/nodes", |nodes| table(nodes, NODE_COLUMNS)),
+        NodeCommand::Leave(target) => print_result(call_admin(target, Method::POST, "/v1/nodes/leave")),
+        NodeCommand::Promote { node, ask: target } => print_result(node_action(target, node, "promote")),
+        NodeCommand::Forget { node, ask: target } => print_result(node_action(target, node, "forget")),
+        NodeCommand::Recover { confirm, look } => {
+            regions::recover(look, &format!("/v1/cluster/recover?confirm={confirm}"))
+        }
+    }
+}
+
+/// Posts an action for the node with this name or ID.
+fn node_action(target: &AdminArgs, node: &str, action: &str) -> Result<String, String> {
+    let ids = if node.parse::<u64>().is_ok() {
+        vec![node.to_owned()]
+    } else {
+        let all: Value = serde_json::from_str(&call_admin(target, Method::GET, "/v1/nodes")?)
+            .map_err(|error| format!("expected JSON from the admin API: {error}"))?;
+        let named = all.as_array().into_iter().flatten().filter(|one| one["name"] == node);
+        named.map(|one| one["id"].to_string()).collect()
+    };
+    match &*ids {
+        [id] => call_admin(target, Method::POST, &format!("/v1/nodes/{id}/{action}")),
+        [] => Err(format!("no node is named `{node}`; see `tollgate node list`")),
+        several => {
+            Err(format!("several nodes are named `{node}`; use one of these IDs: {}", several.join(", ")))
+        }
+    }
+}
+
+pub(crate) fn rotate(command: &RotateCommand) -> ExitCode {
+    match command {
+        RotateCommand::JoinToken { valid_hours, ask: target } => {
+            let query = valid_hours.map(|hours| format!("?valid_hours={hours}")).unwrap_or_default();
+            print_result(call_admin(target, Method::POST, &format!("/v1/cluster/join-token{query}")))
+        }
+        RotateCommand::GossipKey(target) => {
+            print_result(call_admin(target, Method::POST, "/v1/cluster/gossip-key"))
+        }
+    }
+}
+
+pub(crate) fn snapshot(target: &AdminArgs) -> ExitCode {
+    print_result(call_admin(target, Method::POST, "/v1/snapshot"))
+}
+
+pub(super) const NODE_COLUMNS: &[(&str, &str)] = &[
+    ("ID", "id"),
+    ("NAME", "name"),
+    ("ADDRESS", "address"),
+    ("REGION", "region"),
+    ("ZONE", "zone"),
+    ("ROLE", "role"),
+    ("LEADER", "leader"),
+    ("DUTY", "duty"),
+    ("APPLIED", "applied"),
+];
+
+fn print_result(result: Result<String, String>) -> ExitCode {
+    match result {
+        Ok(text) => print(&text),
+        Err(message) => fail(&message),
+    }
+}
+
+/// Fetches `path` and prints the response: unchanged with `--json`, and otherwise formatted by `format`.
+pub(super) fn show(look: &QueryArgs, path: &str, format: impl FnOnce(&Value) -> String) -> ExitCode {
+    let text = match call_admin(&look.ask, Method::GET, path) {
+        Ok(text) => text,
+        Err(message) => return fail(&message),
+    };
+    if look.json {
+        return print(&text);
+    }
+    match serde_json::from_str(&text) {
+        Ok(value) => print(&format(&value)),
+        Err(error) => fail(&format!("expected JSON from {}: {error}", look.ask.admin)),
+    }
+}
+
+/// Writes to stdout. A pipe closed by the reader is not an error.
+pub(super) fn print(text: &str) -> ExitCode {
+    use std::io::Write as _;
+    match std::io::stdout().write_all(text.as_bytes()) {
+        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => fail(&error.to_string()),
+        Ok(()) | Err(_) => ExitCode::SUCCESS,
+    }
+}
+
+/// Formats rows as an aligned table. Each column is a heading and a field name.
+pub(super) fn table(rows: &Value, columns: &[(&str, &str)]) -> String {
+    let cells: Vec<Vec<String>> = rows
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|row| columns.iter().map(|(_, field)| sanitize(&format_value(&row[*field]))).collect())
+        .collect();
+    let width = |column: usize| {
+        let of_cells = cells.iter().map(|row| row[column].chars().count());
+        of_cells.chain([columns[column].0.len()]).max().unwrap_or_default()
+    };
+    let widths: Vec<usize> = (0..columns.len()).map(width).collect();
+    let line = |cells: &mut dyn Iterator<Item = &str>| {
+        let padded: Vec<String> = cells.zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
+        format!("{}\n", padded.join("  ").trim_end())
+    };
+    let mut text = line(&mut columns.iter().map(|(head, _)| *head));
+    for row in &cells {
+        text += &line(&mut row.iter().map(String::as_str));
+    }
+    text
+}
+
+/// Formats the cost of a ledger row. Unpriced requests are shown as `unknown`, not as zero.
+pub(super) fn usd(row: &Value) -> Value {
+    let (cost, unpriced) = (format_value(&row["cost_usd"]), row["unpriced_requests"].as_u64().unwrap_or(0));
+    match (unpriced, row["requests"].as_u64()) {
+        (0, _) => Value::from(cost),
+        (all, Some(requests)) if all >= requests => Value::from("unknown"),
+        (_, _) => Value::from(format!("{cost} + unknown")),
+    }
+}
+
+/// Replaces control characters, so that names chosen by clients cannot inject terminal escape sequences.
+pub(super) fn sanitize(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+/// Formats a JSON value for a table cell.
+pub(super) fn format_value(value: &Value) -> String {
+    match value {
+        Value::Null => "-".to_owned(),
+        Value::Bool(true) => "yes".to_owned(),
+        Value::Bool(false) => String::new(),
+        Value::String(text) if text.is_empty() => "-".to_owned(),
+        Value::String(text) => text.clone(),
+        Value::Number(_) | Value::Array(_) | Value::Object(_) => value.to_string(),
+    }
+}
+
+pub(super) fn escape_query(text: &str) -> String {
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b',').remove(b'/');
+    utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn columns_are_as_wide_as_their_widest_cell() {
+        let rows = json!([{"a": "x", "b": 1}, {"a": "longer", "b": null}]);
+        assert_eq!(table(&rows, &[("A", "a"), ("BEE", "b")]), "A       BEE\nx       1\nlonger  -\n");
+        assert_eq!(table(&json!([{"a": "x\u{1b}[2J\ny"}]), &[("A", "a")]), "A\nx [2J y\n");
+    }
+
+    #[test]
+    fn what_is_not_known_is_not_nothing() {
+        #[rustfmt::skip]
+        let rows = [
+            (json!({"requests": 2, "cost_usd": "0.00", "unpriced_requests": 0}), "0.00",           "free"),
+            (json!({"requests": 2, "cost_usd": "0.00", "unpriced_requests": 2}), "unknown",        "no price"),
+            (json!({"requests": 2, "cost_usd": "0.10", "unpriced_requests": 1}), "0.10 + unknown", "for some of them"),
+            (json!({"requests": 2, "cost_usd": "0.10"}),                         "0.10",           "an older node does not say"),
+        ];
+        for (row, want, message) in rows {
+            assert_eq!(usd(&row), want, "{message}");
+        }
+    }
+
+    #[test]
+    fn what_a_query_could_misread_is_escaped() {
+        assert_eq!(escape_query("a b&c=d/e,f"), "a%20b%26c%3Dd/e,f");
+    }
+}

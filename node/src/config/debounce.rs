@@ -1,0 +1,120 @@
+//! Debounces file changes. Editors truncate, write in chunks and rename, and directories are copied file by file, so
+//! contents count as complete only when two consecutive polls match. Contents are compared instead of counting events,
+//! because other files in the directory, such as logs, may change constantly.
+//!
+//! Removing the last Consumer would disable authentication, and may only mean that a file is half written. Such
+//! contents must stay unchanged for longer.
+
+use super::fail_closed::CONSUMER;
+use super::plan::FileText;
+
+/// Contents that keep changing are loaded anyway after this many polls.
+pub(super) const MAX_POLLS: usize = 20;
+
+/// Consecutive identical polls required before loading contents that remove the last Consumer.
+const POLLS_TO_DISABLE_AUTH: usize = 15;
+
+/// Tracks the polls since the files began to differ from the loaded contents.
+#[derive(Default)]
+pub(super) struct Debouncer {
+    last: Option<Vec<FileText>>,
+    polls: usize,
+    /// Number of consecutive polls that returned `last`.
+    stable_polls: usize,
+}
+
+/// The result of one poll.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum PollResult {
+    /// The files match the loaded contents.
+    Unchanged,
+    /// The files differ and may be half written. Poll again after a delay.
+    Pending,
+    /// The contents are ready to load.
+    Stable(Vec<FileText>),
+}
+
+impl Debouncer {
+    /// Records the current contents, `now`, and decides whether to load them.
+    pub(super) fn poll(&mut self, loaded: &[FileText], now: Vec<FileText>) -> PollResult {
+        if now == loaded {
+            *self = Self::default();
+            return PollResult::Unchanged;
+        }
+        self.polls += 1;
+        self.stable_polls = if self.last.as_ref() == Some(&now) { self.stable_polls + 1 } else { 1 };
+        let required =
+            if mentions_consumer(loaded) && !mentions_consumer(&now) { POLLS_TO_DISABLE_AUTH } else { 2 };
+        if self.stable_polls >= required || self.polls >= MAX_POLLS {
+            *self = Self::default();
+            return PollResult::Stable(now);
+        }
+        self.last = Some(now);
+        PollResult::Pending
+    }
+}
+
+fn mentions_consumer(texts: &[FileText]) -> bool {
+    texts.iter().filter_map(|text| text.text.as_ref().ok()).any(|text| text.contains(CONSUMER))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn texts(text: &str) -> Vec<FileText> {
+        vec![FileText { name: "a.yaml".to_owned(), text: Ok(text.to_owned()) }]
+    }
+
+    #[test]
+    fn texts_are_loaded_when_they_stand_still() {
+        let settled = |text| PollResult::Stable(texts(text));
+        #[rustfmt::skip]
+        let looks = [
+            ("old",  PollResult::Unchanged),    // some other file changed
+            ("",     PollResult::Pending),        // truncated
+            ("ne",   PollResult::Pending),        // half of it
+            ("new",  PollResult::Pending),        // all of it, which nobody can know yet
+            ("new",  settled("new")),     // it stands still
+            ("new",  PollResult::Unchanged),    // loaded now
+            ("newer", PollResult::Pending),       // the next edit
+            ("new",  PollResult::Unchanged),    // taken back
+            ("newer", PollResult::Pending),       // what was seen before that does not count
+            ("newer", settled("newer")),
+        ];
+        let (mut settling, mut loaded) = (Debouncer::default(), texts("old"));
+        for (at, (now, want)) in looks.into_iter().enumerate() {
+            let look = settling.poll(&loaded, texts(now));
+            assert_eq!(look, want, "look {at}");
+            if let PollResult::Stable(taken) = look {
+                loaded = taken;
+            }
+        }
+    }
+
+    #[test]
+    fn texts_that_lose_the_last_consumer_stand_still_for_longer() {
+        #[rustfmt::skip]
+        let rows = [
+            ("kind: Consumer", "kind: Gateway",         POLLS_TO_DISABLE_AUTH, "it may be half a file"),
+            ("kind: Consumer", "kind: Consumer # of b", 2,             "somebody is left"),
+            ("kind: Gateway",  "kind: Budget",          2,             "nobody was there"),
+        ];
+        for (loaded, now, want, why) in rows {
+            let mut settling = Debouncer::default();
+            let mut looks =
+                (1..).take_while(|_| settling.poll(&texts(loaded), texts(now)) == PollResult::Pending);
+            assert_eq!(looks.by_ref().last().unwrap_or_default() + 1, want, "{why}");
+        }
+    }
+
+    #[test]
+    fn texts_that_never_stand_still_are_loaded_in_the_end() {
+        let mut settling = Debouncer::default();
+        for look in 1..MAX_POLLS {
+            assert_eq!(settling.poll(&[], texts(&look.to_string())), PollResult::Pending, "look {look}");
+        }
+        assert_eq!(settling.poll(&[], texts("last")), PollResult::Stable(texts("last")));
+        assert_eq!(settling.poll(&[], texts("next")), PollResult::Pending, "and it begins anew");
+    }
+}

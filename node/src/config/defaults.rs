@@ -1,0 +1,257 @@
+//! Default resources, which manifests can reference without defining them: a Gateway on all of the node's addresses,
+//! and the providers whose API keys are in its environment. A defined resource overrides the default of the same name.
+//!
+//! A node that stores a route to such a provider also stores a copy of the provider, for nodes that lack the API key.
+//! Nodes that have a key use their own.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use tollgate_cluster::state::resources::ResourceKey;
+
+use super::entry::{ResourceMap, Source, StoredResource};
+
+/// The namespace of all default resources.
+const NAMESPACE: &str = "default";
+/// Name of the default Gateway and its GatewayClass.
+const GATEWAY_NAME: &str = "tollgate";
+/// Route kinds that get the default Gateway if none is defined.
+const ROUTE_KINDS: [&str; 2] = ["AIGatewayRoute", "MCPRoute"];
+/// The file name recorded for resources generated from the environment. No real file has this name.
+pub(super) const ENVIRONMENT_FILE: &str = "<environment>";
+
+/// Whether the resource was generated from a node's environment.
+pub(super) fn is_provider_copy(stored: &StoredResource) -> bool {
+    stored.entry.written.file == ENVIRONMENT_FILE
+}
+
+/// Returns the providers that routes reference but no resource defines. Callers omit routes from Kubernetes, which
+/// cannot use default resources.
+pub(super) fn referenced_providers<'a>(
+    all: impl Iterator<Item = (&'a ResourceKey, &'a Value)>,
+) -> BTreeSet<String> {
+    let (mut referenced, mut written) = (BTreeSet::new(), BTreeSet::new());
+    for (key, json) in all {
+        if key.kind == "AIServiceBackend" && key.namespace == NAMESPACE {
+            written.insert(key.name.clone());
+        } else if key.kind == "AIGatewayRoute" {
+            let rules = json["spec"]["rules"].as_array().into_iter().flatten();
+            let backends = rules.filter_map(|rule| rule["backendRefs"].as_array()).flatten();
+            referenced.extend(backends.filter_map(|backend| provider_name(key, backend)).map(str::to_owned));
+        }
+    }
+    referenced.difference(&written).cloned().collect()
+}
+
+/// Like `referenced_providers`, for stored resources. Provider copies do not count as definitions.
+fn stored_references(written: &ResourceMap) -> BTreeSet<String> {
+    referenced_providers(written.iter().filter(|(_, stored)| !is_provider_copy(stored)).filter_map(
+        |(key, stored)| {
+            let is_relevant = key.kind != "AIGatewayRoute" || can_use_defaults(stored);
+            let loaded = stored.written.as_ref().or(stored.good.as_ref()).filter(|_| is_relevant)?;
+            Some((key, &loaded.json))
+        },
+    ))
+}
+
+/// Returns `written` plus the defaults that it needs, or `None` if it needs none.
+pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Option<ResourceMap> {
+    if defaults.is_empty() {
+        return None;
+    }
+    let of_kind = |kind: &'static str| written.iter().filter(move |(key, _)| key.kind == kind);
+    let needs_gateway = of_kind("Gateway").next().is_none()
+        && ROUTE_KINDS.into_iter().flat_map(of_kind).any(|(_, stored)| can_use_defaults(stored));
+    let uses_default_class = |stored: &StoredResource| {
+        let loaded = stored.written.as_ref().filter(|_| can_use_defaults(stored));
+        loaded.is_some_and(|resource| resource.json["spec"]["gatewayClassName"] == GATEWAY_NAME)
+    };
+    let needs_class = needs_gateway || of_kind("Gateway").any(|(_, stored)| uses_default_class(stored));
+    let referenced = stored_references(written);
+    let is_needed = |key: &ResourceKey| match &*key.kind {
+        "GatewayClass" => needs_class,
+        "Gateway" => needs_gateway,
+        _ => referenced.contains(&key.name),
+    };
+    let is_free = |key: &ResourceKey| written.get(key).is_none_or(|stored| is_provider_copy(stored));
+    let missing = defaults.iter().filter(|(key, _)| is_needed(key) && is_free(key));
+    let missing: Vec<_> = missing.map(|(key, stored)| (key.clone(), stored.clone())).collect();
+    if missing.is_empty() {
+        return None;
+    }
+    let mut all = written.clone();
+    all.extend(missing);
+    Some(all)
+}
+
+/// Returns the provider copies that are missing from the store or differ from this node's.
+pub(super) fn outdated_copies(written: &ResourceMap, defaults: &ResourceMap) -> ResourceMap {
+    let complete = with_defaults(written, defaults).unwrap_or_default();
+    let is_new = |(key, stored): &(&ResourceKey, &std::sync::Arc<StoredResource>)| {
+        let existing = written.get(*key);
+        stored.entry.source == Source::Environment
+            && !key.kind.starts_with("Gateway")
+            && existing.is_none_or(|existing| existing.entry.written != stored.entry.written)
+    };
+    complete.iter().filter(is_new).map(|(key, stored)| (key.clone(), stored.clone())).collect()
+}
+
+/// Returns the provider copies that no route references any more.
+pub(super) fn unused_copies(written: &ResourceMap) -> Vec<ResourceKey> {
+    let copies: Vec<_> = written.iter().filter(|(_, stored)| is_provider_copy(stored)).collect();
+    if copies.is_empty() {
+        return Vec::new();
+    }
+    let referenced = stored_references(written);
+    copies
+        .into_iter()
+        .filter(|(key, _)| !referenced.contains(&key.name))
+        .map(|(key, _)| key.clone())
+        .collect()
+}
+
+fn can_use_defaults(stored: &StoredResource) -> bool {
+    !matches!(stored.entry.source, Source::Kubernetes(_))
+}
+
+/// Returns the name in a `backendRef`, if it can refer to a default provider.
+fn provider_name<'a>(route: &ResourceKey, backend: &'a Value) -> Option<&'a str> {
+    let namespace = backend["namespace"].as_str().unwrap_or(&route.namespace);
+    let is_plain = backend.get("group").is_none() && backend.get("kind").is_none();
+    backend["name"].as_str().filter(|_| is_plain && namespace == NAMESPACE)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::super::edit::{ApplyRequest, EditScope, apply, delete};
+    use super::super::entry::{Entry, Origin, key_of};
+    use super::super::environment;
+    use super::super::plan::{Change, FileText, PlanInput, plan};
+    use super::super::revision::{CompileContext, revise};
+    use super::*;
+
+    const ROUTE: &str = "kind: AIGatewayRoute\nmetadata: {name: a}\nspec: {rules: [{models: [m], backendRefs: [{name: openai}]}]}\n";
+    const OWN: &str = "---\nkind: AIServiceBackend\nmetadata: {name: openai}\nspec: {schema: {name: OpenAI}, backendRef: {group: tollgate.dev, kind: Host, name: \"h:1\"}}\n";
+    const GATEWAYS: &str = "---\nkind: Gateway\nmetadata: {name: own}\nspec: {gatewayClassName: tollgate, listeners: [{name: h, protocol: HTTP, port: 1}]}\n";
+    const OF_PROVIDER: [&str; 5] =
+        ["AIServiceBackend", "Backend", "BackendSecurityPolicy", "BackendTLSPolicy", "Secret"];
+
+    fn loaded(file: &str, text: &str, key: &str) -> Vec<tollgate_crds::Loaded> {
+        let (loaded, problems) = tollgate_crds::parse(file, text, &|_| Some(key.to_owned()));
+        assert_eq!(problems, []);
+        loaded
+    }
+
+    fn holdings((file, text, key): (&str, &str, &str), source: &Source) -> ResourceMap {
+        let held = |one: &tollgate_crds::Loaded| {
+            let written = one.source().clone();
+            Arc::new(StoredResource::parse(
+                1,
+                Entry { source: source.clone(), written_at_s: 0, written, good: None },
+            ))
+        };
+        loaded(file, text, key).iter().map(|one| (key_of(one), held(one))).collect()
+    }
+
+    /// What a node offers that has this key of OpenAI's.
+    fn offered(key: &str) -> ResourceMap {
+        let text = environment::default_manifests(&|name| (name == "OPENAI_API_KEY").then(|| key.to_owned()));
+        holdings((ENVIRONMENT_FILE, &text, key), &Source::Environment)
+    }
+
+    fn kinds<'a>(keys: impl Iterator<Item = &'a ResourceKey>) -> BTreeSet<&'a str> {
+        keys.map(|key| &*key.kind).collect()
+    }
+
+    fn take(there: &mut ResourceMap, changes: Vec<Change>) {
+        for Change { key, entry, .. } in changes {
+            match entry {
+                Some(entry) => _ = there.insert(key, Arc::new(StoredResource::parse(1, entry))),
+                None => _ = there.remove(&key),
+            }
+        }
+    }
+
+    #[test]
+    fn what_routes_name_is_there_unless_somebody_wrote_it() {
+        let gateway = ["Gateway", "GatewayClass"];
+        #[rustfmt::skip]
+        let rows = [
+            (ROUTE.to_owned(),                      [&OF_PROVIDER[..], &gateway].concat(),      "", "all of it"),
+            (format!("{ROUTE}{OWN}"),               gateway.to_vec(),                           "", "a backend of one's own"),
+            (format!("{ROUTE}{GATEWAYS}"),          [&OF_PROVIDER[..], &gateway[1..]].concat(), "spec.parentRefs", "a Gateway of one's own"),
+            (ROUTE.replace("openai", "anthropic"),  gateway.to_vec(),                           "spec.rules[0].backendRefs[0].name", "no key"),
+            ("kind: ConfigMap\nmetadata: {name: a}\n".to_owned(), Vec::new(),                   "", "nobody routes"),
+        ];
+        let offered = offered("k");
+        for (text, lacks, problem, why) in rows {
+            let written = holdings(("a.yaml", &text, "k"), &Source::Files);
+            let all = with_defaults(&written, &offered).unwrap_or_default();
+            let added = kinds(all.keys().filter(|key| !written.contains_key(*key)));
+            assert_eq!(added, lacks.into_iter().collect(), "{why}");
+            let revision = revise(&written, CompileContext { defaults: &offered, ..CompileContext::EMPTY });
+            let fields: Vec<&str> = revision.problems.iter().map(|problem| &*problem.field).collect();
+            assert_eq!(fields.join(" "), problem, "{why}: {:?}", revision.problems);
+        }
+        let origin = Origin { uid: "u".to_owned(), resource_version: 1 };
+        let of_api_server = holdings(("a", ROUTE, "k"), &Source::Kubernetes(origin));
+        assert!(with_defaults(&of_api_server, &offered).is_none(), "its objects name what is there");
+    }
+
+    #[test]
+    fn nodes_without_the_key_use_the_copy_of_another() {
+        let text = |text: &str| [FileText { name: "a.yaml".to_owned(), text: Ok(text.to_owned()) }];
+        let read = |there: &mut ResourceMap, said: &str, offered: &ResourceMap| {
+            let known = CompileContext { defaults: offered, ..CompileContext::EMPTY };
+            let texts = text(said);
+            let files = PlanInput { texts: &texts, variable: &|_| None, written_at_s: 0, context: known };
+            let changes = plan(there, &files).changes;
+            let count = changes.len();
+            take(there, changes);
+            count
+        };
+        let (none, first, second) = (ResourceMap::new(), offered("first"), offered("second"));
+        let mut there = ResourceMap::new();
+        assert_eq!(read(&mut there, ROUTE, &first), 1 + OF_PROVIDER.len());
+        assert_eq!(
+            revise(&there, CompileContext::EMPTY).snapshot.backends.len(),
+            1,
+            "a node that has no key"
+        );
+        assert_eq!(read(&mut there, ROUTE, &none), 0, "it reads the same file, and leaves the copy there");
+        assert_eq!(read(&mut there, &format!("{ROUTE}---\nkind: ["), &none), 0, "half a file");
+        assert_eq!(read(&mut there, ROUTE, &second), 1, "the Secret, from a node with another key");
+        assert_eq!(read(&mut there, &format!("{ROUTE}{OWN}"), &none), OF_PROVIDER.len(), "one of one's own");
+        assert_eq!(kinds(there.keys()), ["AIGatewayRoute", "AIServiceBackend"].into());
+    }
+
+    #[test]
+    fn what_is_applied_brings_its_providers_along() {
+        let (first, second) = (offered("first"), offered("second"));
+        let mut there = ResourceMap::new();
+        let mut applied = |text: &str, offered: &ResourceMap| {
+            let asked = ApplyRequest {
+                loaded: loaded("a.yaml", text, "k"),
+                problems: Vec::new(),
+                at_s: 1,
+                scope: EditScope::ApiOnly,
+            };
+            let changes = apply(&there, asked, CompileContext { defaults: offered, ..CompileContext::EMPTY })
+                .unwrap()
+                .changes;
+            let count = changes.len();
+            take(&mut there, changes);
+            count
+        };
+        assert_eq!(applied(ROUTE, &first), 1 + OF_PROVIDER.len());
+        assert_eq!(applied(ROUTE, &second), 1, "a new key");
+        assert_eq!(applied(OWN, &second), OF_PROVIDER.len(), "the copy makes room");
+        let keys: Vec<ResourceKey> =
+            there.keys().filter(|key| key.kind == "AIServiceBackend").cloned().collect();
+        let changes = delete(&there, &keys, EditScope::ApiOnly).unwrap().changes;
+        take(&mut there, changes);
+        assert_eq!(kinds(there.keys()), ["AIGatewayRoute"].into());
+    }
+}

@@ -1,0 +1,100 @@
+//! Handles a stream between its first bytes and its first output.
+//!
+//! Providers open a stream (`response.created`, `message_start`) and may report an overload in the next event. The
+//! opening events are therefore held back, so that a fallback can restart the stream.
+
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tollgate_api::exchange::ResponseStats;
+
+use super::gather::{BodyEvent, poll_next};
+use super::{Attempt, AttemptError, Content, ModelResponse};
+use crate::request::admit::Admission;
+use crate::request::settle;
+use crate::request::stream::timeouts::Timeouts;
+
+/// After this delay the client receives the response headers and, if there is no fallback, the opening events.
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// The max size of the held-back events. In the Responses API they repeat the instructions and tools.
+const MAX_HELD_BYTES: usize = 4 * 1024 * 1024;
+
+enum Wake {
+    Upstream(BodyEvent),
+    GraceEnded,
+    TimedOut,
+}
+
+impl Attempt<'_> {
+    /// Reads until the stream has output, ends or fails.
+    pub(super) async fn await_output(
+        &self,
+        mut response: ModelResponse,
+        admission: &mut Admission,
+    ) -> Result<ModelResponse, AttemptError> {
+        let ModelResponse { content, processor, headers, guards, deadline, idle_timeout, .. } = &mut response;
+        let (Content::Streaming(held, body), Some(guards)) = (&mut *content, guards) else {
+            return Ok(response);
+        };
+        let (breaker, now) = (&guards.breaker, Instant::now());
+        let mut timeout = Timeouts::new(*deadline, *idle_timeout, now);
+        let mut grace = Timeouts::new(Some(now + GRACE_PERIOD), None, now);
+        let mut held_bytes: usize = held.iter().map(Bytes::len).sum();
+        // A background response outlives its stream, so the client needs its ID immediately.
+        while is_opening(processor.stats()) && held_bytes <= MAX_HELD_BYTES && !self.accepted.peek.background
+        {
+            let stats = processor.stats();
+            admission.record_early_usage(stats);
+            let wake = poll_fn(|cx| {
+                if timeout.poll_expired(cx).is_ready() {
+                    Poll::Ready(Wake::TimedOut)
+                } else if let Poll::Ready(next) = poll_next(cx, body, admission, stats) {
+                    Poll::Ready(Wake::Upstream(next))
+                } else {
+                    grace.poll_expired(cx).map(|()| Wake::GraceEnded)
+                }
+            });
+            match wake.await {
+                Wake::TimedOut => return Err(self.timed_out_after(breaker, *idle_timeout).mid_response()),
+                Wake::Upstream(BodyEvent::BudgetExhausted) => break,
+                Wake::Upstream(BodyEvent::Frame(frame)) => {
+                    timeout.record_activity(Instant::now());
+                    let before = held.len();
+                    if !self.feed(breaker, frame, processor, held)? {
+                        *content = Content::Complete(std::mem::take(held));
+                        break;
+                    }
+                    held_bytes += held[before..].iter().map(Bytes::len).sum::<usize>();
+                }
+                Wake::GraceEnded => {
+                    let has_fallback =
+                        self.failover.fallback().is_some() || self.failover.has_context_fallback();
+                    let Some(early_headers) = self.failover.early_headers.filter(|_| has_fallback) else {
+                        break;
+                    };
+                    let mut headers = settle::response_headers(headers, processor.mode());
+                    admission.write_budget_headers(self.gateway, self.endpoint.dialect(), &mut headers);
+                    let _an_earlier_attempt_may_have_set_them = early_headers.set(headers);
+                    grace = Timeouts::new(None, None, now);
+                }
+            }
+        }
+        let stats = processor.stats();
+        let Some(error) = stats.failure.as_ref().filter(|_| !stats.has_output()) else {
+            self.record_success(breaker);
+            return Ok(response);
+        };
+        let failure = self.record_error_event(breaker, guards.key.as_ref(), error);
+        // An error is not charged, unless the provider reports usage with it.
+        admission.record_early_usage(stats);
+        let is_billed = stats.complete && stats.usage.is_some_and(|usage| usage.total > 0);
+        let failure = if is_billed { failure.mid_response() } else { failure };
+        Err(AttemptError { response: Some(Box::new(response)), ..failure })
+    }
+}
+
+const fn is_opening(stats: &ResponseStats) -> bool {
+    !(stats.has_output() || stats.stopped || stats.complete || stats.failed)
+}

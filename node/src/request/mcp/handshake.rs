@@ -1,0 +1,202 @@
+//! Protocol negotiation with MCP servers, which are either session-based or stateless (MCP 2026-07-28 and later).
+//!
+//! Either kind of client can use either kind of server. For a stateless client, the gateway keeps the session with the
+//! server. For a stateless server, it adds the session's information to every request.
+
+use serde_json::{Value, json};
+use tollgate_api::mcp::{Fields, Message, SESSION_VERSIONS, STATELESS};
+
+use super::context::{McpContext, SESSION_HEADER, VERSION_HEADER, header_str};
+use super::response::id_of;
+use super::server_request::{self, FAN_OUT_TIMEOUT};
+use super::state::BackendSession;
+use crate::request::forward::send::PermitBody;
+use crate::request::refusal::Refusal;
+
+/// The session and the server's description of itself.
+pub(super) type HandshakeResult = Result<(BackendSession, Fields), HandshakeError>;
+
+/// The reason that no session was established.
+#[derive(Debug)]
+pub(super) enum HandshakeError {
+    /// The server was unreachable or sent an invalid response.
+    Refused(Refusal),
+    /// The server returned a JSON-RPC error.
+    JsonRpc(Message),
+}
+
+impl McpContext<'_> {
+    /// Returns the session to use with a server, and opens one if needed. `None` means that the client's protocol is
+    /// used unchanged.
+    pub(super) async fn resolve_session(
+        &self,
+        server_index: usize,
+    ) -> Result<Option<BackendSession>, Refusal> {
+        if let Some(session) = self.backend_session(server_index) {
+            return Ok(Some(session.clone()));
+        }
+        if !self.client.is_stateless && self.client.session.is_none() {
+            return Ok(None);
+        }
+        // The client is stateless, or the server was unavailable when the client's session started.
+        let state = &self.gateway.mcp;
+        let server_key = self.server_key(server_index);
+        let is_stateless = match state.is_stateless(&server_key) {
+            Some(cached) => cached,
+            None => self.discover(server_index).await?.is_some(),
+        };
+        if is_stateless {
+            let stateless = BackendSession {
+                server: server_key,
+                id: None,
+                version: Some(STATELESS.to_owned()),
+                address: String::new(),
+            };
+            return Ok(Some(stateless).filter(|_| !self.client.is_stateless));
+        }
+        if let Some(session) = state.gateway_session(&server_key, &self.session_key()) {
+            return Ok(Some(session));
+        }
+        match self.open_gateway_session(server_index).await {
+            Ok((session, _)) => Ok(Some(session)),
+            Err(HandshakeError::Refused(refusal)) => Err(refusal),
+            Err(HandshakeError::JsonRpc(_)) => {
+                Err(self.invalid_response(server_index, "it rejected `initialize`"))
+            }
+        }
+    }
+
+    /// Opens and caches a gateway-owned session for a client that has none with this server. The session declares the
+    /// client's capabilities.
+    pub(super) async fn open_gateway_session(&self, server_index: usize) -> HandshakeResult {
+        let capabilities: Value =
+            serde_json::from_str(&self.client.capabilities).unwrap_or_else(|_| json!({}));
+        let params = json!({
+            "protocolVersion": SESSION_VERSIONS[0],
+            "capabilities": capabilities,
+            "clientInfo": {"name": "tollgate", "version": env!("CARGO_PKG_VERSION")},
+        });
+        let request = Message::request(1, "initialize", &params);
+        let request = Message::read(&request).expect("a generated request is valid");
+        let (session, result) = self.send_initialize(server_index, &request).await?;
+        let initialized = br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#;
+        let target = ("notifications/initialized", None);
+        let outgoing = self.post_request(server_index, initialized.to_vec().into(), Some(&session), target);
+        self.send(server_index, outgoing, FAN_OUT_TIMEOUT).await.map_err(HandshakeError::Refused)?;
+        self.gateway.mcp.set_gateway_session(
+            &self.server_key(server_index),
+            &self.session_key(),
+            Some(session.clone()),
+        );
+        Ok((session, result))
+    }
+
+    /// Initializes a server. If `initialize` is rejected, tries `server/discover` in case the server is stateless.
+    pub(super) async fn handshake(&self, server_index: usize, request: &Message) -> HandshakeResult {
+        let error = match self.send_initialize(server_index, request).await {
+            Err(HandshakeError::JsonRpc(error)) => error,
+            outcome @ (Ok(_) | Err(HandshakeError::Refused(_))) => return outcome,
+        };
+        match self.discover(server_index).await {
+            Ok(Some(mut result)) => {
+                // A stateless server cannot remember a client's resource subscriptions.
+                result.edit("capabilities", |capabilities| {
+                    capabilities.edit("resources", |resources| resources.remove("subscribe"))
+                });
+                let server = self.route.servers[server_index].name.clone();
+                let version = Some(STATELESS.to_owned());
+                Ok((BackendSession { server, id: None, version, address: String::new() }, result))
+            }
+            Ok(None) | Err(_) => Err(HandshakeError::JsonRpc(error)),
+        }
+    }
+
+    async fn send_initialize(&self, server_index: usize, request: &Message) -> HandshakeResult {
+        let server = self.route.servers[server_index].name.clone();
+        let initial = BackendSession { server, id: None, version: None, address: String::new() };
+        let mut outgoing =
+            self.post_request(server_index, request.to_json().into(), Some(&initial), ("initialize", None));
+        outgoing.headers.remove(VERSION_HEADER); // No version has been negotiated yet.
+        let (response, address) =
+            self.send(server_index, outgoing, FAN_OUT_TIMEOUT).await.map_err(HandshakeError::Refused)?;
+        let id = header_str(response.headers(), SESSION_HEADER).map(str::to_owned);
+        let message =
+            self.read_response(server_index, response, request).await.map_err(HandshakeError::Refused)?;
+        let Some(result) = message.result_fields() else { return Err(HandshakeError::JsonRpc(message)) };
+        Ok((BackendSession { id, version: result.text("protocolVersion"), address, ..initial }, result))
+    }
+
+    /// Sends `server/discover` and caches whether the server is stateless. Returns `None` if it is not.
+    pub(super) async fn discover(&self, server_index: usize) -> Result<Option<Fields>, Refusal> {
+        let request = Message::request(1, "server/discover", &json!({}));
+        let mut request = Message::read(&request).expect("a generated request is valid");
+        server_request::add_stateless_meta(&mut request, "");
+        let session = BackendSession {
+            server: String::new(),
+            id: None,
+            version: Some(STATELESS.to_owned()),
+            address: String::new(),
+        };
+        let outgoing = self.post_request(
+            server_index,
+            request.to_json().into(),
+            Some(&session),
+            ("server/discover", None),
+        );
+        let send = async || {
+            let (response, _) = self.send(server_index, outgoing.clone(), FAN_OUT_TIMEOUT).await?;
+            Ok::<_, Refusal>(self.read_response(server_index, response, &request).await.ok())
+        };
+        let lists_stateless = |result: &Fields, member: &str| {
+            let versions = result.list(member).unwrap_or_default();
+            versions.iter().any(|version| version.get().trim_matches('"') == STATELESS)
+        };
+        let mut message = send().await?;
+        // Retry once if the error lists the stateless version as supported.
+        let data = message.as_ref().and_then(Message::error).and_then(|error| error.object("data"));
+        if data.is_some_and(|data| lists_stateless(&data, "supported")) {
+            message = send().await?;
+        }
+        let result = message
+            .and_then(|message| message.result_fields())
+            .filter(|result| lists_stateless(result, "supportedVersions"));
+        self.gateway.mcp.record_protocol(self.server_key(server_index), result.is_some());
+        Ok(result)
+    }
+
+    /// Reads the response to `request`, within `FAN_OUT_TIMEOUT`.
+    pub(super) async fn read_response(
+        &self,
+        server_index: usize,
+        response: http::Response<PermitBody>,
+        request: &Message,
+    ) -> Result<Message, Refusal> {
+        let id = id_of(request);
+        match tokio::time::timeout(FAN_OUT_TIMEOUT, server_request::read_response(response, &id)).await {
+            Ok(Ok(message)) => Ok(message),
+            Ok(Err(reason)) => Err(self.invalid_response(server_index, &reason)),
+            Err(_) => Err(Refusal::UpstreamTimeout {
+                backend: self.backend_name(server_index),
+                timeout: FAN_OUT_TIMEOUT,
+            }),
+        }
+    }
+
+    pub(super) fn invalid_response(&self, server_index: usize, reason: &str) -> Refusal {
+        Refusal::InvalidResponse { backend: self.backend_name(server_index), reason: reason.to_owned() }
+    }
+
+    pub(super) fn backend_name(&self, server_index: usize) -> String {
+        self.route.rules[server_index].candidates[0].backend.name.to_string()
+    }
+
+    /// The key of a gateway-owned session. Clients with the same consumer and capabilities share one.
+    pub(super) fn session_key(&self) -> String {
+        format!("{} {}", self.client.consumer, self.client.capabilities)
+    }
+
+    /// The key that identifies a server in this node's caches, independent of the route.
+    pub(super) fn server_key(&self, server_index: usize) -> String {
+        format!("{}{}", self.backend_name(server_index), self.route.servers[server_index].path)
+    }
+}

@@ -1,0 +1,218 @@
+//! Assembles an endpoint picker's response messages: the selected endpoints and the changes to the request. Does no
+//! I/O.
+
+use bytes::{Bytes, BytesMut};
+use http::{HeaderName, HeaderValue, StatusCode, header};
+
+use super::DESTINATION;
+use super::messages::{
+    BodyMutation, CommonResponse, HeaderMutation, ImmediateResponse, Mutation, PhaseResponse,
+    ProcessingResponse, Response, StreamedBody,
+};
+
+/// The metadata namespace that may carry the destination instead of the header.
+const NAMESPACE: &str = "envoy.lb";
+/// Headers that the gateway derives from the body and destination. The picker cannot change them.
+const PROTECTED_HEADERS: [HeaderName; 3] = [header::CONTENT_LENGTH, header::HOST, header::TRANSFER_ENCODING];
+
+/// The reason a picker returned no endpoint.
+#[derive(Debug, PartialEq)]
+pub(crate) enum PickError {
+    /// The picker rejected the request, for example because no endpoint is ready or the pool is overloaded.
+    Refused { status: StatusCode, body: Bytes },
+    /// The picker did not respond, or its response is invalid.
+    Unavailable(String),
+}
+
+/// The endpoints that a picker selected and its changes to the request.
+#[derive(Debug, Default)]
+pub(super) struct PickerResponse {
+    /// In the picker's format: `ip:port,ip:port`.
+    destination: Option<String>,
+    pub(super) set: Vec<(HeaderName, HeaderValue)>,
+    pub(super) remove: Vec<HeaderName>,
+    has_headers: bool,
+    body: BytesMut,
+    is_changed: bool,
+    has_body: bool,
+    max_bytes: usize,
+}
+
+impl PickerResponse {
+    /// `max_bytes` limits the size of the rewritten body.
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self { max_bytes, ..Self::default() }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.has_headers && self.has_body
+    }
+
+    /// The selected addresses, in order of preference.
+    pub(super) fn addresses(&self) -> Result<Vec<String>, PickError> {
+        let listed = self.destination.iter().flat_map(|all| all.split(','));
+        let all: Vec<String> =
+            listed.map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect();
+        if all.is_empty() {
+            return Err(PickError::Unavailable(format!("the picker's response has no {DESTINATION}")));
+        }
+        Ok(all)
+    }
+
+    /// Returns the rewritten body, or `None` if it is unchanged.
+    pub(super) fn into_body(self) -> Option<Bytes> {
+        self.is_changed.then(|| self.body.freeze())
+    }
+
+    pub(super) fn apply(&mut self, message: ProcessingResponse) -> Result<(), PickError> {
+        let ProcessingResponse { response, dynamic_metadata } = message;
+        if let Some(listed) = dynamic_metadata.as_ref().and_then(|all| all.nested_str(NAMESPACE, DESTINATION))
+        {
+            self.destination.get_or_insert_with(|| listed.to_owned());
+        }
+        let (response, is_body) = match response {
+            Some(Response::RequestHeaders(PhaseResponse { response })) => (response, false),
+            Some(Response::RequestBody(PhaseResponse { response })) => (response, true),
+            Some(Response::Immediate(ImmediateResponse { status, body, details: _ })) => {
+                let code = status.map_or(0, |status| status.code);
+                let status = u16::try_from(code).ok().and_then(|code| StatusCode::from_u16(code).ok());
+                let status = status.filter(|status| status.is_client_error() || status.is_server_error());
+                let status = status.ok_or_else(|| {
+                    PickError::Unavailable(format!("the picker returned non-error status {code}"))
+                })?;
+                return Err(PickError::Refused { status, body });
+            }
+            // A timeout extension, or a message about trailers, which are never sent.
+            None => return Ok(()),
+        };
+        let CommonResponse { header_mutation, body_mutation } = response.unwrap_or_default();
+        self.apply_headers(header_mutation.unwrap_or_default());
+        if is_body {
+            return self.apply_body(body_mutation);
+        }
+        self.has_headers = true;
+        Ok(())
+    }
+
+    fn apply_headers(&mut self, HeaderMutation { set_headers, remove_headers }: HeaderMutation) {
+        for header in set_headers.into_iter().filter_map(|item| item.header) {
+            let value =
+                if header.raw_value.is_empty() { header.value.into_bytes() } else { header.raw_value };
+            if header.key.eq_ignore_ascii_case(DESTINATION) {
+                self.destination = Some(String::from_utf8_lossy(&value).into_owned());
+            }
+            let name = HeaderName::from_bytes(header.key.as_bytes());
+            if let (Ok(name), Ok(value)) = (name, HeaderValue::from_bytes(&value))
+                && !PROTECTED_HEADERS.contains(&name)
+            {
+                self.set.push((name, value));
+            }
+        }
+        let names = remove_headers.iter().filter_map(|name| HeaderName::from_bytes(name.as_bytes()).ok());
+        self.remove.extend(names.filter(|name| !PROTECTED_HEADERS.contains(name)));
+    }
+
+    fn apply_body(&mut self, mutation: Option<BodyMutation>) -> Result<(), PickError> {
+        let (chunk, is_last) = match mutation.and_then(|mutation| mutation.mutation) {
+            Some(Mutation::Streamed(StreamedBody { body, end_of_stream })) => (body, end_of_stream),
+            Some(Mutation::Body(body)) => (body, true),
+            None => {
+                self.has_body = true;
+                return Ok(());
+            }
+        };
+        if self.body.len() + chunk.len() > self.max_bytes {
+            return Err(PickError::Unavailable(format!(
+                "the rewritten body exceeds {} bytes",
+                self.max_bytes
+            )));
+        }
+        self.body.extend_from_slice(&chunk);
+        self.is_changed = true;
+        self.has_body = is_last;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::messages::{HeaderValue as Sent, HeaderValueOption, HttpStatus, Kind, Struct, Value};
+    use super::*;
+
+    fn headers(set: &[(&str, &str)], metadata: Option<&str>) -> ProcessingResponse {
+        let option = |(key, value): &(&str, &str)| HeaderValueOption {
+            header: Some(Sent { key: (*key).into(), raw_value: value.as_bytes().into(), ..Sent::default() }),
+        };
+        let header_mutation = Some(HeaderMutation {
+            set_headers: set.iter().map(option).collect(),
+            ..HeaderMutation::default()
+        });
+        let response = Some(CommonResponse { header_mutation, body_mutation: None });
+        let within = |named: &str| {
+            let inner = Struct::with_field(DESTINATION, named.into());
+            Struct::with_field(NAMESPACE, Value { kind: Some(Kind::Struct(inner)) })
+        };
+        ProcessingResponse {
+            response: Some(Response::RequestHeaders(PhaseResponse { response })),
+            dynamic_metadata: metadata.map(within),
+        }
+    }
+
+    fn body(text: &str, end_of_stream: bool) -> ProcessingResponse {
+        let streamed = StreamedBody { body: Bytes::copy_from_slice(text.as_bytes()), end_of_stream };
+        let body_mutation = Some(BodyMutation { mutation: Some(Mutation::Streamed(streamed)) });
+        let response = Some(CommonResponse { header_mutation: None, body_mutation });
+        ProcessingResponse {
+            response: Some(Response::RequestBody(PhaseResponse { response })),
+            dynamic_metadata: None,
+        }
+    }
+
+    fn refused(code: i32) -> ProcessingResponse {
+        let status = Some(HttpStatus { code });
+        let refused = ImmediateResponse { status, body: Bytes::from_static(b"no"), details: String::new() };
+        ProcessingResponse { response: Some(Response::Immediate(refused)), dynamic_metadata: None }
+    }
+
+    /// Whom it picked and the body, or why not.
+    fn said(messages: Vec<ProcessingResponse>) -> Result<(Vec<String>, Option<Bytes>), PickError> {
+        let mut answer = PickerResponse::new(8);
+        for message in messages {
+            assert!(!answer.is_complete(), "nobody would read on");
+            answer.apply(message)?;
+        }
+        assert!(answer.is_complete());
+        Ok((answer.addresses()?, answer.into_body()))
+    }
+
+    #[test]
+    fn answers_are_put_together() {
+        let all = |addresses: &[&str], body: Option<&'static str>| {
+            let addresses = addresses.iter().map(|one| (*one).to_owned()).collect();
+            Ok((addresses, body.map(|body| Bytes::from_static(body.as_bytes()))))
+        };
+        let to = |addresses| headers(&[(DESTINATION, addresses), ("Content-Length", "3")], None);
+        let no = |code| {
+            Err(PickError::Refused {
+                status: StatusCode::from_u16(code).unwrap(),
+                body: Bytes::from_static(b"no"),
+            })
+        };
+        let silent = |why: &str| Err(PickError::Unavailable(why.to_owned()));
+        #[rustfmt::skip]
+        let rows = [
+            (vec![to("10.0.0.1:80"), body("ab", false), body("c", true)],          all(&["10.0.0.1:80"], Some("abc")),         "in a header, and a body in pieces"),
+            (vec![headers(&[], Some("10.0.0.1:80")), body("", true)],              all(&["10.0.0.1:80"], Some("")),            "in metadata"),
+            (vec![to("10.0.0.1:80, 10.0.0.2:80,"), body("", true)],                all(&["10.0.0.1:80", "10.0.0.2:80"], Some("")), "several"),
+            (vec![body("abc", true), to("10.0.0.1:80")],                           all(&["10.0.0.1:80"], Some("abc")),         "in whatever order"),
+            (vec![headers(&[], None), body("", true)], silent("the picker's response has no x-gateway-destination-endpoint"), "nobody"),
+            (vec![refused(503)],                                                   no(503),                                    "nobody is ready"),
+            (vec![to("10.0.0.1:80"), refused(429)],                                no(429),                                    "too much is asked"),
+            (vec![refused(200)],                                                   silent("the picker returned non-error status 200"),      "it would answer itself"),
+            (vec![to("10.0.0.1:80"), body("123456789", true)],                     silent("the rewritten body exceeds 8 bytes"), "without end"),
+        ];
+        for (messages, want, why) in rows {
+            assert_eq!(said(messages), want, "{why}");
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Parses the load metrics of model servers: waiting requests, running requests and KV cache usage.
+
+/// The metric names of each server type: waiting requests, running requests and KV cache usage.
+const NAMES: [[&str; 3]; 5] = [
+    ["vllm:num_requests_waiting", "vllm:num_requests_running", "vllm:kv_cache_usage_perc"],
+    ["", "", "vllm:gpu_cache_usage_perc"], // Older vLLM versions.
+    ["sglang:num_queue_reqs", "sglang:num_running_reqs", "sglang:token_usage"],
+    ["llamacpp:requests_deferred", "llamacpp:requests_processing", "llamacpp:kv_cache_usage_ratio"],
+    ["tgi_queue_size", "tgi_batch_current_size", ""],
+];
+
+/// The load that a model server reports.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct ServerMetrics {
+    pub(super) waiting: f64,
+    pub(super) running: f64,
+    /// KV cache usage, from 0 to 1.
+    pub(super) cache_used: f64,
+}
+
+/// Parses the Prometheus text format. Returns `None` if no known metric is present.
+pub(super) fn parse(text: &str) -> Option<ServerMetrics> {
+    let mut metrics = None;
+    for (name, value) in text.lines().filter_map(sample) {
+        let Some(column) = NAMES.iter().find_map(|names| names.iter().position(|known| *known == name))
+        else {
+            continue;
+        };
+        let metrics: &mut ServerMetrics = metrics.get_or_insert_default();
+        match column {
+            // A server with several engines reports one sample per engine.
+            0 => metrics.waiting += value,
+            1 => metrics.running += value,
+            _ => metrics.cache_used = metrics.cache_used.max(value.min(1.0)),
+        }
+    }
+    metrics
+}
+
+/// Parses a line into a metric name and value.
+fn sample(line: &str) -> Option<(&str, f64)> {
+    if line.starts_with('#') {
+        return None;
+    }
+    let name = &line[..line.find(['{', ' '])?];
+    let rest = line.rfind('}').map_or(&line[name.len()..], |end| &line[end + 1..]);
+    let value: f64 = rest.split_ascii_whitespace().next()?.parse().ok()?;
+    (value.is_finite() && value >= 0.0 && !name.is_empty()).then_some((name, value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_are_understood() {
+        let figures = |waiting, running, cache_used| Some(ServerMetrics { waiting, running, cache_used });
+        #[rustfmt::skip]
+        let rows = [
+            ("# HELP vllm:num_requests_waiting x\nvllm:num_requests_waiting{model_name=\"a b}\"} 3.0\n\
+              vllm:num_requests_running{model_name=\"m\"} 2\nvllm:kv_cache_usage_perc 0.25\n", figures(3.0, 2.0, 0.25), "vLLM"),
+            ("vllm:num_requests_waiting{engine=\"0\"} 1\nvllm:num_requests_waiting{engine=\"1\"} 2\n\
+              vllm:gpu_cache_usage_perc{engine=\"0\"} 0.1\nvllm:gpu_cache_usage_perc{engine=\"1\"} 0.5", figures(3.0, 0.0, 0.5), "of two engines"),
+            ("sglang:num_queue_reqs 1 1700000000\nsglang:token_usage 7", figures(1.0, 0.0, 1.0), "SGLang; never more than all"),
+            ("llamacpp:requests_deferred 4\nllamacpp:requests_processing 1", figures(4.0, 1.0, 0.0), "llama.cpp"),
+            ("vllm:num_requests_waiting NaN\n{x} 1\nvllm:num_requests_waiting\n\n", None, "nonsense"),
+            ("process_cpu_seconds_total 1", None, "of something else"),
+        ];
+        for (text, want, why) in rows {
+            assert_eq!(parse(text), want, "{why}");
+        }
+    }
+}

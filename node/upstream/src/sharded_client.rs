@@ -1,0 +1,64 @@
+//! Spreads one worker's requests over several HTTP clients (shards). Upstreams limit concurrent HTTP/2 streams per
+//! connection, and an extra request would wait for a response to end. It uses another shard instead, which has its own
+//! connection.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::HttpClient;
+
+/// Concurrent streams that every upstream should allow on one connection (RFC 9113, section 6.5.2).
+const MAX_STREAMS: usize = 100;
+/// When all shards are full, the least busy one is used.
+const MAX_SHARDS: usize = 16;
+
+/// A set of HTTP clients. HTTP/1.1 needs only one, because it uses a connection per request.
+pub(crate) struct ShardedClient {
+    shards: Vec<Shard>,
+}
+
+/// One HTTP client and its number of in-flight requests.
+struct Shard {
+    client: HttpClient,
+    in_flight: Arc<AtomicUsize>,
+}
+
+/// Counts a request against a connection's stream limit. Hold it until the response body ends.
+pub struct StreamPermit {
+    in_flight: Arc<AtomicUsize>,
+}
+
+impl ShardedClient {
+    /// Creates several shards if HTTP/2 is possible, and otherwise one.
+    pub(super) fn new(h2: MayH2, build: impl Fn() -> HttpClient) -> Self {
+        let count = match h2 {
+            MayH2::Yes => MAX_SHARDS,
+            MayH2::No => 1,
+        };
+        let shard = || Shard { client: build(), in_flight: Arc::default() };
+        Self { shards: (0..count).map(|_| shard()).collect() }
+    }
+
+    /// Returns the first shard with capacity, or else the least busy one.
+    pub(crate) fn acquire(&self) -> (&HttpClient, StreamPermit) {
+        let in_flight = |shard: &&Shard| shard.in_flight.load(Ordering::Relaxed);
+        let free = self.shards.iter().find(|shard| in_flight(shard) < MAX_STREAMS);
+        let shard =
+            free.or_else(|| self.shards.iter().min_by_key(in_flight)).expect("there is at least one shard");
+        shard.in_flight.fetch_add(1, Ordering::Relaxed);
+        (&shard.client, StreamPermit { in_flight: Arc::clone(&shard.in_flight) })
+    }
+}
+
+/// Whether an upstream may use HTTP/2.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MayH2 {
+    Yes,
+    No,
+}
+
+impl Drop for StreamPermit {
+    fn drop(&mut self) {
+        self.in_flight.fetch_sub(1, Ordering::Relaxed);
+    }
+}

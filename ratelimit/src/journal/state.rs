@@ -1,0 +1,306 @@
+//! The state that results from applying journal records in order. Replay rebuilds it from a file. The writer may also
+//! maintain it, and a checkpoint is then a copy of it.
+
+use std::mem;
+use std::sync::Arc;
+
+use super::record::{CheckpointEntry, FundingSource, Intent, OpenReservation, Opened, Part, Record};
+use super::sums::{OpenReservations, RowsByKey, SpentBySource, merge, sorted, subtract};
+use crate::budget::BucketName;
+use crate::fault::{self, PlantedFault};
+use crate::ledger::command::LeaseId;
+use crate::ledger::limits::MAX_BATCH_ROWS;
+use crate::ledger::rows::{Row, RowKey};
+
+/// Max funding sources per reservation. Far more than the number of budgets that match one request.
+pub const MAX_PARTS: usize = 64;
+
+/// The accumulated state of a session's journal.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JournalState {
+    pub(super) opened: Opened,
+    pub(super) phase: Phase,
+    /// Spend of finished requests.
+    pub(super) spent: SpentBySource,
+    pub(super) open: OpenReservations,
+    /// Settled rows that have not been sent in a batch.
+    pub(super) rows: RowsByKey,
+    /// Sequence number of the last batch sent. `in_flight` holds its rows until it is acknowledged.
+    pub(super) sent: u64,
+    pub(super) in_flight: RowsByKey,
+    pub(super) reported: u64,
+}
+
+/// The lifecycle phase of a journal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// No record has been applied.
+    #[default]
+    Empty,
+    /// This many checkpoint chunks are still missing.
+    Restoring(u32),
+    /// The journal accepts records.
+    Open,
+    /// The session shut down cleanly.
+    Clean,
+}
+
+/// The fate of the last batch of a session that the ledger has closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LastBatch {
+    /// The batch was sent once and refused because the session is unknown. Its rows are reported again.
+    Refused,
+    /// The batch was sent more than once. The first copy may have been applied, so its rows are not reported again.
+    Unknown,
+}
+
+/// A record that is inconsistent with the records before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecordOrderError {
+    /// The first record is neither `Opened` nor a checkpoint.
+    NotOpened,
+    /// An `Opened` or checkpoint record in a journal that is already open.
+    OpenedAgain,
+    /// Another record interrupts a checkpoint.
+    Unfinished {
+        /// The number of missing checkpoint chunks.
+        missing_chunks: u32,
+    },
+    /// A record after `Clean`.
+    AfterEnd,
+    /// The reservation is already open.
+    DuplicateReservation {
+        /// The reservation ID.
+        hold: u64,
+    },
+    /// The reservation is not open.
+    UnknownReservation {
+        /// The reservation ID.
+        hold: u64,
+    },
+    /// The reservation has more than `MAX_PARTS` parts.
+    TooManyParts {
+        /// The reservation ID.
+        hold: u64,
+    },
+    /// The batch has rows that were not settled or were already sent.
+    NotSettled {
+        /// The batch's sequence number.
+        sequence: u64,
+    },
+    /// The batch has more rows than the ledger accepts.
+    TooManyRows {
+        /// The batch's sequence number.
+        sequence: u64,
+    },
+    /// Sequence numbers are not consecutive, or a batch is acknowledged before it was sent.
+    Sequence {
+        /// The expected number, or the highest valid one.
+        expected: u64,
+        /// The number in the record.
+        got: u64,
+    },
+}
+
+impl JournalState {
+    /// Applies a record. An error leaves the state unchanged, except in the middle of a checkpoint.
+    pub fn apply(&mut self, record: Record<'_>) -> Result<(), RecordOrderError> {
+        self.check_phase(&record)?;
+        match record {
+            Record::Opened(opened) => {
+                self.opened = opened;
+                self.phase = Phase::Open;
+            }
+            Record::Reserved { hold, parts, intent } => {
+                self.reserve(hold, parts.into_owned(), intent.into_owned())?;
+            }
+            Record::Extended { .. } if fault::planted(PlantedFault::GrowthForgotten) => {}
+            Record::Extended { hold, parts, usage, cost_nano_usd } => {
+                let mut open =
+                    self.open.get(&hold).ok_or(RecordOrderError::UnknownReservation { hold })?.clone();
+                open.parts =
+                    merge_parts(open.parts, &parts).ok_or(RecordOrderError::TooManyParts { hold })?;
+                open.intent.usage = open.intent.usage.plus(usage);
+                open.intent.cost_nano_usd = open.intent.cost_nano_usd.saturating_add(cost_nano_usd);
+                self.open.insert(hold, open);
+            }
+            Record::Settled { hold, parts, key, row } => {
+                let open = self.open.remove(&hold).ok_or(RecordOrderError::UnknownReservation { hold })?;
+                for part in parts.iter() {
+                    self.spend(part.clone());
+                }
+                let key = key.map_or(open.intent.key, |key| Arc::new(key.into_owned()));
+                self.rows.entry(key).or_default().merge(&row);
+            }
+            Record::Released { hold } => {
+                self.open.remove(&hold).ok_or(RecordOrderError::UnknownReservation { hold })?;
+            }
+            Record::Leased { bucket, lease } => self.lease(bucket.into_owned(), lease),
+            Record::Ended { lease } => _ = self.spent.remove(&FundingSource::Lease(lease)),
+            Record::Sent { sequence, rows } => self.send(sequence, &rows)?,
+            Record::Reported { sequence } => self.report(sequence)?,
+            Record::Checkpoint { pieces_left, entries } => {
+                for entry in entries {
+                    self.restore(entry);
+                }
+                self.phase = if pieces_left == 0 { Phase::Open } else { Phase::Restoring(pieces_left) };
+            }
+            Record::Clean => self.phase = Phase::Clean,
+        }
+        Ok(())
+    }
+
+    /// The initial checkpoint of a new session, for when the ledger has closed the old session of a running process
+    /// (`Wallet::resume`). Unreported rows and running requests move to the new session. The balance of the old leases
+    /// was counted as spent when they were closed.
+    ///
+    /// After this call the old file must receive no more records, and it is never settled. The writer must create and
+    /// flush the new file before the wallet resumes.
+    #[must_use]
+    pub fn resumed(&self, opened: Opened, last: LastBatch) -> Self {
+        let rows = match last {
+            LastBatch::Refused => self.unsent(),
+            LastBatch::Unknown => self.rows.clone(),
+        };
+        let mut spent = self.spent.clone();
+        spent.retain(|source, _| matches!(source, FundingSource::Bucket(_)));
+        Self { opened, phase: Phase::Open, spent, open: self.open.clone(), rows, ..Self::default() }
+    }
+
+    /// The state as checkpoint entries.
+    pub fn entries(&self) -> Vec<CheckpointEntry> {
+        let first = [
+            CheckpointEntry::Opened(self.opened),
+            CheckpointEntry::Batches { sent: self.sent, reported: self.reported },
+        ];
+        let spent = sorted(&self.spent).into_iter();
+        let spent = spent
+            .map(|(source, spent)| CheckpointEntry::Spent(Part { place: source.clone(), spent: *spent }));
+        let holds = sorted(&self.open).into_iter();
+        let holds = holds.map(|(hold, open)| CheckpointEntry::Hold { hold: *hold, open: open.clone() });
+        let rows = sorted(&self.rows).into_iter();
+        let rows = rows.map(|(key, row)| CheckpointEntry::Row { key: (**key).clone(), row: *row });
+        let in_flight = sorted(&self.in_flight).into_iter();
+        let in_flight =
+            in_flight.map(|(key, row)| CheckpointEntry::InFlight { key: (**key).clone(), row: *row });
+        first.into_iter().chain(spent).chain(holds).chain(rows).chain(in_flight).collect()
+    }
+
+    /// Checks that this kind of record is allowed in the current phase.
+    fn check_phase(&self, record: &Record<'_>) -> Result<(), RecordOrderError> {
+        match (self.phase, record) {
+            (Phase::Empty, Record::Opened(_) | Record::Checkpoint { .. }) => Ok(()),
+            (Phase::Empty, _) => Err(RecordOrderError::NotOpened),
+            (Phase::Restoring(pieces), Record::Checkpoint { pieces_left, .. })
+                if pieces.checked_sub(1) == Some(*pieces_left) =>
+            {
+                Ok(())
+            }
+            (Phase::Restoring(pieces), _) => Err(RecordOrderError::Unfinished { missing_chunks: pieces }),
+            (Phase::Open, Record::Opened(_) | Record::Checkpoint { .. }) => {
+                Err(RecordOrderError::OpenedAgain)
+            }
+            (Phase::Open, _) => Ok(()),
+            (Phase::Clean, _) => Err(RecordOrderError::AfterEnd),
+        }
+    }
+
+    fn reserve(&mut self, hold: u64, parts: Vec<Part>, intent: Intent) -> Result<(), RecordOrderError> {
+        if self.open.contains_key(&hold) {
+            return Err(RecordOrderError::DuplicateReservation { hold });
+        }
+        // Most reservations use each source only once.
+        let is_unique = |at: usize| parts[..at].iter().all(|part| part.place != parts[at].place);
+        let parts = if parts.len() <= MAX_PARTS && (1..parts.len()).all(is_unique) {
+            parts
+        } else {
+            merge_parts(Vec::new(), &parts).ok_or(RecordOrderError::TooManyParts { hold })?
+        };
+        self.open.insert(hold, OpenReservation { parts, intent });
+        Ok(())
+    }
+
+    /// Moves the amounts recorded under a bucket's name to its first lease.
+    fn lease(&mut self, bucket: BucketName, lease: LeaseId) {
+        let (from, to) = (FundingSource::Bucket(bucket), FundingSource::Lease(lease));
+        if let Some(spent) = self.spent.remove(&from) {
+            self.spend(Part { place: to.clone(), spent });
+        }
+        for part in self.open.values_mut().flat_map(|open| &mut open.parts) {
+            if part.place == from {
+                part.place = to.clone();
+            }
+        }
+    }
+
+    fn spend(&mut self, part: Part) {
+        let spent = self.spent.entry(part.place).or_default();
+        *spent = spent.plus(part.spent);
+    }
+
+    /// Moves the rows of a batch from `rows` to `in_flight`.
+    fn send(&mut self, sequence: u64, rows: &[(RowKey, Row)]) -> Result<(), RecordOrderError> {
+        let next = self.sent.saturating_add(1);
+        if sequence <= self.reported || sequence > next {
+            return Err(RecordOrderError::Sequence { expected: next, got: sequence });
+        }
+        if rows.len() > MAX_BATCH_ROWS {
+            return Err(RecordOrderError::TooManyRows { sequence });
+        }
+        let mut batch = RowsByKey::default();
+        for (key, row) in rows {
+            let known = self.rows.get_key_value(key).map(|(known, _)| Arc::clone(known));
+            batch.entry(known.unwrap_or_else(|| Arc::new(key.clone()))).or_default().merge(row);
+        }
+        // A repeated number means that the previous batch was refused as too large. Its rows go into other batches.
+        let is_retry = sequence < next;
+        let mut left = if is_retry { self.unsent() } else { mem::take(&mut self.rows) };
+        let taken = subtract(&mut left, &batch);
+        if taken.is_some() || !is_retry {
+            self.rows = left;
+        }
+        taken.ok_or(RecordOrderError::NotSettled { sequence })?;
+        (self.sent, self.in_flight) = (sequence, batch);
+        Ok(())
+    }
+
+    fn report(&mut self, sequence: u64) -> Result<(), RecordOrderError> {
+        if sequence > self.sent {
+            return Err(RecordOrderError::Sequence { expected: self.sent, got: sequence });
+        }
+        if sequence == self.sent {
+            self.in_flight = RowsByKey::default();
+        }
+        self.reported = self.reported.max(sequence);
+        Ok(())
+    }
+
+    /// All settled rows, assuming that the last batch was not applied.
+    fn unsent(&self) -> RowsByKey {
+        let mut rows = self.rows.clone();
+        merge(&mut rows, &self.in_flight);
+        rows
+    }
+
+    fn restore(&mut self, entry: CheckpointEntry) {
+        match entry {
+            CheckpointEntry::Opened(opened) => self.opened = opened,
+            CheckpointEntry::Batches { sent, reported } => (self.sent, self.reported) = (sent, reported),
+            CheckpointEntry::Spent(part) => self.spend(part),
+            CheckpointEntry::Hold { hold, open } => _ = self.open.insert(hold, open),
+            CheckpointEntry::Row { key, row } => _ = self.rows.insert(Arc::new(key), row),
+            CheckpointEntry::InFlight { key, row } => _ = self.in_flight.insert(Arc::new(key), row),
+        }
+    }
+}
+
+/// Merges `more` into `parts`, with one part per source. `None` if the result has too many parts.
+fn merge_parts(mut parts: Vec<Part>, more: &[Part]) -> Option<Vec<Part>> {
+    for one in more {
+        match parts.iter_mut().find(|part| part.place == one.place) {
+            Some(part) => part.spent = part.spent.plus(one.spent),
+            None => parts.push(one.clone()),
+        }
+    }
+    (parts.len() <= MAX_PARTS).then_some(parts)
+}

@@ -1,0 +1,110 @@
+//! Budgets that go and come back: what was spent of them in a window counts in all of it.
+
+use super::ledger_test::{Bench, budget, minute, tell};
+use super::*;
+use crate::budget::{Enforcement, OnExhausted};
+use crate::selector::{BudgetSelector, Dimension, Matcher};
+use crate::unit::Unit;
+use crate::window::{Fixed, Period, Window};
+
+impl Bench {
+    /// Does what makes the ledger's budgets these, once. In short: `+` sets one, `-` puts it away, `x` deletes it, `>` extends its calendar.
+    fn want(&mut self, at_s: u64, wanted: &[Budget]) -> String {
+        let commands = self.ledger.reconcile(wanted.to_vec(), Timestamp(at_s * 1000));
+        for command in &commands {
+            let outcome = self.apply(at_s, command);
+            assert!(!matches!(outcome, Outcome::Rejected(_)), "{command:?}: {outcome:?}");
+        }
+        let letter = |command: &Command| match command {
+            Command::SetBudget(budget) if budget.is_retired() => '-',
+            Command::SetBudget(_) => '+',
+            Command::DeleteBudget { .. } => 'x',
+            Command::ExtendCalendar { .. } => '>',
+            Command::Batches(_)
+            | Command::OpenSession { .. }
+            | Command::CloseSession { .. }
+            | Command::ForgetNode { .. }
+            | Command::Adjust(_)
+            | Command::Region(_)
+            | Command::Tick => panic!("{command:?}"),
+        };
+        commands.iter().map(letter).collect()
+    }
+
+    fn spent(&self) -> Option<Amount> {
+        let (id, _) = self.ledger.budget("b")?;
+        let open = self.ledger.buckets().filter(|bucket| bucket.name.budget == id);
+        Some(open.map(|bucket| bucket.spent).sum())
+    }
+}
+
+/// When, what is wanted, what is done, what is spent then, why.
+type Step<'a> = (u64, Option<Budget>, &'a str, Option<Amount>, &'a str);
+
+#[test]
+fn a_budget_that_was_away_goes_on() {
+    let first = || budget(100, minute());
+    let acme = Matcher { dimension: Dimension::Organization, patterns: vec!["acme".to_owned()] };
+    let other = Budget {
+        limit: 50,
+        covers: BudgetSelector { matchers: vec![acme] },
+        enforcement: Enforcement::Shadow,
+        on_exhausted: OnExhausted::NextPriority,
+        ..first()
+    };
+    let of_requests = Budget { unit: Unit::Requests, ..first() };
+    #[rustfmt::skip]
+    let rows: [Step<'_>; 11] = [
+        // at_s, wanted,             done, spent,      why
+        (     1, Some(first()),       "",   Some(30),  "it is known"),
+        (     2, None,                "-",  Some(30),  "nobody wants it: its spend is remembered"),
+        (     3, None,                "",   Some(30),  "for as long as the window lasts"),
+        (     4, Some(first()),       "+",  Some(30),  "back again"),
+        (     5, None,                "-",  Some(30),  "and away"),
+        (     6, Some(other),         "+",  Some(30),  "with another limit, other callers and another enforcement it is the same one"),
+        (     7, None,                "-",  Some(30),  "away once more"),
+        (     8, Some(of_requests),   "x+", Some(0),   "tokens are no requests: this is another one"),
+        (     9, None,                "-",  Some(0),   "of which nothing was spent"),
+        (    10, None,                "x",  None,      "nothing is to be remembered"),
+        (    11, Some(first()),       "+",  Some(0),   "one that was never there"),
+    ];
+    let mut bench = Bench::new(first(), 1);
+    let lease = bench.ask(0, 1, 30, 30).lease;
+    bench.send(0, 1, tell(lease, 30, 0, 0));
+    for (at_s, wanted, done, spent, why) in rows {
+        let wanted: Vec<Budget> = wanted.into_iter().collect();
+        assert_eq!((bench.want(at_s, &wanted).as_str(), bench.spent()), (done, spent), "{at_s} s: {why}");
+        assert!(wanted.iter().all(|budget| bench.ledger.check_update(budget).is_ok()), "{at_s} s: {why}");
+    }
+}
+
+#[test]
+fn what_is_leased_of_a_budget_that_is_away_counts_until_it_is_back() {
+    let mut bench = Bench::new(budget(100, minute()), 2);
+    let lease = bench.ask(0, 1, 50, 50);
+    assert_eq!(bench.want(1, &[]), "-");
+    assert_eq!(bench.want(2, &[budget(100, minute())]), "+");
+    bench.send(3, 1, tell(lease.lease, lease.granted, 0, 0));
+    let rest = bench.ask(4, 2, 100, 50).granted;
+    assert_eq!(lease.granted + rest, 100, "the lease was paid from the same window");
+}
+
+#[test]
+fn budgets_are_the_same_wherever_their_calendar_begins() {
+    let calendar = |first: u64, count: u64| {
+        let boundaries = (first..first + count).map(|day| Timestamp(day * crate::time::DAY_MS)).collect();
+        budget(100, Window::Fixed(Fixed { every: Period::Day, zone: "UTC".to_owned(), boundaries }))
+    };
+    let mut bench = Bench::new(calendar(0, 20), 0);
+    let day_s = 24 * 3_600;
+    #[rustfmt::skip]
+    let rows = [
+        (10, calendar(10, 20),                                        "",  "looked at from elsewhere"),
+        (13, calendar(13, 20),                                        ">", "it ends within a week"),
+        (14, Budget { limit: 5, ..calendar(14, 20) },                 "+", "another limit"),
+        (15, Budget { enforcement: Enforcement::Shadow, limit: 5, ..calendar(15, 20) }, "+", "another enforcement"),
+    ];
+    for (day, wanted, done, why) in rows {
+        assert_eq!(bench.want(day * day_s, &[wanted]), done, "day {day}: {why}");
+    }
+}

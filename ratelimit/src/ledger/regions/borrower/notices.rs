@@ -1,0 +1,147 @@
+//! Applies the global ledger's notices to a regional ledger, once each and in order.
+
+use std::collections::BTreeSet;
+
+use super::Recalled;
+use super::report::TOP_UP_MS;
+use crate::budget::{Budget, BudgetId};
+use crate::ledger::outcome::{LeaseNotification, Rejected};
+use crate::ledger::regions::messages::{Advance, Availability, Notice, NoticeKind, Notices, Urgency};
+use crate::ledger::{BudgetEntry, Ledger};
+use crate::unit::Amount;
+
+/// A bucket that nodes requested within this time is in use, and a recall takes only part of it.
+pub(super) const IN_USE_MS: u64 = 3_000;
+/// Time allowed for nodes to reply to a recall.
+const RECALL_MS: u64 = 1_000;
+
+impl Ledger {
+    pub(in crate::ledger::regions) fn apply_notices(
+        &mut self,
+        batch: &Notices,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Result<(), Rejected> {
+        if self.borrower().is_none() && (self.next_budget > 0 || self.next_session > 0) {
+            return Err(Rejected::invalid("command", "a command for the global ledger"));
+        }
+        if batch.after != self.borrower_mut().heard {
+            return Ok(()); // Another leader already applied these notices.
+        }
+        let mut changed = BTreeSet::new();
+        for Notice(kind) in &batch.notices {
+            self.borrower_mut().heard += 1;
+            self.borrower_mut().is_behind = !batch.is_all;
+            match kind {
+                NoticeKind::Taken { at } => {
+                    self.now = self.now.max(*at);
+                    let (now, borrower) = (self.now, self.borrower_mut());
+                    (borrower.report, borrower.taken, borrower.taken_at) = (None, borrower.taken + 1, now);
+                }
+                NoticeKind::Terms { id, budget, advance } => {
+                    self.apply_terms(*id, budget.as_deref(), *advance);
+                    changed.extend(self.budgets.get(id).filter(|entry| entry.open_buckets > 0).map(|_| *id));
+                }
+                NoticeKind::Mandate { until } => self.borrower_mut().until = *until,
+                NoticeKind::Lent { bucket, window, granted, covered, outlook: availability } => {
+                    if let Some(slot) = self.find(bucket, window.start) {
+                        self.apply_grant(slot, (*granted, *covered), *availability, notifications);
+                    }
+                }
+                NoticeKind::Recall { bucket, window, urgency, keep } => {
+                    if let Some(slot) =
+                        self.find(bucket, window.start).or_else(|| self.open_bucket(bucket, *window))
+                    {
+                        self.apply_recall(slot, *urgency, *keep, notifications);
+                    }
+                }
+                NoticeKind::Close => self.borrower_mut().is_closing = true,
+            }
+        }
+        if !changed.is_empty() {
+            let open = self.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
+            for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
+                self.borrowed_mut(slot).outlook = None;
+                self.resolve_window_end(slot);
+                self.close_if_over(slot);
+                self.notify_all_denied(slot, notifications);
+            }
+        }
+        let now = self.now;
+        if self.borrower_mut().is_due(now) {
+            self.draft_report();
+        }
+        Ok(())
+    }
+
+    fn apply_terms(&mut self, id: BudgetId, budget: Option<&Budget>, advance: Advance) {
+        self.next_budget = self.next_budget.max(id.0);
+        if let Some(budget) = budget {
+            self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone())).budget =
+                budget.clone();
+            self.borrower_mut().advances.insert(id, advance);
+        } else {
+            self.budgets.entry(id).and_modify(|entry| entry.deleted = true);
+            self.budgets.retain(|_, entry| !entry.deleted || entry.open_buckets > 0);
+            self.borrower_mut().advances.remove(&id);
+        }
+    }
+
+    fn apply_grant(
+        &mut self,
+        slot: u32,
+        (granted, covered): (Amount, Amount),
+        availability: Availability,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let (now, taken, before) = (self.now, self.borrower_mut().taken, self.current_availability(slot));
+        let borrowed = self.borrowed_mut(slot);
+        if borrowed.claimed_in.is_none_or(|report| report > taken) {
+            return; // The grant was for an earlier, closed lease and is returned with it.
+        }
+        borrowed.owed = borrowed.owed.saturating_sub(covered);
+        borrowed.outlook = Some((now, availability));
+        if granted > 0 {
+            borrowed.recalled = None;
+        }
+        if let Some(minted) = &mut self.buckets[slot].minted {
+            minted.total = minted.total.saturating_add(granted).saturating_add(covered);
+        }
+        if before.is_some_and(|before| before.most < availability.most || before.silent > availability.silent)
+        {
+            self.notify_all_denied(slot, notifications);
+        }
+        if availability.soon < self.restock_amount(slot) {
+            self.recall(slot, None, notifications); // Regions can only rebalance what nodes do not hold.
+        }
+        if granted > 0 {
+            self.notify_denied(slot, notifications);
+        }
+    }
+
+    fn apply_recall(
+        &mut self,
+        slot: u32,
+        urgency: Urgency,
+        keep: Amount,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let (now, unlent) = (self.now, self.unlent(slot));
+        let borrowed = self.borrowed_mut(slot);
+        let is_in_use = now.since(borrowed.used_at) < IN_USE_MS;
+        borrowed.quiet_until = now.plus(TOP_UP_MS);
+        let amount = match urgency {
+            Urgency::None => 0,
+            Urgency::Wanted { even } if is_in_use => unlent.saturating_sub(even),
+            Urgency::Wanted { .. } => unlent.div_ceil(2),
+            Urgency::Needed if is_in_use => unlent.div_ceil(2),
+            Urgency::Needed | Urgency::Owed => {
+                borrowed.recalled = Some(Recalled { until: now.plus(RECALL_MS), urgency, keep });
+                unlent
+            }
+        };
+        self.return_to_global(slot, amount, keep);
+        if urgency != Urgency::None {
+            self.recall(slot, None, notifications);
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Time-driven maintenance: closes windows, fences unresponsive sessions, carries debts forward and rolls up old rows.
+//! It never frees an amount that a node may have spent.
+
+use super::Ledger;
+use super::lease::NONE;
+use super::limits::MAX_CLOSED_PER_TICK;
+use super::outcome::{LeaseNotification, Outcome};
+use super::rows::Retention;
+use crate::time::{DAY_MS, Timestamp};
+
+/// A fenced session's leases are forfeited this long after their window ends. The node may still return with exact
+/// usage, but the window must close eventually.
+const FORFEIT_AFTER_MS: u64 = 7 * DAY_MS;
+
+impl Ledger {
+    pub(super) fn tick(&mut self, notifications: &mut Vec<LeaseNotification>) -> Outcome {
+        self.fence_silent();
+        self.expire_lost_groups();
+        for slot in self.take_due() {
+            self.close_or_wait(slot, notifications);
+        }
+        self.rows.roll_up(self.now.day(), Retention::default());
+        Outcome::Done
+    }
+
+    /// Removes and returns the buckets that are due for a check. Each check schedules the next one.
+    fn take_due(&mut self) -> Vec<u32> {
+        let mut due = Vec::new();
+        while due.len() < MAX_CLOSED_PER_TICK {
+            let Some(mut first) = self.due.first_entry().filter(|first| *first.key() <= self.now) else {
+                break;
+            };
+            match first.get_mut().pop_first() {
+                Some(slot) => due.push(slot),
+                None => drop(first.remove()),
+            }
+        }
+        for slot in &due {
+            self.buckets[*slot].due = Timestamp::NEVER;
+        }
+        for slot in &due {
+            // Clear the stored time too, so that a member restored from a snapshot checks the same buckets as the
+            // others.
+            self.buckets[*slot].due = Timestamp::NEVER;
+        }
+        due
+    }
+
+    fn close_or_wait(&mut self, slot: u32, notifications: &mut Vec<LeaseNotification>) {
+        let now = self.now;
+        let Some(bucket) = self.buckets.get(slot) else { return };
+        if bucket.first_lease == NONE {
+            self.close_if_over(slot);
+            return;
+        }
+        if bucket.window.end > now {
+            // A rolling bucket that has been leased from since the check was scheduled.
+            self.notify_denied(slot, notifications);
+            return;
+        }
+        // The holders have yet to settle. Unresponsive ones are waited for only up to `FORFEIT_AFTER_MS`.
+        let late = now.since(bucket.window.end) >= FORFEIT_AFTER_MS;
+        if late {
+            let abandoned: Vec<u32> = self
+                .bucket_leases(bucket)
+                .filter(|(_, lease)| !self.is_active(lease.session))
+                .map(|(lease, _)| lease)
+                .collect();
+            for lease in abandoned {
+                self.forfeit(lease);
+            }
+        }
+        if self.buckets.get(slot).is_some_and(|bucket| bucket.window.end <= now) {
+            let next_check =
+                if late { now.plus(DAY_MS) } else { self.buckets[slot].window.end.plus(FORFEIT_AFTER_MS) };
+            self.schedule_check(slot, next_check);
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Grows a reservation while a response streams: decides when to extend it, by how much, and when to truncate the
+//! response.
+//!
+//! ```text
+//!  0 ──────── received ── ahead ──┬── lead ──▶ reserved      an extension is requested before the reservation runs out
+//!                                 └ the response is truncated here if no extension was granted
+//! ```
+
+use crate::fault::{self, PlantedFault};
+use crate::time::NodeTime;
+
+/// Time that a provider needs to stop generating after a cancellation.
+const REACTION_MS: u64 = 100;
+/// Chunks that may be in transit.
+const CHUNKS_IN_TRANSIT: u64 = 2;
+/// Lower bound of `tokens_in_flight`, for slow providers.
+const MIN_TOKENS_IN_FLIGHT: u64 = 4;
+
+/// Tokens that a provider generates before a cancellation takes effect, at `tokens_per_second` in chunks of up to
+/// `chunk_tokens`.
+pub fn tokens_in_flight(tokens_per_second: u64, chunk_tokens: u64) -> u64 {
+    (tokens_per_second.saturating_mul(REACTION_MS) / 1_000 + CHUNKS_IN_TRANSIT * chunk_tokens)
+        .max(MIN_TOKENS_IN_FLIGHT)
+}
+/// How early an extension is requested, so that other requests can release their reservations and new leases can
+/// arrive.
+const LEAD_MS: u64 = 1_000;
+/// Delay before a refused extension is retried.
+const RETRY_MS: u64 = 50;
+
+/// Progress of a streaming response.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StreamProgress {
+    /// Output tokens received so far. An overestimate is safer than an underestimate.
+    pub tokens: u64,
+    /// Tokens in the largest chunk.
+    pub largest_chunk: u64,
+}
+
+/// What the caller must do next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GrowthAction {
+    /// Keep streaming.
+    Continue,
+    /// Extend the reservation to this total of output tokens.
+    Reserve(u64),
+    /// Pause the stream until the pending extension completes. Truncate the response if the refusal is final.
+    Wait,
+    /// Truncate the response: the tokens already generated use up the reservation.
+    Truncate,
+}
+
+/// The state machine that extends one request's reservation.
+#[derive(Clone, Copy, Debug)]
+pub struct Growth {
+    reserved: u64,
+    max_tokens: u64,
+    tokens_per_second: u64,
+    /// An extension request is pending.
+    is_pending: bool,
+    /// No extension is requested before this time.
+    retry_at: NodeTime,
+    /// How far ahead of the stream the next extension reaches.
+    lead_ms: u64,
+    /// The provider received an output limit.
+    has_output_limit: bool,
+}
+
+impl Growth {
+    /// Starts with `reserved` output tokens of a response that may reach `max_tokens`.
+    pub const fn new(reserved: u64, max_tokens: u64, tokens_per_second: u64) -> Self {
+        Self {
+            reserved,
+            max_tokens,
+            tokens_per_second,
+            is_pending: false,
+            retry_at: NodeTime(0),
+            lead_ms: LEAD_MS,
+            has_output_limit: false,
+        }
+    }
+
+    /// For a provider that received `reserved` as its output limit. If it exceeds the limit, the excess is reserved
+    /// while the budget lasts.
+    pub const fn with_output_limit(reserved: u64, tokens_per_second: u64) -> Self {
+        Self { has_output_limit: true, ..Self::new(reserved, u64::MAX, tokens_per_second) }
+    }
+
+    /// Output tokens currently reserved.
+    pub const fn reserved(&self) -> u64 {
+        self.reserved
+    }
+
+    /// The maximum length of the response, in tokens.
+    pub const fn max_tokens(&self) -> u64 {
+        self.max_tokens
+    }
+
+    /// Tokens that the provider may generate beyond those received, if it is cancelled now.
+    pub fn ahead(&self, progress: StreamProgress) -> u64 {
+        if fault::planted(PlantedFault::EndedTooLate) {
+            return 0;
+        }
+        tokens_in_flight(self.tokens_per_second, progress.largest_chunk)
+            .min(self.max_tokens.saturating_sub(progress.tokens))
+    }
+
+    /// Decides the next action.
+    pub fn poll(&mut self, progress: StreamProgress, now: NodeTime) -> GrowthAction {
+        if progress.tokens > self.max_tokens {
+            // The provider exceeded the expected maximum.
+            (self.max_tokens, self.has_output_limit) = (u64::MAX, true);
+        }
+        if self.reserved >= self.max_tokens || (self.has_output_limit && progress.tokens <= self.reserved) {
+            return GrowthAction::Continue;
+        }
+        let (generated, lead) = (progress.tokens + self.ahead(progress), self.tokens_in_ms(self.lead_ms));
+        if self.is_pending {
+            // A pending extension may use half of the provider's reaction time. With all of it, a slow refusal would
+            // come too late.
+            return if progress.tokens + self.tokens_in_ms(REACTION_MS / 2) > self.reserved {
+                GrowthAction::Wait
+            } else {
+                GrowthAction::Continue
+            };
+        }
+        if generated > self.reserved && now < self.retry_at {
+            // An extension was just refused. A smaller one, for the immediate need, may still succeed.
+            if std::mem::take(&mut self.lead_ms) == 0 {
+                return GrowthAction::Truncate;
+            }
+            self.is_pending = true;
+            return GrowthAction::Reserve(generated);
+        }
+        if now < self.retry_at || generated + lead <= self.reserved {
+            return GrowthAction::Continue;
+        }
+        self.is_pending = true;
+        // Extensions grow so that a long response needs few of them. After a refusal they shrink, down to the immediate
+        // need.
+        let more = if self.lead_ms == LEAD_MS { lead.max(progress.tokens / 4) } else { lead };
+        GrowthAction::Reserve((generated + lead + more).min(self.max_tokens))
+    }
+
+    /// Records that the reservation was extended to `to` tokens.
+    pub fn grown(&mut self, to: u64) {
+        self.is_pending = false;
+        self.lead_ms = (2 * self.lead_ms + 1).min(LEAD_MS);
+        self.reserved = self.reserved.max(to);
+    }
+
+    /// Records that the extension was refused. A smaller one may still succeed.
+    pub fn refused(&mut self, now: NodeTime) {
+        self.is_pending = false;
+        self.lead_ms /= 2;
+        self.retry_at = now.plus(RETRY_MS);
+    }
+
+    fn tokens_in_ms(&self, ms: u64) -> u64 {
+        self.tokens_per_second.saturating_mul(ms) / 1_000
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    enum Do {
+        Nothing,
+        Grow(u64),
+        Refuse,
+    }
+    use Do::{Grow, Nothing, Refuse};
+    use GrowthAction::{Continue, Reserve, Truncate};
+
+    #[test]
+    #[rustfmt::skip]
+    fn more_is_held_before_it_is_needed() {
+        let steps = [
+            // ms   arrived  what to do   then        why
+            (0,     0,       Reserve(430),   Grow(430),  "a second's worth of lead, and as much again"),
+            (10,    100,     Continue,        Nothing,    "there is enough"),
+            (20,    300,     Reserve(730),   Refuse,     "soon there is not"),
+            (30,    305,     Continue,        Nothing,    "nobody is asked again at once"),
+            (80,    310,     Reserve(540),   Refuse,     "but a moment later, for less"),
+            (140,   315,     Continue,        Nothing,    "half of the lead is there still"),
+            (150,   360,     Reserve(490),   Nothing,    "and less again"),
+            (160,   390,     Continue,        Nothing,    "the answer may come in time"),
+            (170,   420,     Continue,        Refuse,     "as long as it is paid for"),
+            (180,   430,     Reserve(460),   Refuse,     "nothing came: not even what is needed now?"),
+            (190,   430,     Truncate,         Nothing,    "no, and the provider writes on"),
+        ];
+        let mut growth = Growth::new(50, 10_000, 200);
+        for (ms, tokens, want, then, why) in steps {
+            let now = NodeTime(1_000 + ms);
+            assert_eq!(growth.poll(StreamProgress { tokens, largest_chunk: 5 }, now), want, "{why}");
+            match then {
+                Nothing => {}
+                Grow(to) => growth.grown(to),
+                Refuse => growth.refused(now),
+            }
+        }
+    }
+
+    #[test]
+    fn a_provider_that_does_not_keep_to_its_bound_is_paid_while_there_is_something() {
+        let mut growth = Growth::with_output_limit(20, 100);
+        let look = |growth: &mut Growth, tokens| {
+            growth.poll(StreamProgress { tokens, largest_chunk: 1 }, NodeTime(1))
+        };
+        assert_eq!(look(&mut growth, 20), GrowthAction::Continue, "it keeps to it");
+        assert_eq!(look(&mut growth, 21), GrowthAction::Reserve(233), "it does not");
+        assert_eq!(look(&mut growth, 22), GrowthAction::Wait, "an answer is on its way");
+        growth.grown(233);
+        assert_eq!(look(&mut growth, 233), GrowthAction::Continue);
+        assert_eq!(look(&mut growth, 234), GrowthAction::Reserve(446));
+        growth.refused(NodeTime(1));
+        assert_eq!(look(&mut growth, 235), GrowthAction::Reserve(247));
+        growth.refused(NodeTime(1));
+        assert_eq!(look(&mut growth, 236), GrowthAction::Truncate);
+    }
+
+    #[test]
+    fn a_slow_question_does_not_use_up_the_hold() {
+        let mut growth = Growth::new(500, 10_000, 1_000);
+        let mut look = |tokens| growth.poll(StreamProgress { tokens, largest_chunk: 1 }, NodeTime(1));
+        assert!(matches!(look(300), Reserve(_)));
+        assert_eq!((look(450), look(451)), (Continue, GrowthAction::Wait));
+    }
+
+    #[test]
+    fn a_short_hold_is_no_end_before_somebody_was_asked() {
+        let mut growth = Growth::new(40, 10_000, 100);
+        let progress = StreamProgress { tokens: 20, largest_chunk: 20 };
+        assert_eq!(growth.poll(progress, NodeTime(1)), GrowthAction::Reserve(270));
+        growth.grown(270);
+        assert_eq!(growth.poll(progress, NodeTime(1)), GrowthAction::Continue);
+    }
+
+    #[test]
+    fn who_gets_longer_than_it_may_is_paid_while_there_is_something() {
+        let mut growth = Growth::new(50, 100, 100);
+        let look = |growth: &mut Growth, tokens| {
+            growth.poll(StreamProgress { tokens, largest_chunk: 1 }, NodeTime(1))
+        };
+        assert_eq!(look(&mut growth, 40), GrowthAction::Reserve(100), "the longest that it may be");
+        growth.grown(100);
+        assert_eq!(look(&mut growth, 100), GrowthAction::Continue);
+        assert_eq!(look(&mut growth, 101), GrowthAction::Reserve(313));
+        assert_eq!(look(&mut growth, 102), GrowthAction::Wait);
+    }
+
+    #[test]
+    fn what_can_not_get_longer_is_left_alone() {
+        let mut growth = Growth::new(20, 20, 1_000);
+        assert_eq!(
+            growth.poll(StreamProgress { tokens: 20, largest_chunk: 20 }, NodeTime(1)),
+            GrowthAction::Continue
+        );
+        assert_eq!(growth.ahead(StreamProgress { tokens: 15, largest_chunk: 15 }), 5, "not past its end");
+    }
+}

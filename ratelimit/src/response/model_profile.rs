@@ -1,0 +1,284 @@
+//! Statistics of one model's responses: length, token rate and tokens per byte, learned from provider-reported usage.
+//! All requests to the model share a few atomics, without a lock.
+//!
+//! The length histogram has steps of about 20%. A quantile is at most one step too high, and never too low.
+
+use std::array;
+use std::time::Duration;
+
+use crate::wallet::sync::{AtomicU64, Ordering};
+
+/// Each length below this has its own histogram bin. Above it, each doubling has four bins.
+const EXACT_BINS: u64 = 8;
+const BINS: usize = 96;
+/// After this many samples, all counts are halved.
+const MAX_SAMPLES: u64 = 1_024;
+/// Samples needed before a quantile is reported.
+const MIN_SAMPLES: u64 = 3;
+/// Tokens per second assumed before the first sample: the rate of fast models.
+const DEFAULT_RATE: u64 = 100;
+/// A shorter response gives only a lower bound of the rate.
+const MIN_TIMED_MS: u64 = 250;
+/// Tokens per 1,024 bytes assumed before the first sample. English has 250.
+const DEFAULT_DENSITY: u64 = 320;
+
+/// Lock-free statistics of one model's responses.
+#[derive(Debug)]
+pub struct ModelProfile {
+    lengths: [AtomicU64; BINS],
+    samples: AtomicU64,
+    rate: AtomicU64,
+    /// Duration of the last response that was long enough to measure the rate.
+    last_timed_ms: AtomicU64,
+    /// Moving average of the time from request to end of response.
+    duration_ms: AtomicU64,
+    chunk_tokens: AtomicU64,
+    density: AtomicU64,
+    /// Provider-reported input tokens per 1,024 locally estimated ones.
+    input_ratio: AtomicU64,
+    /// The local estimate of the request that last updated `input_ratio`.
+    last_estimate: AtomicU64,
+}
+
+impl Default for ModelProfile {
+    fn default() -> Self {
+        let zero = || AtomicU64::new(0);
+        let lengths = array::from_fn(|_| zero());
+        Self {
+            lengths,
+            samples: zero(),
+            rate: zero(),
+            last_timed_ms: zero(),
+            duration_ms: zero(),
+            chunk_tokens: zero(),
+            density: zero(),
+            input_ratio: zero(),
+            last_estimate: zero(),
+        }
+    }
+}
+
+impl ModelProfile {
+    /// Records the length of a finished response. A truncated response counts as twice its length.
+    pub fn record_length(&self, tokens: u64, was_truncated: bool) {
+        let tokens = if was_truncated { tokens.saturating_mul(2) } else { tokens };
+        self.lengths[bin_index(tokens)].fetch_add(1, Ordering::Relaxed);
+        if self.samples.fetch_add(1, Ordering::Relaxed) >= MAX_SAMPLES {
+            let halve = |count: &AtomicU64| {
+                let half = count.load(Ordering::Relaxed) / 2;
+                count.store(half, Ordering::Relaxed);
+                half
+            };
+            let left = self.lengths.iter().map(halve).sum();
+            self.samples.store(left, Ordering::Relaxed);
+        }
+    }
+
+    /// The length quantile in tokens, for example the median for 500. `None` if there are too few samples.
+    pub fn length_quantile(&self, thousandths: u64) -> Option<u64> {
+        let samples = self.samples.load(Ordering::Relaxed);
+        if samples < MIN_SAMPLES {
+            return None;
+        }
+        let mut missing = (samples * thousandths).div_ceil(1_000);
+        for (bin, count) in self.lengths.iter().enumerate() {
+            missing = missing.saturating_sub(count.load(Ordering::Relaxed));
+            if missing == 0 {
+                return Some(bin_max(bin));
+            }
+        }
+        None
+    }
+
+    /// Records that `tokens` arrived in `ms` milliseconds.
+    pub fn record_rate(&self, tokens: u64, ms: u64) {
+        let rate = tokens.saturating_mul(1_000) / ms.max(MIN_TIMED_MS);
+        if ms >= MIN_TIMED_MS {
+            self.last_timed_ms.store(ms, Ordering::Relaxed);
+        }
+        if ms >= MIN_TIMED_MS || rate > self.rate() {
+            update_max(&self.rate, rate);
+        }
+    }
+
+    /// Whether any response took long enough to measure the rate. Shorter ones may arrive all at once.
+    pub fn has_rate(&self) -> bool {
+        load_nonzero(&self.last_timed_ms).is_some()
+    }
+
+    /// Records the time from a request to the end of its response.
+    pub fn record_duration(&self, time: Duration) {
+        let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let before = load_nonzero(&self.duration_ms).unwrap_or(ms);
+        self.duration_ms.store(before - before / 8 + ms / 8, Ordering::Relaxed);
+    }
+
+    /// The average response time. Zero before the first sample.
+    pub fn average_duration(&self) -> Duration {
+        Duration::from_millis(self.duration_ms.load(Ordering::Relaxed))
+    }
+
+    /// Output tokens per second.
+    pub fn rate(&self) -> u64 {
+        load_nonzero(&self.rate).unwrap_or(DEFAULT_RATE)
+    }
+
+    /// Records that `tokens` arrived in `chunks` chunks.
+    pub fn record_chunks(&self, tokens: u64, chunks: u64) {
+        if chunks > 1 {
+            update_max(&self.chunk_tokens, tokens.div_ceil(chunks));
+        }
+    }
+
+    /// Tokens per chunk.
+    pub fn chunk_tokens(&self) -> u64 {
+        load_nonzero(&self.chunk_tokens).unwrap_or(1)
+    }
+
+    /// Records that `bytes` bytes of text contained `tokens` tokens.
+    pub fn record_density(&self, tokens: u64, bytes: u64) {
+        if let Some(density) = (tokens * 1_024).checked_div(bytes) {
+            update_max(&self.density, density);
+        }
+    }
+
+    /// An upper estimate of the tokens in `bytes` bytes of response text.
+    pub fn tokens(&self, bytes: u64) -> u64 {
+        let density = load_nonzero(&self.density).unwrap_or(DEFAULT_DENSITY);
+        (bytes.saturating_mul(density) / 1_024).min(bytes)
+    }
+
+    /// Records that the provider reported `tokens` input tokens where the local estimate was `estimated`.
+    pub fn record_input_tokens(&self, tokens: u64, estimated: u64) {
+        if let Some(ratio) = (tokens * 1_024).checked_div(estimated) {
+            update_max(&self.input_ratio, ratio.max(1));
+            self.last_estimate.store(estimated, Ordering::Relaxed);
+        }
+    }
+
+    /// Converts a local input estimate to an upper estimate of the provider's count. Before the first sample, the ratio
+    /// is `default_permille` thousandths.
+    pub fn calibrate_input(&self, estimated: u64, default_permille: u64) -> u64 {
+        match load_nonzero(&self.input_ratio) {
+            Some(ratio) if self.last_estimate.load(Ordering::Relaxed) == estimated => {
+                estimated.saturating_mul(ratio).div_ceil(1_024)
+            }
+            // An overestimate of one request (templates, tools, options) need not apply to another.
+            Some(ratio) => estimated.saturating_mul(ratio).div_ceil(1_024).max(estimated),
+            None => estimated.saturating_mul(default_permille).div_ceil(1_000),
+        }
+    }
+}
+
+/// Keeps the maximum, and lets it decay slowly.
+fn update_max(cell: &AtomicU64, sample: u64) {
+    let before = cell.load(Ordering::Relaxed);
+    cell.store(sample.max(before - before / 32), Ordering::Relaxed);
+}
+
+fn load_nonzero(cell: &AtomicU64) -> Option<u64> {
+    Some(cell.load(Ordering::Relaxed)).filter(|cell| *cell > 0)
+}
+
+fn bin_index(tokens: u64) -> usize {
+    if tokens < EXACT_BINS {
+        return usize::try_from(tokens).unwrap_or(0);
+    }
+    let doublings = tokens.ilog2();
+    let quarter = (tokens >> (doublings - 2)) & 3;
+    let bin = u64::from(doublings - EXACT_BINS.ilog2()) * 4 + quarter + EXACT_BINS;
+    usize::try_from(bin).unwrap_or(BINS).min(BINS - 1)
+}
+
+/// The greatest length in a histogram bin.
+fn bin_max(bin: usize) -> u64 {
+    let bin = bin as u64;
+    if bin < EXACT_BINS {
+        return bin;
+    }
+    let (doublings, quarter) =
+        ((bin - EXACT_BINS) / 4 + u64::from(EXACT_BINS.ilog2()), (bin - EXACT_BINS) % 4);
+    ((5 + quarter) << (doublings - 2)) - 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_count_that_was_too_high_lowers_only_its_like() {
+        let typical = ModelProfile::default();
+        typical.record_input_tokens(12, 24);
+        assert_eq!(
+            [24, 20, 5_000].map(|estimated| typical.calibrate_input(estimated, 1_500)),
+            [12, 20, 5_000]
+        );
+    }
+
+    #[test]
+    fn quantiles_are_never_below_the_truth_and_near_it() {
+        for tokens in (0..2_000).chain([4_095, 4_096, 16_384, 100_000]) {
+            let typical = ModelProfile::default();
+            (0..MIN_SAMPLES).for_each(|_| typical.record_length(tokens, false));
+            let length = typical.length_quantile(900).unwrap();
+            assert!(length >= tokens && length <= tokens + tokens / 4, "{tokens}: {length}");
+        }
+    }
+
+    #[test]
+    fn what_answers_take_is_learned() {
+        let typical = ModelProfile::default();
+        assert_eq!(typical.length_quantile(500), None, "nothing was seen");
+        (0..90).for_each(|_| typical.record_length(100, false));
+        (0..10).for_each(|_| typical.record_length(3_000, false));
+        let lengths = [500, 900, 950].map(|thousandths| typical.length_quantile(thousandths).unwrap());
+        assert_eq!(lengths, [111, 111, 3_071]);
+        (0..5_000).for_each(|_| typical.record_length(7, true));
+        assert_eq!(
+            typical.length_quantile(990),
+            Some(15),
+            "old ones are forgotten, and a cut one would have been longer"
+        );
+    }
+
+    #[test]
+    fn figures_go_up_at_once_and_down_slowly() {
+        let typical = ModelProfile::default();
+        assert_eq!(
+            (typical.rate(), typical.tokens(1_024), typical.calibrate_input(100, 1_500)),
+            (100, 320, 150),
+            "guesses"
+        );
+        typical.record_rate(2, 5);
+        assert_eq!((typical.rate(), typical.has_rate()), (100, false), "a moment says nothing of a slow one");
+        typical.record_rate(100, 400);
+        assert!(typical.has_rate());
+        typical.record_density(256, 1_024);
+        typical.record_input_tokens(110, 100);
+        assert_eq!(
+            (typical.rate(), typical.tokens(1_024), typical.calibrate_input(100, 1_500)),
+            (250, 256, 110)
+        );
+        typical.record_rate(1, 1_000);
+        assert_eq!(typical.rate(), 243);
+        typical.record_rate(1_000, 5);
+        assert_eq!(typical.rate(), 4_000, "but of a fast one");
+        assert_eq!(typical.tokens(0), 0);
+        typical.record_density(9, 1);
+        assert_eq!(typical.tokens(10), 10, "no byte is more than one token");
+    }
+
+    #[test]
+    fn answers_take_what_the_last_ones_took() {
+        let typical = ModelProfile::default();
+        assert_eq!(typical.average_duration(), Duration::ZERO);
+        typical.record_duration(Duration::from_millis(800));
+        assert_eq!(typical.average_duration(), Duration::from_millis(800));
+        (0..50).for_each(|_| typical.record_duration(Duration::from_secs(8)));
+        assert!(
+            (7_900..=8_000).contains(&typical.average_duration().as_millis()),
+            "{:?}",
+            typical.average_duration()
+        );
+    }
+}

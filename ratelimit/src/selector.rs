@@ -1,0 +1,278 @@
+//! Selects the requests that a budget applies to. See `key` for the bucket that a request is charged to.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::invalid::InvalidField;
+
+/// Max matchers per budget.
+const MAX_MATCHERS: usize = 32;
+/// Max patterns per matcher.
+const MAX_PATTERNS: usize = 256;
+/// Max length of a pattern, label name or header name. Keys cannot distinguish longer values either.
+const MAX_BYTES: usize = 256;
+/// Max total length of a selector's patterns. A budget is one snapshot item, which is limited to 1 MiB.
+const MAX_PATTERN_BYTES: usize = 256 << 10;
+/// Max `per` dimensions of a budget.
+const MAX_DIMENSIONS: usize = 8;
+
+/// A request attribute that a budget can match on or be divided by.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Dimension {
+    /// The consumer's organization.
+    Organization,
+    /// The consumer's team.
+    Team,
+    /// The consumer's user.
+    User,
+    /// The name of the API key that was used.
+    ApiKey,
+    /// The model that the client requested.
+    Model,
+    /// The matched route.
+    Route,
+    /// The selected backend, as `namespace/name`.
+    Backend,
+    /// One of the consumer's labels.
+    Label(String),
+    /// A request header, by its lowercase name.
+    Header(String),
+    /// The consumer itself, as `namespace/name`.
+    Consumer,
+    /// The client address, as text.
+    Source,
+    /// The end user that a trusted consumer names, or else the consumer itself.
+    EndUser,
+}
+
+/// Selects the requests that satisfy all matchers. An empty selector matches every request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BudgetSelector {
+    /// The conditions.
+    pub matchers: Vec<Matcher>,
+}
+
+/// A condition on one dimension.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Matcher {
+    /// The attribute to test.
+    pub dimension: Dimension,
+    /// At least one pattern must match. `*` matches any sequence of characters.
+    pub patterns: Vec<String>,
+}
+
+/// The attributes of a request. A missing attribute is `None` and matches no pattern, not even `*`.
+#[derive(Clone, Copy)]
+pub struct RequestAttributes<'a> {
+    /// The consumer's organization.
+    pub organization: Option<&'a str>,
+    /// The consumer's team.
+    pub team: Option<&'a str>,
+    /// The consumer's user.
+    pub user: Option<&'a str>,
+    /// The consumer itself, as `namespace/name`.
+    pub consumer: Option<&'a str>,
+    /// The client address, as text.
+    pub source: Option<&'a str>,
+    /// The end user that a trusted consumer names, or else the consumer itself.
+    pub end_user: Option<&'a str>,
+    /// The name of the API key that was used.
+    pub api_key: Option<&'a str>,
+    /// The model that the client requested.
+    pub model: Option<&'a str>,
+    /// The matched route.
+    pub route: Option<&'a str>,
+    /// The selected backend, as `namespace/name`.
+    pub backend: Option<&'a str>,
+    /// Looks up a consumer label.
+    pub label: &'a (dyn Fn(&str) -> Option<&'a str> + Sync),
+    /// Looks up a request header by its lowercase name.
+    pub header: &'a (dyn Fn(&str) -> Option<&'a str> + Sync),
+}
+
+impl Default for RequestAttributes<'_> {
+    fn default() -> Self {
+        Self {
+            organization: None,
+            team: None,
+            user: None,
+            consumer: None,
+            source: None,
+            end_user: None,
+            api_key: None,
+            model: None,
+            route: None,
+            backend: None,
+            label: &|_| None,
+            header: &|_| None,
+        }
+    }
+}
+
+impl<'a> RequestAttributes<'a> {
+    /// The request's value for `dimension`.
+    pub fn value(&self, dimension: &Dimension) -> Option<&'a str> {
+        match dimension {
+            Dimension::Organization => self.organization,
+            Dimension::Team => self.team,
+            Dimension::User => self.user,
+            Dimension::ApiKey => self.api_key,
+            Dimension::Model => self.model,
+            Dimension::Route => self.route,
+            Dimension::Backend => self.backend,
+            Dimension::Label(name) => (self.label)(name),
+            Dimension::Header(name) => (self.header)(name),
+            Dimension::Consumer => self.consumer,
+            Dimension::Source => self.source,
+            Dimension::EndUser => self.end_user,
+        }
+    }
+}
+
+impl BudgetSelector {
+    /// A selector that is valid on every member but matches no request, because no address equals `nobody`.
+    pub fn match_none() -> Self {
+        let patterns = vec!["nobody".to_owned()];
+        Self { matchers: vec![Matcher { dimension: Dimension::Source, patterns }] }
+    }
+
+    /// Whether the request satisfies all matchers.
+    pub fn matches(&self, attributes: &RequestAttributes<'_>) -> bool {
+        self.matchers.iter().all(|matcher| matcher.matches(attributes))
+    }
+
+    /// Validates the selector.
+    pub fn check(&self) -> Result<(), InvalidField> {
+        if self.matchers.len() > MAX_MATCHERS {
+            return Err(InvalidField::new(
+                "match",
+                format!("at most {MAX_MATCHERS} conditions, not {}", self.matchers.len()),
+            ));
+        }
+        self.matchers.iter().try_for_each(Matcher::check)?;
+        let patterns = self.matchers.iter().flat_map(|matcher| &matcher.patterns);
+        match patterns.map(String::len).sum::<usize>() {
+            bytes if bytes > MAX_PATTERN_BYTES => Err(InvalidField::new(
+                "match",
+                format!("at most {MAX_PATTERN_BYTES} bytes of patterns in total, not {bytes}"),
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Validates a budget's `per` dimensions.
+pub fn check_dimensions(per: &[Dimension]) -> Result<(), InvalidField> {
+    if per.len() > MAX_DIMENSIONS {
+        return Err(InvalidField::new(
+            "per",
+            format!("at most {MAX_DIMENSIONS} dimensions, not {}", per.len()),
+        ));
+    }
+    for (index, dimension) in per.iter().enumerate() {
+        if per[..index].contains(dimension) {
+            return Err(InvalidField::new("per", format!("each dimension once, not {dimension} twice")));
+        }
+        dimension.check("per")?;
+    }
+    Ok(())
+}
+
+impl Matcher {
+    fn matches(&self, attributes: &RequestAttributes<'_>) -> bool {
+        let value = attributes.value(&self.dimension);
+        value.is_some_and(|value| self.patterns.iter().any(|pattern| matches(pattern, value)))
+    }
+
+    fn check(&self) -> Result<(), InvalidField> {
+        self.dimension.check("match")?;
+        if !(1..=MAX_PATTERNS).contains(&self.patterns.len()) {
+            let expected =
+                format!("1 to {MAX_PATTERNS} patterns for {}, not {}", self.dimension, self.patterns.len());
+            return Err(InvalidField::new("match", expected));
+        }
+        match self.patterns.iter().find(|pattern| !(1..=MAX_BYTES).contains(&pattern.len())) {
+            Some(pattern) => {
+                let expected = format!(
+                    "patterns of 1 to {MAX_BYTES} bytes for {}, not {}",
+                    self.dimension,
+                    pattern.len()
+                );
+                Err(InvalidField::new("match", expected))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+impl Dimension {
+    fn check(&self, field: &'static str) -> Result<(), InvalidField> {
+        let (what, name, is_allowed): (_, _, fn(u8) -> bool) = match self {
+            Self::Organization
+            | Self::Team
+            | Self::User
+            | Self::ApiKey
+            | Self::Model
+            | Self::Route
+            | Self::Backend
+            | Self::Consumer
+            | Self::Source
+            | Self::EndUser => {
+                return Ok(());
+            }
+            Self::Label(name) => ("a label name of visible ASCII", name, |byte| byte.is_ascii_graphic()),
+            Self::Header(name) => ("a valid lowercase header name", name, is_header_char),
+        };
+        if !(1..=MAX_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
+            return Err(InvalidField::new(
+                field,
+                format!("{what}, 1 to {MAX_BYTES} bytes long, not {name:?}"),
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Dimension {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = match self {
+            Self::Organization => "organization",
+            Self::Team => "team",
+            Self::User => "user",
+            Self::ApiKey => "apiKey",
+            Self::Model => "model",
+            Self::Route => "route",
+            Self::Backend => "backend",
+            Self::Consumer => "consumer",
+            Self::Source => "source",
+            Self::EndUser => "endUser",
+            Self::Label(name) => return write!(f, "label:{name}"),
+            Self::Header(name) => return write!(f, "header:{name}"),
+        };
+        f.write_str(name)
+    }
+}
+
+/// A token character of RFC 9110, section 5.6.2, excluding uppercase letters.
+fn is_header_char(byte: u8) -> bool {
+    byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"!#$%&'*+-.^_`|~".contains(&byte)
+}
+
+/// Whether `pattern` matches all of `value`. Each literal between stars takes its first occurrence, which is never
+/// worse than a later one, so no backtracking is needed.
+pub fn matches(pattern: &str, value: &str) -> bool {
+    let Some((head, tail)) = pattern.split_once('*') else { return pattern == value };
+    let Some(mut rest) = value.strip_prefix(head) else { return false };
+    let mut parts = tail.split('*');
+    let last = parts.next_back().unwrap_or_default();
+    for part in parts {
+        let Some(found) = rest.find(part) else { return false };
+        rest = &rest[found + part.len()..];
+    }
+    rest.ends_with(last)
+}
+
+#[cfg(test)]
+#[path = "selector_test.rs"]
+mod tests;

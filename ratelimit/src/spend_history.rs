@@ -1,0 +1,106 @@
+//! A bucket's spend over its window, and a forecast based on it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::time::{HOUR_MS, Span, Timestamp};
+use crate::unit::Amount;
+
+/// Enough for a chart.
+const MAX_POINTS: usize = 96;
+
+/// Samples of cumulative spend, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpendHistory(Vec<(Timestamp, Amount)>);
+
+/// The projected result if spending continues at its current rate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Forecast {
+    /// Spend at the end of the window, if no request were refused.
+    pub spent: Amount,
+    /// When the bucket is exhausted, if that happens within the window.
+    pub runs_out: Option<Timestamp>,
+}
+
+impl SpendHistory {
+    /// The samples, oldest first.
+    pub fn points(&self) -> &[(Timestamp, Amount)] {
+        &self.0
+    }
+
+    /// Appends a sample. When the history is full, the sample with the closest neighbors is dropped, so that samples
+    /// stay spread over the window.
+    pub fn add(&mut self, at: Timestamp, spent: Amount) {
+        if self.0.last().is_some_and(|(last, _)| *last >= at) {
+            return;
+        }
+        self.0.push((at, spent));
+        if self.0.len() > MAX_POINTS {
+            let crowded = (1..MAX_POINTS).min_by_key(|at| self.0[at + 1].0.since(self.0[at - 1].0));
+            self.0.remove(crowded.unwrap_or(1));
+        }
+    }
+
+    /// Extrapolates the rate of the last quarter of the window's length, or of as much of it as was sampled. Without
+    /// old enough samples, uses the rate since the window began.
+    ///
+    /// Returns `None` for a window that never ends, and during the first hour or first 1/24 of a window, whichever is
+    /// shorter.
+    pub fn forecast(
+        &self,
+        window: Span,
+        (now, spent): (Timestamp, Amount),
+        allowed: Amount,
+    ) -> Option<Forecast> {
+        let length_ms = window.end.since(window.start);
+        let min_ms = (length_ms / 24).clamp(1, HOUR_MS);
+        if window.end >= Span::ALWAYS.end || now.since(window.start) < min_ms {
+            return None;
+        }
+        let quarter_ago = self.0.iter().rfind(|(at, _)| now.since(*at) >= length_ms / 4);
+        let from = quarter_ago.or(self.0.first()).filter(|(at, _)| now.since(*at) >= min_ms);
+        let (then, before) = from.copied().unwrap_or((window.start, 0));
+        let (increase, elapsed_ms) = (spent.saturating_sub(before), now.since(then));
+        let at_end = spent.saturating_add(scaled(window.end.since(now), increase, elapsed_ms));
+        let runs_out = (at_end > allowed || spent >= allowed)
+            .then(|| now.plus(scaled(allowed.saturating_sub(spent), elapsed_ms, increase)));
+        Some(Forecast { spent: at_end, runs_out })
+    }
+}
+
+fn scaled(value: u64, times: u64, by: u64) -> u64 {
+    u64::try_from(u128::from(value) * u128::from(times) / u128::from(by.max(1))).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::time::DAY_MS;
+
+    #[test]
+    fn forecasts_follow_the_recent_pace() {
+        let day = |number: u64| Timestamp(number * DAY_MS);
+        #[rustfmt::skip]
+        let rows = [
+            (vec![],                 (10, 20),  Some((60, None)),      "no samples: since the start"),
+            (vec![],                 (10, 50),  Some((150, Some(20))), "too fast"),
+            (vec![(20, 0)],          (22, 40),  Some((200, Some(25))), "a budget made in mid-month"),
+            (vec![(1, 5), (2, 90)],  (15, 90),  Some((90, None)),      "a burst long ago"),
+            (vec![(2, 100)],         (15, 100), Some((100, Some(15))), "all gone"),
+            (vec![],                 (0, 1),    None,                  "too early to say"),
+        ];
+        for (points, (now, spent), want, why) in rows {
+            let burn = SpendHistory(points.into_iter().map(|(at, spent)| (day(at), spent)).collect());
+            let got = burn.forecast(Span { start: day(0), end: day(30) }, (day(now), spent), 100);
+            assert_eq!(got, want.map(|(spent, out)| Forecast { spent, runs_out: out.map(day) }), "{why}");
+        }
+        assert_eq!(SpendHistory::default().forecast(Span::ALWAYS, (day(9), 1), 2), None);
+    }
+
+    #[test]
+    fn points_stay_few_and_spread() {
+        let mut burn = SpendHistory::default();
+        (0..10_000).for_each(|at| burn.add(Timestamp(at), at));
+        assert_eq!((burn.0.len(), burn.0[0].1, burn.0[MAX_POINTS - 1].1), (MAX_POINTS, 0, 9_999));
+        assert!(burn.0.windows(2).all(|pair| pair[1].1 - pair[0].1 < 300));
+    }
+}

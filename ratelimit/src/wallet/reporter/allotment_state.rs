@@ -1,0 +1,445 @@
+//! The reporter's state for one allotment: its leases, waiters and spend rate. It decides what to request but sends
+//! nothing itself.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::tracked::{Role, TrackedLease};
+use super::used_allowance::UsedAllowance;
+use crate::ledger::command::LeaseId;
+use crate::time::{NodeTime, Span};
+use crate::unit::{Amount, MAX_AMOUNT};
+use crate::wallet::allotment::Allotment;
+use crate::wallet::demand::{Demand, Sizing, first_want};
+use crate::wallet::shared::SharedState;
+
+/// After a recall, a node keeps what it expects to spend in this time, while its reply is in transit.
+const KEPT_AFTER_RECALL_MS: u64 = 50;
+/// For this long after a recall, the lease is not restocked, and amounts that requests release are returned to the
+/// ledger.
+const RECALL_COOLDOWN_MS: u64 = 500;
+/// Interval between checks for such released amounts.
+const SURPLUS_CHECK_MS: u64 = 50;
+/// Spend below the limit divided by this is negligible.
+const MINOR_DIVISOR: u64 = 10_000;
+/// The next window's lease is requested in the last tenth of a window.
+const PREFETCH_DIVISOR: u64 = 10;
+/// A failed prefetch is retried after a quarter of the window's remaining time: rarely in a long window, and soon
+/// enough in a short one.
+const PREFETCH_RETRY_DIVISOR: u64 = 4;
+/// Min delay before a prefetch is retried.
+const MIN_PREFETCH_RETRY_MS: u64 = 1_000;
+/// An idle lease that cannot be returned is checked again after half its idle time, clamped to this range. The backoff
+/// matters because there may be a million such leases.
+const IDLE_RECHECK_MS: (u64, u64) = (RECALL_COOLDOWN_MS, 60_000);
+/// A lease that is unused for this many horizons is returned, which is two minutes for a rarely used one. Until then it
+/// serves repeat callers, and the ledger recalls it if other nodes need it.
+const IDLE_HORIZONS: u64 = 12;
+/// A lease that is unused for this many horizons needs no successor in the next window.
+const UNUSED_HORIZONS: u64 = 2;
+
+/// The amounts to request from the ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct LeaseRequest {
+    pub(super) want: Amount,
+    pub(super) need: Amount,
+    /// The size of the request that `need` is for. A denial is cached for this size and larger ones.
+    pub(super) amount: Amount,
+}
+
+/// The prefetch state of the next window's lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NextLease {
+    /// Not requested, and not due before this time.
+    NotBefore(NodeTime),
+    Due,
+    /// Received, requested, or not available.
+    Done,
+}
+
+/// The reporter's state for one allotment.
+#[derive(Debug)]
+pub(super) struct AllotmentState {
+    pub(super) allotment: Arc<Allotment>,
+    pub(super) leases: Vec<TrackedLease>,
+    pub(super) used_allowance: UsedAllowance,
+    /// Waiting tickets, oldest first, with the amount that each needs from this allotment.
+    pub(super) waiting: BTreeMap<u64, Amount>,
+    backlog: Amount,
+    demand: Demand,
+    last_grant: Amount,
+    /// No restocking is requested before this time, because the last attempt got nothing.
+    pub(super) quiet_until: NodeTime,
+    /// A need is not requested again before this time, because the ledger is recalling from other nodes.
+    pub(super) retry_at: NodeTime,
+    /// When to report unleased spend again, in case the ledger had no window for it.
+    pub(super) owed_at: Option<NodeTime>,
+    /// When spend was last reported.
+    pub(super) reported_at: Option<NodeTime>,
+    /// When the ledger last responded to a need.
+    pub(super) responded_at: NodeTime,
+    /// Until this time, other nodes are short of this bucket.
+    recalled_until: NodeTime,
+    used_at: NodeTime,
+    taken_before: Amount,
+    pub(super) next: NextLease,
+    pub(super) timer: Option<NodeTime>,
+    pub(super) in_urgent: bool,
+    pub(super) in_reports: bool,
+    pub(super) in_minor: bool,
+    /// The last batch draft that included this entry. It appears at most once per draft.
+    pub(super) last_draft: u64,
+}
+
+impl AllotmentState {
+    pub(super) fn new(allotment: Arc<Allotment>) -> Self {
+        let current = TrackedLease::new(allotment.current.load(), Role::Current);
+        Self {
+            allotment,
+            leases: vec![current],
+            used_allowance: UsedAllowance::default(),
+            waiting: BTreeMap::new(),
+            backlog: 0,
+            demand: Demand::default(),
+            last_grant: 0,
+            quiet_until: NodeTime(0),
+            retry_at: NodeTime(0),
+            owed_at: None,
+            reported_at: None,
+            responded_at: NodeTime(0),
+            recalled_until: NodeTime(0),
+            used_at: NodeTime(0),
+            taken_before: 0,
+            next: NextLease::NotBefore(NodeTime(0)),
+            timer: None,
+            in_urgent: false,
+            in_reports: false,
+            in_minor: false,
+            last_draft: 0,
+        }
+    }
+
+    pub(super) fn current(&self) -> &TrackedLease {
+        let current = self.leases.iter().find(|tracked| tracked.role == Role::Current);
+        current.expect("an allotment always has a current balance")
+    }
+
+    pub(super) fn current_mut(&mut self) -> &mut TrackedLease {
+        let current = self.leases.iter_mut().find(|tracked| tracked.role == Role::Current);
+        current.expect("an allotment always has a current balance")
+    }
+
+    pub(super) fn find(&self, id: LeaseId) -> Option<usize> {
+        self.leases.iter().position(|tracked| tracked.id() == Some(id))
+    }
+
+    /// Makes `tracked` the current lease, after the previous one was [retired](Self::retire_current).
+    pub(super) fn make_current(&mut self, mut tracked: TrackedLease) {
+        tracked.role = Role::Current;
+        self.allotment.current.store(Arc::clone(&tracked.handle));
+        self.demand.restart(tracked.taken());
+        self.taken_before = tracked.taken();
+        tracked.handle.balance.set_low_watermark(self.last_grant / 2);
+        self.leases.push(tracked);
+        self.leases.retain(|tracked| tracked.role != Role::Ended || tracked.id().is_some());
+        self.next = NextLease::NotBefore(NodeTime(0));
+        // The backoff applied to the previous lease.
+        (self.quiet_until, self.recalled_until) = (NodeTime(0), NodeTime(0));
+        self.adjust_allowances();
+    }
+
+    /// Retires the current balance. Open reservations still settle into it. Its allowance is withdrawn first, because
+    /// the successor's allowance depends on how much was used. The rest of its lease is withdrawn before the next
+    /// report.
+    pub(super) fn retire_current(&mut self) {
+        let old = self.current_mut();
+        old.role = Role::Ended;
+        old.handle.balance.allowance.withdraw(Amount::MAX);
+        if let (Some(window), used) = (old.window, old.allowance_size()) {
+            self.used_allowance.add(window, used);
+        }
+    }
+
+    /// The part of a window's allowance that earlier balances have not used. A balance without a lease may belong to
+    /// any window.
+    fn remaining_allowance(&self, window: Option<Span>) -> Amount {
+        self.allotment.terms().allowance().saturating_sub(self.used_allowance.within(window))
+    }
+
+    /// Sets the allowance of the current and next balances to what remains. Amounts that are in use cannot be
+    /// withdrawn.
+    pub(super) fn adjust_allowances(&self) {
+        for tracked in self.leases.iter().filter(|tracked| tracked.role != Role::Ended) {
+            let (remaining, current) = (self.remaining_allowance(tracked.window), tracked.allowance_size());
+            let allowance = &tracked.handle.balance.allowance;
+            if remaining > current {
+                allowance.refill(remaining - current);
+            } else {
+                allowance.withdraw(current - remaining);
+            }
+        }
+    }
+
+    /// Switches to the next window's lease once that window has begun. Returns whether it switched.
+    pub(super) fn roll(&mut self, now: NodeTime) -> bool {
+        let current_is_over = now >= self.current().handle.balance.until();
+        let next = self
+            .leases
+            .iter()
+            .position(|tracked| tracked.role == Role::Next && tracked.handle.balance.from() <= now);
+        match next {
+            Some(next) if current_is_over => {
+                let tracked = self.leases.remove(next);
+                self.last_grant = tracked.handle.balance.lease.avail();
+                self.allotment.clear_denials();
+                self.retire_current();
+                self.make_current(tracked);
+                true
+            }
+            Some(_) | None => false,
+        }
+    }
+
+    /// Replaces the current balance with one that has no lease.
+    pub(super) fn release_lease(&mut self, shared: &Arc<SharedState>) {
+        self.retire_current();
+        for tracked in self.leases.iter_mut().filter(|tracked| tracked.role == Role::Next) {
+            tracked.role = Role::Ended; // Unleased spend could not be assigned to a prefetched lease.
+        }
+        let fresh = self.allotment.new_handle(0, shared);
+        self.make_current(TrackedLease::new(fresh, Role::Current));
+        self.allotment.clear_denials(); // Without a lease, no notification would clear them.
+    }
+
+    pub(super) fn join_queue(&mut self, ticket: u64, amount: Amount) {
+        if self.waiting.insert(ticket, amount).is_none() {
+            self.backlog = self.backlog.saturating_add(amount);
+        }
+    }
+
+    /// Sets aside part of a grant for the first waiter. Otherwise new requests could take it every time and starve the
+    /// waiter.
+    fn keep_for_first(&self, more: Amount) {
+        let first = self.waiting.first_key_value().map_or(0, |(_, amount)| *amount);
+        let balance = &self.current().handle.balance;
+        balance.set_kept(balance.kept().saturating_add(more).min(first));
+    }
+
+    pub(super) fn is_first(&self, ticket: u64) -> bool {
+        self.waiting.first_key_value().is_some_and(|(first, _)| *first == ticket)
+    }
+
+    pub(super) fn leave_queue(&mut self, ticket: u64) {
+        if let Some(amount) = self.waiting.remove(&ticket) {
+            self.backlog = if self.waiting.is_empty() { 0 } else { self.backlog.saturating_sub(amount) };
+            self.keep_for_first(0);
+        }
+    }
+
+    /// Clears the dirty flags, so that later spend is noticed again.
+    pub(super) fn clear_dirty(&self) {
+        self.leases.iter().for_each(|tracked| tracked.handle.balance.clear_dirty());
+    }
+
+    /// Updates the demand estimate with what was taken since the last call.
+    pub(super) fn sample_demand(&mut self, now: NodeTime) {
+        self.clear_dirty();
+        let taken = self.current().taken();
+        if taken != self.taken_before || !self.waiting.is_empty() {
+            self.taken_before = taken;
+            self.used_at = now;
+        }
+        self.demand.sample(taken, now);
+    }
+
+    /// Records a grant of `more`.
+    pub(super) fn granted(&mut self, more: Amount) {
+        self.keep_for_first(more);
+        // After an empty grant, the next report asks again. A low-balance notification for every request would not
+        // help.
+        if more > 0 {
+            self.last_grant = more;
+            self.current().handle.balance.set_low_watermark(more / 2);
+            self.recalled_until = NodeTime(0); // This grant came after the recall, for a waiter.
+        }
+    }
+
+    fn sizing(&self, round_trip_ms: u64) -> Sizing {
+        let balance = &self.current().handle.balance;
+        Sizing {
+            round_trip_ms,
+            typical: balance.typical(),
+            backlog: self.backlog,
+            avail: balance.lease.avail(),
+        }
+    }
+
+    /// The request to send for the current window. `None` if the balance is sufficient or nothing is available.
+    pub(super) fn lease_request(&self, now: NodeTime, round_trip_ms: u64) -> Option<LeaseRequest> {
+        let terms = self.allotment.terms();
+        if terms.allowance() == MAX_AMOUNT {
+            return None; // A shadow budget needs no grants.
+        }
+        let tracked = self.current();
+        let sizing = self.sizing(round_trip_ms);
+        let first = tracked.id().is_none();
+        // The balance of a lease whose window has ended is unusable.
+        let avail = if now < tracked.handle.balance.until() { sizing.avail } else { 0 };
+        let head = self.waiting.first_key_value().map_or(0, |(_, amount)| *amount);
+        let need = head.saturating_sub(avail);
+        let want = self.demand.want(Sizing { avail, ..sizing });
+        if need > 0 && now >= self.retry_at {
+            let want = if first { first_want(self.backlog, terms.limit) } else { want };
+            let want = if tracked.recalled { need } else { want.max(need) };
+            return Some(LeaseRequest { want, need, amount: head });
+        }
+        let amount = sizing.typical.max(1);
+        if tracked.recalled || now < self.quiet_until || self.allotment.has_denials(now) {
+            return None;
+        }
+        if first {
+            let has_spend = tracked.handle.balance.allowance.spent() > 0 || tracked.taken() > 0;
+            return has_spend.then(|| LeaseRequest { want: first_want(want, terms.limit), need: 0, amount });
+        }
+        let is_low = avail < self.last_grant.div_ceil(2);
+        (is_low && want > 0 && self.is_used(now, round_trip_ms)).then_some(LeaseRequest {
+            want,
+            need: 0,
+            amount,
+        })
+    }
+
+    /// The amount to request for the next window.
+    pub(super) fn want_next(&self, round_trip_ms: u64) -> Amount {
+        let sizing = Sizing { avail: 0, backlog: 0, ..self.sizing(round_trip_ms) };
+        self.demand.want(sizing).max(sizing.typical)
+    }
+
+    /// Whether something was spent without a lease, which the ledger must be told about.
+    pub(super) fn has_unleased_spend(&self) -> bool {
+        let tracked = self.current();
+        tracked.id().is_none() && (tracked.handle.balance.overrun() > 0 || tracked.taken() > 0)
+    }
+
+    /// Withdraws what recalled leases do not need now, and pauses restocking.
+    pub(super) fn give_back_recalled(&mut self, now: NodeTime) {
+        if self.current().recalled {
+            (self.quiet_until, self.recalled_until) =
+                (now.plus(RECALL_COOLDOWN_MS), now.plus(RECALL_COOLDOWN_MS));
+        }
+        if self.has_surplus(now) {
+            let lease = &self.current().handle.balance.lease;
+            lease.withdraw(lease.avail().saturating_sub(self.amount_to_keep()));
+        }
+        let of_next = |tracked: &&mut TrackedLease| tracked.recalled && tracked.role == Role::Next;
+        self.leases.iter_mut().filter(of_next).for_each(|tracked| tracked.role = Role::Ended);
+    }
+
+    /// Whether the lease has a surplus that other nodes need.
+    pub(super) fn has_surplus(&self, now: NodeTime) -> bool {
+        now < self.recalled_until && self.current().handle.balance.lease.avail() > self.amount_to_keep()
+    }
+
+    /// The amount to keep after a recall. A balance that is too small for the next request is useless here but may help
+    /// another node, so none of it is kept.
+    fn amount_to_keep(&self) -> Amount {
+        let balance = &self.current().handle.balance;
+        let next = self.waiting.first_key_value().map_or(balance.typical(), |(_, amount)| *amount);
+        if balance.lease.avail() < next {
+            0
+        } else {
+            self.demand.expected_in_ms(KEPT_AFTER_RECALL_MS).max(self.backlog)
+        }
+    }
+
+    fn horizons_ms(&self, count: u64, round_trip_ms: u64) -> u64 {
+        count.saturating_mul(self.demand.horizon_ms(self.sizing(round_trip_ms)))
+    }
+
+    /// Whether the allotment was used recently.
+    pub(super) fn is_used(&self, now: NodeTime, round_trip_ms: u64) -> bool {
+        now.since(self.used_at) < self.horizons_ms(UNUSED_HORIZONS, round_trip_ms) || !self.waiting.is_empty()
+    }
+
+    /// Whether the allotment has been unused for long enough to return its lease.
+    pub(super) fn is_idle(&self, now: NodeTime, round_trip_ms: u64) -> bool {
+        now.since(self.used_at) >= self.horizons_ms(IDLE_HORIZONS, round_trip_ms) && self.waiting.is_empty()
+    }
+
+    /// Whether the whole lease can be returned: nothing is waiting or reserved, and no allowance spend is still
+    /// uncovered.
+    pub(super) fn can_release(&self) -> bool {
+        let tracked = self.current();
+        let balance = &tracked.handle.balance;
+        let is_free =
+            [&balance.lease, &balance.allowance].iter().all(|account| account.parts().held() == Some(0));
+        tracked.id().is_some() && self.waiting.is_empty() && is_free && !tracked.has_uncovered_overrun()
+    }
+
+    /// Whether the unreported spend can wait, because it is negligible and spend was reported recently.
+    pub(super) fn can_defer_report(&self, now: NodeTime, minor_ms: u64) -> bool {
+        let tracked = self.current();
+        let (totals, reported) = (tracked.totals(), tracked.reported);
+        let unreported =
+            (totals.settled - reported.settled).saturating_add(totals.overrun - reported.overrun);
+        self.reported_at.is_some_and(|told_at| now.since(told_at) < minor_ms)
+            && unreported < self.allotment.limit() / MINOR_DIVISOR
+            && (self.leases.len(), tracked.recalled, self.waiting.len()) == (1, false, 0)
+            && now >= self.recalled_until
+            && tracked.handle.balance.is_open_at(now)
+    }
+
+    /// Whether the entry has no lease, no waiter and nothing to report.
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+            && self.leases.len() == 1
+            && self.current().id().is_none()
+            && !self.has_unleased_spend()
+    }
+
+    /// Whether the entry is equivalent to a new one.
+    pub(super) fn is_evictable(&self) -> bool {
+        self.is_empty() && self.used_allowance.is_empty()
+    }
+
+    /// When to request the next window's lease, if at all.
+    pub(super) fn prefetch_at(&self) -> Option<NodeTime> {
+        let NextLease::NotBefore(not_before) = self.next else { return None };
+        let window = self.current().window?;
+        let until = self.current().handle.balance.until();
+        let early_ms = window.end.since(window.start) / PREFETCH_DIVISOR;
+        let at = NodeTime(until.0.saturating_sub(early_ms)).max(not_before);
+        (window.end != crate::time::Timestamp::NEVER && at < until).then_some(at)
+    }
+
+    /// Postpones the prefetch, because the next window's lease is not available or not needed now.
+    pub(super) fn postpone_prefetch(&self, now: NodeTime) -> NextLease {
+        let left_ms = self.current().handle.balance.until().since(now);
+        NextLease::NotBefore(now.plus((left_ms / PREFETCH_RETRY_DIVISOR).max(MIN_PREFETCH_RETRY_MS)))
+    }
+
+    /// The time of the entry's next timer event.
+    pub(super) fn due_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
+        let tracked = self.current();
+        let next = self
+            .leases
+            .iter()
+            .find(|tracked| tracked.role == Role::Next)
+            .map(|tracked| tracked.handle.balance.from());
+        let over = next.map(|from| from.max(tracked.handle.balance.until()));
+        let recheck_ms = (now.since(self.used_at) / 2).clamp(IDLE_RECHECK_MS.0, IDLE_RECHECK_MS.1);
+        let idle = tracked.id().map(|_| {
+            self.used_at.plus(self.horizons_ms(IDLE_HORIZONS, round_trip_ms)).max(now.plus(recheck_ms))
+        });
+        let again = (!self.waiting.is_empty()).then_some(self.retry_at.max(now.plus(1)));
+        let prefetch = self.prefetch_at();
+        let owed = self.owed_at.filter(|_| self.has_unleased_spend());
+        let ends = tracked.window.map(|_| tracked.handle.balance.until()).filter(|until| *until > now);
+        let surplus = (now < self.recalled_until).then(|| now.plus(SURPLUS_CHECK_MS));
+        [over, idle, again, prefetch, owed, ends, surplus].into_iter().flatten().min()
+    }
+}
+
+#[cfg(test)]
+#[path = "allotment_state_test.rs"]
+mod tests;

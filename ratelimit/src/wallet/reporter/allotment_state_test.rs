@@ -1,0 +1,31 @@
+//! What was lent, and what the ledger covered of it later.
+
+use super::*;
+use crate::budget::{BucketName, BudgetId, Enforcement, Key};
+use crate::unit::Unit;
+use crate::wallet::allotment::Terms;
+use crate::wallet::balance::Usable;
+
+#[test]
+fn what_is_covered_makes_the_allowance_whole_and_no_more() {
+    let enforcement = Enforcement::Bounded { per_node: 30 };
+    let terms = Terms { unit: Unit::TotalTokens, enforcement, limit: 100 };
+    let name = BucketName { budget: BudgetId(1), key: Key::default() };
+    let allotment = Allotment::new(name, terms, 0, &Arc::new(SharedState::new()));
+    let mut tracked = TrackedLease::new(allotment.current.load(), Role::Current);
+    let lent = tracked.handle.balance.take(30, Usable::Lease).expect("the allowance has it");
+    tracked.handle.balance.settle(lent, 50); // 20 of it is debt, which nobody may spend again.
+    #[rustfmt::skip]
+    let steps = [
+        // covered  avail  why
+        (0,         0,     "nothing could be paid for"),
+        (20,        20,    "as much as was"),
+        (20,        20,    "the same answer again"),
+        (10,        20,    "an older one"),
+        (50,        30,    "all of it: what was lent, and not the debt"),
+    ];
+    for (covered, avail, why) in steps {
+        tracked.install(0, covered);
+        assert_eq!(tracked.handle.balance.allowance.avail(), avail, "{why}");
+    }
+}

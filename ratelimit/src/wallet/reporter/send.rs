@@ -1,0 +1,274 @@
+//! Builds batches from the allotments that have changed. One batch is in flight at a time, and it is resent until it
+//! gets a response.
+
+use std::mem;
+
+use super::Reporter;
+use super::allotment_state::{AllotmentState, LeaseRequest, NextLease};
+use super::tracked::{Role, TrackedLease};
+use crate::ledger::command::{Batch, Item, Keep, LeaseId, Target};
+use crate::ledger::limits;
+use crate::time::NodeTime;
+use crate::unit::Amount;
+use crate::wallet::Heartbeats;
+
+/// A batch is full at this many items, although the last allotment may add a few more. Half of the ledger's limit.
+pub(super) const MAX_ITEMS: usize = limits::MAX_ITEMS / 2;
+/// Max rows per batch.
+const MAX_ROWS: usize = limits::MAX_BATCH_ROWS;
+/// Unleased spend is reported again after this long if no lease was granted.
+const UNLEASED_RETRY_MS: u64 = 1_000;
+/// Heartbeats per validity period, so that two may be lost.
+pub(super) const HEARTBEATS: u64 = 3;
+
+/// How many times negligible spend is checked within `report_minor_ms`.
+const MINOR_CHECKS: u64 = 6;
+
+/// A batch is resent after this many average round trips.
+pub(super) const RESEND_ROUND_TRIPS: u64 = 4;
+
+/// A batch that is waiting for its response.
+#[derive(Debug)]
+pub(super) struct InFlightBatch {
+    pub(super) batch: Batch,
+    pub(super) contexts: Vec<ItemContext>,
+    /// When the first copy was sent. The ledger applied the batch after this time, whichever copy it received.
+    pub(super) sent_at: NodeTime,
+    pub(super) resend_at: NodeTime,
+    pub(super) copies: u32,
+}
+
+/// The allotment and request that a batch item belongs to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ItemContext {
+    pub(super) index: u32,
+    pub(super) target: ItemTarget,
+    pub(super) request: Option<LeaseRequest>,
+}
+
+/// The lease that an item refers to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ItemTarget {
+    Lease(LeaseId),
+    Current,
+    Next,
+}
+
+/// A batch under construction.
+#[derive(Default)]
+struct Draft {
+    items: Vec<Item>,
+    contexts: Vec<ItemContext>,
+}
+
+impl Reporter {
+    pub(in crate::wallet) fn poll(&mut self, now: NodeTime) -> Option<Batch> {
+        if self.is_lost {
+            return None;
+        }
+        if let Some(flight) = &mut self.in_flight {
+            if now < flight.resend_at {
+                return None;
+            }
+            flight.resend_at = now.plus(self.settings.resend_ms.max(RESEND_ROUND_TRIPS * self.round_trip_ms));
+            flight.copies = flight.copies.saturating_add(1);
+            return Some(flight.batch.clone());
+        }
+        self.shared.clear_urgent();
+        self.collect_changes(now);
+        let draft = self.draft(now);
+        let rows = self.take_rows();
+        let is_standby = self.heartbeats == Heartbeats::WithLeases && self.leases.is_empty();
+        if draft.items.is_empty() && rows.is_empty() && (now < self.heartbeat_at || is_standby) {
+            return None;
+        }
+        self.sequence += 1;
+        self.changed.clear();
+        let batch = Batch { session: self.session, sequence: self.sequence, items: draft.items, rows };
+        self.in_flight = Some(InFlightBatch {
+            batch: batch.clone(),
+            contexts: draft.contexts,
+            sent_at: now,
+            resend_at: now.plus(self.settings.resend_ms.max(RESEND_ROUND_TRIPS * self.round_trip_ms)),
+            copies: 1,
+        });
+        Some(batch)
+    }
+
+    /// Collects the hot path's marks: low balances immediately, and spend when a report is due.
+    fn collect_changes(&mut self, now: NodeTime) {
+        for index in self.shared.take_low() {
+            self.make_urgent(index);
+        }
+        let draining = self.shared.is_draining();
+        if now >= self.report_soon_at || draining {
+            self.report_soon_at = now.plus(self.settings.report_soon_ms);
+            for index in self.shared.take_spent_soon() {
+                self.report_later(index);
+            }
+        }
+        if now < self.report_at && !draining {
+            return;
+        }
+        self.report_at = now.plus(self.settings.report_ms);
+        for index in mem::take(&mut self.released) {
+            self.report_later(index);
+        }
+        self.triage_spent(now);
+        if draining
+            || now >= self.rows_at.plus(self.settings.report_rows_ms)
+            || self.shared.should_report_rows()
+        {
+            self.rows_at = now;
+            self.shared.collect(&mut self.rows);
+        }
+    }
+
+    /// Defers negligible spend to a later report, because there may be many occasional users.
+    fn triage_spent(&mut self, now: NodeTime) {
+        let draining = self.shared.is_draining();
+        let recheck_ms = self.settings.report_minor_ms / MINOR_CHECKS;
+        let mut spent = self.shared.take_spent();
+        if draining || now >= self.minor_at {
+            self.minor_at = now.plus(recheck_ms);
+            for index in mem::take(&mut self.minor) {
+                if let Some(entry) = self.entry(index) {
+                    entry.in_minor = false;
+                    spent.push(index);
+                }
+            }
+        }
+        let minor_ms = self.settings.report_minor_ms - recheck_ms;
+        for index in spent {
+            let Some(entry) = self.entry(index) else { continue };
+            entry.clear_dirty();
+            if draining || !entry.can_defer_report(now, minor_ms) {
+                self.report_later(index);
+            } else if !mem::replace(&mut entry.in_minor, true) {
+                self.minor.push(index);
+            }
+        }
+    }
+
+    fn take_rows(&mut self) -> Vec<(crate::ledger::rows::RowKey, crate::ledger::rows::Row)> {
+        let mut rows = Vec::with_capacity(self.rows.len().min(MAX_ROWS));
+        while rows.len() < MAX_ROWS {
+            let Some(row) = self.rows.pop_first() else { break };
+            rows.push(row);
+        }
+        rows
+    }
+
+    fn draft(&mut self, now: NodeTime) -> Draft {
+        let mut draft = Draft::default();
+        self.drafts += 1;
+        while draft.items.len() < self.max_items {
+            let next = self.urgent.pop_front();
+            let Some(index) = next.or_else(|| self.reports.pop_front()) else { break };
+            let (round_trip_ms, draining) = (self.round_trip_ms, self.shared.is_draining());
+            let drafts = self.drafts;
+            let Some(entry) = self.entry(index) else { continue };
+            if next.is_some() {
+                entry.in_urgent = false;
+            } else {
+                entry.in_reports = false;
+            }
+            if entry.last_draft == drafts {
+                continue;
+            }
+            entry.last_draft = drafts;
+            if draining {
+                entry.retire();
+            }
+            entry.add_items(&mut draft, now, round_trip_ms);
+            self.reschedule(index, now);
+        }
+        if !self.urgent.is_empty() {
+            self.shared.set_urgent();
+        }
+        draft
+    }
+}
+
+impl AllotmentState {
+    /// Ends all leases, because the node is draining.
+    fn retire(&mut self) {
+        for tracked in &mut self.leases {
+            tracked.handle.balance.withdraw_all();
+            if tracked.id().is_some() && tracked.role == Role::Next {
+                tracked.role = Role::Ended;
+            }
+        }
+    }
+
+    fn add_items(&mut self, draft: &mut Draft, now: NodeTime, round_trip_ms: u64) {
+        let index = self.allotment.index;
+        self.sample_demand(now);
+        self.give_back_recalled(now);
+        let draining = self.current().handle.shared.is_draining();
+        let request = if draining { None } else { self.lease_request(now, round_trip_ms) };
+        let current_is_open = now < self.current().handle.balance.until();
+        for tracked in &self.leases {
+            let lease_request = request.filter(|_| tracked.role == Role::Current && current_is_open);
+            let closes = tracked.role == Role::Ended || draining;
+            if let Some(item) = update_item(tracked, lease_request, closes) {
+                let Target::Lease(id) = item.target else { continue };
+                draft
+                    .push(item, ItemContext { index, target: ItemTarget::Lease(id), request: lease_request });
+            }
+        }
+        let unknown = self.current().id().is_none();
+        if request.is_some() && (unknown || !current_is_open) || unknown && self.has_unleased_spend() {
+            let item = request_item(Target::Current(self.allotment.name().clone()), request);
+            self.owed_at = Some(now.plus(UNLEASED_RETRY_MS));
+            draft.push(item, ItemContext { index, target: ItemTarget::Current, request });
+        }
+        if self.next == NextLease::Due && !draining {
+            self.next = NextLease::Done;
+            let want = self.want_next(round_trip_ms);
+            let request = LeaseRequest { want, need: 0, amount: 1 };
+            let item = request_item(Target::Next(self.allotment.name().clone()), Some(request));
+            draft.push(item, ItemContext { index, target: ItemTarget::Next, request: Some(request) });
+        }
+        self.leases.iter_mut().for_each(|tracked| tracked.recalled = false);
+    }
+}
+
+/// The item that updates a lease, or `None` if the ledger is up to date.
+fn update_item(tracked: &TrackedLease, lease_request: Option<LeaseRequest>, closes: bool) -> Option<Item> {
+    let id = tracked.id()?;
+    if closes {
+        tracked.handle.balance.withdraw_all();
+    }
+    // Check this before reading the totals, which no longer change once the balance is final.
+    let is_final = closes && tracked.handle.balance.is_final();
+    let totals = tracked.totals();
+    if totals == tracked.reported && lease_request.is_none() && !is_final && !tracked.recalled {
+        return None;
+    }
+    let (want, need) = lease_request.map_or((0, 0), |request| (request.want, request.need));
+    Some(Item {
+        target: Target::Lease(id),
+        want,
+        need,
+        settled: totals.settled,
+        overrun: totals.overrun,
+        returned: totals.returned,
+        idle: tracked.handle.balance.lease.avail(),
+        keep: if is_final { Keep::Close } else { Keep::Open },
+    })
+}
+
+/// An item that requests a new lease by bucket name. All its totals are 0.
+fn request_item(target: Target, request: Option<LeaseRequest>) -> Item {
+    let none: Amount = 0;
+    let (want, need) = request.map_or((none, none), |request| (request.want, request.need));
+    Item { target, want, need, settled: 0, overrun: 0, returned: 0, idle: 0, keep: Keep::Open }
+}
+
+impl Draft {
+    fn push(&mut self, item: Item, context: ItemContext) {
+        self.items.push(item);
+        self.contexts.push(context);
+    }
+}

@@ -1,0 +1,74 @@
+//! Time-driven work of the reporter: deadlines, window ends, idle leases, and draining.
+
+use std::sync::Arc;
+
+use super::Reporter;
+use super::allotment_state::NextLease;
+use super::wait::WaitResult;
+use crate::time::NodeTime;
+
+impl Reporter {
+    pub(in crate::wallet) fn tick(&mut self, now: NodeTime) -> Vec<WaitResult> {
+        let mut results = Vec::new();
+        while let Some((at, index)) = self.timers.first().copied() {
+            if at > now {
+                break;
+            }
+            self.set_timer(index, None);
+            self.run_timer(index, now);
+            self.serve(index, now, &mut results);
+        }
+        self.expire(now, &mut results);
+        results
+    }
+
+    fn run_timer(&mut self, index: u32, now: NodeTime) {
+        let (round_trip_ms, shared) = (self.round_trip_ms, Arc::clone(&self.shared));
+        let Some(entry) = self.entry(index) else { return };
+        let rolled = entry.roll(now);
+        entry.sample_demand(now);
+        let is_used = entry.is_used(now, round_trip_ms);
+        let is_idle = entry.is_idle(now, round_trip_ms);
+        let is_owed = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
+        let mut is_urgent = rolled || entry.has_surplus(now);
+        let mut can_wait = false;
+        if is_owed {
+            entry.owed_at = None; // Set again when the spend is reported.
+            is_urgent = true;
+        }
+        if entry.prefetch_at().is_some_and(|at| at <= now) {
+            // An unused lease needs no successor.
+            entry.next = if is_used { NextLease::Due } else { entry.postpone_prefetch(now) };
+            is_urgent |= is_used;
+        }
+        if is_idle && entry.can_release() {
+            entry.release_lease(&shared);
+            can_wait = true; // Not urgent: if another node needed it, it would have been recalled.
+        }
+        if is_urgent {
+            self.make_urgent(index);
+        } else if can_wait {
+            self.released.insert(index);
+        }
+        self.reschedule(index, now);
+    }
+
+    /// Refuses new reservations, and returns the leases as the open ones end.
+    pub(in crate::wallet) fn drain(&mut self, now: NodeTime) -> Vec<WaitResult> {
+        self.shared.start_draining();
+        let results = self.finish_all_waits(now);
+        let indexes: Vec<u32> = self.entries.iter().flatten().map(|entry| entry.allotment.index).collect();
+        for index in indexes {
+            self.make_urgent(index);
+        }
+        results
+    }
+
+    pub(in crate::wallet) fn drained(&self) -> bool {
+        self.shared.is_draining()
+            && self.in_flight.is_none()
+            && self.rows.is_empty()
+            && !self.shared.expects_rows()
+            && self.entries.iter().flatten().all(super::allotment_state::AllotmentState::is_empty)
+    }
+}

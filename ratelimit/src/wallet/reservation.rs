@@ -1,0 +1,273 @@
+//! A request's reservation across all its budgets. It is taken atomically and ends exactly once. It is released on
+//! drop, so no code path can leak one.
+
+use std::mem;
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+
+use super::allotment::{Allotment, LeaseHandle, Part, Precedence};
+use super::balance::{Paid, Taken};
+use super::refused::{RefusalReason, Refused};
+use super::shared::SharedState;
+use crate::fault::{self, PlantedFault};
+use crate::ledger::command::LeaseId;
+use crate::ledger::rows::{Row, RowKey};
+use crate::time::NodeTime;
+use crate::unit::Amount;
+
+/// Budgets per request that need no heap allocation: organization, team, user and model.
+const INLINE_PARTS: usize = 4;
+
+/// The amount that one part has reserved from one lease.
+#[derive(Debug)]
+struct Portion {
+    part: usize,
+    handle: Arc<LeaseHandle>,
+    taken: Taken,
+}
+
+/// The amounts that one request has reserved from a wallet, with one part per budget.
+#[must_use = "dropping a reservation releases it"]
+#[derive(Debug)]
+pub struct WalletReservation {
+    id: u64,
+    parts: usize,
+    /// In part order. A part has several portions after an extension past the end of a window.
+    portions: SmallVec<[Portion; INLINE_PARTS]>,
+    /// Only set if no budget applies. Other reservations reach the shared state through their leases, so that requests
+    /// do not all contend on one reference count.
+    shared: Option<Arc<SharedState>>,
+}
+
+/// The amount reserved from one lease, as the journal records it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReservedPart {
+    /// The index of the part.
+    pub part: usize,
+    /// The lease. `None` if the allowance is used before the first lease arrives.
+    pub lease: Option<LeaseId>,
+    /// The amount from the lease.
+    pub leased: Amount,
+    /// The amount from the allowance.
+    pub allowance: Amount,
+}
+
+/// The cost of one part of a settled reservation, as the journal records it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PaidPart {
+    /// The index of the part.
+    pub part: usize,
+    /// The lease. `None` if the first lease has not arrived yet.
+    pub lease: Option<LeaseId>,
+    /// The amounts paid within and beyond the lease.
+    pub paid: Paid,
+}
+
+/// A reservation that is settled but not yet added to a row. Write its journal record now. The ledger may receive the
+/// lease totals in the meantime. Until the record is written, a restart counts the reservation as fully spent.
+#[must_use = "the spend must be recorded in a row"]
+#[derive(Debug)]
+pub struct PendingSettlement {
+    id: u64,
+    /// Also provides access to the shared state, as in `WalletReservation`.
+    portions: SmallVec<[SpentPortion; INLINE_PARTS]>,
+    shared: Option<Arc<SharedState>>,
+}
+
+/// The amount that one part has spent from one lease.
+#[derive(Debug)]
+struct SpentPortion {
+    part: usize,
+    handle: Arc<LeaseHandle>,
+    paid: Paid,
+}
+
+impl PendingSettlement {
+    /// The reservation ID.
+    pub const fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// The cost of each part. If the first lease arrives before the journal record is written, later calls name it.
+    pub fn parts(&self) -> impl Iterator<Item = PaidPart> {
+        self.portions.iter().map(|portion| PaidPart {
+            part: portion.part,
+            lease: portion.handle.id.get().copied(),
+            paid: portion.paid,
+        })
+    }
+
+    /// Adds the request's usage to the next report to the ledger.
+    pub fn record(mut self, (key, row): (impl Into<Arc<RowKey>>, Row)) {
+        let (portions, shared) = (mem::take(&mut self.portions), self.shared.take());
+        if let Some(shared) = portions.first().map(|portion| &portion.handle.shared).or(shared.as_ref()) {
+            shared.record(self.id, key.into(), &row);
+        }
+    }
+}
+
+impl Drop for PendingSettlement {
+    fn drop(&mut self) {
+        let shared = self.portions.first().map(|portion| &portion.handle.shared).or(self.shared.as_ref());
+        if let Some(shared) = shared {
+            shared.end(self.id);
+        }
+    }
+}
+
+/// Reserves all of `parts` or nothing. `precedence` tells for each allotment whether the request is its first waiter.
+pub(super) fn reserve(
+    shared: &Arc<SharedState>,
+    parts: &[Part<'_>],
+    precedence: impl Fn(&Allotment) -> Precedence,
+    now: NodeTime,
+) -> Result<WalletReservation, Refused> {
+    if shared.is_draining() {
+        return Err(Refused { part: 0, reason: RefusalReason::Draining });
+    }
+    let mut portions: SmallVec<[Portion; INLINE_PARTS]> = SmallVec::new();
+    for (part, Part { allotment, amount }) in parts.iter().enumerate() {
+        match allotment.take((*amount).max(1), precedence(allotment), now) {
+            Ok((handle, taken)) => portions.push(Portion { part, handle, taken }),
+            Err(reason) => {
+                release_portions(&portions);
+                return Err(Refused { part, reason });
+            }
+        }
+    }
+    let id = shared.begin(portions.last().map_or(0, |portion| portion.handle.index));
+    let own = portions.is_empty().then(|| Arc::clone(shared));
+    Ok(WalletReservation { id, parts: parts.len(), portions, shared: own })
+}
+
+fn release_portions(portions: &[Portion]) {
+    for portion in portions {
+        portion.handle.release(portion.taken);
+    }
+}
+
+impl WalletReservation {
+    /// The reservation's ID in this session's journal.
+    pub const fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// The reserved amounts, by lease.
+    pub fn reserved_parts(&self) -> impl Iterator<Item = ReservedPart> {
+        self.portions.iter().map(|portion| ReservedPart {
+            part: portion.part,
+            lease: portion.handle.id.get().copied(),
+            leased: portion.taken.leased,
+            allowance: portion.taken.allowance,
+        })
+    }
+
+    /// The amount reserved for one part.
+    pub fn amount(&self, part: usize) -> Amount {
+        let of_part = self.portions.iter().filter(|portion| portion.part == part);
+        of_part.fold(0, |sum: Amount, portion| sum.saturating_add(portion.taken.total()))
+    }
+
+    /// Extends every part or none. `more` has one amount per part, in order. If the reservation's own lease cannot
+    /// provide an amount, the allotment's current lease is used.
+    pub fn extend(&mut self, more: &[Amount], now: NodeTime) -> Result<(), Refused> {
+        let mut added: SmallVec<[Portion; INLINE_PARTS]> = SmallVec::new();
+        for (part, amount) in more.iter().take(self.parts).enumerate().filter(|(_, amount)| **amount > 0) {
+            match self.take_more(part, *amount, now) {
+                Ok(portion) => added.push(portion),
+                Err(reason) => {
+                    release_portions(&added);
+                    return Err(Refused { part, reason });
+                }
+            }
+        }
+        self.join(added);
+        Ok(())
+    }
+
+    fn take_more(&self, part: usize, amount: Amount, now: NodeTime) -> Result<Portion, RefusalReason> {
+        let last = self.portions.iter().rev().find(|portion| portion.part == part);
+        let last = last.expect("every part has at least one portion");
+        if last.handle.shared.is_draining() {
+            return Err(RefusalReason::Draining);
+        }
+        // Try the original lease first, because the request belongs to the window in which it began.
+        if let Some(taken) = last.handle.take(amount, Precedence::First, now) {
+            if fault::planted(PlantedFault::GrowthUntaken) {
+                last.handle.release(taken);
+            }
+            return Ok(Portion { part, handle: Arc::clone(&last.handle), taken });
+        }
+        let allotment = last.handle.allotment.upgrade().ok_or(RefusalReason::NeedsLease)?;
+        let (handle, taken) = allotment.take(amount, Precedence::First, now)?;
+        Ok(Portion { part, handle, taken })
+    }
+
+    /// Merges in another reservation with the same parts in the same order: the result of waiting for an extension.
+    pub fn merge(&mut self, mut other: Self) {
+        let portions = mem::take(&mut other.portions);
+        if let Some(portion) = portions.first() {
+            portion.handle.shared.end(other.id);
+        }
+        self.join(portions);
+    }
+
+    fn join(&mut self, added: SmallVec<[Portion; INLINE_PARTS]>) {
+        for portion in added {
+            let same =
+                |own: &&mut Portion| own.part == portion.part && Arc::ptr_eq(&own.handle, &portion.handle);
+            match self.portions.iter_mut().find(same) {
+                Some(own) => {
+                    own.taken.leased = own.taken.leased.saturating_add(portion.taken.leased);
+                    own.taken.allowance = own.taken.allowance.saturating_add(portion.taken.allowance);
+                }
+                None => self.portions.push(portion),
+            }
+        }
+    }
+
+    /// Calls `spend` and then `PendingSettlement::record`, for callers that keep no journal.
+    pub fn settle(self, actual: &[Amount], row: (impl Into<Arc<RowKey>>, Row)) {
+        self.spend(actual).record(row);
+    }
+
+    /// Settles the reservation. `actual` has the cost of each part, in order; a missing part costs what was reserved.
+    /// The unused amount is released immediately.
+    pub fn spend(mut self, actual: &[Amount]) -> PendingSettlement {
+        let portions = mem::take(&mut self.portions);
+        let paid: SmallVec<[Paid; INLINE_PARTS]> = (0..portions.len())
+            .map(|at| portions[at].handle.settle(portions[at].taken, portion_cost(&portions, at, actual)))
+            .collect();
+        let spent = portions.into_iter().zip(paid);
+        let portions =
+            spent.map(|(Portion { part, handle, .. }, paid)| SpentPortion { part, handle, paid }).collect();
+        PendingSettlement { id: self.id, portions, shared: self.shared.take() }
+    }
+
+    /// Releases the reservation of a request that never reached an upstream.
+    pub fn release(self) {
+        drop(self);
+    }
+}
+
+/// The cost that the portion at index `at` pays.
+fn portion_cost(portions: &[Portion], at: usize, actual: &[Amount]) -> Amount {
+    let portion = &portions[at];
+    let Some(actual) = actual.get(portion.part) else { return portion.taken.total() };
+    // A part's earlier portions pay first. Its last portion pays the rest, even if that exceeds what it reserved.
+    let earlier = portions[..at].iter().filter(|other| other.part == portion.part);
+    let left = actual.saturating_sub(earlier.map(|other| other.taken.total()).sum());
+    let is_last = !portions[at + 1..].iter().any(|other| other.part == portion.part);
+    if is_last { left } else { left.min(portion.taken.total()) }
+}
+
+impl Drop for WalletReservation {
+    fn drop(&mut self) {
+        release_portions(&self.portions);
+        let shared = self.portions.first().map(|portion| &portion.handle.shared).or(self.shared.as_ref());
+        if let Some(shared) = shared {
+            shared.end(self.id); // Not reached after `spend`, which moves the fields out.
+        }
+    }
+}

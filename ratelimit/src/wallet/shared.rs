@@ -1,0 +1,182 @@
+//! State that reservations update without locking the reporter: the rows of finished requests, the lists of changed
+//! allotments, and the draining flag. The only data that every request writes is one stripe of the rows.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::{Arc, Mutex};
+
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+
+use super::balance::ReportUrgency;
+use super::sync::{AtomicBool, AtomicU64, Ordering, lock};
+use crate::ledger::rows::{Row, RowKey, Rows};
+use crate::time::NodeTime;
+
+/// The number of stripes, which reduces contention between threads. A power of two.
+const STRIPES: u64 = 16;
+/// Max rows per stripe. Further rows are merged into [`Rows::OTHER`]. Rows only pile up while no leader responds.
+const MAX_ROWS_PER_STRIPE: usize = 2_048;
+
+/// Up to this many rows are sent with every report.
+const FEW_ROWS: usize = 256;
+
+/// A reservation counter and its rows, in their own cache line.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct Stripe {
+    started: AtomicU64,
+    usage: Mutex<StripeUsage>,
+}
+
+/// The results of a stripe's reservations.
+#[derive(Debug, Default)]
+struct StripeUsage {
+    rows: HashMap<Arc<RowKey>, Row, FixedState>,
+    /// Reservations that have ended, with or without a row.
+    ended: u64,
+}
+
+/// State shared by a wallet's reservations and its reporter.
+#[derive(Debug)]
+pub(super) struct SharedState {
+    stripes: Vec<Stripe>,
+    /// Allotments with new spend. Each is listed once until the reporter processes it.
+    spent: Mutex<Vec<u32>>,
+    /// The same for allotments whose bucket is nearly exhausted.
+    spent_soon: Mutex<Vec<u32>>,
+    /// Allotments whose balance is low. Each is listed once until the reporter processes it.
+    low: Mutex<Vec<u32>>,
+    urgent: AtomicBool,
+    draining: AtomicBool,
+    valid_until: AtomicU64,
+}
+
+impl SharedState {
+    pub(super) fn new() -> Self {
+        Self {
+            stripes: (0..STRIPES).map(|_| Stripe::default()).collect(),
+            spent: Mutex::default(),
+            spent_soon: Mutex::default(),
+            low: Mutex::default(),
+            urgent: AtomicBool::new(false),
+            draining: AtomicBool::new(false),
+            valid_until: AtomicU64::new(0),
+        }
+    }
+
+    /// Allocates a unique reservation ID. `hint` spreads the reservations of different allotments over the stripes.
+    pub(super) fn begin(&self, hint: u32) -> u64 {
+        let stripe = u64::from(hint) % STRIPES;
+        let count = self.stripe(stripe).started.fetch_add(1, Ordering::Relaxed);
+        count * STRIPES + stripe
+    }
+
+    /// Ends a reservation and adds its usage to a row.
+    pub(super) fn record(&self, id: u64, key: Arc<RowKey>, row: &Row) {
+        let mut usage = lock(&self.stripe(id % STRIPES).usage);
+        usage.ended += 1;
+        let rows = &mut usage.rows;
+        if rows.len() >= MAX_ROWS_PER_STRIPE && !rows.contains_key(&key) {
+            let other = || Rows::OTHER.to_owned();
+            let key = RowKey { consumer: other(), model: other(), backend: other(), hour: key.hour };
+            rows.entry(Arc::new(key)).or_default().merge(row);
+        } else {
+            rows.entry(key).or_default().merge(row);
+        }
+    }
+
+    /// Ends a reservation that cost nothing or was merged into another.
+    pub(super) fn end(&self, id: u64) {
+        lock(&self.stripe(id % STRIPES).usage).ended += 1;
+    }
+
+    /// Whether rows should be reported now: there are few, or a stripe is filling up and would start to merge them.
+    pub(super) fn should_report_rows(&self) -> bool {
+        let rows = self.stripes.iter().map(|stripe| lock(&stripe.usage).rows.len());
+        let (sum, largest) = rows.fold((0, 0), |(sum, largest), rows| (sum + rows, largest.max(rows)));
+        sum <= FEW_ROWS || largest >= MAX_ROWS_PER_STRIPE / 2
+    }
+
+    /// Moves all rows into `sums`.
+    pub(super) fn collect(&self, sums: &mut BTreeMap<RowKey, Row>) {
+        for stripe in &self.stripes {
+            let rows = {
+                let rows = &mut lock(&stripe.usage).rows;
+                let capacity = rows.len();
+                mem::replace(rows, HashMap::with_capacity_and_hasher(capacity, FixedState::default()))
+            };
+            for (key, row) in rows {
+                sums.entry(Arc::unwrap_or_clone(key)).or_default().merge(&row);
+            }
+        }
+    }
+
+    /// Whether rows are waiting to be collected, or open reservations may still produce some.
+    pub(super) fn expects_rows(&self) -> bool {
+        self.stripes.iter().any(|stripe| {
+            let usage = lock(&stripe.usage);
+            !usage.rows.is_empty() || usage.ended != stripe.started.load(Ordering::Acquire)
+        })
+    }
+
+    fn stripe(&self, stripe: u64) -> &Stripe {
+        let index = usize::try_from(stripe % STRIPES).expect("the stripe index fits in a usize");
+        &self.stripes[index]
+    }
+
+    pub(super) fn mark_spent(&self, allotment: u32, urgency: ReportUrgency) {
+        let list = match urgency {
+            ReportUrgency::Normal => &self.spent,
+            ReportUrgency::Soon => &self.spent_soon,
+        };
+        lock(list).push(allotment);
+    }
+
+    pub(super) fn mark_low(&self, allotment: u32) {
+        lock(&self.low).push(allotment);
+        self.set_urgent();
+    }
+
+    pub(super) fn take_spent(&self) -> Vec<u32> {
+        mem::take(&mut *lock(&self.spent))
+    }
+
+    pub(super) fn take_spent_soon(&self) -> Vec<u32> {
+        mem::take(&mut *lock(&self.spent_soon))
+    }
+
+    pub(super) fn take_low(&self) -> Vec<u32> {
+        mem::take(&mut *lock(&self.low))
+    }
+
+    /// Signals that the reporter should be polled soon.
+    pub(super) fn set_urgent(&self) {
+        self.urgent.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.urgent.load(Ordering::Acquire)
+    }
+
+    pub(super) fn clear_urgent(&self) {
+        self.urgent.store(false, Ordering::Release);
+    }
+
+    pub(super) fn start_draining(&self) {
+        self.draining.store(true, Ordering::Release);
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.draining.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_valid_until(&self, until: NodeTime) {
+        self.valid_until.store(until.0, Ordering::Release);
+    }
+
+    /// Until when leases may be spent without another response from the ledger. 0 before the first response.
+    pub(super) fn valid_until(&self) -> NodeTime {
+        NodeTime(self.valid_until.load(Ordering::Acquire))
+    }
+}
