@@ -275,7 +275,7 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
         ("guarded", token(&pair, "1", &claims("a1")),         Ok("default/alice"),           "a Consumer by its subject"),
         ("guarded", token(&pair, "1", &claims("b1")),         Ok("default/tokens/main/b1"),  "a subject that is none"),
         ("gpt",     token(&pair, "1", &claims("a1")),         Ok("default/alice"),           "no policy, but Consumers are asked for"),
-        ("gpt",     token(&pair, "1", &claims("b1")),         Err("consumer"),               "and this is none"),
+        ("gpt",     token(&pair, "1", &claims("b1")),         Err("Consumer"),               "and this is none"),
         ("guarded", token(&key_pair(), "1", &claims("a1")),   Err("signature"),              "forged"),
         ("guarded", token(&pair, "2", &claims("a1")),         Err("key"),                    "an unknown key"),
         ("guarded", token(&pair, "3", &claims("a1")),         Err("key"),                    "another one"),

@@ -148,7 +148,7 @@ async fn two_hosts_of_one_port_are_two_doors() {
         assert_eq!(answered(node.client, host, key).await, want, "{host} {key}");
     }
     let resources = node.admin_json("/v1/status").await.to_string();
-    assert!(resources.contains("earlier listener's of Gateway default/closed"), "{resources}");
+    assert!(resources.contains("earlier listener of Gateway default/closed"), "{resources}");
 }
 
 /// What hangs at an HTTPS listener is not to be had in clear text, nor by a connection that was begun for another host.

@@ -121,11 +121,11 @@ async fn wrong_answers_are_told_and_nothing_is_used_after_its_end() {
     #[rustfmt::skip]
     let slips = [
         // status, body                                     what the log says
-        (503, "",                                           "answered 503"),
+        (503, "",                                           "returned 503"),
         (401, r#"{"error": "invalid_client"}"#,             "invalid_client"),
         (200, "<html>welcome</html>",                       "without issuer and token_endpoint"),
         (200, r#"{"issuer": "https://evil.test", "token_endpoint": "https://evil.test"}"#, "different issuer"),
-        (302, "",                                           "answered 302"),
+        (302, "",                                           "returned 302"),
     ];
     for (status, body, told) in slips {
         gateway.send(&TestRequest::chat("azure")).await.expect(200);

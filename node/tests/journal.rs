@@ -130,7 +130,7 @@ async fn a_node_whose_disk_is_full_admits_nothing_and_others_go_on() {
         .await;
         assert_eq!(refused.status, 503, "{refused:?}");
         let (status, why) = ready(node).await;
-        assert!(status == 503 && why.contains("fails"), "{status} {why}");
+        assert!(status == 503 && why.contains("the journal failed"), "{status} {why}");
         for other in cluster.nodes.iter().enumerate().filter(|(place, _)| *place != full) {
             let other = other.1.as_ref().expect("it runs");
             for _ in 0..5 {

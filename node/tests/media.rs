@@ -90,7 +90,7 @@ async fn forms_that_make_no_sense_are_refused() {
         (whole.clone().header("content-type", "application/json"),                        400, None,          "multipart/form-data"),
         (cut,                                                                             400, None,          "truncated"),
         (form(path, &[("model", "media"), ("model", "claude")], ("file", &SOUND)),        400, Some("model"), "twice"),
-        (form(path, &[("model", &long)], ("file", &SOUND)),                               400, Some("model"), "at most 256"),
+        (form(path, &[("model", &long)], ("file", &SOUND)),                               400, Some("model"), "the limit is 256"),
         (form(path, &[("prompt", "x")], ("file", &SOUND)),                                400, Some("model"), "required"),
         (form(path, &[("model", "claude")], ("file", &SOUND)),                            422, None,          "Anthropic"),
         (form("/v1/images/variations", &[("model", "azure")], ("image", PNG)),            422, None,          "AzureOpenAI"),

@@ -356,7 +356,7 @@ async fn a_node_without_a_majority_says_so_until_there_is_one() {
         (answer.status == 503).then_some(answer)
     })
     .await;
-    assert!(told.text().contains("1 of 3 voting nodes"), "{told:?}");
+    assert!(told.text().contains("1 of 3 voters"), "{told:?}");
     let (code, output) = tollgate(left, &["status"]).await;
     assert!(code == 1 && output.contains("no majority"), "{code}: {output}");
     assert_eq!(

@@ -25,17 +25,26 @@ const ALICE: &str = "---\nkind: Consumer\nmetadata: {name: alice}\nspec: {apiKey
 const LAST_WORDS: &str = "the end";
 
 impl Kind {
-    /// The kind and name of the route that serves it.
-    fn route(self) -> (&'static str, &'static str) {
+    fn route(self) -> &'static str {
         match self {
-            Self::Model => ("AIGatewayRoute", "models"),
-            Self::Http => ("HTTPRoute", "app"),
-            Self::Mcp => ("MCPRoute", "tools"),
+            Self::Model => "default/models",
+            Self::Http => "default/app",
+            Self::Mcp => "default/tools",
+        }
+    }
+
+    /// The most specific target that a SecurityPolicy can have for it.
+    fn policy_target(self) -> &'static str {
+        match self {
+            Self::Model => "group: aigateway.envoyproxy.io, kind: AIGatewayRoute, name: models",
+            Self::Http => "group: gateway.networking.k8s.io, kind: HTTPRoute, name: app",
+            Self::Mcp => "group: gateway.networking.k8s.io, kind: Gateway, name: tollgate",
         }
     }
 
     fn request(self) -> TestRequest {
-        let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "echo"}});
+        let call =
+            json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "mock__echo"}});
         match self {
             Self::Model => TestRequest::chat("gpt").streamed(),
             Self::Http => TestRequest::post("/app", "{}"),
@@ -212,17 +221,18 @@ async fn more_streams_run_than_one_http2_connection_allows() {
         }
         setup.open_gate();
         let responses = join_all(streams.into_iter().map(async |stream| stream.rest().await)).await;
-        assert!(responses.iter().all(is_complete), "{kind:?}");
+        let incomplete: Vec<_> = responses.iter().filter(|response| !is_complete(response)).collect();
+        assert!(incomplete.is_empty(), "{kind:?}: {} like {:?}", incomplete.len(), incomplete[0]);
     }
 }
 
 #[tokio::test]
 async fn a_cors_policy_applies_to_the_route_that_it_targets() {
     for kind in KINDS {
-        let (route_kind, name) = kind.route();
+        let target = kind.policy_target();
         let policy = format!(
             "---\nkind: SecurityPolicy\nmetadata: {{name: pages}}\nspec:\n  \
-             targetRefs: [{{group: gateway.networking.k8s.io, kind: {route_kind}, name: {name}}}]\n  \
+             targetRefs: [{{{target}}}]\n  \
              cors: {{allowOrigins: [\"https://app.example\"], allowMethods: [POST]}}\n"
         );
         let setup = Setup::start(&(ALICE.to_owned() + &policy)).await;
@@ -270,7 +280,7 @@ async fn a_draining_node_finishes_its_streams_and_logs_each_request_once() {
         assert_eq!((&complete["status"], &complete["end"]), (&json!(200), &json!("whole")), "{kind:?}");
         for line in [&complete, &abandoned] {
             assert_eq!(line["consumer"], "default/alice", "{kind:?}");
-            assert_eq!(line["route"], format!("default/{}", kind.route().1), "{kind:?}");
+            assert_eq!(line["route"], kind.route(), "{kind:?}");
         }
         assert_eq!(setup.gateway.log().len(), 3, "{kind:?}");
     }

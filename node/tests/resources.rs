@@ -166,7 +166,7 @@ async fn what_can_not_be_taken_changes_nothing_and_says_why() {
         // what is sent                               status  word of the answer
         (yaml(put(&(map("m") + &dangling))),          422,    "absent"),
         (yaml(put(&(map("m") + "---\n" + &taken))),   422,    "one from files ("),
-        (yaml(put("kind: [")),                        422,    "expected YAML"),
+        (yaml(put("kind: [")),                        422,    "expected valid YAML"),
         (yaml(put("# nothing\n")),                    400,    "at least one resource"),
         (put(&map("m")).header("content-type", ""),   415,    "application/yaml"),
         (put(&map("m")).header("content-type", "text/plain"), 415, "text/plain"),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::attach::created_at;
 use super::index::{Entry, Index};
-use super::targets::TargetRefs;
+use super::targets::Targets;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
@@ -34,11 +34,7 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Bod
             index.disable_targets(&loaded.name.namespace, &rejected);
         }
         let ClientTrafficPolicySpec { target_ref, target_refs, target_selectors, connection } = spec;
-        let targets = TargetRefs {
-            target_ref: target_ref.as_ref(),
-            target_refs: target_refs,
-            selectors: target_selectors,
-        };
+        let targets = Targets { target_ref: target_ref.as_ref(), target_refs, selectors: target_selectors };
         report_unsupported(loaded, problems);
         let bytes = connection.as_ref().and_then(|connection| max_body_bytes(loaded, connection, problems));
         for (field, target) in targets.all(index, loaded) {

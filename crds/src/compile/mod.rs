@@ -108,8 +108,8 @@ pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
     let (http, http_backends) = http.finish();
     let backends = usable.values().map(|usable| Arc::clone(&usable.backend));
     let backends: Vec<_> = backends.chain(http_backends).collect();
-    let routed = quota::Routing { rules: table.rules(), backends: &backends };
-    let quota = quota::compile(&index, routed, access_policies.issuers, &mut problems);
+    let routing = quota::Routing { rules: table.rules(), backends: &backends };
+    let quota = quota::compile(&index, routing, access_policies.issuers, &mut problems);
     let listeners: Vec<_> =
         gateways.into_iter().flat_map(gateways::CompiledGateway::into_listeners).collect();
     let snapshot = Snapshot {

@@ -8,13 +8,13 @@ use crate::resources::{
 
 /// The `targetRef`, `targetRefs` and `targetSelectors` fields of a policy.
 #[derive(Clone, Copy)]
-pub(super) struct TargetRefs<'p> {
+pub(super) struct Targets<'p> {
     pub(super) target_ref: Option<&'p PolicyTarget>,
     pub(super) target_refs: &'p [PolicyTarget],
     pub(super) selectors: &'p [TargetSelector],
 }
 
-impl TargetRefs<'_> {
+impl Targets<'_> {
     /// Whether none of the fields is set. A selector counts even if it currently matches nothing.
     pub(super) fn is_empty(&self) -> bool {
         self.target_ref.is_none() && self.target_refs.is_empty() && self.selectors.is_empty()

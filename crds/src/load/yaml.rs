@@ -40,7 +40,7 @@ pub(super) fn read(
             DocumentError {
                 line: first_line + line,
                 field: String::new(),
-                value: error.info().to_owned(),
+                value: format!("a syntax error: {}", error.info()),
                 expected: expected(text.lines().nth(line).unwrap_or_default()).to_owned(),
             }
         })?;

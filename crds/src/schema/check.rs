@@ -172,7 +172,7 @@ impl Checker<'_> {
                 Ok(cel::Value::Bool(false)) => match &rule.field {
                     Some(field) => {
                         self.at_key(field, |checker| {
-                            checker.report(summarize(&value[field]), expected_by_rule(rule))
+                            checker.report(summarize(&value[field]), expected_by_rule(rule));
                         });
                     }
                     None => self.report(summarize(value), expected_by_rule(rule)),

@@ -40,10 +40,10 @@ impl World {
             }
             ActionKind::OmitBudget(number, gap_ms) => self.omit_budget(number, gap_ms),
             ActionKind::Credit(number, user, percent) => {
-                self.credit(number, user, percent, TargetWindow::Current)
+                self.credit(number, user, percent, TargetWindow::Current);
             }
             ActionKind::LateCredit(number, user, percent) => {
-                self.credit(number, user, percent, TargetWindow::Previous)
+                self.credit(number, user, percent, TargetWindow::Previous);
             }
             ActionKind::Correct(user, tokens) => self.correct(user, tokens),
             ActionKind::RepeatAdjustment => self.repeat_adjustment(),

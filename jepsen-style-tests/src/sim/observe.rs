@@ -20,7 +20,7 @@ impl World {
                 }
             }
             (Command::SetBudget(budget), Outcome::BudgetSet { budget: id }) => {
-                self.observe_budget(*id, budget)
+                self.observe_budget(*id, budget);
             }
             (Command::OpenSession { node, .. }, Outcome::SessionOpened { session, .. }) => {
                 let node = self

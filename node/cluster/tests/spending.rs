@@ -193,7 +193,7 @@ async fn a_session_that_is_lost_is_followed_by_another() {
                     return reservation.settle(&[amount], key.into(), row);
                 }
                 Err(refused) => {
-                    assert!(tokio::time::Instant::now() < until, "never again: {}", refused.reason)
+                    assert!(tokio::time::Instant::now() < until, "never again: {}", refused.reason);
                 }
             }
         }

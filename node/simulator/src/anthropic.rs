@@ -67,12 +67,12 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
     }
     for message in list(body, "messages")? {
         request.prompt.add_fixed(MESSAGE_TOKENS);
-        let content = content::read(&mut request.prompt, &message["content"])?;
+        let blocks = content::read(&mut request.prompt, &message["content"])?;
         match message["role"].as_str() {
             Some("user") => {
-                request.after_tool_result = content.tool_result;
-                if !content.text.is_empty() {
-                    request.user_message = content.text;
+                request.after_tool_result = blocks.tool_result;
+                if !blocks.text.is_empty() {
+                    request.user_message = blocks.text;
                 }
             }
             Some("assistant" | "system") => {}
@@ -162,10 +162,10 @@ fn stop_reason(finish: &FinishReason) -> (&'static str, Option<&str>) {
 }
 
 fn full_response(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Bytes {
-    let content: Vec<Value> = completion.parts.iter().map(block).collect();
+    let blocks: Vec<Value> = completion.parts.iter().map(block).collect();
     let (reason, sequence) = stop_reason(&completion.finish);
     let mut response = message(context);
-    response["content"] = Value::Array(content);
+    response["content"] = Value::Array(blocks);
     response["stop_reason"] = reason.into();
     response["stop_sequence"] = sequence.into();
     response["usage"] = usage_json(usage, usage.output, usage.reasoning);

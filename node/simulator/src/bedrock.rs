@@ -56,9 +56,9 @@ pub(crate) fn reply(context: &HandlerContext<'_>, stream: bool) -> Result<Reply,
     let payload = if stream {
         Payload::Events(events(context, &completion, &usage))
     } else {
-        let content: Vec<Value> = completion.parts.iter().map(block).collect();
+        let blocks: Vec<Value> = completion.parts.iter().map(block).collect();
         let response = json!({
-            "output": {"message": {"role": "assistant", "content": content}},
+            "output": {"message": {"role": "assistant", "content": blocks}},
             "stopReason": stop_reason(&completion.finish),
             "usage": usage_json(&usage),
             "metrics": {"latencyMs": 1},

@@ -91,7 +91,7 @@ async fn update_ledger(active: &ActiveConfig, member: &Member) -> bool {
         let proposal = Proposal::Quota { at: clock::stamp(), commands: chunk.to_vec() };
         match member.node.forward().write(proposal, RPC_TIMEOUT).await {
             Ok(Written { applied: Applied::Quota(outcomes), .. }) => {
-                chunk.iter().zip(&outcomes).for_each(log_outcome)
+                chunk.iter().zip(&outcomes).for_each(log_outcome);
             }
             Ok(written) => {
                 tracing::error!("the cluster rejected the budget update: {:?}", written.applied);
@@ -120,7 +120,7 @@ fn log_outcome((command, outcome): (&Command, &Outcome)) {
     };
     match outcome {
         Outcome::Rejected(reason) => {
-            tracing::error!(budget = name, "the ledger rejected the budget: {reason:?}")
+            tracing::error!(budget = name, "the ledger rejected the budget: {reason:?}");
         }
         Outcome::Done | Outcome::BudgetSet { .. } | Outcome::SessionOpened { .. } | Outcome::Answers(_) => {
             tracing::info!(budget = name, "budget updated in the ledger");

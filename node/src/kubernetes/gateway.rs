@@ -38,9 +38,9 @@ pub(super) fn status(
     let programmed = is_true && !all_bad;
     let message = validation.message();
     let conditions = [
-        Condition { condition_type: "Accepted", is_true, reason, message: message.clone() },
+        Condition { type_name: "Accepted", is_true, reason, message: message.clone() },
         Condition {
-            condition_type: "Programmed",
+            type_name: "Programmed",
             is_true: programmed,
             reason: if programmed { "Programmed" } else { "Invalid" },
             message,
@@ -97,7 +97,7 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     };
     let granted = references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
     let condition = |says, is_true, (good, bad): (&'static str, &'static str), message| Condition {
-        condition_type: says,
+        type_name: says,
         is_true,
         reason: if is_true { good } else { bad },
         message,
@@ -123,7 +123,7 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     };
     [
         Condition {
-            condition_type: "Conflicted",
+            type_name: "Conflicted",
             is_true: conflict.is_some(),
             reason: conflict.unwrap_or("NoConflicts"),
             message: messages(

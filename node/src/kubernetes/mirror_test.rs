@@ -95,7 +95,7 @@ impl World {
             told.push(format!("{sign}{}", key.name));
             match entry {
                 Some(entry) => {
-                    _ = self.holdings.insert(key, Arc::new(StoredResource::parse(self.revision, entry)))
+                    _ = self.holdings.insert(key, Arc::new(StoredResource::parse(self.revision, entry)));
                 }
                 None => _ = self.holdings.remove(&key),
             }

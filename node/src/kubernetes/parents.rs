@@ -73,12 +73,12 @@ fn resolved_refs(references: &[&Problem]) -> Condition {
     condition("ResolvedRefs", cause, reason)
 }
 
-fn condition(condition_type: &'static str, cause: Option<&Problem>, reason: &'static str) -> Condition {
+fn condition(type_name: &'static str, cause: Option<&Problem>, reason: &'static str) -> Condition {
     let message = cause.map_or_else(
         || "no problems found".to_owned(),
         |problem| truncate_message(&problem_message(problem)),
     );
-    Condition { condition_type, is_true: cause.is_none(), reason, message }
+    Condition { type_name, is_true: cause.is_none(), reason, message }
 }
 
 /// Returns the status of an InferencePool, or `None` if it has no entries and needs none.

@@ -80,7 +80,7 @@ const FEATURES: [&str; 17] = [
 /// A Kubernetes status condition.
 #[derive(Clone, Debug)]
 pub(super) struct Condition {
-    pub(super) condition_type: &'static str,
+    pub(super) type_name: &'static str,
     pub(super) is_true: bool,
     pub(super) reason: &'static str,
     pub(super) message: String,
@@ -215,15 +215,14 @@ impl<'a> StatusInputs<'a> {
         conditions: &[Condition],
         (generation, current): (i64, &Value),
     ) -> Vec<Value> {
-        let written = |Condition { condition_type, is_true, reason, message }: &Condition| {
+        let written = |Condition { type_name, is_true, reason, message }: &Condition| {
             let status = if *is_true { "True" } else { "False" };
             let existing = current.as_array().into_iter().flatten();
-            let mut same =
-                existing.filter(|item| item["type"] == *condition_type && item["status"] == status);
+            let mut same = existing.filter(|item| item["type"] == *type_name && item["status"] == status);
             let transition_time =
                 same.next().and_then(|item| item["lastTransitionTime"].as_str()).unwrap_or(self.now);
             json!({
-                "type": condition_type, "status": status, "reason": reason, "message": message,
+                "type": type_name, "status": status, "reason": reason, "message": message,
                 "observedGeneration": generation, "lastTransitionTime": transition_time,
             })
         };
@@ -235,12 +234,12 @@ impl Validation<'_> {
     /// A condition that is true unless the object was rejected.
     pub(super) fn condition(
         &self,
-        condition_type: &'static str,
+        type_name: &'static str,
         (true_reason, false_reason): (&'static str, &'static str),
     ) -> Condition {
         let is_true = self.rejected.is_empty();
         Condition {
-            condition_type,
+            type_name,
             is_true,
             reason: if is_true { true_reason } else { false_reason },
             message: self.message(),
@@ -249,8 +248,8 @@ impl Validation<'_> {
 
     /// The single condition that Envoy AI Gateway uses.
     fn accepted_or_not(&self) -> Condition {
-        let condition_type = if self.rejected.is_empty() { "Accepted" } else { "NotAccepted" };
-        self.condition(condition_type, ("ReconciliationSucceeded", "ReconciliationFailed"))
+        let type_name = if self.rejected.is_empty() { "Accepted" } else { "NotAccepted" };
+        self.condition(type_name, ("ReconciliationSucceeded", "ReconciliationFailed"))
     }
 
     /// Joins the problems into a condition message.
@@ -296,7 +295,7 @@ fn policy_status(
     let is_reference = |problem: &&&Problem| problem.field.contains("Ref");
     let unresolved = validation.rejected.iter().find(is_reference).map(|problem| problem_message(problem));
     let resolved = Condition {
-        condition_type: "ResolvedRefs",
+        type_name: "ResolvedRefs",
         is_true: unresolved.is_none(),
         reason: if unresolved.is_none() { "ResolvedRefs" } else { "RefNotFound" },
         message: truncate_message(unresolved.as_deref().unwrap_or("all references are resolved")),

@@ -97,7 +97,7 @@ impl World {
         for change in changes {
             match change.entry {
                 Some(entry) => {
-                    _ = self.holdings.insert(change.key, Arc::new(StoredResource::parse(9, entry)))
+                    _ = self.holdings.insert(change.key, Arc::new(StoredResource::parse(9, entry)));
                 }
                 None => _ = self.holdings.remove(&change.key),
             }
@@ -196,7 +196,7 @@ fn what_is_bad_is_told_why() {
     world.store();
     assert_eq!(world.told("AIGatewayRoute", "r"), ["NotAccepted=False ReconciliationFailed"]);
     let message = world.status("AIGatewayRoute")["conditions"][0]["message"].as_str().unwrap().to_owned();
-    let start = "spec.rules[0].backendRefs[0].name: expected an AIServiceBackend that exists: d/nobody does not, got nobody";
+    let start = "spec.rules[0].backendRefs[0].name: expected an existing AIServiceBackend (d/nobody was not found), got nobody";
     assert_eq!(message, format!("{start}; the last good version keeps serving"));
 }
 

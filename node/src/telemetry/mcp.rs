@@ -91,7 +91,7 @@ pub(super) fn record(recorder: &PrometheusRecorder, info: &McpMessageInfo, conte
     ];
     labels.extend(error.map(|reason| Label::from_static_parts("error.type", reason)));
     let count = |name, labels, amount| {
-        recorder.register_counter(&Key::from_parts(name, labels), &METADATA).increment(amount)
+        recorder.register_counter(&Key::from_parts(name, labels), &METADATA).increment(amount);
     };
     count(METHOD_COUNT, labels.clone(), 1);
     if info.progress > 0 {

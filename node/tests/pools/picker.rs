@@ -17,8 +17,8 @@ use tokio::task::JoinHandle;
 
 use super::messages::{
     BodyMutation, CommonResponse, HeaderMutation, HeaderValue, HeaderValueOption, HttpStatus,
-    ImmediateResponse, Mutation, PROCESS, ProcessingRequest, ProcessingResponse, Request as Told,
-    Response as Said, StreamedBody,
+    ImmediateResponse, Mutation, PROCESS, PhaseResponse, ProcessingRequest, ProcessingResponse,
+    Request as Told, Response as Said, StreamedBody,
 };
 
 /// What it says.
@@ -151,8 +151,8 @@ fn answers(says: &Says, body: Bytes) -> Vec<ProcessingResponse> {
             let body_mutation = Some(BodyMutation { mutation: Some(Mutation::Streamed(streamed)) });
             let body = CommonResponse { header_mutation: None, body_mutation };
             vec![
-                said(Said::RequestHeaders(CommonResponse { response: Some(headers) })),
-                said(Said::RequestBody(CommonResponse { response: Some(body) })),
+                said(Said::RequestHeaders(PhaseResponse { response: Some(headers) })),
+                said(Said::RequestBody(PhaseResponse { response: Some(body) })),
             ]
         }
     }

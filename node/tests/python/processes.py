@@ -19,8 +19,14 @@ HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return f"127.0.0.1:{free.getsockname()[1]}"
+    """A port below the ephemeral range, locked as `ports::reserve` in the harness does, so nothing else takes it."""
+    for port in range(20_000, 25_000):
+        with contextlib.suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as lock:
+            lock.bind(("127.0.0.1", port + 5_000))
+            socket.create_server(("127.0.0.1", port)).close()
+            lock.detach()
+            return f"127.0.0.1:{port}"
+    raise OSError("no free port")
 
 
 def start(name: str, command: list[Any], **variables: str) -> subprocess.Popen[bytes]:

@@ -109,7 +109,7 @@ fn our_verdict(object: &Value) -> Result<(), String> {
     let (_, problems) = tollgate_crds::parse_as_is("mutant", &object.to_string());
     let refused: Vec<String> = (problems.iter())
         .filter(|problem| problem.severity == Severity::Rejected)
-        .map(|problem| format!("{}: expected {}, {} came", problem.field, problem.expected, problem.value))
+        .map(|problem| format!("{}: expected {}, got {}", problem.field, problem.expected, problem.value))
         .collect();
     if refused.is_empty() { Ok(()) } else { Err(refused.join("; ")) }
 }

@@ -104,7 +104,7 @@ impl Denials {
             self.needs.remove(MAX_DENIALS / 2);
         }
         let index = self.needs.partition_point(|old| old.need < need);
-        self.needs.insert(index, Denial { need: need, reason, expires_at });
+        self.needs.insert(index, Denial { need, reason, expires_at });
     }
 
     /// Updates the cache after the ledger granted `need`.

@@ -129,7 +129,7 @@ impl World {
                     one.append(&Record::Leased { bucket: Cow::Borrowed(bucket), lease: state.lease })?;
                 }
                 (Target::Lease(lease), ItemResponse::Closed) => {
-                    one.append(&Record::Ended { lease: *lease })?
+                    one.append(&Record::Ended { lease: *lease })?;
                 }
                 (Target::Current(_) | Target::Next(_) | Target::Lease(_), _) => {}
             }

@@ -228,7 +228,7 @@ impl<'a> SchemaAdapter<'a> {
             match &**name {
                 // Claude does not allow a union next to `properties`.
                 "anyOf" | "oneOf" if members.get("properties").is_some() => {
-                    builder.describe_constraint(name, value)
+                    builder.describe_constraint(name, value);
                 }
                 "type" if has_union && !is_object => {}
                 "properties" | "$defs" | "definitions" => {
@@ -246,14 +246,7 @@ impl<'a> SchemaAdapter<'a> {
                     builder.add(name, value.get());
                 }
                 "$ref" => {
-                    let target: String =
-                        serde_json::from_str(value.get()).map_err(|_| UnsupportedSchema::Invalid)?;
-                    if target == "#" {
-                        return Err(UnsupportedSchema::Recursive);
-                    }
-                    if !self.definitions.contains_key(&target) {
-                        return Err(UnsupportedSchema::ExternalReference);
-                    }
+                    self.check_reference(value)?;
                     builder.add(name, value.get());
                 }
                 "additionalProperties" if value.get() == "false" => {}
@@ -273,7 +266,7 @@ impl<'a> SchemaAdapter<'a> {
                 }
                 "minItems" | "format" | "pattern" => builder.describe_constraint(name, value),
                 keyword if UNSUPPORTED_CONSTRAINTS.contains(&keyword) => {
-                    builder.describe_constraint(name, value)
+                    builder.describe_constraint(name, value);
                 }
                 "description" => builder.description = text(value),
                 _ => builder.add(name, value.get()),
@@ -284,6 +277,17 @@ impl<'a> SchemaAdapter<'a> {
             self.optional_properties += count_optional(&members);
         }
         Ok(builder.finish())
+    }
+
+    fn check_reference(&self, value: &RawValue) -> Result<(), UnsupportedSchema> {
+        let target: String = serde_json::from_str(value.get()).map_err(|_| UnsupportedSchema::Invalid)?;
+        if target == "#" {
+            return Err(UnsupportedSchema::Recursive);
+        }
+        if !self.definitions.contains_key(&target) {
+            return Err(UnsupportedSchema::ExternalReference);
+        }
+        Ok(())
     }
 
     /// Adapts a map of named schemas.

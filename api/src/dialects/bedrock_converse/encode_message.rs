@@ -113,17 +113,17 @@ pub(super) fn conversation(
         return Err(refuse(part, "a system prompt must be text only."));
     }
     let mut encoder = BlockEncoder { cache_points, names: DocumentNames::default() };
-    let mut encoded = Vec::new();
+    let mut turns_json = Vec::new();
     for (role, mut parts) in messages {
         // Tool results must come first in a user message. The sort is stable.
         parts.sort_by_key(|part| !matches!(part.content, Content::ToolResult { .. }));
         let content = encoder.blocks(parts)?;
         // Bedrock rejects an empty message.
         if !content.is_empty() {
-            encoded.push(Message { role, content });
+            turns_json.push(Message { role, content });
         }
     }
-    Ok(Conversation { system: encoder.blocks(system)?, messages: encoded })
+    Ok(Conversation { system: encoder.blocks(system)?, messages: turns_json })
 }
 
 /// Whether cache markers become cache points.

@@ -131,7 +131,7 @@ fn message(blocks: &[Block]) -> MessageWritten<'_> {
             }
             Block::Thinking { text, .. } if text.is_empty() => {}
             Block::Thinking { text, .. } if has_calls => {
-                message.tool_plan.get_or_insert_default().push_str(text)
+                message.tool_plan.get_or_insert_default().push_str(text);
             }
             Block::Thinking { text, .. } => message.content.push(PartWritten::Thinking { thinking: text }),
             Block::RedactedThinking { .. } => {}

@@ -155,7 +155,7 @@ impl PartsBuilder {
                 self.push(Some(Content::Thinking { text, signature: Some(signature) }), path);
             }
             SignatureData::Redacted(data) => {
-                self.push(Some(Content::RedactedThinking { data }), path.clone())
+                self.push(Some(Content::RedactedThinking { data }), path.clone());
             }
         }
     }

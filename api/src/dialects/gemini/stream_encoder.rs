@@ -39,7 +39,7 @@ impl EventEncoder for Encoder {
             Event::Image(image) => self.part(PartWritten::image(image), out),
             Event::Thinking(text) => self.part(PartWritten::thought(text), out),
             Event::Signature(signature_text) => {
-                self.part(PartWritten::signature(signature::encode(signature_text)), out)
+                self.part(PartWritten::signature(signature::encode(signature_text)), out);
             }
             Event::RedactedThinking { data } => {
                 self.part(PartWritten::signature(signature_envelope::wrap_redacted(data)), out);

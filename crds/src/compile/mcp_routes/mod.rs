@@ -43,7 +43,7 @@ struct RouteSettings<'a> {
     authorization: Option<Arc<Permissions>>,
     oauth: Option<&'a McpOauth>,
     /// The route's own authentication, which overrides the Gateway's.
-    access: Option<Arc<Access>>,
+    access: Option<Access>,
 }
 
 /// Compiles a route. The route is not served if one of its access checks cannot be enforced.
@@ -58,7 +58,9 @@ pub(super) fn compile(
         for (inherited, attachments) in
             context.access_policies.group_by_policy((&route.loaded.name, None), parent)
         {
-            let access = settings.access.clone().or(inherited);
+            // The route's own authentication replaces the inherited one, but not its CORS settings.
+            let cors = inherited.as_ref().and_then(|access| access.cors.clone());
+            let access = settings.access.clone().map(|own| Arc::new(Access { cors, ..own })).or(inherited);
             add_entries(context, (route, parent), (&settings, access, &attachments), (table, http), problems);
         }
     }
@@ -168,17 +170,19 @@ fn add_entries(
         let headers = if matches!(target, McpEndpoint::Servers(_)) { conditions.clone() } else { Vec::new() };
         let matches =
             HttpMatch { path: PathCondition::Exact(path), method: None, headers, query: Vec::new() };
-        let of_candidates = rule.candidates.iter().map(|_| HttpChanges::default()).collect();
-        let rule = Arc::new(HttpRule {
-            rule,
-            candidate_changes: of_candidates,
-            changes: HttpChanges::default(),
-            host: None,
-            path: None,
-            redirect: None,
-            invalid_weight: 0,
-            mcp: Some(target),
-        });
-        http.add((matches, rule, Arc::clone(attachments)));
+        http.add((matches, http_rule(rule, target), Arc::clone(attachments)));
     }
+}
+
+fn http_rule(rule: Arc<Rule>, target: McpEndpoint) -> Arc<HttpRule> {
+    Arc::new(HttpRule {
+        candidate_changes: rule.candidates.iter().map(|_| HttpChanges::default()).collect(),
+        rule,
+        changes: HttpChanges::default(),
+        host: None,
+        path: None,
+        redirect: None,
+        invalid_weight: 0,
+        mcp: Some(target),
+    })
 }

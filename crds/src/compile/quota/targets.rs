@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::compile::attach::created_at;
 use crate::compile::index::Index;
-use crate::compile::targets::TargetRefs;
+use crate::compile::targets::Targets;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{AI_GROUP, GATEWAY_GROUP, PolicyTarget};
@@ -35,7 +35,7 @@ pub(super) struct Claim {
 /// A policy and its target references.
 pub(super) struct Policy<'p> {
     pub(super) loaded: &'p Loaded,
-    pub(super) refs: TargetRefs<'p>,
+    pub(super) refs: Targets<'p>,
 }
 
 /// Assigns each rule to at most one policy. Claims are ordered by policy, then by target.

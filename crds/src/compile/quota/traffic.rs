@@ -20,7 +20,7 @@ use super::prices::fingerprint;
 use super::selectors::{self, Selection};
 use super::targets::{self, Claim, Policy};
 use crate::compile::index::Entry;
-use crate::compile::targets::TargetRefs;
+use crate::compile::targets::Targets;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
@@ -67,9 +67,9 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
 }
 
 /// The target references of a policy.
-pub(in crate::compile) fn target_refs(spec: &BackendTrafficPolicySpec) -> TargetRefs<'_> {
+pub(in crate::compile) fn target_refs(spec: &BackendTrafficPolicySpec) -> Targets<'_> {
     let BackendTrafficPolicySpec { target_ref, target_refs, target_selectors, .. } = spec;
-    TargetRefs { target_ref: target_ref.as_ref(), target_refs: target_refs, selectors: target_selectors }
+    Targets { target_ref: target_ref.as_ref(), target_refs, selectors: target_selectors }
 }
 
 /// Reports every unsupported field, and a missing target.

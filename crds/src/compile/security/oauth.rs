@@ -20,7 +20,7 @@ pub(in crate::compile) fn access(
     loaded: &Loaded,
     policy: &McpSecurityPolicy,
     problems: &mut Vec<Problem>,
-) -> Result<Option<Arc<Access>>, Unenforceable> {
+) -> Result<Option<Access>, Unenforceable> {
     let McpSecurityPolicy { oauth, api_key_auth, ext_auth, authorization: _, merge_type } = policy;
     if merge_type.is_some() {
         let expected = "no mergeType (the route's policy always overrides the Gateway's)";
@@ -39,7 +39,7 @@ pub(in crate::compile) fn access(
     let api_keys = keys.transpose()?;
     let policy = loaded.name.to_string();
     let has_auth = jwt.is_some() || api_keys.is_some();
-    Ok(has_auth.then(|| Arc::new(Access { policy, jwt, api_keys, cors: None })))
+    Ok(has_auth.then_some(Access { policy, jwt, api_keys, cors: None }))
 }
 
 fn issuer(

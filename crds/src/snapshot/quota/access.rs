@@ -11,7 +11,7 @@ use super::consumers::ConsumerTable;
 use super::cors::Cors;
 
 /// The authentication requirements of a rule. Every configured check must pass.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Access {
     /// The policy's name, as `namespace/name`.
     pub policy: String,
@@ -24,7 +24,7 @@ pub struct Access {
 }
 
 /// JWT authentication settings.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct JwtAccess {
     /// The token must be valid for one of these issuers.
     pub issuers: Vec<Arc<Issuer>>,
@@ -33,7 +33,7 @@ pub struct JwtAccess {
 }
 
 /// API key authentication settings.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ApiKeyAccess {
     /// The policy's clients. Each is a consumer whose `user` is the client ID.
     pub clients: ConsumerTable,

@@ -60,7 +60,7 @@ pub enum KeyRejection {
 }
 
 /// All consumers.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ConsumerTable {
     by_key: HashMap<Digest, KeyRecord>,
     by_subject: HashMap<String, HashMap<String, Arc<Consumer>>>,

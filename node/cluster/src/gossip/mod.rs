@@ -137,12 +137,12 @@ async fn start_with_transport(
     let inputs =
         TaskInputs { status, applied: Arc::new(AtomicU64::new(0)), contacts: watch::Sender::default() };
     let throttle = Arc::default();
-    let stats = Arc::new(SocketStats::default());
+    let socket_stats = Arc::new(SocketStats::default());
     let transport = EncryptedTransport {
         udp,
         keys: keys.subscribe(),
         node: config.node,
-        stats: Arc::clone(&stats),
+        stats: Arc::clone(&socket_stats),
         throttle: Arc::clone(&throttle),
     };
     let runner = Runner {
@@ -159,7 +159,7 @@ async fn start_with_transport(
         contacts: inputs.contacts.subscribe(),
     };
     let task = tokio::spawn(runner.run());
-    Ok(Gossip { address, inputs, stats, keys, peers, health_reports, stop, task })
+    Ok(Gossip { address, inputs, stats: socket_stats, keys, peers, health_reports, stop, task })
 }
 
 impl Gossip {

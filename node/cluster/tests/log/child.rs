@@ -96,7 +96,7 @@ pub(crate) fn run(folder: &Path, mode: Mode, limit: Option<&str>) -> Running {
     let report = Arc::new(Mutex::new(ChildReport::default()));
     let shared_report = report.clone();
     let reader = std::thread::spawn(move || {
-        lines.map_while(Result::ok).for_each(|line| parse_line(&shared_report, &line))
+        lines.map_while(Result::ok).for_each(|line| parse_line(&shared_report, &line));
     });
     Running { child, report, reader }
 }

@@ -49,11 +49,11 @@ fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
         let role =
             message["role"].as_str().ok_or_else(|| ApiError::field("messages", "a role in each message"))?;
         request.prompt.add_fixed(MESSAGE_TOKENS);
-        let content = content::read(&mut request.prompt, &message["content"])?;
+        let blocks = content::read(&mut request.prompt, &message["content"])?;
         request.prompt.add_text(message.get("tool_calls").map_or(String::new(), Value::to_string).as_str());
         request.after_tool_result = role == "tool";
         if role == "user" {
-            request.user_message = content.text;
+            request.user_message = blocks.text;
         }
     }
     if let Some(documents) = body.get("documents") {
@@ -97,18 +97,18 @@ fn call_json(call: &ToolCall, arguments: &str) -> Value {
 fn full_response(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Bytes {
     let calls: Vec<Value> =
         completion.calls().map(|call| call_json(call, &call.arguments.concat())).collect();
-    let (mut message, mut content) = (json!({"role": "assistant"}), Vec::new());
+    let (mut message, mut blocks) = (json!({"role": "assistant"}), Vec::new());
     for part in &completion.parts {
         match part {
             Part::Reasoning(tokens) if calls.is_empty() => {
-                content.push(json!({"type": "thinking", "thinking": tokens.concat()}));
+                blocks.push(json!({"type": "thinking", "thinking": tokens.concat()}));
             }
             Part::Reasoning(tokens) => message["tool_plan"] = tokens.concat().into(),
-            Part::Text(tokens) => content.push(json!({"type": "text", "text": tokens.concat()})),
+            Part::Text(tokens) => blocks.push(json!({"type": "text", "text": tokens.concat()})),
             Part::Call(_) => {}
         }
     }
-    for (name, list) in [("content", content), ("tool_calls", calls)] {
+    for (name, list) in [("content", blocks), ("tool_calls", calls)] {
         if !list.is_empty() {
             message[name] = list.into();
         }

@@ -60,7 +60,7 @@ impl ItemWriter<'_> {
         let id = done["id"].clone();
         match self.part {
             Part::Reasoning(tokens) => {
-                self.added(out, &done, TokenCount::HiddenReasoning(tokens.len() as u64))
+                self.added(out, &done, TokenCount::HiddenReasoning(tokens.len() as u64));
             }
             Part::Text(tokens) => {
                 let mut initial = done.clone();

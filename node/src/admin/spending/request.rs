@@ -89,7 +89,7 @@ fn group(query: &mut Query, names: &str) -> Result<(), String> {
             "day" => periods.push(Period::Day),
             "month" => periods.push(Period::Month),
             _ => {
-                fields.push(field(name, "hour, day or month").map_err(|error| format!("group_by: {error}"))?)
+                fields.push(field(name, "hour, day or month").map_err(|error| format!("group_by: {error}"))?);
             }
         }
     }

@@ -51,7 +51,7 @@ pub(super) async fn gunzip(
                 0 => return Ok((decompressed.into(), permit)),
                 _ if decompressed.len() > limit => return Err(Refusal::TooLarge { limit }),
                 read => {
-                    permit.grow(read).map_err(|MemoryFull { limit }| Refusal::BodyMemoryFull { limit })?
+                    permit.grow(read).map_err(|MemoryFull { limit }| Refusal::BodyMemoryFull { limit })?;
                 }
             }
         }

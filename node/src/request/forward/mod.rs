@@ -3,6 +3,7 @@
 
 mod auth;
 mod batch;
+mod error;
 mod failover;
 mod gather;
 mod health;
@@ -13,17 +14,17 @@ mod stream_start;
 mod tls_error;
 mod token_count;
 
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use tollgate_api::endpoint::Endpoint as ApiEndpoint;
-use tollgate_api::exchange::{self, Additions, ApiSupport, Mode, ResponseContext, ResponseStats};
+use tollgate_api::exchange::{self, ApiSupport, Mode, ResponseContext, ResponseStats};
 use tollgate_crds::Candidate;
+use tollgate_ratelimit::Certainty;
 use tollgate_ratelimit::price::ExtraUsage;
-use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::breaker::Breaker;
 use tollgate_upstream::keys::KeyGuard;
@@ -32,7 +33,7 @@ use tollgate_upstream::selection::{EndpointSelection, InFlightGuard, SelectionEr
 use tollgate_upstream::{Endpoint, StreamPermit, Upstream};
 
 use super::accept::Accepted;
-use super::admit::{Admission, AttemptState};
+use super::admit::Admission;
 use super::gateway::Gateway;
 use super::meter::MeteredUsage;
 use super::refusal::Refusal;
@@ -40,6 +41,7 @@ use super::route::{Plan, Routed};
 use super::translate::{self, OutgoingRequest, PreparedRequest, RequestOptions, Source};
 use crate::telemetry::context::{self, ExhaustedBudget, RequestContext};
 use auth::{Credential, UpstreamCall};
+use error::{AttemptError, AttemptProgress, RetryDecision};
 pub(crate) use failover::{Failover, Tried, choose};
 use send::{PermitBody, SendError};
 
@@ -85,43 +87,6 @@ pub(crate) enum Content {
 struct SendOutcome {
     response: Response<PermitBody>,
     credential: Credential,
-}
-
-/// A failed attempt.
-struct AttemptError {
-    refusal: Refusal,
-    /// The usage to charge despite the failure, if some parts of a split batch succeeded.
-    spent: Option<Box<Usage>>,
-    progress: AttemptProgress,
-    /// The fields that the gateway added and the backend rejected.
-    rejected_fields: Additions,
-    retry: RetryDecision,
-    /// The status 200 response that contains this error. The client receives it unchanged if there is no retry.
-    response: Option<Box<ModelResponse>>,
-}
-
-/// How far a failed attempt got, which decides whether it is charged.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum AttemptProgress {
-    NotSent,
-    /// The backend returned an error.
-    Rejected,
-    /// The backend received the request and may have processed all of it.
-    Started,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum RetryDecision {
-    /// Do not retry: the request is invalid or its deadline has passed.
-    Never,
-    /// Retry at a context window fallback: the prompt is too long for this model.
-    WithLargerContext,
-    /// Retry the same backend immediately with another API key.
-    WithAnotherKey,
-    /// Retry only at another backend, for example after a rate limit or a timeout.
-    OtherBackend,
-    /// Retry at another backend, or at the same one after a backoff.
-    AnyBackend,
 }
 
 /// Tries candidates in the plan's order until one responds. For a stream, waits for the first output.
@@ -196,16 +161,6 @@ async fn run_attempt(
     context.attempts += key_retries.into_inner();
     context.upstream_request_id = upstream_request_id.into_inner();
     result
-}
-
-impl From<AttemptProgress> for AttemptState {
-    fn from(progress: AttemptProgress) -> Self {
-        match progress {
-            AttemptProgress::NotSent => Self::NotStarted,
-            AttemptProgress::Rejected => Self::Rejected,
-            AttemptProgress::Started => Self::Started { at: Instant::now(), ended: None },
-        }
-    }
 }
 
 /// One attempt at one candidate backend.
@@ -474,43 +429,6 @@ impl Attempt<'_> {
 
     fn backend_name(&self) -> String {
         self.candidate().backend.name.to_string()
-    }
-}
-
-impl AttemptError {
-    fn permanent(refusal: Refusal) -> Self {
-        Self::new(refusal, RetryDecision::Never)
-    }
-
-    const fn new(refusal: Refusal, retry: RetryDecision) -> Self {
-        Self {
-            refusal,
-            spent: None,
-            progress: AttemptProgress::NotSent,
-            rejected_fields: Additions::NONE,
-            retry,
-            response: None,
-        }
-    }
-
-    /// Marks the attempt as started if the request was sent.
-    fn started_if_sent(self, was_sent: &AtomicBool) -> Self {
-        let progress = if was_sent.load(Ordering::Relaxed) {
-            AttemptProgress::Started
-        } else {
-            AttemptProgress::NotSent
-        };
-        Self { progress, ..self }
-    }
-
-    /// Marks the attempt as started, because the backend had begun to respond.
-    fn mid_response(self) -> Self {
-        Self { progress: AttemptProgress::Started, ..self }
-    }
-
-    /// Whether the status is one that servers return for an unknown path.
-    fn is_unknown_path(&self) -> bool {
-        matches!(&self.refusal, Refusal::Upstream { status, .. } if matches!(status.as_u16(), 404 | 405 | 501))
     }
 }
 

@@ -101,7 +101,7 @@ impl McpContext<'_> {
             Ok(Some(mut result)) => {
                 // A stateless server cannot remember a client's resource subscriptions.
                 result.edit("capabilities", |capabilities| {
-                    capabilities.edit("resources", |resources| resources.remove("subscribe"))
+                    capabilities.edit("resources", |resources| resources.remove("subscribe"));
                 });
                 let server = self.route.servers[server_index].name.clone();
                 let version = Some(STATELESS.to_owned());

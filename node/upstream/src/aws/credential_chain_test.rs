@@ -110,7 +110,7 @@ async fn environment_and_files() {
         let found = around(&variables).resolve().await;
         match (&found, expected) {
             (Ok(found), Ok(id)) => {
-                assert_eq!((shown(found).0, found.expires_at_s), (id, None), "{variables:?}")
+                assert_eq!((shown(found).0, found.expires_at_s), (id, None), "{variables:?}");
             }
             (Err(said), Err(word)) => assert!(said.contains(word), "{variables:?}: {said}"),
             (_, _) => panic!("{variables:?}: {found:?}"),

@@ -36,7 +36,7 @@ pub(super) struct PrefixIndex {
 impl PrefixIndex {
     /// Hashes the prompt prefixes of a request in OpenAI's dialect. A prompt shorter than one block has none.
     pub(super) fn hashes(&self, body: &Segments) -> PrefixHashes {
-        let mut hashes = PrefixHashes::new();
+        let mut prefixes = PrefixHashes::new();
         let (mut hasher, mut remaining, mut in_prompt) = (self.hasher.build_hasher(), BLOCK_BYTES, false);
         for part in body.parts() {
             let mut part = &part[..];
@@ -49,16 +49,16 @@ impl PrefixIndex {
             while part.len() >= remaining {
                 let (block, rest) = part.split_at(remaining);
                 hasher.write(block);
-                hashes.push(hasher.finish());
-                if hashes.len() == MAX_BLOCKS {
-                    return hashes;
+                prefixes.push(hasher.finish());
+                if prefixes.len() == MAX_BLOCKS {
+                    return prefixes;
                 }
                 (part, remaining) = (rest, BLOCK_BYTES);
             }
             hasher.write(part);
             remaining -= part.len();
         }
-        hashes
+        prefixes
     }
 
     /// For each prefix, calls `visit` with every endpoint that received it and the prefix length in blocks.

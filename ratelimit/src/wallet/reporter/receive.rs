@@ -138,7 +138,7 @@ impl Reporter {
                         entry.deny(context, Denied::TooLarge { limit }, expires_at, now);
                     }
                     Verdict::Unreachable => {
-                        entry.deny(context, Denied::Unreachable, now.plus(CONTENDED_TTL_MS), now)
+                        entry.deny(context, Denied::Unreachable, now.plus(CONTENDED_TTL_MS), now);
                     }
                     Verdict::NotKept => entry.deny_all(NodeTime(u64::MAX), now),
                 }
@@ -233,7 +233,7 @@ impl Reporter {
         }
         match notification.why {
             NotificationReason::Changed if self.in_flight.is_some() => {
-                drop(self.changed.insert(notification.lease))
+                self.changed.insert(notification.lease);
             }
             NotificationReason::Changed | NotificationReason::Recalled => {}
         }
@@ -302,7 +302,7 @@ impl AllotmentState {
                 balance.set_period(NodeTime(0), until.max(clocks.now.plus(1)));
             }
             (ItemTarget::Lease(_) | ItemTarget::Next, Role::Current) => {
-                balance.set_period(NodeTime(0), until)
+                balance.set_period(NodeTime(0), until);
             }
             (ItemTarget::Lease(_) | ItemTarget::Current, Role::Next) | (_, Role::Ended) => return,
         }
