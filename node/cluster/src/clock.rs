@@ -68,14 +68,14 @@ mod tests {
         #[rustfmt::skip]
         let rows = [
             // up      wall             read            why
-            (0,        1_000_000,       1_000_000,      "the first look"),
+            (0,        1_000_000,       1_000_000,      "the first reading"),
             (1_000,    1_001_300,       1_001_300,      "it is slewed"),
             (2_000,    1_002_300 + HOUR, 1_002_300,     "an hour ahead"),
             (7_000,    1_007_300 + HOUR, 1_007_300,     "still"),
             (8_000,    1_008_300,       1_008_300,      "and back"),
             (9_000,    1_009_300 + HOUR, 1_009_300,     "again"),
             (68_999,   1_069_299 + HOUR, 1_069_299,     "for nearly a minute"),
-            (69_000,   1_069_300 + HOUR, 1_069_300 + HOUR, "it was meant"),
+            (69_000,   1_069_300 + HOUR, 1_069_300 + HOUR, "the jump is accepted"),
             (70_000,   1_070_300 + HOUR, 1_070_300 + HOUR, "from then on"),
         ];
         for (up, wall, want, why) in rows {

@@ -154,7 +154,7 @@ async fn news_reach_all_within_two_rounds() {
     nodes[1].announce_unhealthy("eu/openai", SystemTime::now() + Duration::from_secs(30));
     for node in [0, 2, 3, 4] {
         let mut reports = nodes[node].unhealthy();
-        until("the verdict", &mut reports, |all| {
+        until("the report", &mut reports, |all| {
             all.get("eu/openai").is_some_and(|v| v.reporters == [2].into())
         })
         .await;
@@ -167,7 +167,7 @@ async fn news_reach_all_within_two_rounds() {
     for node in &nodes {
         let has_update =
             |view: &View| view[&2].status.serving_state == ServingState::Draining && view[&2].applied == 42;
-        until("duty and applied index", &mut node.peers(), has_update).await;
+        until("serving state and applied index", &mut node.peers(), has_update).await;
     }
     nodes[1].announce_healthy("eu/openai");
     until("the withdrawal of the report", &mut nodes[0].unhealthy(), HealthReports::is_empty).await;
@@ -179,7 +179,7 @@ async fn a_verdict_ends_by_itself() {
     let nodes = nodes(2).await;
     until_all_see(&nodes, &[1, 2]).await;
     nodes[1].announce_unhealthy("eu/openai", SystemTime::now() + Duration::from_millis(700));
-    until("the verdict", &mut nodes[0].unhealthy(), |all| all.contains_key("eu/openai")).await;
+    until("the report", &mut nodes[0].unhealthy(), |all| all.contains_key("eu/openai")).await;
     until("the expiry of the report", &mut nodes[0].unhealthy(), HealthReports::is_empty).await;
     let unsaid = |view: &View| view[&2].status.unhealthy.is_empty();
     until("the removal of the report from gossip", &mut nodes[0].peers(), unsaid).await;
@@ -294,7 +294,7 @@ async fn junk_does_no_harm() {
     with_timeout("junk is dropped", enough_dropped).await;
     nodes[0].announce_unhealthy("eu/openai", SystemTime::now() + Duration::from_secs(30));
     for node in &nodes[1..] {
-        until("news after junk", &mut node.unhealthy(), |all| all.contains_key("eu/openai")).await;
+        until("a report after junk", &mut node.unhealthy(), |all| all.contains_key("eu/openai")).await;
     }
     nodes[2].set_applied_index(7);
     until("updates from other nodes", &mut nodes[0].peers(), |view| view[&3].applied == 7).await;

@@ -148,7 +148,7 @@ async fn what_a_leader_proposes_is_done_in_its_term_or_never() {
     let next =
         until("another one leads", || nodes[1..].iter().find(|node| node.leader_term().is_some())).await;
     let error = first.forward().write_as_leader(tick(), old, TIMEOUT).await.unwrap_err();
-    assert!(error.is_definite_failure(), "nobody else is asked: {error}");
+    assert!(error.is_definite_failure(), "the write is not forwarded: {error}");
     // The first node becomes the leader again, but writes for its earlier term still fail.
     next.raft().trigger().transfer_leader(first.id()).await.unwrap();
     // Another election may follow immediately.

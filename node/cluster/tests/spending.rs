@@ -50,7 +50,7 @@ async fn spend(wallet: NodeWallet, allotment: Arc<Allotment>, each: u64) -> (u64
                 | RefusalReason::Draining
                 | RefusalReason::QueueFull { .. } => {
                     unreachable += 1;
-                    assert!(unreachable < 2_000, "never again: {}", refused.reason);
+                    assert!(unreachable < 2_000, "still refused: {}", refused.reason);
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             },
@@ -165,8 +165,8 @@ async fn a_run_that_ended_suddenly_is_told_by_the_next() {
             rows.rows().find(|(key, _)| key.consumer == consumer).map(|(_, row)| row.usage.total)
         })
     };
-    until("what ended", || (reported_for("ended") == Some(40)).then_some(())).await;
-    until("what was open, in full", || (reported_for("open") == Some(100)).then_some(())).await;
+    until("the settled request", || (reported_for("ended") == Some(40)).then_some(())).await;
+    until("the open reservation", || (reported_for("open") == Some(100)).then_some(())).await;
     let allotment = allotment(&member.wallet, &member, "all");
     let request = (&Arc::from([Arc::clone(&allotment)]), &[860][..]);
     let rest = member.wallet.reserve(request, &intent("rest"), Duration::from_secs(5)).await;
@@ -193,7 +193,7 @@ async fn a_session_that_is_lost_is_followed_by_another() {
                     return reservation.settle(&[amount], key.into(), row);
                 }
                 Err(refused) => {
-                    assert!(tokio::time::Instant::now() < until, "never again: {}", refused.reason);
+                    assert!(tokio::time::Instant::now() < until, "still refused: {}", refused.reason);
                 }
             }
         }

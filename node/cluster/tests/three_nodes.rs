@@ -132,7 +132,7 @@ async fn a_node_that_comes_late_is_sent_a_snapshot() {
     late.forward.catch_up(TIMEOUT).await.unwrap();
     assert_eq!(late.registered_nodes(), one.registered_nodes());
     let installed = late.raft.metrics().borrow_watched().snapshot;
-    assert!(installed.is_some_and(|snapshot| snapshot.index >= last), "it came by entries: {installed:?}");
+    assert!(installed.is_some_and(|snapshot| snapshot.index >= last), "no snapshot was installed: {installed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! Sealed datagrams, bent in every way: what opens, and the reason for what does not.
+//! Tests of datagram decryption: which datagrams are accepted, and why the others are dropped.
 
 use super::super::encrypt::{Encryptor, Key, Keyring, ShortSecret};
 use super::*;
@@ -50,7 +50,7 @@ fn a_datagram_is_dropped_for_its_reason() {
         (good.clone(),                        NOW - MAX_SKEW_MS - 1,  Err(DropReason::Ahead)),
         (vec![],                              NOW,                     Err(DropReason::Truncated)),
         (b"junk".to_vec(),                    NOW,                     Err(DropReason::Truncated)),
-        (good[..HEADER_LEN + 15].to_vec(),    NOW,                     Err(DropReason::Truncated)),   // not even a seal
+        (good[..HEADER_LEN + 15].to_vec(),    NOW,                     Err(DropReason::Truncated)),   // shorter than the tag
         (good[..good.len() - 1].to_vec(),     NOW,                     Err(DropReason::Forged)),      // its last byte is missing
         ([good.as_slice(), b"x"].concat(),    NOW,                     Err(DropReason::Forged)),      // a byte too many
         (vec![0; 1_000],                      NOW,                     Err(DropReason::Garbage)),
@@ -72,7 +72,7 @@ fn no_flipped_bit_goes_unseen() {
         bent[bit / 8] ^= 1 << (bit % 8);
         assert!(opener().decrypt(&bent, PEER, NOW).is_err(), "bit {bit} was flipped");
     }
-    // The same within a session that is known already.
+    // Repeat within an established session.
     let mut opener = opener();
     let mut sealer = sealer();
     opener.decrypt(&sealer.encrypt(b"first", NOW), PEER, NOW).unwrap();
@@ -82,7 +82,7 @@ fn no_flipped_bit_goes_unseen() {
         bent[bit / 8] ^= 1 << (bit % 8);
         assert!(opener.decrypt(&bent, PEER, NOW).is_err(), "bit {bit} was flipped in a known session");
     }
-    assert_eq!(opener.decrypt(&good, PEER, NOW), Ok(b"hello".to_vec()), "none of them used its place up");
+    assert_eq!(opener.decrypt(&good, PEER, NOW), Ok(b"hello".to_vec()), "the counter is still unused");
 }
 
 #[test]
@@ -94,19 +94,19 @@ fn a_datagram_opens_once() {
     #[rustfmt::skip]
     let steps = [
         // datagram  outcome                    why
-        (10,         Ok(())),                   // the first that came
+        (10,         Ok(())),                   // the first to arrive
         (10,         Err(DropReason::Replayed)),
-        ( 9,         Ok(())),                   // overtaken on its way
+        ( 9,         Ok(())),                   // reordered
         ( 9,         Err(DropReason::Replayed)),
         (12,         Ok(())),
         (11,         Ok(())),
         (10,         Err(DropReason::Replayed)),   // remembered past newer ones
         (200,        Ok(())),                   // past the whole window
-        (73,         Ok(())),                   // the oldest place in it
-        (72,         Err(DropReason::Replayed)),   // not known whether it came: no
+        (73,         Ok(())),                   // the oldest counter in the window
+        (72,         Err(DropReason::Replayed)),   // older than the window
         (12,         Err(DropReason::Replayed)),
         (327,        Ok(())),                   // moves the window by one less than its width
-        (200,        Err(DropReason::Replayed)),   // which is now its oldest place
+        (200,        Err(DropReason::Replayed)),   // now the oldest counter in the window
         (201,        Ok(())),
     ];
     for (step, (datagram, outcome)) in steps.into_iter().enumerate() {
@@ -141,9 +141,9 @@ fn a_key_is_exchanged_without_a_gap() {
         Decryptor::new(rings[receiver].clone(), [1; 16]).decrypt(&datagram, PEER, NOW).is_ok()
     };
     for step in 0..3 {
-        assert!(hears(step, step + 1) && hears(step + 1, step), "nodes one step apart hear each other, step {step}");
+        assert!(hears(step, step + 1) && hears(step + 1, step), "nodes one step apart can communicate, step {step}");
     }
-    assert!(!hears(0, 3) && !hears(3, 0), "a replaced key opens nothing");
+    assert!(!hears(0, 3) && !hears(3, 0), "a replaced key is rejected");
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn floods_are_cut_off() {
     let mut opener = opener();
     let mut sealer = sealer();
     opener.decrypt(&sealer.encrypt(b"hello", NOW), PEER, NOW).unwrap();
-    // A stranger at the peer's own address, who has seen the key's id.
+    // An attacker at the peer's address who knows the key id.
     let forged = |n: u8| {
         let mut datagram = Encryptor::new(&ours(), 9, [n; 16]).encrypt(b"hello", NOW);
         *datagram.last_mut().unwrap() ^= 1;
@@ -171,12 +171,12 @@ fn floods_are_cut_off() {
     let tried = outcomes.iter().filter(|outcome| **outcome == Err(DropReason::Forged)).count();
     assert_eq!(tried, 63, "the peer's own first datagram was the 64th");
     assert_eq!(outcomes.last(), Some(&Err(DropReason::Crowded)));
-    assert_eq!(opener.sessions.len(), 1, "nothing is remembered of strangers");
+    assert_eq!(opener.sessions.len(), 1, "forged datagrams create no sessions");
     assert!(opener.decrypt(&sealer.encrypt(b"still heard", NOW), PEER, NOW).is_ok());
-    // A member that sends without end.
+    // A member that floods the node.
     let heard = (0..2_000).filter(|_| opener.decrypt(&sealer.encrypt(b"", NOW), PEER, NOW).is_ok()).count();
-    assert!(heard < 1_000, "{heard} datagrams were heard in one second");
-    assert!(opener.decrypt(&sealer.encrypt(b"", NOW), PEER, NOW + 1_000).is_ok(), "and again in the next");
+    assert!(heard < 1_000, "{heard} datagrams were accepted in one second");
+    assert!(opener.decrypt(&sealer.encrypt(b"", NOW), PEER, NOW + 1_000).is_ok(), "the limit resets each second");
 }
 
 #[test]

@@ -79,28 +79,28 @@ mod tests {
     #[test]
     #[rustfmt::skip]
     fn a_verdict_ends_by_itself() {
-        /// At, who says until when, what is believed until when for whom.
+        /// The current time, the announced reports (node, expiry), and the expected expiry and reporters.
         type Step = (u64, &'static [(NodeId, u64)], Option<(u64, &'static [NodeId])>);
         const FAR: u64 = u64::MAX;
         let mut heard = ReportTracker::default();
         let steps: [Step; 9] = [
-            // now   said by, until          believed until, by              why
-            (  1_000, &[],                   None),                          // nobody says anything
-            (  1_000, &[(1, 9_000)],         None),                          // its own word is not news
+            // now   reporter, until         expected until, reporters       why
+            (  1_000, &[],                   None),                          // no reports
+            (  1_000, &[(1, 9_000)],         None),                          // its own report is ignored
             (  1_000, &[(2, 9_000)],         Some((9_000, &[2]))),
             (  8_999, &[(2, 9_000)],         Some((9_000, &[2]))),           // to the last moment
-            (  9_000, &[(2, 9_000)],         None),                          // over, though it is still said
-            ( 10_000, &[(2, FAR), (3, 11_000)], Some((70_000, &[2, 3]))),    // two say it; nobody is believed for ever
-            ( 12_000, &[(2, FAR), (3, 11_000)], Some((70_000, &[2]))),       // counted from when it was first heard
+            (  9_000, &[(2, 9_000)],         None),                          // expired, though still announced
+            ( 10_000, &[(2, FAR), (3, 11_000)], Some((70_000, &[2, 3]))),    // two reporters; the expiry is capped
+            ( 12_000, &[(2, FAR), (3, 11_000)], Some((70_000, &[2]))),       // counted from when it was first received
             ( 70_000, &[(2, FAR)],           None),
-            ( 70_000, &[(2, 80_000)],        Some((80_000, &[2]))),          // said anew
+            ( 70_000, &[(2, 80_000)],        Some((80_000, &[2]))),          // announced again
         ];
         for (step, (now_ms, said, expected)) in steps.into_iter().enumerate() {
             let reports = heard.reports(&view(said), 1, now_ms);
             let expected = expected.map(|(until_ms, by)| HealthReport { until_ms, reporters: by.iter().copied().collect() });
             assert_eq!(reports.get("b"), expected.as_ref(), "step {step}");
         }
-        assert!(heard.reports(&view(&[]), 1, 70_000).is_empty(), "who is dead says nothing");
+        assert!(heard.reports(&view(&[]), 1, 70_000).is_empty(), "a dead node has no reports");
         assert!(heard.first_seen.is_empty(), "and is forgotten");
     }
 }

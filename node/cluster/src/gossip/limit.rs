@@ -44,7 +44,7 @@ mod tests {
     fn one_source_does_not_take_the_place_of_another() {
         let mut strangers = NewSessionLimiter::default();
         assert_eq!(admitted(&mut strangers, [10, 0, 0, 1].into(), 1_000), MAX_ATTEMPTS_PER_SOURCE);
-        assert_eq!(admitted(&mut strangers, [10, 0, 0, 2].into(), 1), 1, "another source is heard");
+        assert_eq!(admitted(&mut strangers, [10, 0, 0, 2].into(), 1), 1, "another source is admitted");
         assert!(strangers.admit([10, 0, 0, 1].into(), 6_000), "and the first one again in the next second");
     }
 
@@ -57,7 +57,7 @@ mod tests {
         assert_eq!(strangers.attempts.len(), MAX_SOURCES);
         assert!(
             strangers.admit(IpAddr::V4(9_999.into()), 6_000),
-            "who came too late is heard in the next second"
+            "a rejected source is admitted in the next second"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! chitchat ends for good when its socket fails; the node does not.
+//! chitchat stops permanently when its socket fails. The node must restart it.
 
 use std::sync::atomic::AtomicBool;
 
@@ -13,7 +13,7 @@ use super::super::view::{NodeId, NodeInfo};
 use super::super::{Gossip, start, start_with_transport};
 use super::*;
 
-/// Opens a socket that breaks when it is told to; the next one is whole.
+/// A transport whose socket fails once on demand. The next socket works.
 struct Brittle {
     sealed: EncryptedTransport,
     broken: Arc<AtomicBool>,
@@ -77,14 +77,14 @@ async fn gossip_goes_on_after_its_socket_failed() {
     let second = start(config(2, &[first.address()])).await.unwrap();
     until("both", &second, |view| view.len() == 2).await;
     first.announce_unhealthy("b", SystemTime::now() + Duration::from_millis(MAX_REPORT_AGE_MS));
-    until("what it says", &second, |view| view[&1].status.unhealthy.contains_key("b")).await;
+    until("the health report", &second, |view| view[&1].status.unhealthy.contains_key("b")).await;
     let generation = second.peers().borrow()[&1].generation;
 
     broken.store(true, Ordering::Relaxed);
     let anew = |view: &View| view.get(&1).is_some_and(|peer| peer.generation > generation);
-    until("its next start", &second, anew).await;
+    until("the restart", &second, anew).await;
     assert!(!broken.load(Ordering::Relaxed));
     let said = |view: &View| view.get(&1).is_some_and(|peer| peer.status.unhealthy.contains_key("b"));
-    until("what it said before", &second, said).await;
-    until("the other one, seen by it", &first, |view| view.contains_key(&2)).await;
+    until("the earlier health report", &second, said).await;
+    until("node 1 sees node 2", &first, |view| view.contains_key(&2)).await;
 }

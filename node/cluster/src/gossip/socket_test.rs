@@ -1,4 +1,4 @@
-//! chitchat over sealed sockets, below what the module makes of it.
+//! Tests of chitchat directly over encrypted sockets.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ async fn node(number: u64, seeds: &[SocketAddr], said: Vec<(String, String)>) ->
     Node { chitchat, address, tally }
 }
 
-/// A starter is told of everything in messages as long as UDP carries, and sealed they are longer.
+/// A new node receives the full state in maximum-size UDP messages, which encryption makes longer.
 #[tokio::test]
 async fn state_that_fills_datagrams_arrives() {
     let incompressible = || (0..100).map(|_| rand::random_range('!'..='~')).collect::<String>();
@@ -59,7 +59,7 @@ async fn state_that_fills_datagrams_arrives() {
     assert_eq!(first.tally.unsent.load(Ordering::Relaxed), 0, "no datagram was too long");
 }
 
-/// The codec loses its place where chitchat's own bytes are not what it expects, and finds it again.
+/// The codec recovers after bytes that chitchat cannot decode.
 #[tokio::test]
 async fn bytes_that_are_no_message_are_passed_over() {
     let mut codec = Codec::open().await.unwrap();
@@ -76,7 +76,7 @@ async fn bytes_that_are_no_message_are_passed_over() {
     }
 }
 
-/// What another process of this machine writes to the codec is no message of a peer.
+/// Datagrams that another local process sends to the codec are ignored.
 #[tokio::test]
 async fn the_codec_hears_only_its_own_socket() {
     let mut codec = Codec::open().await.unwrap();

@@ -1,4 +1,4 @@
-//! What counts as a peer, and what of it is said.
+//! Tests of encoding a node's gossip state and building the peer view from it.
 
 use super::*;
 
@@ -42,13 +42,13 @@ fn who_does_not_say_enough_does_not_count() {
     let without = |key: &str| { let mut said = full.clone(); said.remove(key); said };
     let with = |key: &str, value: &str| { let mut said = full.clone(); said.insert(key.into(), value.into()); said };
     let cases = [
-        // node        said                      counts  why
+        // node        state                     counts  why
         ("3",          full.clone(),             true),
-        ("3",          with("later", "x"),       true),  // a newer version says more
-        ("3",          with("health/b", "soon"), true),  // one bad hint is only itself lost
+        ("3",          with("later", "x"),       true),  // a newer version adds keys
+        ("3",          with("health/b", "soon"), true),  // only the invalid report is ignored
         ("n3",         full.clone(),             false), // not an id
         ("-3",         full.clone(),             false),
-        ("3",          BTreeMap::new(),          false), // its state did not come yet
+        ("3",          BTreeMap::new(),          false), // its state has not arrived yet
         ("3",          without("rpc"),           false),
         ("3",          without("name"),          false),
         ("3",          without("region"),        false),
@@ -76,7 +76,7 @@ fn the_last_start_of_a_node_is_the_node() {
         [(id("3", 9), said(9)), (id("3", 10), said(10)), (id("3", 8), said(8)), (id("4", 1), said(1))];
     assert_eq!(applied(&starts), [(3, 10), (4, 1)]);
     let spelled_otherwise = [(id("03", 10), said(10)), (id("3", 9), said(9))];
-    assert_eq!(applied(&spelled_otherwise), [(3, 10)], "not by the order in which they come");
+    assert_eq!(applied(&spelled_otherwise), [(3, 10)], "the order does not matter");
 }
 
 #[test]
@@ -95,6 +95,6 @@ fn a_node_says_little() {
     );
     let len: usize = said.iter().map(|(key, value)| key.len() + value.len()).sum();
     assert!(len <= MAX_STATE_BYTES, "{len} bytes");
-    assert!(said.contains_key("health/region/backend-099"), "what lasts longest is said first");
+    assert!(said.contains_key("health/region/backend-099"), "the latest expiry has priority");
     assert!(!said.contains_key("health/region/backend-000"));
 }

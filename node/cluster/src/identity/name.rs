@@ -81,7 +81,7 @@ mod tests {
         let cluster = "c0000000000000000000000000000001";
         #[rustfmt::skip]
         let cases = [
-            // text                                   right   why
+            // text                                   valid   why
             (format!("node-7.{cluster}"),             true),  // as it is written
             (format!("node-18446744073709551615.{cluster}"), true),  // the largest id
             (format!("node-07.{cluster}"),            false), // another spelling of 7

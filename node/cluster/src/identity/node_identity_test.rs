@@ -1,4 +1,4 @@
-//! What a folder remembers, and what it refuses.
+//! Tests of persisting a node's identity and rejecting invalid data folders.
 
 use std::fs;
 use std::path::Path;
@@ -61,7 +61,7 @@ fn a_folder_that_is_damaged_or_newer_is_refused_and_left_as_it_is() {
     let longer = [whole.as_slice(), &[0]].concat();
     let mut cases = vec![(newer, "has format 9, but this version supports up to 1"), (longer, "checksum")];
     cases.extend((0..whole.len()).step_by(7).map(|length| (whole[..length].to_vec(), "is corrupt")));
-    // The format's bytes are left out: they make it a newer one.
+    // Skip the format bytes: changing them would indicate a newer format.
     for at in (0..4).chain(8..whole.len()).step_by(5) {
         let mut flipped = whole.clone();
         flipped[at] ^= 4;

@@ -175,7 +175,7 @@ mod tests {
         let (secret, cluster) = (ClusterSecret::random(), ClusterId::random());
         let encrypted = secret.encrypt(cluster, Purpose::Authority, b"key");
         assert_eq!(secret.decrypt(cluster, Purpose::Authority, &encrypted).unwrap(), b"key");
-        assert_ne!(encrypted, secret.encrypt(cluster, Purpose::Authority, b"key"), "a nonce came twice");
+        assert_ne!(encrypted, secret.encrypt(cluster, Purpose::Authority, b"key"), "a nonce was reused");
 
         let other = Err(DecryptError::AuthenticationFailed { purpose: Purpose::Authority });
         assert_eq!(ClusterSecret::random().decrypt(cluster, Purpose::Authority, &encrypted), other);

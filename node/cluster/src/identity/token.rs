@@ -240,12 +240,12 @@ mod tests {
         let second = Duration::from_secs(1);
         #[rustfmt::skip]
         let cases = [
-            // pass         cluster        now                result                 why
+            // secret       cluster        now                result                 why
             (&ours.secret,  ours.cluster,  at(NOON),          Ok(())),               // its last second
             (&ours.secret,  ours.cluster,  at(NOON + second), Err(TokenRejection::Expired { expires_s: NOON.as_secs() })),
             (&other.secret, ours.cluster,  at(NOON),          Err(TokenRejection::Unknown)), // another secret
             (&ours.secret,  other.cluster, at(NOON),          Err(TokenRejection::Unknown)), // for another cluster
-            (&moved,      ours.cluster,  at(NOON),          Err(TokenRejection::Unknown)), // its last day was taken away
+            (&moved,      ours.cluster,  at(NOON),          Err(TokenRejection::Unknown)), // its expiry was removed
         ];
         for (pass, cluster, now, result) in cases {
             assert_eq!(ours.hash().verify(pass, cluster, now), result);

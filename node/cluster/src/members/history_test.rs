@@ -1,4 +1,4 @@
-//! Over time: what it takes to be ready, lost, or to be believed that one drains.
+//! Tests of how long a node takes to count as ready, lost or draining.
 
 use super::super::{Phase, Revision};
 use super::*;
@@ -6,7 +6,7 @@ use crate::gossip::view::{NodeInfo, NodeStatus, Peer};
 
 const NODE: NodeId = 2;
 
-/// What is seen of a node at one moment: its answer's age, its lag, and its duty as gossip has it.
+/// One observation of a node: the age of its last response, its lag, and its serving state in gossip.
 type Seen = (Option<u64>, u64, Option<ServingState>);
 
 fn peer(about: NodeInfo, duty: ServingState) -> Peer {
@@ -54,24 +54,24 @@ fn health_takes_time() {
     use ServingState::Serving;
     use Health::{Behind, Lost, Ready, Unresponsive};
     let steps: [(u64, Seen, Health); 22] = [
-        //  at  answered    lag  by gossip        health    why
+        //  at  response    lag  by gossip        health    why
         (    0, (None,       0,  None),           Unresponsive),  // nothing is known yet
-        (    1, (Some(0),  900,  Some(Serving)),  Behind),  // it has just come
+        (    1, (Some(0),  900,  Some(Serving)),  Behind),  // just joined
         (    2, (Some(0),   99,  Some(Serving)),  Behind),  // close, but not for long
-        (    4, (Some(0),  100,  Some(Serving)),  Behind),  // once too far: it begins again
+        (    4, (Some(0),  100,  Some(Serving)),  Behind),  // too much lag resets the timer
         (    5, (Some(0),   99,  Some(Serving)),  Behind),
-        (    7, (Some(2),    0,  Some(Serving)),  Behind),  // an answer may be this old
+        (    7, (Some(2),    0,  Some(Serving)),  Behind),  // a response may be this old
         (    8, (Some(0),    0,  Some(Serving)),  Ready),   // close for three seconds
         (    9, (Some(0),    0,  None),           Behind),  // nobody else sees it
         (   10, (Some(0),    0,  Some(Serving)),  Behind),
         (   13, (Some(0),    0,  Some(Serving)),  Ready),
         (   14, (Some(3),    0,  Some(Serving)),  Unresponsive),  // this old is too old
-        (  700, (Some(690),  0,  Some(Serving)),  Unresponsive),  // gossip still sees it: the way to it is broken, not the node
+        (  700, (Some(690),  0,  Some(Serving)),  Unresponsive),  // gossip still sees it: the link is broken, not the node
         (  701, (Some(691),  0,  None),           Unresponsive),  // from here on nobody does
         ( 1300, (Some(1290), 0,  None),           Unresponsive),
         ( 1301, (Some(1291), 0,  None),           Lost),    // ten minutes
         ( 1302, (Some(1292), 0,  Some(Serving)),  Unresponsive),  // seen again
-        ( 1303, (Some(1293), 0,  None),           Unresponsive),  // and it begins again
+        ( 1303, (Some(1293), 0,  None),           Unresponsive),  // the timer restarts
         ( 1902, (Some(1892), 0,  None),           Unresponsive),
         ( 1903, (Some(1893), 0,  None),           Lost),
         ( 1904, (Some(0),    0,  None),           Behind),  // back
@@ -91,7 +91,7 @@ fn health_takes_time() {
 fn a_drain_counts_when_it_is_no_restart() {
     use ServingState::{Draining, Serving};
     let steps: [(u64, Option<ServingState>, Intent); 8] = [
-        // at  by gossip         course            why
+        // at  by gossip         intent            why
         (   0, Some(Serving),    Intent::Stay),
         (  10, Some(Draining),   Intent::Stay),   // perhaps a restart
         (  20, None,             Intent::Stay),   // it was one
@@ -99,16 +99,16 @@ fn a_drain_counts_when_it_is_no_restart() {
         (  40, Some(Draining),   Intent::Stay),
         (  69, Some(Draining),   Intent::Stay),
         (  70, Some(Draining),   Intent::Drain),  // half a minute
-        (  71, Some(Serving),    Intent::Stay),   // it thought better of it
+        (  71, Some(Serving),    Intent::Stay),   // the drain was cancelled
     ];
     let mut cluster = Cluster::new();
     for (step, (at_s, duty, course)) in steps.into_iter().enumerate() {
         assert_eq!(cluster.observe(at_s, (Some(0), 0, duty))[&NODE].intent, course, "step {step}");
     }
     cluster.about.stays_learner = true;
-    assert_eq!(cluster.observe(71, (Some(0), 0, Some(Serving)))[&NODE].intent, Intent::LearnerOnly, "started anew as a learner");
+    assert_eq!(cluster.observe(71, (Some(0), 0, Some(Serving)))[&NODE].intent, Intent::LearnerOnly, "restarted as a learner");
     cluster.leaving.insert(NODE);
-    assert_eq!(cluster.observe(72, (Some(0), 0, Some(Serving)))[&NODE].intent, Intent::Leave, "it was told to");
+    assert_eq!(cluster.observe(72, (Some(0), 0, Some(Serving)))[&NODE].intent, Intent::Leave, "removal was requested");
 }
 
 #[test]
@@ -122,5 +122,5 @@ fn who_is_no_member_is_forgotten() {
     );
     cluster.membership.nodes.insert(NODE, place);
     let standings = cluster.observe(9, (Some(0), 0, Some(ServingState::Serving)));
-    assert_eq!(standings[&NODE].health, Health::Behind, "it begins again");
+    assert_eq!(standings[&NODE].health, Health::Behind, "the timer restarts");
 }

@@ -1,11 +1,11 @@
-//! Cases that teach the rules, and every state that five nodes can be in: no step is unsafe, and the steps end where they should.
+//! Tests of the membership planner: examples, and safety and convergence from every state of five nodes.
 
 use super::super::{Location, Revision};
 use super::*;
 use Health::{Behind, Lost, Ready, Unresponsive};
 use Intent::{Drain, LearnerOnly, Leave, Stay};
 
-/// A cluster as the controller sees it, that does what it says.
+/// A simulated cluster that applies the controller's changes.
 #[derive(Clone, Debug)]
 struct World {
     leader: NodeId,
@@ -24,7 +24,7 @@ use Role::{Learner, Voter};
 
 type Node = (NodeId, Role, Health, Intent, &'static str);
 
-/// Node 1 leads. A place is `region` or `region/zone`.
+/// Node 1 is the leader. A location is `region` or `region/zone`.
 fn world(nodes: &[Node], wanted: usize) -> World {
     let place = |text: &str| {
         let (region, zone) = text.split_once('/').unwrap_or((text, ""));
@@ -58,19 +58,19 @@ impl World {
         self.membership.voters.last().expect("there are voters")
     }
 
-    /// Does one step, and says why it should not have been proposed.
+    /// Applies one change. Returns an error if it should not have been proposed.
     fn step(&mut self, change: Change) -> Result<(), String> {
         let scene = self.scene();
         let sound = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
         sound(change.based_on == self.membership.revision, "for another membership")?;
-        sound(self.membership.voters.iter().all(|voters| scene.has_quorum(voters)), "no majority answers")?;
+        sound(self.membership.voters.iter().all(|voters| scene.has_quorum(voters)), "no majority responds")?;
         match change.step {
             Step::SetVoters(next) => {
-                sound(scene.has_quorum(&next), "no majority of the new voters answers")?;
+                sound(scene.has_quorum(&next), "no majority of the new voters responds")?;
                 sound(next.contains(&self.leader), "the leader votes itself out")?;
                 let new = |node: &&NodeId| !self.membership.voters.iter().any(|voters| voters.contains(node));
                 let fit = |node: &NodeId| scene.health(*node) == Ready && scene.intent(*node) == Stay;
-                sound(next.iter().filter(new).all(fit), "who is not ready becomes a voter")?;
+                sound(next.iter().filter(new).all(fit), "an unready node becomes a voter")?;
                 let answers =
                     |node: &&NodeId| scene.health(**node).is_responsive() && scene.intent(**node) == Stay;
                 let before = self.voters().iter().filter(answers).count().min(scene.target_count());
@@ -80,8 +80,8 @@ impl World {
                 self.membership.voters = vec![next];
             }
             Step::TransferLeader(node) => {
-                sound(self.voters().contains(&node), "who does not vote cannot lead")?;
-                sound(scene.health(node) == Ready, "who is behind cannot lead at once")?;
+                sound(self.voters().contains(&node), "a non-voter cannot lead")?;
+                sound(scene.health(node) == Ready, "a lagging node cannot lead at once")?;
                 sound(scene.intent(self.leader) != Stay, "the leader need not go")?;
                 sound(node != self.leader, "it leads already")?;
                 self.leader = node;
@@ -97,7 +97,7 @@ impl World {
         Ok(())
     }
 
-    /// Steps until none is due.
+    /// Applies changes until the planner proposes none.
     fn settle(&mut self) -> Result<(), String> {
         for _ in 0..12 {
             let Some(change) = plan(self.scene()) else { return self.has_arrived() };
@@ -111,7 +111,7 @@ impl World {
         self.membership.nodes.keys().filter(|node| fits(node)).count()
     }
 
-    /// What must hold where nothing is left to do.
+    /// Checks the invariants of the final state.
     fn has_arrived(&self) -> Result<(), String> {
         let scene = self.scene();
         let voters = self.voters();
@@ -126,17 +126,17 @@ impl World {
             sound(voters.len() == scene.target_count(), "not as many voters as are wanted")?;
             sound(
                 !voters.iter().any(|node| scene.health(*node) == Lost),
-                "a lost voter though one could be had",
+                "a lost voter was not replaced",
             )?;
-            sound(!voters.iter().any(going), "a voter that goes though one could be had")?;
+            sound(!voters.iter().any(going), "a leaving voter was not replaced")?;
             let left_out = |node: &&NodeId| spare(node);
-            sound(!self.preferred.iter().any(|node| left_out(&node)), "who is preferred does not vote")?;
+            sound(!self.preferred.iter().any(|node| left_out(&node)), "a preferred node does not vote")?;
         }
         let leader_goes = scene.intent(self.leader) != Stay;
-        sound(!leader_goes || !voters.iter().any(ready), "a leader that goes though another could lead")?;
+        sound(!leader_goes || !voters.iter().any(ready), "a leaving leader did not transfer leadership")?;
         let staying = |node: &&NodeId| **node == self.leader || scene.intent(**node) == Stay;
         let others = voters.iter().filter(staying).copied().collect();
-        sound(*voters == others || !scene.has_quorum(&others), "a voter that goes though it is not needed")?;
+        sound(*voters == others || !scene.has_quorum(&others), "an unneeded leaving voter still votes")?;
         let settled = !voters.iter().any(going);
         if settled {
             sound(voters.len() <= scene.target_count(), "more voters than are wanted")?;
@@ -144,10 +144,10 @@ impl World {
             sound(self.crowding_is_least(), "voters could be spread better")?;
         }
         let leaves = |node: &NodeId| scene.intent(*node) == Leave && !voters.contains(node);
-        sound(self.count(leaves) == 0, "who left is still a member")
+        sound(self.count(leaves) == 0, "a node that left is still a member")
     }
 
-    /// Against every set that could be had by exchanging voters for spares.
+    /// Compares the voters with every set that swapping voters for ready learners could produce.
     fn crowding_is_least(&self) -> bool {
         let scene = self.scene();
         let eligible: Vec<NodeId> = self
@@ -183,34 +183,34 @@ fn the_next_step() {
         (&[L], 3, None, "alone, it votes alone"),
         (&[L, (2, Learner, Ready, Stay, "eu")], 3, None, "a second voter would only be one more that must not fail"),
         (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "eu")], 3, Some(vote(&[1, 2, 3])), "two at once: the number stays odd"),
-        (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Behind, Stay, "eu")], 3, None, "who is behind waits"),
+        (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Behind, Stay, "eu")], 3, None, "a lagging learner waits"),
         (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "eu")], 1, None, "one is wanted"),
-        (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "eu")], 0, None, "at least one is"),
-        (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "eu"), (4, Learner, Ready, Stay, "eu"), (5, Learner, Ready, Stay, "eu")], 4, Some(vote(&[1, 2, 3])), "four are taken for three"),
+        (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "eu")], 0, None, "the minimum is one voter"),
+        (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "eu"), (4, Learner, Ready, Stay, "eu"), (5, Learner, Ready, Stay, "eu")], 4, Some(vote(&[1, 2, 3])), "four is rounded down to three"),
         (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "eu"), (4, Learner, Ready, Stay, "eu"), (5, Learner, Ready, Stay, "eu")], 5, Some(vote(&[1, 2, 3, 4, 5])), "five at once"),
-        (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "us"), (4, Learner, Ready, Stay, "ap")], 3, Some(vote(&[1, 3, 4])), "one a region"),
+        (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "us"), (4, Learner, Ready, Stay, "ap")], 3, Some(vote(&[1, 3, 4])), "one per region"),
         (&[L, (2, Learner, Ready, Stay, "eu"), (3, Learner, Ready, Stay, "us"), (4, Learner, Ready, Stay, "us")], 3, Some(vote(&[1, 2, 3])), "two regions: one of them has two, and the oldest node serves"),
-        (&[(1, Voter, Ready, Stay, "eu/a"), (2, Learner, Ready, Stay, "eu/a"), (3, Learner, Ready, Stay, "eu/b"), (4, Learner, Ready, Stay, "eu/c")], 3, Some(vote(&[1, 3, 4])), "one a zone"),
+        (&[(1, Voter, Ready, Stay, "eu/a"), (2, Learner, Ready, Stay, "eu/a"), (3, Learner, Ready, Stay, "eu/b"), (4, Learner, Ready, Stay, "eu/c")], 3, Some(vote(&[1, 3, 4])), "one per zone"),
         (&[(1, Voter, Ready, Stay, "eu/a"), (2, Voter, Ready, Stay, "eu/a"), (3, Voter, Ready, Stay, "eu/b"), (4, Learner, Ready, Stay, "eu/c")], 3, Some(vote(&[1, 3, 4])), "an exchange for the sake of a zone"),
         (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, Stay, "us"), (4, Learner, Ready, Stay, "ap")], 3, Some(vote(&[1, 3, 4])), "and of a region; never the leader"),
         (&[L, (2, Voter, Ready, Stay, "us"), (3, Voter, Ready, Stay, "ap"), (4, Learner, Ready, Stay, "sa")], 3, None, "nothing to be won"),
         (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Lost, Stay, "eu"), (4, Learner, Ready, Stay, "eu")], 3, Some(vote(&[1, 2, 4])), "a lost voter is replaced"),
         (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Unresponsive, Stay, "eu"), (4, Learner, Ready, Stay, "eu")], 3, None, "a silent one may come back"),
         (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Lost, Stay, "eu"), (4, Learner, Behind, Stay, "eu")], 3, None, "nobody can take its place"),
-        (&[L, (2, Voter, Unresponsive, Stay, "eu"), (3, Voter, Lost, Stay, "eu"), (4, Learner, Ready, Stay, "eu")], 3, None, "no majority answers: hands off"),
+        (&[L, (2, Voter, Unresponsive, Stay, "eu"), (3, Voter, Lost, Stay, "eu"), (4, Learner, Ready, Stay, "eu")], 3, None, "no change without a quorum"),
         (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Lost, Leave, "eu")], 3, Some(vote(&[1, 2])), "a forgotten voter votes no more"),
         (&[L, (2, Voter, Ready, Stay, "eu"), (3, Learner, Lost, Leave, "eu")], 3, Some(Remove(3)), "and then is no member"),
         (&[L, (2, Learner, Lost, Stay, "eu")], 3, None, "nobody else is removed"),
-        (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, Drain, "eu")], 3, Some(vote(&[1, 2])), "who drains does not vote"),
-        (&[L, (2, Learner, Ready, LearnerOnly, "us"), (3, Learner, Ready, LearnerOnly, "ap"), (4, Learner, Ready, Stay, "eu")], 3, None, "who is only to serve never votes, wherever it stands"),
-        (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, LearnerOnly, "eu"), (4, Learner, Ready, Stay, "eu")], 3, Some(vote(&[1, 2, 4])), "nor one that was started so anew"),
-        (&[L, (2, Voter, Ready, Stay, "eu"), (3, Learner, Ready, Drain, "eu")], 3, None, "but stays a member"),
+        (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, Drain, "eu")], 3, Some(vote(&[1, 2])), "a draining node does not vote"),
+        (&[L, (2, Learner, Ready, LearnerOnly, "us"), (3, Learner, Ready, LearnerOnly, "ap"), (4, Learner, Ready, Stay, "eu")], 3, None, "a learner-only node never votes"),
+        (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, LearnerOnly, "eu"), (4, Learner, Ready, Stay, "eu")], 3, Some(vote(&[1, 2, 4])), "a voter restarted as learner-only is replaced"),
+        (&[L, (2, Voter, Ready, Stay, "eu"), (3, Learner, Ready, Drain, "eu")], 3, None, "a draining learner stays a member"),
         (&[L, (2, Voter, Unresponsive, Stay, "eu"), (3, Voter, Ready, Leave, "eu")], 3, None, "without it no majority would answer"),
         (&[L, (2, Voter, Unresponsive, Stay, "eu"), (3, Voter, Ready, Leave, "eu"), (4, Learner, Ready, Stay, "eu")], 3, Some(vote(&[1, 2, 4])), "with another in its place one does"),
-        (&[(1, Voter, Ready, Leave, "eu"), (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, Stay, "eu")], 3, Some(TransferLeader(2)), "a leader that goes hands over first"),
+        (&[(1, Voter, Ready, Leave, "eu"), (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, Stay, "eu")], 3, Some(TransferLeader(2)), "a leaving leader transfers leadership first"),
         (&[(1, Voter, Ready, Leave, "eu"), (2, Learner, Ready, Stay, "eu")], 3, Some(vote(&[1, 2])), "to somebody that votes"),
         (&[(1, Voter, Ready, Leave, "eu"), (2, Learner, Behind, Stay, "eu")], 3, None, "and is ready"),
-        (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, Stay, "us"), (4, Voter, Unresponsive, Stay, "ap"), (5, Voter, Ready, Stay, "us")], 3, Some(vote(&[1, 2, 3])), "fewer are wanted: the silent one first, then where most stand"),
+        (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, Stay, "us"), (4, Voter, Unresponsive, Stay, "ap"), (5, Voter, Ready, Stay, "us")], 3, Some(vote(&[1, 2, 3])), "fewer are wanted: drop the unresponsive one, then one from the largest region"),
     ];
     for (number, (nodes, wanted, expected, why)) in cases.into_iter().enumerate() {
         let step = plan(world(nodes, wanted).scene()).map(|change| change.step);
@@ -218,7 +218,7 @@ fn the_next_step() {
     }
 }
 
-/// The nodes, who is preferred, the step, and why.
+/// The nodes, the preferred voters, the expected step, and the reason.
 type Preference<'a> = (Vec<Node>, &'a [NodeId], Option<Step>, &'a str);
 
 #[test]
@@ -253,7 +253,7 @@ fn an_unfinished_change_is_waited_for_and_completed() {
     world.membership.phase = Phase::Committed;
     assert_eq!(plan(world.scene()).map(|change| change.step), Some(vote(&[1, 2, 4])));
     world.leader = 3;
-    assert_eq!(plan(world.scene()).map(|change| change.step), Some(Step::TransferLeader(1)), "by who stays");
+    assert_eq!(plan(world.scene()).map(|change| change.step), Some(Step::TransferLeader(1)), "a remaining voter completes it");
     world.leader = 1;
     for (silent, why) in [([2, 3], "of the old voters"), ([2, 4], "of the new ones")] {
         let mut world = world.clone();
@@ -264,7 +264,7 @@ fn an_unfinished_change_is_waited_for_and_completed() {
     }
 }
 
-/// Every state that a node can be in; one that is absent is none.
+/// Every state that a node can be in. `None` means that the node is absent.
 const STATES: [Option<(Role, Health, Intent)>; 16] = [
     None,
     Some((Voter, Ready, Stay)),
@@ -299,7 +299,7 @@ fn check(states: &[usize], leader: Intent, places: [&'static str; 5]) {
     for (wanted, leader_id) in [(3, 1), (3, 9), (5, 1), (5, 9)] {
         let mut nodes = nodes.clone();
         nodes.push((leader_id, Voter, Ready, leader, places[0]));
-        // Who prefers has chosen the places, too.
+        // Preferred voters override spreading, so test them only within one location.
         let preferences: &[&[NodeId]] = if places == ["eu"; 5] { &[&[], &[3], &[5, 2]] } else { &[&[]] };
         for preferred in preferences {
             let preferred = preferred.to_vec();
@@ -311,7 +311,7 @@ fn check(states: &[usize], leader: Intent, places: [&'static str; 5]) {
     }
 }
 
-/// Nodes in one place are alike, but for their ids, which decide only between equals: two orders of each choice are enough.
+/// Nodes in one location differ only in their ids, which only break ties, so two orders of each choice are enough.
 #[test]
 fn from_every_state_of_five_nodes_the_steps_are_safe_and_arrive() {
     let sorted = choices(STATES.len(), 4).filter(|states| states.is_sorted());
@@ -324,7 +324,7 @@ fn from_every_state_of_five_nodes_the_steps_are_safe_and_arrive() {
     }
 }
 
-/// The states that matter for places, in every order, with every way to spread five nodes over three regions or zones.
+/// Checks the states that affect placement, in every order, for every spread of five nodes over three regions or zones.
 #[test]
 fn wherever_five_nodes_stand_a_majority_survives_what_it_can() {
     let states = [1, 6, 8, 10];

@@ -86,7 +86,7 @@ impl Node {
     }
 }
 
-/// A node with a cluster of one and a snapshot of it.
+/// Returns the only node of a newly bootstrapped cluster.
 async fn founded(folder: &Path, cluster: u8) -> Node {
     let mut node = open(folder).expect("a new one");
     let members = Membership::new(vec![[1].into()], BTreeMap::from([(1, member("n1"))])).expect("one of one");
@@ -124,7 +124,7 @@ async fn it_starts_with_its_newest_whole_snapshot() {
     let node = open(folder.path()).expect("there is an older one");
     assert_eq!(node.bytes(), old);
     assert_eq!(node.damaged.iter().map(|one| one.position.index).collect::<Vec<_>>(), [3]);
-    assert!(folder.path().join("snapshot-3-3.damaged").exists(), "people may look at it");
+    assert!(folder.path().join("snapshot-3-3.damaged").exists(), "kept for inspection");
 }
 
 #[tokio::test]
@@ -158,7 +158,7 @@ async fn a_snapshot_is_installed_whole_or_not_at_all() {
     let file = leader.current().await.expect("there").snapshot;
     let file = node.received(file, |_| ());
     let wrong = SnapshotMetadata { last_log_id: Some(position(9)), ..head.clone() };
-    let why = node.install(&wrong, file).await.expect_err("it is not what it is said to be");
+    let why = node.install(&wrong, file).await.expect_err("the metadata does not match");
     assert!(why.to_string().starts_with("expected a snapshot of"), "{why}");
     let foreign = other.snapshot().await;
     let file = node.received(foreign.snapshot, |_| ());
@@ -177,7 +177,7 @@ async fn a_snapshot_is_installed_whole_or_not_at_all() {
     node.install(&head, file).await.expect("whole");
     assert_eq!(node.bytes(), leader.bytes());
     assert_eq!(*node.heard.lock().expect("no panic"), [Event::Replaced]);
-    assert_eq!(node.current().await.expect("on the shelf").meta, head);
+    assert_eq!(node.current().await.expect("stored").meta, head);
     drop(node);
     assert_eq!(open(folders[2].path()).expect("as it was left").bytes(), leader.bytes());
 }

@@ -126,9 +126,9 @@ mod tests {
             (3,       1,   1_315,  None,      0,    150, "the second lets the first try"),
             (3,       0,   1_300,  None,    400,    295, "far away the others' leases end later"),
             (3,       1,   1_300,  None,    400,  1_245, "and a turn is longer"),
-            (3,       0,   9_000,  Some(0),   0,    487, "again after all had theirs"),
-            (1,       0,   0,      None,      0,      0, "alone nobody is waited for"),
-            (1,       0,   100,    Some(100), 0,  1_215, "but a slow disk is"),
+            (3,       0,   9_000,  Some(0),   0,    487, "a retry waits for all other voters"),
+            (1,       0,   0,      None,      0,      0, "a single voter does not wait"),
+            (1,       0,   100,    Some(100), 0,  1_215, "but its retry waits for a slow disk"),
         ];
         let ms = Duration::from_millis;
         for (voters, rank, silence, asked, trip, wait, why) in rows {

@@ -1,4 +1,4 @@
-//! The shelf on a real disk: what has a snapshot's name is whole, two are kept, and nothing unfinished stays.
+//! Tests of the on-disk snapshot store: named snapshots are complete, two are kept, and partial files are removed.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use super::folder::Disk;
 use super::*;
 
 fn shelf(folder: &Path) -> SnapshotStore {
-    SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a shelf")
+    SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a store")
 }
 
 fn names(folder: &Path) -> Vec<String> {
@@ -63,8 +63,8 @@ fn what_was_not_kept_was_never_there() {
     put(&shelf, 7);
     assert_eq!(names(folder), ["2.part", "snapshot-7-1"], "a process that died");
     let again = super::SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder")))
-        .expect("a shelf");
-    assert_eq!(names(folder), ["snapshot-7-1"], "is swept up after by the next");
+        .expect("a store");
+    assert_eq!(names(folder), ["snapshot-7-1"], "the next start cleans up");
     assert_eq!(again.list().expect("names").len(), 1);
 }
 

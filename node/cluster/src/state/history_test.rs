@@ -1,4 +1,4 @@
-//! Volumes and warnings step by step. After each step the state goes through a snapshot.
+//! Tests of archive volumes and budget warnings. The state is restored from a snapshot after each step.
 
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::ledger::command::{Adjustment, Command};
@@ -60,11 +60,11 @@ fn a_row_is_in_one_place_whatever_leaders_propose() {
     let raise = Proposal::Change(Box::new(Change { expects: 2, setting: Setting::Format(2) }));
     #[rustfmt::skip]
     let steps = [
-        (row("a"),            (1, 0, 0), "booked in format 1"),
-        (raise,               (1, 0, 0), "taken along"),
+        (row("a"),            (1, 0, 0), "recorded in format 1"),
+        (raise,               (1, 0, 0), "kept by the upgrade"),
         (step(0, Step::Seal), (0, 1, 0), "sealed"),
         (row("b"),            (1, 1, 0), "a late one is a further row"),
-        (step(0, Step::Seal), (1, 1, 0), "said twice"),
+        (step(0, Step::Seal), (1, 1, 0), "repeated"),
         (step(0, commit(1)),  (1, 1, 0), "never offered"),
         (step(0, offer(1)),   (1, 1, 0), "written"),
         (step(0, offer(2)),   (1, 1, 0), "written again by a new leader"),
@@ -93,7 +93,7 @@ fn a_crossing_is_one_warning() {
         (level(9, 80, 10),          vec![50, 80],     "another node saw it too"),
         (Record::Delivered((3, 0)), vec![80],         "one was delivered"),
         (level(9, 50, 10),          vec![80],         "a node that lags"),
-        (level(9, 0, 20),           vec![80],         "it was given more"),
+        (level(9, 0, 20),           vec![80],         "the limit was raised"),
         (level(9, 50, 20),          vec![80, 50],     "and crosses again"),
         (level(0, 50, 20),          vec![80, 50],     "a window that is over"),
         (level(19, 50, 20),         vec![80, 50, 50], "the next window"),

@@ -1,4 +1,4 @@
-//! What the store takes and what it refuses, entry by entry; that it is the same on every node, and after a snapshot.
+//! Tests of which entries the replicated state accepts and refuses, and that it is deterministic across snapshots.
 
 use tollgate_ratelimit::ledger::command::{Command, NodeId};
 use tollgate_ratelimit::ledger::outcome::{Outcome, Rejected};
@@ -78,7 +78,7 @@ fn after(proposals: &[Proposal]) -> State {
     state
 }
 
-/// Applies one entry after another and compares each answer. A refusal must leave the bytes as they were.
+/// Applies the entries in order and checks each result. A refused entry must not change the state.
 fn check(steps: &[(Proposal, Applied, &str)]) -> State {
     let mut state = State::new(1);
     for (index, (proposal, expected, why)) in (2..).zip(steps) {
@@ -118,20 +118,20 @@ fn a_cluster_is_founded_once_and_before_all_else() {
         (even,                                   voters("4"),                  "an even number is no better than one less"),
         (nameless,          refused(Refused::invalid("name", "not to be empty", "nothing")), "the first node is a node"),
         (found(|_| ()),                          Applied::Founded,             "a cluster"),
-        (found(|_| ()),                          Applied::Founded,             "asked twice: the answer was lost"),
+        (found(|_| ()),                          Applied::Founded,             "a retry after a lost response"),
         (other,             refused(Refused::AlreadyFounded { cluster: CLUSTER }), "another cluster's founding"),
-        (change(5, Setting::Voters(5)),          conflict("the cluster", 5, 6), "going out from what never was"),
-        (change(6, Setting::Voters(5)),          changed(10),                  "going out from what is"),
-        (change(6, Setting::Voters(3)),          conflict("the cluster", 6, 10), "the second of two who saw the same"),
+        (change(5, Setting::Voters(5)),          conflict("the cluster", 5, 6), "a wrong revision"),
+        (change(6, Setting::Voters(5)),          changed(10),                  "the current revision"),
+        (change(6, Setting::Voters(3)),          conflict("the cluster", 6, 10), "a stale revision"),
         (change(10, Setting::Voters(2)),         voters("2"),                  "an even number"),
-        (change(10, Setting::Authority(Some(large))), too_long,                "limits are kept later, too"),
+        (change(10, Setting::Authority(Some(large))), too_long,                "limits also apply to changes"),
         (change(10, Setting::GossipKeys(vec![Ciphertext(vec![]); 3])),
                             refused(Refused::full("keys of gossip", 2)),       "one old key at most"),
         (change(10, Setting::Format(0)),
                             refused(Refused::invalid("format", "one that is not older", 0)), "never back"),
         (change(10, Setting::JoinToken(Some([7; 32]))), changed(16),           "a token"),
         (change(16, Setting::Preferred(vec![1; 6])), refused(Refused::full("preferred voters", 5)), "more than may vote"),
-        (change(16, Setting::Preferred(vec![9, 1])), changed(18),              "who should vote first"),
+        (change(16, Setting::Preferred(vec![9, 1])), changed(18),              "preferred voters"),
     ];
     let state = check(&steps);
     let cluster = state.cluster().expect("founded");
@@ -163,17 +163,17 @@ fn an_id_is_handed_out_once() {
         (register(2, "n2"),     registered(3),     "asked twice, the same one"),
         (register(3, "n2"),     registered(5),     "a name is only a label"),
         (arrive(3, 1, "n2"),    Applied::Arrived,  "its first run"),
-        (arrive(3, 1, "n2"),    Applied::Arrived,  "said twice"),
+        (arrive(3, 1, "n2"),    Applied::Arrived,  "repeated"),
         (arrive(3, 1, "copy"),  old(1, 1),         "a copy of its data folder, elsewhere"),
         (arrive(3, 4, "moved"), Applied::Arrived,  "runs need not be counted without gaps"),
         (arrive(3, 2, "n2"),    old(4, 2),         "an old run that comes late"),
         (arrive(4, 1, "n2"),    refused(Refused::UnknownNode { node: 4 }), "an id that was never handed out"),
         (forget(3),             Applied::Forgotten, "it never comes back"),
-        (forget(3),             Applied::Forgotten, "said twice"),
+        (forget(3),             Applied::Forgotten, "repeated"),
         (forget(4),             refused(Refused::UnknownNode { node: 4 }), "there is none"),
-        (arrive(3, 5, "moved"), gone("moved"),     "and it does come back"),
-        (register(2, "n2"),     gone("moved"),     "its request is no way around"),
-        (register(4, "n2"),     registered(17),    "as a new one it may"),
+        (arrive(3, 5, "moved"), gone("moved"),     "a forgotten node restarts"),
+        (register(2, "n2"),     gone("moved"),     "its old request is refused too"),
+        (register(4, "n2"),     registered(17),    "it may join as a new node"),
     ];
     let state = check(&steps);
     assert_eq!(state.nodes().all().map(|(id, _)| id).collect::<Vec<_>>(), [1, 5, 17]);
@@ -228,12 +228,12 @@ fn resources_change_together_or_not_at_all() {
         (vec![edit("a", Absent, Some("1")), edit("b", Absent, Some("1"))], edited(3), "two at once"),
         (vec![edit("c", Any, Some("1")), edit("a", Absent, Some("2"))], conflict(&budget("a"), 0, 3), "c is not written either"),
         (vec![edit("a", Revision(3), Some("2")), edit("b", Revision(2), None)], conflict(&budget("b"), 2, 3), "nor a changed"),
-        (vec![edit("a", Revision(3), Some("2")), edit("b", Revision(3), None)], edited(6), "what was seen is what is"),
+        (vec![edit("a", Revision(3), Some("2")), edit("b", Revision(3), None)], edited(6), "the revisions match"),
         (vec![edit("a", Any, Some("2"))],                 edited(6),  "as it is already: its revision stays"),
         (vec![edit("a", Revision(6), Some("3"))],         edited(8),  "so it is still the one that was seen"),
         (vec![edit("b", Any, None)],                      edited(8),  "taking away what is not there"),
         (vec![edit("b", Revision(3), None)],              conflict(&budget("b"), 3, 0), "unless it was expected"),
-        (vec![edit("a", Any, Some("4")), edit("a", Any, None)], refused(twice), "which one would it be?"),
+        (vec![edit("a", Any, Some("4")), edit("a", Any, None)], refused(twice), "ambiguous edits"),
         (vec![edit("", Any, Some("1"))], refused(Refused::invalid("name", "not to be empty", "nothing")), "no name"),
         (vec![edit("d", Any, Some("1")), edit("e", Any, Some(&long))],
                       refused(Refused::TooLong { what: budget("e"), bytes, most }), "one is too long: none is written"),
@@ -248,7 +248,7 @@ fn resources_change_together_or_not_at_all() {
     written(&state);
 }
 
-/// Something of everything.
+/// Returns a state with data of every kind.
 fn full() -> State {
     let sealed =
         Edit { manifest: Some(Manifest::Sealed(Ciphertext(vec![9; 99]))), ..edit("s", Expected::Any, None) };
@@ -308,7 +308,7 @@ fn a_snapshot_of_a_newer_format_is_refused_by_its_name() {
         why,
         RestoreError::UnsupportedFormat(UnsupportedFormat { supported: FORMAT, got: FORMAT + 1 })
     );
-    assert!(why.may_be_intact(), "an older snapshot is no way around");
+    assert!(why.may_be_intact(), "no fallback to an older snapshot");
     assert_eq!(
         why.to_string(),
         "the cluster uses data format 4, but this version supports up to 3: upgrade Tollgate"

@@ -144,7 +144,7 @@ async fn a_forged_certificate_opens_nothing() {
         let authority = ours.authority.certificate().clone();
         let keys = Keys::new(&Credentials { name, issued, authority, own: None }).unwrap();
         let refused = hello(&Peers::new(keys), &target(1, server.address())).await.unwrap_err();
-        assert!(!matches!(refused, CallError::Refused(_)), "it came as far as the gate: {refused}");
+        assert!(!matches!(refused, CallError::Refused(_)), "the TLS handshake succeeded: {refused}");
         until(|| logged.text().contains(said)).await;
     }
 }
@@ -187,7 +187,7 @@ async fn noise_does_no_harm() {
         stream.shutdown().await.unwrap();
         let mut answer = Vec::new();
         let _cut = timeout(SOON, stream.read_to_end(&mut answer)).await.expect("it is closed");
-        assert!(answer.len() < 100, "it was told {} bytes", answer.len());
+        assert!(answer.len() < 100, "the server sent {} bytes", answer.len());
     }
     until(|| logged.text().matches("was rejected").count() == noises.len()).await;
     assert_eq!(hello(&cluster.peers(2), &target(1, server.address())).await.unwrap(), "2");

@@ -233,7 +233,7 @@ mod tests {
         for (second, is_missing, is_tried, why) in [
             (0, true, true, "the first"),
             (1, true, true, "it may be starting"),
-            (60, true, true, "the last of these"),
+            (60, true, true, "the end of the grace period"),
             (61, true, false, "it is gone"),
             (90, true, true, "gossip may be wrong"),
             (91, true, false, "it was not"),

@@ -110,7 +110,7 @@ async fn who_has_not_is_refused_with_a_reason() {
     let another = format!("another cluster, {}", open.cluster.id);
     #[rustfmt::skip]
     let cases = [
-        // whom    token      expected                      why
+        // seed    token      expected                      why
         (&open, &guessed,  "not valid for this cluster"), // another secret
         (&past, &expired,  "expired"),                    // right, but too late
         (&open, &foreign,  another.as_str()),             // the token of another cluster
@@ -201,7 +201,7 @@ async fn who_takes_connections_and_says_nothing_is_passed_over() {
     let admitted =
         join(&addresses, &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await.unwrap();
     assert_eq!(admitted.name().node, 10);
-    assert!(began.elapsed() < ATTEMPT_TIMEOUT, "the whole time of an attempt is for who is of the cluster");
+    assert!(began.elapsed() < ATTEMPT_TIMEOUT, "a silent seed must not use the full timeout");
 }
 
 #[tokio::test]

@@ -158,7 +158,7 @@ mod tests {
         for method in Method::ALL {
             assert_eq!(Method::from_path(method.path()), Some(method));
         }
-        assert_eq!(Method::from_path(JOIN_PATH), None, "who has a certificate has joined");
+        assert_eq!(Method::from_path(JOIN_PATH), None, "members cannot call join");
         assert!(Method::Append.max_request_bytes() > MAX_COMMAND_BYTES + FRAMING_BYTES);
     }
 }

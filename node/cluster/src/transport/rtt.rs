@@ -88,7 +88,7 @@ mod tests {
             (1, Some(900), 2, "it was busy"),
             (1, Some(300), 2, "perhaps again"),
             (1, Some(310), 300, "it is far now"),
-            (1, None, 300, "silence says nothing"),
+            (1, None, 300, "no response changes nothing"),
             (2, Some(5), 5, "the far one votes no more"),
         ] {
             distances.record(&[(node, rtt.map(Duration::from_millis))].into());

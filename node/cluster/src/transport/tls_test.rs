@@ -11,7 +11,7 @@ use super::*;
 use crate::identity::authority::Authority;
 use crate::transport::testing::{Cluster, LogRecorder};
 
-/// Lines of 64 characters, as PEM has them, from what rcgen writes.
+/// Writes DER bytes as a PEM file.
 fn write_pem(path: &Path, kind: &str, der: &[u8]) {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = String::new();
@@ -26,7 +26,7 @@ fn write_pem(path: &Path, kind: &str, der: &[u8]) {
     fs::write(path, format!("-----BEGIN {kind}-----\n{text}\n-----END {kind}-----\n")).unwrap();
 }
 
-/// A certificate for the node, with its root and its key, in the folder.
+/// Writes a node certificate, its root and its key to the folder.
 fn write(folder: &Path, name: NodeName, node: u64) -> CertificateFiles {
     let authority = Authority::create(name.cluster, SystemTime::now());
     let key = KeyPair::generate().unwrap();
@@ -81,7 +81,7 @@ async fn files_are_followed_and_bad_ones_change_nothing() {
         }
     };
     tokio::time::timeout(soon, complained).await.unwrap();
-    assert!(!changes.has_changed().unwrap(), "what can't be used came into force");
+    assert!(!changes.has_changed().unwrap(), "invalid files were applied");
 
     write(folder.path(), name, 7);
     tokio::time::timeout(soon, changes.changed()).await.unwrap().unwrap();

@@ -56,7 +56,7 @@ async fn what_is_said_is_heard() {
         assert_eq!(downs.next().await.unwrap().unwrap(), nudge());
     }
     drop(said);
-    assert!(downs.next().await.is_none(), "the wallet had nothing more to say");
+    assert!(downs.next().await.is_none(), "the stream ends with its input");
 }
 
 #[tokio::test]
@@ -93,5 +93,5 @@ fn what_is_no_batch_is_refused() {
         let error = decode_wallet_message(&message).unwrap_err().to_string();
         assert!(error.contains(expected), "expected `{expected}`: {error}");
     }
-    assert!(decode_leader_message(&batch).is_err(), "a batch is no answer");
+    assert!(decode_leader_message(&batch).is_err(), "a batch is not a response");
 }

@@ -117,13 +117,13 @@ fn the_marker_moves_with_each_vote_and_else_at_rest() {
     assert!(marked().contains("reached 2\nvotes 1\n"), "a vote must not be forgotten");
     group(&mut engine, 3);
     engine.sync().unwrap();
-    assert!(marked().contains("reached 3\n"), "nothing has changed since the last sync: the log rests");
+    assert!(marked().contains("reached 3\n"), "nothing has changed since the last sync: the log is idle");
     engine.truncate_after(Some(2)).unwrap();
     assert!(marked().contains("reached 2\n"), "before the entry is gone");
     engine.purge(2).unwrap();
     engine.sync().unwrap();
     engine.sync().unwrap();
-    assert!(marked().contains("reached 2\n"), "what was purged was reached");
+    assert!(marked().contains("reached 2\n"), "purged entries still count");
 }
 
 #[test]

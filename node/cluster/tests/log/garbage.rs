@@ -108,10 +108,10 @@ fn a_store_that_sled_finds_in_order_is_tried_all_the_same() {
         ("the first is missing", |db| lose(db, &entry(1, 0)), "chain after the start"),
         ("the last is missing", |db| lose(db, &entry(400, 0)), "expected entries up to 400 and 1 saved votes, found entries up to 399"),
         ("an entry is another's", |db| put(db, &entry(200, 0), &db.get(entry(201, 0)).unwrap().unwrap()), "entry 200: expected checksum"),
-        ("a byte is another", |db| put(db, &entry(300, 0), &flipped(&db.get(entry(300, 0)).unwrap().unwrap())), "entry 300: expected checksum"),
+        ("a byte is changed", |db| put(db, &entry(300, 0), &flipped(&db.get(entry(300, 0)).unwrap().unwrap())), "entry 300: expected checksum"),
         ("an entry ends early", |db| put(db, &entry(300, 0), &[0; 11]), "entry 300: expected a header of 12 bytes, got 11"),
         ("a part is missing", |db| lose(db, &entry(LONG, 1)), "expected part 1 of entry 111, got part 0 of 112"),
-        ("the vote is another", |db| put(db, b"sv", &flipped(&db.get(b"sv").unwrap().unwrap())), "Vote: expected checksum"),
+        ("the vote is changed", |db| put(db, b"sv", &flipped(&db.get(b"sv").unwrap().unwrap())), "Vote: expected checksum"),
         ("a key that is not ours", |db| put(db, b"x", b"y"), "unrecognized log key [78]"),
     ];
     let intact = log();

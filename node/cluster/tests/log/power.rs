@@ -54,7 +54,7 @@ fn sled_as_it_is_loses_what_it_acknowledged() {
         }
     }
     print_line(&format!("bare sled, power cut {} times: {lost} lost something", cuts.lives * CUTS_EACH));
-    assert!(lost > 0, "the trial can't see a loss");
+    assert!(lost > 0, "the test cannot detect data loss");
 }
 
 /// The last entry and the last vote that survived a power cut.

@@ -95,7 +95,7 @@ async fn what_nobody_waits_for_is_durable_with_the_next_group_or_at_rest() {
     let (disk, log, mut writer) = memory();
     log.save_unsynced(Slot::Committed, b"3".to_vec()).await.unwrap();
     writer.run_batch();
-    assert_eq!(disk.unsynced(), 1, "a note alone costs no sync");
+    assert_eq!(disk.unsynced(), 1, "an unsynced save triggers no sync");
     writer.flush_idle();
     assert_eq!(disk.unsynced(), 0);
     assert_eq!(log.read(Slot::Committed).unwrap().as_deref(), Some(&b"3"[..]));
@@ -108,7 +108,7 @@ async fn a_vote_is_durable_when_it_is_saved_and_nothing_overtakes_it() {
     let (to, outcomes) = mpsc::channel();
     log.append(records(1, 2), report_to("before", &to)).await.unwrap();
     log.save(Slot::Vote, b"you".to_vec()).await.unwrap();
-    assert_eq!(outcomes.try_recv(), Ok(("before", true)), "what was asked before is durable too");
+    assert_eq!(outcomes.try_recv(), Ok(("before", true)), "the earlier append is durable too");
     disk.crash(0);
     assert_eq!(disk.open().read(Slot::Vote).unwrap().as_deref(), Some(&b"you"[..]));
     drop(thread);
@@ -136,7 +136,7 @@ async fn a_failed_sync_is_told_to_all_and_is_the_end() {
     assert!(log.entries(1, 2).await.is_err() && log.save(Slot::Vote, Vec::new()).await.is_err());
     assert!(log.failure().is_some());
     disk.crash(0);
-    assert_eq!(disk.open().range().unwrap(), Some((1, 2)), "what was told of is there");
+    assert_eq!(disk.open().range().unwrap(), Some((1, 2)), "acknowledged entries survive");
 }
 
 #[tokio::test]
@@ -172,7 +172,7 @@ async fn a_full_queue_makes_who_asks_wait() {
         waited
     });
     second.unwrap();
-    assert!(waited, "there was no room");
+    assert!(waited, "the queue was full");
     assert_eq!(log.range().unwrap(), Some((1, 2)));
 }
 

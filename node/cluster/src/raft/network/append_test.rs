@@ -73,7 +73,7 @@ async fn nobody_is_dialled_before_there_is_something_to_say() {
     assert!(waits.is_err(), "{waits:?}");
 
     say.send(request()).await.unwrap();
-    let failed = answers.next().await.expect("it is told");
+    let failed = answers.next().await.expect("the failure is reported");
     assert!(matches!(failed, Err(RPCError::Unreachable(_))), "{failed:?}");
     assert!(answers.next().await.is_none());
 }

@@ -179,7 +179,7 @@ mod tests {
             async move {
                 let request: FetchRequest = unpack(&messages.next().await.unwrap()?)?;
                 noted.lock().unwrap().push(request.parts);
-                Ok(remaining_chunks(&theirs, request)?.take(3).boxed()) // The head and two more.
+                Ok(remaining_chunks(&theirs, request)?.take(3).boxed()) // The header and two chunks.
             }
         });
         let cluster = Cluster::new();

@@ -91,7 +91,7 @@ async fn a_snapshot_goes_over_whole() {
         let sent = send(&receiver.way(), vote(), snapshot, RPCOption::new(Duration::from_mins(2))).await;
         assert_eq!(sent.unwrap().vote, vote());
         assert!(receiver.received.recv().await.unwrap().unwrap() == content, "{bytes} bytes came changed");
-        assert_eq!(receiver.left(), 0, "what is not kept takes itself away");
+        assert_eq!(receiver.left(), 0, "a discarded snapshot is deleted");
     }
 }
 
@@ -118,11 +118,11 @@ async fn what_is_changed_cut_or_out_of_order_is_refused() {
         // messages                                                        expected
         (vec![head(1500), first.clone(), second.clone(), end.clone()],     None),
         (vec![head(1500), flipped, second.clone(), end.clone()],           Some("chunk has checksum")),    // a flipped byte
-        (vec![head(1500), second.clone(), first.clone(), end.clone()],     Some("with checksum")), // parts changed places
+        (vec![head(1500), second.clone(), first.clone(), end.clone()],     Some("with checksum")), // reordered chunks
         (vec![head(1500), first.clone(), end.clone()],                     Some("1000 with")),       // a part is missing
         (vec![head(1500), first.clone(), second.clone()],                  Some("ended early")),         // the end is missing
-        (vec![head(1000), first.clone(), second.clone(), end.clone()],     Some("already got 1500")), // more than it said
-        (vec![first.clone(), second.clone(), end.clone()],                 Some("header first")),      // no head
+        (vec![head(1000), first.clone(), second.clone(), end.clone()],     Some("already got 1500")), // more than announced
+        (vec![first.clone(), second.clone(), end.clone()],                 Some("header first")),      // no header
         (vec![head(1500), first.clone(), head(1500), end.clone()],         Some("header twice")),
         (vec![head(1500), first.clone(), Bytes::from_static(b"?")],        Some("cannot decode a snapshot")),
         (vec![head(1500), first.clone(), end.slice(..5)],                  Some("cannot decode a snapshot")),
