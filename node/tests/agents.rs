@@ -1,8 +1,9 @@
-//! Coding agents in whole turns, each with a call of a tool, over every kind of provider: Claude Code speaks Anthropic's dialect,
-//! Codex OpenAI's Responses. One conversation goes through all models, so that each reads what the others said and called. At its end
-//! it has outgrown its context, by the words of a provider that the agent does not know.
+//! Runs complete coding agent turns, each with a tool call, against every kind of provider. Claude Code uses
+//! Anthropic's dialect and Codex uses OpenAI's Responses API. One conversation goes through all models, so each model
+//! reads the others' messages and tool calls. At the end, a provider that the agent does not know reports that the
+//! context window is exceeded.
 //!
-//! Their own model would not know the simulated provider from a real one: it refuses what the real ones refuse.
+//! The simulated provider is strict: it rejects the requests that real providers reject.
 
 use std::process::Command;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use tollgate_harness::{Gateway, Simulator};
 
 const TURN: Duration = Duration::from_mins(2);
 
-/// OpenAI, those who imitate it, Anthropic, Google and Amazon. The first one comes again at the end.
+/// OpenAI, an OpenAI-compatible server, Anthropic, Google and Amazon. The first model is repeated at the end.
 const MODELS: [&str; 6] = [
     "gpt-5.6",
     "qwen3.6",
@@ -27,7 +28,7 @@ const MODELS: [&str; 6] = [
     "us.anthropic.claude-sonnet-4-6",
     "gpt-5.6",
 ];
-/// Of a server that says once that the conversation is too long.
+/// A model whose server reports once that the conversation is too long.
 const FULL: &str = "small-context";
 
 struct Bed {
@@ -38,7 +39,7 @@ struct Bed {
 }
 
 impl Bed {
-    /// None: the packages can't be had.
+    /// Returns `None` if the packages are unavailable.
     async fn new(test: &str, package: &str) -> Option<Self> {
         let packages = match Packages::prepare(test, &[package]) {
             Ok(packages) => packages,
@@ -81,7 +82,7 @@ impl Bed {
     }
 }
 
-/// What the agent wrote.
+/// Runs the agent and returns its standard output.
 fn said(command: &mut Command) -> String {
     let output = run_with_timeout(command, TURN).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
@@ -102,16 +103,16 @@ async fn claude_code() {
         let turn: Value = serde_json::from_str(&said(&mut claude)).unwrap();
         let whole = (turn["is_error"].as_bool(), turn["stop_reason"].as_str());
         assert_eq!(whole, (Some(false), Some("end_turn")), "{model}: {turn}");
-        // The call, and the answer to what it found.
+        // The tool call, and the response to its result.
         assert!(turn["num_turns"].as_u64() >= Some(2), "{model}: {turn}");
         session = turn["session_id"].as_str().map(str::to_owned);
     }
-    // It has made room by itself.
+    // The agent compacted the conversation.
     let files = glob(&bed.home.path().join(".claude/projects"));
     assert!(files.iter().any(|file| file.contains("compact_boundary")), "{} files", files.len());
 }
 
-/// What the files of the folders in `folder` hold.
+/// The contents of the files in the subfolders of `folder`.
 fn glob(folder: &std::path::Path) -> Vec<String> {
     let inside = |folder: &std::path::Path| -> Vec<_> {
         std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect()
@@ -142,7 +143,7 @@ async fn codex() {
         let has =
             |kind: &str| events.iter().any(|event| event["type"] == kind || event["item"]["type"] == kind);
         if model == FULL {
-            // It says so, rather than to try again.
+            // Codex reports the error instead of retrying.
             assert!(has("turn.failed") && text.contains("ran out of room"), "{text}");
         } else {
             assert!(has("command_execution") && has("agent_message"), "{model}: {text}");

@@ -1,7 +1,6 @@
-//! A budget is felt only when it binds: a request that its budgets can pay reaches the provider byte for byte as without any,
-//! and its answer comes whole.
+//! A budget with enough left has no effect: the request reaches the provider unchanged, and the response is complete.
 //!
-//! Every recorded request is put to two consumers, one under strict budgets of every unit that have plenty, one without any.
+//! Each recorded request is sent as two consumers: one has ample strict budgets of every unit, the other has none.
 
 mod recorded;
 
@@ -25,7 +24,7 @@ const UNITS: [(&str, &str); 8] = [
     ("cost", "1000000 USD"),
     ("{cel: \"input_tokens + output_tokens * 4u\"}", "1G"),
 ];
-/// Who serves what says so in its header, and what the upstream calls the model; empty: as the client does.
+/// The routing header's value, the backend, and the upstream model name (empty: the client's name).
 #[rustfmt::skip]
 const SERVED: [(&str, &str, &str); 17] = [
     ("openai",               "openai",    ""),
@@ -46,7 +45,7 @@ const SERVED: [(&str, &str, &str); 17] = [
     ("vertex_predict",       "vertex",    "text-embedding-005"),
     ("vertex_predict_query", "vertex",    "gemini-embedding-001"),
 ];
-/// Below this the walk has lost its way.
+/// Fewer successful responses than this mean that the test itself is broken.
 const FEWEST_ANSWERED: usize = 460;
 
 fn manifest() -> String {
@@ -86,7 +85,7 @@ fn routes() -> String {
     SERVED.iter().map(one).collect()
 }
 
-/// What the provider received, and what the client did.
+/// What the provider and the client received.
 #[derive(Debug, PartialEq, Eq)]
 struct Exchange {
     received: Vec<Value>,
@@ -105,7 +104,7 @@ async fn put(simulator: &Simulator, gateway: &Gateway, ask: &TestRequest, consum
     Exchange { received, status: answer.status, answer: without(&String::from_utf8_lossy(&answer.body)) }
 }
 
-/// Takes out what no two requests have in common.
+/// Removes the values that differ for every request.
 fn without_ids(request: &mut Value) {
     let request = request.as_object_mut().unwrap();
     request.retain(|name, _| !["number", "at_ms"].contains(&name.as_str()));
@@ -148,7 +147,7 @@ async fn what_budgets_can_pay_is_asked_and_answered_as_without_them() {
             status => refused.push(format!("{status} {case}: {}", free.answer)),
         }
     }
-    // The simulator refuses signatures that it never gave, and what the golden files have wrong on purpose.
+    // The simulator rejects signatures that it did not issue, and deliberately invalid golden files.
     let refused = refused.join("\n");
     assert!(answered >= FEWEST_ANSWERED, "{answered} of {} were answered:\n{refused}", recorded.len());
 }
@@ -162,7 +161,7 @@ async fn bed_of_all() -> TestBed {
         let answer = bed.gateway.send(&ask(consumer)).await;
         (answer.status == 200).then(|| answer.header("x-ratelimit-limit-tokens").is_some())
     };
-    assert!(until("the budgets to be kept", async || told("covered").await).await, "they cover her");
-    assert_eq!(told("free").await, Some(false), "and nobody else");
+    assert!(until("the budgets to be enforced", async || told("covered").await).await, "budgets apply to `covered`");
+    assert_eq!(told("free").await, Some(false), "no budget applies to `free`");
     bed
 }

@@ -1,4 +1,4 @@
-//! Azure with tokens of Entra: an application's secret is exchanged, and the token is renewed and never used late.
+//! Azure with Entra tokens: a client secret is exchanged for a token, which is renewed and never used after expiry.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -61,7 +61,7 @@ impl Entra {
     }
 }
 
-/// Whether a request with a form is whole.
+/// Whether a form request has been read completely.
 fn ends(read: &[u8]) -> bool {
     String::from_utf8_lossy(read)
         .split_once("\r\n\r\n")
@@ -79,7 +79,7 @@ fn manifest(simulator: &Simulator) -> String {
            targetRefs: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: azure}]\n"
 }
 
-/// Its name is the operator's: what it costs, only an answer tells.
+/// The operator names a deployment, so only the response identifies the model to price.
 #[tokio::test]
 async fn a_deployment_costs_what_its_model_does() {
     let upstream = StubServer::start(|_asked| {
@@ -111,7 +111,7 @@ async fn an_applications_secret_is_exchanged_for_tokens() {
     gateway.send(&TestRequest::chat("gpt")).await.expect(200);
     let used = simulator.last_request().await["headers"]["authorization"].clone();
     assert!(used.as_str().unwrap().starts_with("Bearer token-"), "{used}");
-    // Nobody asks anything meanwhile.
+    // Renewal needs no requests.
     until("a third token", async || (entra.given.load(Ordering::SeqCst) >= 3).then_some(())).await;
     gateway.send(&TestRequest::chat("gpt").header("x-aigw-azure-access-token", "theirs")).await.expect(200);
     let headers = simulator.last_request().await["headers"].take();

@@ -1,4 +1,4 @@
-//! Models at Amazon Bedrock: Converse and Claude in its own words for every kind of client, signed, and the keys that sign.
+//! Amazon Bedrock: Converse and Claude's native API for every client dialect, request signing, and credentials.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,7 +16,7 @@ const CLAUDE: &str = "us.anthropic.claude-sonnet-4-5-20250929-v1:0";
 const GPT: &str = "openai.gpt-oss-120b-1:0";
 const KEY: &str = "AKIATEST:a+secret/that=signs";
 
-/// Who signs: keys in a Secret, or what the node finds; `fields` are further ones of the policy.
+/// `credentials` selects keys from a Secret or, if empty, the node's default credentials. `fields` extends the policy.
 fn manifest(simulator: &Simulator, credentials: &str, fields: &str) -> String {
     let address = simulator.address();
     let (id, secret) = KEY.split_once(':').unwrap();
@@ -44,7 +44,7 @@ fn manifest(simulator: &Simulator, credentials: &str, fields: &str) -> String {
 
 const FROM_SECRET: &str = ", credentialsFile: {secretRef: {name: keys}}";
 
-/// The text of an answer to any client, and how many tokens it says that it took.
+/// The text and the reported output tokens of a response in any dialect.
 fn read(answer: &TestResponse) -> (String, u64) {
     let pieces = if answer.header("content-type").unwrap().starts_with("application/json") {
         vec![answer.json()]
@@ -134,7 +134,7 @@ async fn failures_are_told_in_the_clients_words() {
             let answer = gateway.send(&TestRequest::messages(model).simulate(script)).await.expect(status);
             assert_eq!(answer.json()["error"]["type"], messages, "{model}");
         }
-        // In the stream: an exception is told, and a connection that breaks is no end.
+        // In a stream, an exception is reported, and a broken connection must not look like a normal end.
         let streamed =
             gateway.send(&TestRequest::messages(model).streamed().simulate("error@3")).await.expect(200);
         let last = streamed.events().last().unwrap().json();
@@ -188,7 +188,7 @@ async fn callers_may_bring_their_own_keys() {
     gateway.send(&TestRequest::chat(NOVA)).await.expect(403);
 }
 
-/// A container's endpoint for keys: each answer names another key, which is good for so many seconds.
+/// A mock container credentials endpoint. Each response has a new key with a limited lifetime.
 struct Keys {
     url: String,
     given: Arc<AtomicU64>,
@@ -229,7 +229,7 @@ async fn keys(life_s: i64) -> Keys {
 #[tokio::test]
 async fn keys_that_the_node_finds_are_renewed_and_never_used_late() {
     let simulator = Simulator::start(&[]).await;
-    // Renewed from half their life on.
+    // Keys are renewed after half of their lifetime.
     let keys = keys(6).await;
     let manifest = manifest(&simulator, "", "");
     let variables = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", keys.url.as_str()), ("HOME", "/nonexistent")];

@@ -1,5 +1,5 @@
-//! Answers that break after they began: the client gets its protocol's error event, or a broken connection, and never
-//! what could pass for a whole answer.
+//! Responses that break after they start. The client gets its protocol's error event or a broken connection, never
+//! something that looks like a complete response.
 
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::client::Event;
@@ -109,7 +109,7 @@ async fn garbage_is_passed_on_as_it_is_and_never_translated() {
     }
 }
 
-/// An answer in one piece does not begin before it is whole: it can still be refused.
+/// A non-streaming response is buffered until it is complete, so the gateway can still return an error status.
 #[tokio::test]
 async fn whole_answers_that_break_in_the_middle() {
     let Bed { gateway, simulator } = bed().await;
@@ -131,7 +131,7 @@ async fn whole_answers_that_break_in_the_middle() {
     }
 }
 
-/// The same where nobody said how long it would be: it breaks between two chunks.
+/// The same without a `Content-Length`: the response breaks between two chunks.
 #[tokio::test]
 async fn whole_answers_of_unknown_length_that_break() {
     const HALF: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n5\r\n{\"a\":\r\n";
@@ -144,7 +144,7 @@ async fn whole_answers_of_unknown_length_that_break() {
     assert_eq!(gateway.logged(&answer).await["end"], "broken_answer");
 }
 
-/// The rule's time for a request holds for a stream that flows all the while.
+/// The rule's request timeout also applies to a stream that keeps producing output.
 #[tokio::test]
 async fn a_stream_that_takes_too_long() {
     let Bed { gateway, simulator: _running } = bed().await;

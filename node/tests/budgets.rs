@@ -1,5 +1,4 @@
-//! What budgets let through, what they refuse and in which words, and what is booked: against what the provider says that
-//! it produced.
+//! Budget admission, refusals and recorded usage, compared with the usage that the provider reports.
 
 use serde_json::Value;
 
@@ -36,15 +35,15 @@ fn models(simulator: &Simulator) -> String {
 async fn bed(budgets: &str) -> (Gateway, Simulator) {
     let simulator = Simulator::start(&[]).await;
     let manifest = models(&simulator) + budgets;
-    // What is tried is who is served, not how fast this machine is now.
+    // A long wait keeps the results independent of the machine's speed.
     let arguments = &["--admission-wait", WAIT];
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
     (gateway, simulator)
 }
 
-/// Sends when the cluster has heard of the budgets: until then nobody can say what is left of them.
+/// Retries while the gateway returns 503, which it does until the cluster has loaded the budgets.
 async fn first(gateway: &Gateway, ask: &TestRequest) -> TestResponse {
-    until("budgets to be kept", async || {
+    until("budgets to be enforced", async || {
         let answer = gateway.send(ask).await;
         (answer.status != 503).then_some(answer)
     })
@@ -55,7 +54,7 @@ fn number(value: &Value) -> u64 {
     value.as_u64().unwrap_or(0)
 }
 
-/// A status, the code or type in the dialect's words, headers that are there, and headers that are not.
+/// The status, the dialect's error code or type, the expected headers, and the headers that must be absent.
 type Refusal<'a> = (u16, &'a str, &'a [(&'a str, &'a str)], &'a [&'a str]);
 
 #[track_caller]
@@ -86,9 +85,9 @@ async fn refusals_say_which_budget_and_what_to_do() {
     gateway.send(&TestRequest::messages("claude-spent").with("max_tokens", 20)).await.expect(200);
     #[rustfmt::skip]
     let rows: [(TestRequest, Refusal<'_>, &str, &str); 4] = [
-        (TestRequest::chat("spent"), (429, "insufficient_quota", &[("x-should-retry", "false"), ("x-ratelimit-limit-requests", "1"), ("x-ratelimit-remaining-requests", "0")], &["retry-after", "x-ratelimit-reset-requests"]), "Budget default/spent", "never whole again"),
-        (TestRequest::messages("claude-spent"), (429, "rate_limit_error", &[("x-should-retry", "false"), ("anthropic-ratelimit-output-tokens-limit", "20"), ("anthropic-ratelimit-output-tokens-remaining", "0")], &["retry-after"]), "Budget default/claude-spent", "in Anthropic's words"),
-        (TestRequest::chat("large"), (429, "insufficient_quota", &[("x-should-retry", "false")], &["retry-after"]), "Budget default/large", "more than there ever is"),
+        (TestRequest::chat("spent"), (429, "insufficient_quota", &[("x-should-retry", "false"), ("x-ratelimit-limit-requests", "1"), ("x-ratelimit-remaining-requests", "0")], &["retry-after", "x-ratelimit-reset-requests"]), "Budget default/spent", "never resets"),
+        (TestRequest::messages("claude-spent"), (429, "rate_limit_error", &[("x-should-retry", "false"), ("anthropic-ratelimit-output-tokens-limit", "20"), ("anthropic-ratelimit-output-tokens-remaining", "0")], &["retry-after"]), "Budget default/claude-spent", "in Anthropic's dialect"),
+        (TestRequest::chat("large"), (429, "insufficient_quota", &[("x-should-retry", "false")], &["retry-after"]), "Budget default/large", "exceeds the limit itself"),
         (TestRequest::chat("unpriced"), (403, "permission_error", &[("x-should-retry", "false")], &[]), "no price is known", "never free"),
     ];
     for (ask, refusal, words, why) in rows {
@@ -105,7 +104,7 @@ async fn refusals_say_which_budget_and_what_to_do() {
         (answer.status == 429).then_some(answer)
     })
     .await;
-    check(&refused, (429, "rate_limit_exceeded", &[], &["x-should-retry"]), "a minute is waited for");
+    check(&refused, (429, "rate_limit_exceeded", &[], &["x-should-retry"]), "retryable after a minute");
     let after: u64 = refused.header("retry-after").unwrap().parse().unwrap();
     assert!((1..=60).contains(&after), "{refused:?}");
     assert!(refused.header("x-ratelimit-reset-requests").is_some(), "{refused:?}");
@@ -166,10 +165,10 @@ async fn end_users_of_a_trusted_consumer_have_budgets_of_their_own() {
     let rows = [
         (chat("app", "u-1"),                         200, "her first"),
         (chat("app", "u-1"),                         429, "her second"),
-        (messages.header("x-api-key", "sk-app"),     200, "another user, in Anthropic's words"),
+        (messages.header("x-api-key", "sk-app"),     200, "another user, in Anthropic's dialect"),
         (chat("app", "u-2"),                         429, "the same in OpenAI's"),
-        (chat("other", "u-3"),                       200, "who is not trusted counts as itself"),
-        (chat("other", "u-4"),                       429, "whomever it names"),
+        (chat("other", "u-3"),                       200, "an untrusted consumer is its own end user"),
+        (chat("other", "u-4"),                       429, "whichever user it names"),
     ];
     for (ask, status, why) in rows {
         assert_eq!(first(&gateway, &ask).await.status, status, "{why}");
@@ -194,7 +193,7 @@ spec:
         |model: &str, tier: &str| TestRequest::chat(model).with("max_tokens", 20).with("service_tier", tier);
     first(&gateway, &ask("priced", "default")).await.expect(200);
     let answer = gateway.send(&ask("priced", "priority")).await;
-    check(&answer, (429, "insufficient_quota", &[], &[]), "0.15 USD are more than there ever is");
+    check(&answer, (429, "insufficient_quota", &[], &[]), "0.15 USD exceeds the limit itself");
     gateway.send(&ask("priced", "default")).await.expect(200);
     gateway.send(&ask("open", "priority")).await.expect(200);
     let row = gateway.ledger_row("open", 1).await;
@@ -241,7 +240,6 @@ spec: {{user: {name}, apiKeys: [{{name: k, secretRef: {{name: {name}, key: k}}}}
     }
 }
 
-/// An upstream that does not keep to the cap that it was told.
 #[tokio::test]
 async fn what_is_left_is_never_more_than_was_not_spent() {
     const LIMIT: u64 = 1_000;
@@ -277,11 +275,12 @@ async fn an_answer_that_passes_its_cap_is_landed() {
     let passed = events.iter().filter(|event| event.data.contains(" word")).count() as u64;
     let row = gateway.ledger_row("gpt", 1).await;
     let booked = number(&row["usage"]["output"]);
-    // What comes at once is not taken apart. How many tokens a text has that no provider counted is a guess: rather too many.
+    // Chunks that arrive together are not split. Without a count from the provider, tokens are estimated on the high
+    // side.
     assert!((50..=200).contains(&passed) && (passed..=250).contains(&booked), "{passed} passed: {row}");
 }
 
-/// Nobody tells what the provider did for a client that has left: it has read the input, and written for as long as it was heard.
+/// The provider reports no usage after a disconnect, so the input and the output until then are estimated.
 #[tokio::test]
 async fn a_client_that_leaves_before_its_answer_pays_for_what_was_written_meanwhile() {
     let (gateway, simulator) =
@@ -295,10 +294,10 @@ async fn a_client_that_leaves_before_its_answer_pays_for_what_was_written_meanwh
     let row = gateway.ledger_row("gpt", 1).await;
     let (estimated, output) = (&row["estimated_usage"], number(&row["usage"]["output"]));
     assert_eq!((&row["estimated_requests"], estimated), (&1.into(), &row["usage"]), "{row}");
-    assert!(number(&estimated["input"]) > 0 && output < 5_000, "not all that was held: {row}");
+    assert!(number(&estimated["input"]) > 0 && output < 5_000, "less than the reservation: {row}");
 }
 
-/// What was spent belongs to the budget's name and window; more comes from operators alone.
+/// Spending is tied to the budget's name and window. Only operators can grant more.
 #[tokio::test]
 async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
     let of = |limit: u64| {
@@ -333,7 +332,7 @@ async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
         "/v1/budgets/give",
         r#"{"budget": "day", "amount": "1", "reason": "launch", "by": "ops", "id": "one"}"#,
     );
-    for why in ["given", "said again, it is given once"] {
+    for why in ["given", "a repeated grant applies once"] {
         let entry = gateway.admin.send(&give).await.expect(200).json();
         assert_eq!((&entry["by"], &entry["changes"][0]["amount"]), (&"ops".into(), &1.into()), "{why}");
     }
@@ -345,7 +344,7 @@ async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
     assert_eq!(refused["refusals"][0]["reason"], "budget_exhausted", "{refused}");
 }
 
-/// Who writes a limit wants one. Whom it would cover is not served until it can be read; everybody else is.
+/// An invalid budget fails closed: the requests that it matches are refused until it is fixed. Others are served.
 #[tokio::test]
 async fn a_budget_with_a_mistake_lets_nobody_through_that_it_covers() {
     let wrong = |name: &str, spec: &str| budget(name, &format!("match: {{models: [{name}]}}, {spec}"));
@@ -367,13 +366,13 @@ async fn a_budget_with_a_mistake_lets_nobody_through_that_it_covers() {
     .await;
     assert_eq!(simulator.request_count("text").await, 2);
 
-    // Once it was right, its last right version counts.
+    // If the budget was valid before, its last valid version applies.
     std::fs::write(
         gateway.file(),
         models(&simulator) + &wrong("text", &format!("{of_day}, limit: 2 requests")),
     )
     .unwrap();
-    until("the mistake to be told", async || {
+    until("the problem to be reported", async || {
         gateway.admin_json("/v1/status").await["config"]["problems"]
             .to_string()
             .contains("2 requests")

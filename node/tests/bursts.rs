@@ -1,4 +1,4 @@
-//! Streams that come in bursts: passed on in few writes, whole and in order; and nothing is held back for it.
+//! Bursts of stream events are forwarded completely, in order and in few writes, without delaying any event.
 
 use std::fmt::Write as _;
 
@@ -15,7 +15,7 @@ async fn before(upstream: &Canned) -> Gateway {
     Gateway::start(&manifest).await
 }
 
-/// A stream of so many events, each an HTTP chunk, without its end.
+/// An unterminated stream of `count` events, one per HTTP chunk.
 fn events(count: usize) -> String {
     let mut answer =
         "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n".to_owned();
@@ -63,13 +63,13 @@ async fn a_stream_that_pauses_is_not_held_back() {
             seen += std::str::from_utf8(&flowing.next_chunk().await.unwrap().unwrap()).unwrap();
         }
         drop(flowing);
-        // What it was sent is charged.
+        // The bytes sent to the client are accounted for.
         let line = gateway.logged_where(|line| line["end"] == "client_gone").await;
         assert_eq!(line["reply_bytes"].as_u64().unwrap(), seen.len() as u64, "{line}");
     }
 }
 
-/// Calls of the kernel's that wrote something, since the process began.
+/// The number of write system calls since the process started.
 fn writes(id: u32) -> u64 {
     let counts = std::fs::read_to_string(format!("/proc/{id}/io")).unwrap();
     let line = counts.lines().find_map(|line| line.strip_prefix("syscw: "));

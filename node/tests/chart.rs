@@ -1,5 +1,5 @@
-//! The Helm chart: its definitions are the program's, what it renders passes an API server, its role asks for what is followed
-//! and nothing else; and nodes that are started as it starts them become one cluster, and stay one.
+//! The Helm chart: its CRDs match the binary's, an API server accepts its output, and its role covers exactly the
+//! watched kinds. Nodes started with its arguments form one cluster and stay in it.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -21,14 +21,14 @@ use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
 use tollgate_harness::{Gateway, Process, until};
 
-/// What an API server alone does not have: controllers and operators bring them, or they are of groups that it leaves out.
+/// The error for a kind that a bare API server lacks: an operator installs it, or its API group is disabled.
 const NOT_THERE: &str = "no matches for kind";
 
 fn chart() -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/chart"))
 }
 
-/// What Helm makes of the chart, or a reason why it can't be had.
+/// The objects that Helm renders from the chart, or the reason why Helm is unavailable.
 fn rendered(values: &str) -> Result<Vec<Value>, String> {
     let venv = Venv::prepare("helm")?;
     let chart = chart();
@@ -45,7 +45,7 @@ async fn its_definitions_are_those_that_are_printed() {
     let kept = std::fs::read_to_string(chart().join("crds/tollgate.yaml")).unwrap();
     assert!(
         kept.trim_end() == printed.trim_end(),
-        "write anew: tollgate crds > deploy/chart/crds/tollgate.yaml"
+        "regenerate: tollgate crds > deploy/chart/crds/tollgate.yaml"
     );
 }
 
@@ -79,7 +79,7 @@ async fn what_it_renders_is_taken_by_an_api_server() {
     }
 }
 
-/// Every field of what it renders is one of its kind's: read by the types of Kubernetes' own description, nothing is lost.
+/// Every rendered field is valid: a round trip through the Kubernetes API types loses nothing.
 #[test]
 fn it_has_no_fields_that_kubernetes_does_not_know() {
     for values in ["default", "full"] {
@@ -103,7 +103,7 @@ fn it_has_no_fields_that_kubernetes_does_not_know() {
                 "ClusterRole" => read::<ClusterRole>(&one),
                 "ClusterRoleBinding" => read::<ClusterRoleBinding>(&one),
                 "GatewayClass" | "ServiceMonitor" => one.clone(), // Not of Kubernetes itself.
-                other => panic!("a kind that nobody looks at: {other}"),
+                other => panic!("unexpected kind: {other}"),
             };
             assert_eq!(known, one, "{values}");
             kinds.insert(kind);
@@ -224,7 +224,7 @@ async fn pods_become_one_cluster_and_a_founder_without_its_volume_joins_it() {
     })
     .await;
 
-    // Neither is there a token, nor a volume, and the cluster lives: nobody founds another.
+    // With no token and no volume while the cluster is running, the founder must not create a second cluster.
     drop(again);
     kubernetes.kubectl(
         &["patch", "secret", "tg-join", "--type=json", "-p", r#"[{"op":"remove","path":"/data"}]"#],

@@ -1,7 +1,7 @@
-//! Real clients drive the gateway: the official `openai`, `anthropic`, `google-genai` and `cohere` Python packages, the first
-//! two in a current and an older pin, and LangChain's, against a gateway whose backends are a simulated provider. What each
-//! client must see is in `python/`. So is what providers publish of their APIs: the golden pairs of `api/testdata`, requests made
-//! from OpenAI's description, and the simulator itself are held against it.
+//! Real clients drive a gateway in front of a simulated provider: the official `openai`, `anthropic`, `google-genai`
+//! and `cohere` Python packages (the first two in a current and an older version) and LangChain. The assertions are in
+//! `python/`. Scripts there also check the golden pairs of `api/testdata`, requests generated from OpenAI's OpenAPI
+//! document, and the simulator against the providers' published API definitions.
 //!
 //! ```text
 //! python/openai_client.py, anthropic_client.py, … ─▶ tollgate run ─▶ tollgate simulate-provider
@@ -20,11 +20,11 @@ use tollgate_harness::manifest_builder::{Backend, Key, Manifest};
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, report_skip, skip};
 
-/// What the gateway's backends hold; `python/testbed.py` has it too.
+/// The backends' API key. `python/testbed.py` has the same value.
 const BACKEND_KEY: &str = "backend-key-of-the-gateway";
 /// The key that the simulator always refuses.
 const BAD_KEY: &str = "sk-bad";
-/// Nothing listens on TCP port 1 of a machine that was set up in this century.
+/// An unreachable address: nothing listens on TCP port 1.
 const NOWHERE: &str = "http://127.0.0.1:1";
 /// All cases of one client take about half a minute on two busy cores.
 const TIMEOUT: Duration = Duration::from_mins(10);
@@ -59,19 +59,19 @@ fn langchain() {
     drive("langchain", "langchain", "langchain_clients.py");
 }
 
-/// The simulator's Bedrock is what Amazon's own package takes it for.
+/// Amazon's SDK accepts the simulator's Bedrock API.
 #[test]
 fn amazon() {
     drive("amazon", "published", "amazon_client.py");
 }
 
-/// Nobody needs to be asked: the files are there.
+/// Checks the golden files without calling a provider.
 #[test]
 fn golden_pairs() {
     drive("golden_pairs", "published", "golden.py");
 }
 
-/// The description is no part of the repository, and what is made up from it takes minutes: for who asks for it.
+/// Opt-in: the OpenAPI document is not in the repository, and the generated requests take minutes.
 #[test]
 fn openai_description() {
     match std::env::var("TOLLGATE_TEST_OPENAPI") {
@@ -83,7 +83,7 @@ fn openai_description() {
         ),
         Err(_) => report_skip(
             "clients::openai_description",
-            "nobody named OpenAI's API description",
+            "OpenAI's API description was not specified",
             "TOLLGATE_TEST_OPENAPI=FILE, the description as JSON",
         ),
     }
@@ -123,7 +123,7 @@ fn drive_with(test: &str, venv: &str, script: &str, variables: &[(&str, &str)]) 
     environment.extend(variables);
     match venv.run(&Script { name: script, environment: &environment, timeout: TIMEOUT }) {
         Ok(output) => println!("{output}"),
-        Err(output) => panic!("{output}\n---- the gateway's last words:\n{}", gateway.output_tail()),
+        Err(output) => panic!("{output}\n---- the gateway's last output:\n{}", gateway.output_tail()),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Upstreams that compress their answers though they were asked not to: what they said is read, metered and translated as if
-//! they had not, and leaves as it comes.
+//! Upstreams that compress responses although asked not to. Such responses are decompressed, metered, translated and
+//! streamed without delay.
 
 use std::io::Write;
 
@@ -21,10 +21,10 @@ const EVENTS: [&str; 4] = [
     "[DONE]",
 ];
 
-/// The same, as brotli's own encoder has them.
+/// The same bodies, compressed by the reference Brotli encoder.
 const BROTLI_WHOLE: &str = "G+UAQIzDdKM9f4RyjCYZQXNL/fIHpy2KDNGgYWzoxLDUYenTubVMKI0RoBASDN2c7TM5TdkY1ItRSOq/G5LiN9wnDkEt8lx7fwmhJAykUOVEkW0F6wBsMYX0g4Gqji40GXPQ/3qsmA5z6pnUAOuXt/Bl29tTS+u59fSSksE0Q86BI1WxZywP";
 const BROTLI_EVENTS: &str = "C1IAgIzCtr1RvkUIZ7XJCJpbquPoY6umKiIyw0TUMjE8tg6LQl+dHLCfT81rCztnRZ5B4CYLiWhThgfjn1I4djRxDp2+jczFzq2/9ykLRM29jkt6K+ZgUZQUJAmRBb7hgvtkfI+HVK6xGiDWv3wzALAEgF5CBBxy4HB7Km0JU+CQw+8KRYF20dNpbsnS7cEA4AQAw3Fgx4J/0E0JRg4GG3CeYLz8/fUGR6e72uT6uMGBBogVvEBg6yAL425wCUYFcTL/7xDiMq7t0uZ6ObRnukUW/yhmmD8YaACAX1JhqysJUUST4qQlqEV+DAM=";
-/// How much of them is the first event.
+/// The length of the first event in `BROTLI_EVENTS`.
 const FIRST_OF_BROTLI: usize = 112;
 
 fn gzip(pieces: &[String]) -> (Vec<u8>, usize) {
@@ -112,7 +112,7 @@ async fn an_event_leaves_when_it_is_there() {
 async fn what_can_not_be_decompressed_is_the_upstreams_fault() {
     let (gzipped, _) = gzip(&[WHOLE.to_owned()]);
     let error = gzip(&[r#"{"error":{"message":"too long","type":"invalid_request_error"}}"#.to_owned()]).0;
-    // Each byte stands for a thousand.
+    // The compression ratio is about 1,000 to 1.
     let bomb = gzip(&vec!["\0".repeat(1 << 20); 80]).0;
     #[rustfmt::skip]
     let cases = [
@@ -126,7 +126,7 @@ async fn what_can_not_be_decompressed_is_the_upstreams_fault() {
     ];
     for (said, encoding, body, status, word) in cases {
         let (_running, gateway) = upstream((said, encoding, "application/json"), body, Then::Close).await;
-        // Translated, so that all of it is read before an answer begins.
+        // A translated response is read completely before the gateway responds.
         let answer = gateway.send(&TestRequest::messages("m")).await.expect(status).json();
         let message = answer["error"]["message"].as_str().unwrap();
         assert!(message.contains(word), "{said} {encoding}: {message}");

@@ -1,4 +1,4 @@
-//! Configuration as people handle it: checked, started with, edited while it serves, broken and repaired.
+//! Configuration: validation, startup, live edits, and recovery from invalid edits.
 
 use std::fs;
 use std::io::Write as _;
@@ -19,7 +19,7 @@ type Environment<'a> = Vec<(&'a str, &'a str)>;
 /// A model, the path at its provider if that can be seen, and the key that arrives there.
 type Expected<'a> = (&'a str, Option<&'a str>, &'a str);
 
-/// One model, called `model`, that the upstream is asked for as `called`.
+/// One model named `model`, whose upstream name is `called`.
 fn manifest(simulator: &Simulator, called: &str) -> String {
     let backends = format!("{{name: one, modelNameOverride: \"{called}\"}}");
     GATEWAY.to_owned()
@@ -43,7 +43,7 @@ async fn problems(gateway: &Gateway) -> Vec<Value> {
     status["config"]["problems"].as_array().unwrap().clone()
 }
 
-/// The gauge's value, as soon as `is_it`.
+/// Waits until the problems gauge satisfies `predicate`.
 async fn problems_counted(gateway: &Gateway, is_it: impl Fn(u64) -> bool) {
     until("the gauge of problems", async || {
         let metrics = gateway.metrics().await;
@@ -104,7 +104,7 @@ async fn validate_names_file_line_and_field() {
     let (code, output) =
         Process::run(&["validate", "-f", unset.to_str().unwrap()], &[("NOWHERE_SET", "x")]).await;
     assert_eq!(code, 0, "{output}");
-    // What is understood and not honoured is told, and is no error. Lines may end as in old editors.
+    // A known but unsupported field is a warning, not an error. Lines may end with a bare CR.
     let remarked = "kind: Gateway\rmetadata: {name: a}\rspec:\r  gatewayClassName: c\r  infrastructure: {}\r  listeners: [{name: h, \
                     protocol: HTTP, port: 1}]\r";
     let (code, output) = Process::run(&["validate", "-f", &file("remarked.yaml", remarked)], &[]).await;
@@ -243,8 +243,8 @@ async fn edits_take_effect_while_requests_go_on() {
     }
 }
 
-/// What is written in pieces takes effect as a whole: the half states in between never serve, although every one of
-/// them would load, and although others keep writing into the same folder.
+/// A file that is written in parts takes effect only once complete, although each intermediate state is valid and other
+/// files in the folder keep changing.
 #[tokio::test]
 async fn a_file_is_not_taken_half_written() {
     let first = GATEWAY.to_owned() + &openai("one", "127.0.0.1:1");
@@ -269,16 +269,16 @@ async fn a_file_is_not_taken_half_written() {
             listed.text().contains(&whole).then_some(())
         })
         .await;
-        // A machine on which this test itself could not write at its pace has shown nothing.
+        // The attempt proves nothing if the machine was too busy to write at the intended rate.
         if longest < Duration::from_millis(50) {
             assert_eq!(revision().await, before + 1, "{longest:?}");
             return;
         }
     }
-    panic!("this machine is too busy to write at a pace");
+    panic!("this machine is too busy to write at a steady rate");
 }
 
-/// A folder that is moved away takes nothing with it, and is followed again when it, or another, has its name.
+/// The configuration survives when its folder is moved away. Watching resumes when a folder has that name again.
 #[tokio::test]
 async fn a_watched_folder_may_be_moved_and_replaced() {
     let simulator = Simulator::start(&[]).await;

@@ -1,5 +1,5 @@
-//! Clients that take up a connection and give nothing for it: those that ask nothing, those that vanished, and those
-//! that do not take their answer. None of them is kept for ever, and none of them keeps an upstream busy.
+//! Clients that are idle, have vanished or do not read their response. Their connections are closed and their upstream
+//! requests are cancelled.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, WAIT_TIMEOUT, until};
 
-/// A gateway that loses patience after so many seconds.
+/// A gateway with this client timeout, in seconds.
 async fn bed(patience: &str) -> (Gateway, Simulator) {
     let simulator = Simulator::start(&[]).await;
     let manifest = GATEWAY.to_owned()
@@ -50,7 +50,7 @@ async fn connections_that_ask_nothing_are_closed() {
     }
 }
 
-/// A request under way is no reason to close; a peer that answers no ping is.
+/// An in-flight request keeps the connection open, unless the peer stops responding to pings.
 #[tokio::test]
 async fn vanished_http_2_clients_are_noticed() {
     let (gateway, simulator) = bed("3").await;
@@ -71,7 +71,7 @@ async fn vanished_http_2_clients_are_noticed() {
     let answer = sender.send_request(ask).await.unwrap();
     assert_eq!(answer.status(), 200);
 
-    // Longer than its patience, with nothing but pings.
+    // Longer than the client timeout, with only pings.
     let closed = tokio::time::timeout(Duration::from_secs(4), &mut connection).await;
     assert!(closed.is_err(), "closed although it answers pings");
     assert_eq!(simulator.model("gpt").await["open_streams"], 1);
@@ -83,7 +83,7 @@ async fn vanished_http_2_clients_are_noticed() {
     relay.abort();
 }
 
-/// Many clients look at their socket only when they want more: until then they answer no ping either.
+/// Many clients read their socket only when they want more data, and do not respond to pings until then.
 #[tokio::test]
 async fn http_2_clients_that_pause_keep_their_answer() {
     let (gateway, _simulator) = bed("20").await;
@@ -95,7 +95,7 @@ async fn http_2_clients_that_pause_keep_their_answer() {
             _ = copy_bidirectional(&mut far, &mut socket) => return,
             _ = paused => {}
         }
-        tokio::time::sleep(Duration::from_secs(18)).await; // Not as long as its patience.
+        tokio::time::sleep(Duration::from_secs(18)).await; // Shorter than the client timeout.
         let _the_client_goes_first = copy_bidirectional(&mut far, &mut socket).await;
     });
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(near)).await.unwrap();
@@ -111,7 +111,7 @@ async fn http_2_clients_that_pause_keep_their_answer() {
     relay.abort();
 }
 
-/// What counts is what the client takes, not what the kernel still finds room for.
+/// Progress is measured by what the client reads, not by free space in the kernel's buffers.
 #[tokio::test]
 async fn clients_that_take_little_at_a_time_keep_their_answer() {
     let (upstream, flooding) = flood().await;
@@ -155,7 +155,7 @@ async fn clients_that_take_nothing_of_their_answer_lose_it() {
     }
 }
 
-/// The rule's time for a request holds also while the client never catches up with the upstream.
+/// The rule's request timeout also applies while the client lags behind the upstream.
 #[tokio::test]
 async fn a_flood_ends_when_its_time_is_over() {
     let (upstream, flooding) = flood().await;
@@ -175,7 +175,7 @@ async fn a_flood_ends_when_its_time_is_over() {
     flooding.abort();
 }
 
-/// An upstream whose answer has no end.
+/// An upstream that sends an endless response.
 async fn flood() -> (String, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has ports");
     let address = listener.local_addr().expect("it is bound").to_string();

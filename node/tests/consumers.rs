@@ -1,5 +1,5 @@
-//! Who calls: keys of Consumers and of SecurityPolicies, in every place where clients put them. And that a key that was
-//! presented to us is seen by nobody behind us, nor by a reader of logs.
+//! Authentication with the keys of Consumers and SecurityPolicies, in every location that clients use. A client's key
+//! never reaches an upstream or a log.
 
 use std::fs;
 
@@ -14,7 +14,7 @@ use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::tokens::{key_pair, keys, token};
 use tollgate_harness::{Gateway, Process, Simulator, TestRequest, TestResponse, until};
 
-/// Alice by a Secret, a service by the hash of `abc` and by a key that is over.
+/// Three consumers: one with keys in a Secret, one with the hash of `abc`, and one with an expired key.
 const CONSUMERS: &str = "---
 apiVersion: v1
 kind: Secret
@@ -49,7 +49,7 @@ metadata: {name: old}
 spec: {apiKeys: [{name: gone, secretRef: {name: old, key: k}, notAfter: 2020-01-01T00:00:00Z}]}
 ";
 
-/// Clients of one route alone.
+/// A SecurityPolicy for a single route.
 const POLICY: &str = "---
 apiVersion: gateway.envoyproxy.io/v1alpha1
 kind: SecurityPolicy
@@ -117,7 +117,7 @@ async fn consumers_alone_guard_what_the_environment_makes() {
 
     let ready = gateway.admin.send(&TestRequest::get("/readyz")).await.expect(200).text().to_owned();
     assert!(ready.starts_with("ready\n") && ready.contains("1 expired or expiring soon"), "{ready}");
-    assert!(!ready.contains("default/a"), "whoever asks needs no token: {ready}");
+    assert!(!ready.contains("default/a"), "/readyz is unauthenticated: {ready}");
     assert_eq!(gateway.admin_json("/v1/status").await["ending"][0]["what"], "key default/a/b");
 }
 
@@ -157,7 +157,7 @@ async fn callers_prove_who_they_are() {
         (chat("x-none", "sk-alice-1"),                       Err("invalid_api_key"),          "no place for a key"),
         (chat("authorization", "Bearer sk-mallory"),         Err("invalid_api_key"),          "nobody's"),
         (chat("authorization", "Bearer"),                    Err("invalid_api_key"),          "empty"),
-        (chat("authorization", "Bearer sk-old"),             Err("invalid_api_key"),          "over"),
+        (chat("authorization", "Bearer sk-old"),             Err("invalid_api_key"),          "expired"),
         (TestRequest::messages("gpt").header("x-api-key", "sk-x"),   Err("authentication_error"),     "in Anthropic's words"),
         (TestRequest::chat("unserved"),                              Err("invalid_api_key"),          "models can't be tried out without a key"),
         (TestRequest::get("/v1/models"),                             Err("invalid_api_key"),          "nor read"),
@@ -273,14 +273,14 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
     #[rustfmt::skip]
     let rows = [
         ("guarded", token(&pair, "1", &claims("a1")),         Ok("default/alice"),           "a Consumer by its subject"),
-        ("guarded", token(&pair, "1", &claims("b1")),         Ok("default/tokens/main/b1"),  "a subject that is none"),
-        ("gpt",     token(&pair, "1", &claims("a1")),         Ok("default/alice"),           "no policy, but Consumers are asked for"),
-        ("gpt",     token(&pair, "1", &claims("b1")),         Err("Consumer"),               "and this is none"),
+        ("guarded", token(&pair, "1", &claims("b1")),         Ok("default/tokens/main/b1"),  "a subject without a Consumer"),
+        ("gpt",     token(&pair, "1", &claims("a1")),         Ok("default/alice"),           "no policy, but Consumers are required"),
+        ("gpt",     token(&pair, "1", &claims("b1")),         Err("Consumer"),               "the subject is not a Consumer"),
         ("guarded", token(&key_pair(), "1", &claims("a1")),   Err("signature"),              "forged"),
         ("guarded", token(&pair, "2", &claims("a1")),         Err("key"),                    "an unknown key"),
         ("guarded", token(&pair, "3", &claims("a1")),         Err("key"),                    "another one"),
         ("guarded", token(&pair, "1", &for_others),           Err("audience"),               "for others"),
-        ("guarded", token(&pair, "1", &over),                 Err("expired"),                "over"),
+        ("guarded", token(&pair, "1", &over),                 Err("expired"),                "expired"),
         ("guarded", "sk-1".to_owned(),                        Err("JSON Web Token"),         "a key is no token"),
     ];
     for (model, token, whose, why) in rows {
@@ -304,11 +304,11 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
         }
     }
     gateway.send(&TestRequest::chat("guarded")).await.expect(401);
-    assert!(issuer.served() <= 2, "an issuer is not asked at every client's will: {}", issuer.served());
+    assert!(issuer.served() <= 2, "clients must not trigger unlimited JWKS fetches: {}", issuer.served());
 }
 
-/// Keys that the command makes hold on every node, until they are replaced, end or are taken away; the ledger and the access log
-/// know each.
+/// Keys created by `tollgate key` are valid on every node until they are replaced, expire or are deleted. The ledger
+/// and the access log identify each key.
 #[tokio::test]
 async fn keys_are_made_replaced_and_ended_on_all_nodes() {
     let simulator = Simulator::start(&[]).await;

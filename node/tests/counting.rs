@@ -1,5 +1,5 @@
-//! Counting tokens for every kind of client with backends of every schema: by the provider's own call where it has one, else
-//! here, which the answer says. Nothing of it is charged.
+//! Token counting for every client dialect and backend schema. The gateway uses the provider's endpoint if there is
+//! one, and otherwise returns a local count marked as an estimate. Counting is never charged.
 
 use serde_json::json;
 
@@ -9,12 +9,12 @@ use tollgate_harness::{TestRequest, TestResponse};
 const QUESTION: &str = "How much is the fish?";
 /// The question's own tokens, by the simulator's count and, as it happens, by OpenAI's.
 const TOKENS: u64 = 6;
-/// More than is ever written around one message.
+/// An upper bound for the formatting tokens around one message.
 const AROUND: u64 = 16;
 
 const CLAUDE: &str = "us.anthropic.claude-sonnet-4-5-20250929-v1:0";
 
-/// What each kind of client asks, and where its answer has the number.
+/// For each client dialect: the response field with the count, and the request.
 fn clients(model: &str) -> [(&'static str, TestRequest); 4] {
     let messages = json!({"model": model, "messages": [{"role": "user", "content": QUESTION}]}).to_string();
     let contents = json!({"contents": [{"role": "user", "parts": [{"text": QUESTION}]}]}).to_string();
@@ -63,7 +63,7 @@ async fn every_client_can_count_at_every_backend() {
             let count = answer.json()[field].as_u64().unwrap();
             assert!((TOKENS..TOKENS + AROUND).contains(&count), "{model} {}: {}", ask.path, answer.text());
             assert_eq!(is_estimated(&answer), path.is_empty(), "{model} {}", ask.path);
-            // What OpenAI's own clients and vLLM's ask passes as it is.
+            // Requests in OpenAI's and vLLM's formats pass through unchanged.
             let passes =
                 *backend == "openai" && ["/tokenize", "/v1/responses/input_tokens"].contains(&&*ask.path);
             if !path.is_empty() {

@@ -1,5 +1,5 @@
-//! Each Gateway and listener is a door of its own: what hangs at one is not to be had at another, by whatever port, host or
-//! protocol a client comes, and whatever else changes.
+//! Gateways and listeners are isolated: a route attached to one is unreachable through another, by any port, host or
+//! protocol, also after configuration changes.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ const CLASS: &str = "apiVersion: gateway.networking.k8s.io/v1\nkind: GatewayClas
                      spec: {controllerName: tollgate.dev/gateway}\n";
 const KEY: &str = "sk-closed";
 
-/// A port that nobody has now.
+/// An unused port.
 fn free_port() -> u16 {
     tollgate_harness::ports::reserve()
 }
@@ -39,7 +39,7 @@ fn route(name: &str, gateways: &[&str], backend: &str) -> String {
     )
 }
 
-/// Who calls by a Gateway needs a key.
+/// A SecurityPolicy that requires an API key on a Gateway.
 fn guard(gateway: &str) -> String {
     format!(
         "---\napiVersion: gateway.envoyproxy.io/v1alpha1\nkind: SecurityPolicy\nmetadata: {{name: {gateway}}}\nspec:\n  \
@@ -57,7 +57,7 @@ fn secret(identity: &Identity) -> String {
     )
 }
 
-/// The backend that answered, by the model that it was asked for; or the status.
+/// The backend that responded, identified by its model name, or the error status.
 async fn answered(client: Client, host: &str, key: &str) -> String {
     let answer = client.send(&TestRequest::chat("gpt").header("host", host).header("x-api-key", key)).await;
     told(&answer)
@@ -71,8 +71,8 @@ fn told(answer: &tollgate_harness::TestResponse) -> String {
     }
 }
 
-/// One closed and one open Gateway, on ports of their own: each has its own routes, keys and models, and the one address that was
-/// stated leads to one of them.
+/// An authenticated and an open Gateway on separate ports each have their own routes, keys and models. The node's
+/// `--listen` address leads to one of them.
 #[tokio::test]
 async fn two_ports_are_two_doors() {
     let simulator = Simulator::start(&[]).await;
@@ -107,9 +107,9 @@ async fn two_ports_are_two_doors() {
         assert_eq!(answered(client, "h", key).await, want, "{} {key}: {why}", client.address);
     }
     let listed = at(closed_port).send(&TestRequest::get("/v1/models")).await;
-    assert_eq!(listed.status, 401, "nor does it tell strangers what it serves");
+    assert_eq!(listed.status, 401, "listing models requires a key too");
 
-    // The open one goes: its port closes, and nothing of it moves to the other.
+    // Removing the open Gateway closes its port and moves nothing to the other Gateway.
     fs::write(node.file(), manifest("")).unwrap();
     until("its port to be closed", async || TcpStream::connect(("127.0.0.1", open_port)).await.err()).await;
     assert_eq!(answered(node.client, "h", "").await, "401");
@@ -119,7 +119,7 @@ async fn two_ports_are_two_doors() {
     assert_eq!(answered(at(closed_port), "h", "").await, "401");
 }
 
-/// Two Gateways share a port by their hosts; a third that wants a host of theirs is told, and takes nothing from them.
+/// Two Gateways share a port by hostname. A third with a conflicting hostname is reported and gets no traffic.
 #[tokio::test]
 async fn two_hosts_of_one_port_are_two_doors() {
     let simulator = Simulator::start(&[]).await;
@@ -151,7 +151,7 @@ async fn two_hosts_of_one_port_are_two_doors() {
     assert!(resources.contains("earlier listener of Gateway default/closed"), "{resources}");
 }
 
-/// What hangs at an HTTPS listener is not to be had in clear text, nor by a connection that was begun for another host.
+/// A route on an HTTPS listener is unreachable in plaintext, or over a connection with another host's SNI.
 #[tokio::test]
 async fn https_alone_is_https_alone() {
     let simulator = Simulator::start(&[]).await;

@@ -1,5 +1,5 @@
-//! `POST /v1/embeddings` with backends of every schema that makes some: the same vectors, in the form that was asked for,
-//! and the provider's own count in the ledger.
+//! `POST /v1/embeddings` with every backend schema that supports it: the vectors have the requested encoding, and the
+//! ledger has the provider's token count.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
@@ -16,7 +16,7 @@ fn embed(model: &str, input: impl Into<Value>) -> TestRequest {
     TestRequest::post("/v1/embeddings", json!({"model": model}).to_string()).with("input", input)
 }
 
-/// The vectors of an answer, in either form.
+/// The vectors of a response, in either encoding.
 fn vectors(answer: &TestResponse) -> Vec<Vec<f32>> {
     let answer = answer.json();
     let data = answer["data"].as_array().unwrap();
@@ -168,13 +168,13 @@ async fn a_strict_budget_covers_the_whole_batch() {
     let all = bed(&[(TITAN, "bedrock")], budget).await;
     let TestBed { simulator, gateway, .. } = &all;
     let small = embed(TITAN, many(10));
-    tollgate_harness::until("the budget to be kept", async || {
+    tollgate_harness::until("the budget to be enforced", async || {
         (gateway.send(&small).await.status == 200).then_some(())
     })
     .await;
     let before = simulator.request_count(TITAN).await;
     let large = embed(TITAN, many(400));
     let decided = async || Some(gateway.send(&large).await).filter(|answer| answer.status != 503);
-    tollgate_harness::until("the cluster's word", decided).await.expect(429);
+    tollgate_harness::until("the cluster's decision", decided).await.expect(429);
     assert_eq!(simulator.request_count(TITAN).await, before, "not one part was sent");
 }

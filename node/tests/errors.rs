@@ -1,5 +1,5 @@
-//! Every no that a client can get before its answer begins: status, shape in the client's dialect, ids, and whether its
-//! SDK should try again. What goes wrong after that is in `broken_answers.rs`.
+//! Errors before a response starts: the status, the format in the client's dialect, request IDs, and whether the SDK
+//! should retry. `broken_responses.rs` covers later failures.
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ async fn bed(arguments: &[&str]) -> Bed {
     Bed { simulator, gateway }
 }
 
-/// Checks that an answer is a refusal as its dialect writes it; gives back its message.
+/// Checks that a response is a refusal in the client's dialect, and returns its message.
 #[track_caller]
 fn refusal(answer: &TestResponse, anthropic: bool) -> String {
     assert!(!answer.truncated, "{answer:?}");
@@ -60,7 +60,7 @@ fn refusal(answer: &TestResponse, anthropic: bool) -> String {
     error["message"].as_str().unwrap().to_owned()
 }
 
-/// Many clients send all before they read: the no must be there for them still.
+/// Many clients send the whole body before they read, and must still receive the error.
 #[tokio::test]
 async fn an_upload_that_was_not_read_is_answered() {
     let Bed { gateway, simulator: _running } = bed(&["--max-body", &MAX_BODY.to_string()]).await;
@@ -106,8 +106,8 @@ async fn requests_that_make_no_sense() {
         (message(""),                                                   400, vec!["line 1", "EOF"],       "nothing at all"),
         (chat("[1, 2]"),                                                400, vec!["object"],              "not an object"),
         (message("\"gpt\""),                                            400, vec!["object"],              "not an object"),
-        (chat("{\"messages\": []}"),                                    400, vec!["model"],               "for whom?"),
-        (message("{\"messages\": []}"),                                 400, vec!["model"],               "for whom?"),
+        (chat("{\"messages\": []}"),                                    400, vec!["model"],               "no model"),
+        (message("{\"messages\": []}"),                                 400, vec!["model"],               "no model"),
         (TestRequest::chat("gpt").with("stream", "yes"),                        400, vec!["stream", "boolean"],   "a boolean it must be"),
         (TestRequest::messages("claude").with("stream", 1),                     400, vec!["stream", "boolean"],   "a boolean it must be"),
         (TestRequest::chat("unheard-of"),                                       404, vec!["unheard-of"],          "no route"),
@@ -128,8 +128,8 @@ async fn requests_that_make_no_sense() {
         (TestRequest::post("/v1/embeddings", r#"{"model": "claude", "input": "x"}"#), 422, vec!["embeddings", "Anthropic"], "Anthropic has none"),
         (TestRequest::post("/v1/completions", r#"{"model": "claude", "prompt": "x"}"#), 422, vec!["completions", "Anthropic"], "not translated"),
         (TestRequest::chat("claude").with("logit_bias", serde_json::json!({"1": 2})), 422, vec!["logit_bias"],    "dropping it would change the answer"),
-        (TestRequest::chat("claude").with("made_up", true),                     422, vec!["made_up"],             "nobody knows what it means"),
-        (TestRequest::messages("gpt").with("made_up", true),                    422, vec!["made_up"],             "nobody knows what it means"),
+        (TestRequest::chat("claude").with("made_up", true),                     422, vec!["made_up"],             "unknown field"),
+        (TestRequest::messages("gpt").with("made_up", true),                    422, vec!["made_up"],             "unknown field"),
     ];
     for (ask, status, words, why) in cases {
         let answer = gateway.send(&ask).await;
@@ -169,7 +169,7 @@ async fn fields_at_fault_are_named() {
     }
 }
 
-/// A body whose length nobody announced must be stopped too.
+/// The limit also applies to a body without a `Content-Length`.
 #[tokio::test]
 async fn a_chunked_body_over_the_limit() {
     let Bed { gateway, simulator: _running } = bed(&["--max-body", &MAX_BODY.to_string()]).await;
@@ -184,7 +184,7 @@ async fn a_chunked_body_over_the_limit() {
     assert!(answer.contains("4096"), "{answer}");
 }
 
-/// What a provider says no to reaches the client with its status, in the client's dialect, whichever the provider's is.
+/// A provider's error keeps its status and is translated into the client's dialect.
 #[tokio::test]
 async fn an_upstreams_own_no() {
     let Bed { gateway, simulator } = bed(&[]).await;
@@ -200,12 +200,12 @@ async fn an_upstreams_own_no() {
             let before = simulator.request_count(model).await;
             assert_eq!(before % 5, 0, "none of these is tried twice");
 
-            // A page of some proxy in between is no answer in anybody's dialect.
+            // An intermediate proxy's HTML error page is not in any dialect.
             let answer = gateway.send(&ask(model).simulate("html502")).await;
             assert_eq!(answer.status, 502, "{answer:?}");
             let message = refusal(&answer, anthropic);
             assert!(message.contains("502"), "{message}");
-            assert_eq!(simulator.request_count(model).await, before + 2, "a 502 is");
+            assert_eq!(simulator.request_count(model).await, before + 2, "a 502 is retried");
             simulator.play("").await;
         }
     }
@@ -223,7 +223,7 @@ async fn unreachable_upstreams() {
         let answer = gateway.send(&ask).await;
         assert_eq!(answer.status, 502, "{answer:?}");
         let message = refusal(&answer, anthropic);
-        assert!(!message.contains("127.0.0.1"), "an address is not the client's: {message}");
+        assert!(!message.contains("127.0.0.1"), "upstream addresses must not leak: {message}");
     }
 }
 
@@ -287,9 +287,9 @@ async fn a_full_house() {
     assert_eq!(ready.status, 503, "{ready:?}");
     gateway.send(&TestRequest::get("/v1/models")).await.expect(200);
 
-    hanging.abort(); // The client leaves: its place is free, again and again.
+    hanging.abort(); // The client disconnects, which frees its permit for later requests.
     for streamed in [false, true, false] {
-        until("the place to be free", async || {
+        until("the permit to be free", async || {
             let answer = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await;
             (answer.status == 200).then_some(())
         })
@@ -334,7 +334,7 @@ async fn a_policy_says_how_large_a_body_may_be() {
     }
 }
 
-/// Bodies that are not whole yet, or may be sent again, take memory; there is a bound to all of it.
+/// Incomplete bodies and bodies kept for retries share one memory limit.
 #[tokio::test]
 async fn bodies_find_no_room() {
     let arguments = ["--max-body", "4096", "--body-memory", "4096"];
@@ -359,14 +359,14 @@ async fn bodies_find_no_room() {
         (gateway.send(&large(TestRequest::chat("gpt"))).await.status == 200).then_some(())
     })
     .await;
-    // What is being answered needs its body no more.
+    // A request's body is released once its response starts.
     let ask = large(TestRequest::chat("gpt")).streamed().simulate("stall@3");
     let mut flowing = gateway.client.open(&ask).await;
     flowing.next_chunk().await.unwrap().unwrap();
     gateway.send(&large(TestRequest::chat("gpt"))).await.expect(200);
 }
 
-/// A body that never becomes whole counts as far as it came.
+/// An incomplete body counts with the bytes received so far.
 #[tokio::test]
 async fn half_a_body_takes_room_too() {
     let arguments = ["--max-body", "4096", "--body-memory", "4096"];

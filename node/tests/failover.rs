@@ -1,4 +1,4 @@
-//! Who is asked, in which order, how often, and when somebody is left alone: counted where the requests arrive.
+//! Failover order, retries and circuit breakers, checked by counting requests at the providers.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key_with, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
-/// A gateway before two providers, told apart by the model that they are asked for.
+/// A gateway in front of two providers.
 struct Bed {
     primary: Simulator,
     secondary: Simulator,
@@ -15,7 +15,7 @@ struct Bed {
 }
 
 impl Bed {
-    /// How often each was asked for `model`.
+    /// The number of requests for `model` at each provider.
     async fn asked(&self, model: &str) -> (u64, u64) {
         (self.primary.request_count(model).await, self.secondary.request_count(model).await)
     }
@@ -26,7 +26,7 @@ impl Bed {
     }
 }
 
-/// Backends are a pair a kind of failure, since each has a breaker of its own.
+/// Creates one pair of backends per kind of failure, because each backend has its own circuit breaker.
 async fn bed(pairs: &[&str]) -> Bed {
     let primary = Simulator::start(&[]).await;
     let secondary = Simulator::start(&[]).await;
@@ -48,7 +48,7 @@ async fn bed(pairs: &[&str]) -> Bed {
 async fn the_next_priority_serves_what_the_first_does_not() {
     let failures = ["500", "502", "503", "504", "529", "429", "408", "html502", "drop", "hang"];
     for streamed in [false, true] {
-        let bed = bed(&failures).await; // Anew, since some of them are remembered.
+        let bed = bed(&failures).await; // A new gateway, because some failures are remembered.
         for failure in failures {
             bed.forget().await;
             bed.primary.play(failure).await;
@@ -67,8 +67,8 @@ async fn the_next_priority_serves_what_the_first_does_not() {
         for row in rows {
             let backend = row["backend"].as_str().expect("it was asked for");
             let answered = backend.starts_with("default/second-");
-            assert_eq!(row["requests"], u64::from(answered), "booked where it was answered: {row}");
-            // Who had the request and was not heard of again may have worked for it.
+            assert_eq!(row["requests"], u64::from(answered), "recorded for the backend that responded: {row}");
+            // A backend that received the request and never responded may have processed it.
             let worked = row["estimated_usage"]["total"] != 0;
             let is_open = ["default/first-8", "default/first-9"].contains(&backend);
             assert_eq!(worked, is_open, "drop and hang alone: {row}");
@@ -76,7 +76,7 @@ async fn the_next_priority_serves_what_the_first_does_not() {
     }
 }
 
-/// Until the first event has come another can take over, and the client never learns of it.
+/// Until the first event arrives, failover is possible and invisible to the client.
 #[tokio::test]
 async fn a_stream_is_passed_on_only_once_it_has_begun_well() {
     const HEAD: &str = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\nconnection: close\r\n\r\n";
@@ -117,7 +117,7 @@ async fn a_stream_is_passed_on_only_once_it_has_begun_well() {
 #[tokio::test]
 async fn one_backend_alone() {
     let bed = bed(&["busy", "once", "twice", "wrong"]).await;
-    // A second chance after a moment, and no third.
+    // One retry after a short delay.
     bed.primary.play("503*1,ok").await;
     bed.gateway.send(&TestRequest::chat("once-only")).await.expect(200);
     assert_eq!(bed.primary.request_count("once-only").await, 2);
@@ -126,13 +126,13 @@ async fn one_backend_alone() {
     bed.gateway.send(&TestRequest::chat("twice-only")).await.expect(503);
     assert_eq!(bed.primary.request_count("twice-only").await, 2);
 
-    // But not if it asked to be left alone.
+    // No retry if the backend sent `Retry-After`.
     bed.primary.play("429:retry-after=7,ok").await;
     let answer = bed.gateway.send(&TestRequest::chat("busy-only")).await.expect(429);
     assert_eq!(answer.header("retry-after"), Some("7"));
     assert_eq!(bed.primary.request_count("busy-only").await, 1);
 
-    // What is wrong with a request is wrong with it everywhere.
+    // An invalid request is neither retried nor failed over.
     bed.primary.play("400").await;
     for model in ["wrong", "wrong-only"] {
         bed.gateway.send(&TestRequest::chat(model)).await.expect(400);
@@ -140,7 +140,7 @@ async fn one_backend_alone() {
     }
 }
 
-/// However long the first has been failing, and however little it says about it, whoever stands by serves.
+/// The fallback keeps serving however long the primary fails, even without `Retry-After`.
 #[tokio::test]
 async fn fail_over_does_not_run_dry() {
     let bed = bed(&["busy", "shaky"]).await;
@@ -153,7 +153,7 @@ async fn fail_over_does_not_run_dry() {
     }
 }
 
-/// But who stands alone and struggles is not finished off by second tries: a fifth of the requests, and 50 at the start.
+/// A retry budget protects a single failing backend: a fifth of the requests, plus 50 initially.
 #[tokio::test]
 async fn second_tries_are_a_share_of_the_requests() {
     let simulator = Simulator::start(&["--fail", "503"]).await;
@@ -198,7 +198,7 @@ async fn the_breaker_opens_probes_and_closes() {
     bed.primary.play("500").await;
     let mut opened = Instant::now();
     for _ in 0..5 {
-        opened = Instant::now(); // Before the last failure, so that the rest ends later than this and 2 s.
+        opened = Instant::now(); // Before the last failure, so the cooldown ends at least 2 s after this.
         bed.gateway.send(&TestRequest::chat("broken")).await.expect(200);
     }
     assert_eq!(bed.asked("broken").await, (5, 5));
@@ -208,7 +208,7 @@ async fn the_breaker_opens_probes_and_closes() {
     assert_eq!(named("default/first-0")["usable"], false, "{status}");
     assert_eq!(named("default/second-0")["usable"], true, "{status}");
 
-    // One probe when the rest is over. It fails: the next rest is longer.
+    // One probe follows the cooldown. It fails, so the next cooldown is longer.
     let mut probed = Instant::now();
     until("a probe", async || {
         probed = Instant::now();
@@ -224,7 +224,7 @@ async fn the_breaker_opens_probes_and_closes() {
         (bed.primary.request_count("broken").await == 1).then_some(())
     })
     .await;
-    assert!(probed.elapsed() >= Duration::from_millis(3_900), "twice the rest");
+    assert!(probed.elapsed() >= Duration::from_millis(3_900), "twice the cooldown");
     let (_, others) = bed.asked("broken").await;
     for _ in 0..10 {
         bed.gateway.send(&TestRequest::chat("broken")).await.expect(200);
@@ -309,8 +309,7 @@ async fn each_candidate_gets_its_own_translation_and_model() {
     assert_eq!((first.request_count("claude").await, second.request_count("gpt-second").await), (2, 2));
 }
 
-/// Once the client has seen a byte there is no way back.
-/// A key that a client sends for one backend is for no other, whoever is asked first.
+/// A key that a client sends for one backend never reaches another, in any failover order.
 #[tokio::test]
 async fn a_clients_own_key_reaches_its_backend_only() {
     let [first, second] = [Simulator::start(&[]).await, Simulator::start(&[]).await];

@@ -1,4 +1,4 @@
-//! Strict budgets and providers that write faster than a node can ask for more, or end what they write.
+//! Strict budgets with providers that generate faster than a node can extend its lease or cancel the request.
 
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -28,7 +28,7 @@ async fn no_limit_is_passed() {
         ("0",    true,  Some(LIMIT),       "all at once, as a provider does that thinks first, or a proxy that buffers"),
         ("0",    false, Some(LIMIT),       "the same, gathered"),
         // At this rate, what the provider writes until the cancellation arrives depends on the machine's speed.
-        ("1000", false, None,              "what is estimated is not booked beyond the limit either"),
+        ("1000", false, None,              "estimated usage also stays within the limit"),
         ("50",   false, Some(LIMIT + 100), "the provider is cancelled at the limit"),
     ];
     let mut passed = Vec::new();

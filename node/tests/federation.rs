@@ -1,5 +1,5 @@
-//! Credentials of the clouds for an OpenID provider's tokens: no secret of theirs is kept, what they give is renewed while
-//! requests go on, and nothing is used after its end.
+//! OpenID Connect federation: a provider's tokens are exchanged for cloud credentials, so no cloud secret is stored.
+//! Credentials are renewed under load and never used after expiry.
 
 use std::time::{Duration, Instant};
 
@@ -83,11 +83,11 @@ async fn every_cloud_takes_a_providers_token() {
         let headers = simulator.last_request().await["headers"].take();
         assert!(headers["authorization"].as_str().unwrap().starts_with(shown), "{model}: {headers}");
     }
-    assert_eq!(clouds.issued(), 9, "a token of the provider for each, and what each made of it");
+    assert_eq!(clouds.issued(), 9, "one OIDC token per backend, plus the exchanged tokens");
     assert!(!gateway.process.output().contains("cret"), "{}", gateway.process.output());
 }
 
-/// Nobody waits, and the upstream never sees what is over, while credentials change under load.
+/// During renewal under load, no request waits and the upstream never sees an expired credential.
 #[tokio::test]
 async fn credentials_change_under_load_and_no_request_fails() {
     let clouds = CloudMocks::start(Duration::from_secs(4)).await;
@@ -112,7 +112,7 @@ async fn credentials_change_under_load_and_no_request_fails() {
     assert!(renewals <= half_lives + 2, "{renewals} renewals in {half_lives} half-lives");
 }
 
-/// Whatever they answer in place of a credential: until its end the old one serves, then requests say why not.
+/// After an invalid token response, the old credential is used until it expires. Then requests fail with the reason.
 #[tokio::test]
 async fn wrong_answers_are_told_and_nothing_is_used_after_its_end() {
     let clouds = CloudMocks::start(Duration::from_secs(2)).await;
@@ -146,7 +146,7 @@ async fn wrong_answers_are_told_and_nothing_is_used_after_its_end() {
     assert!(!gateway.process.output().contains("cret"), "{}", gateway.process.output());
 }
 
-/// Files of credentials that Google's own libraries take, beside a service account's key.
+/// The credential files that Google's libraries accept, other than service account keys.
 #[tokio::test]
 async fn googles_default_may_be_a_user_or_known_to_another_provider() {
     let simulator = Simulator::start(&[]).await;
@@ -154,7 +154,7 @@ async fn googles_default_may_be_a_user_or_known_to_another_provider() {
     let folder = tempfile::tempdir().unwrap();
     let url = clouds.server.url();
     let path = |name: &str| folder.path().join(name);
-    // As a pod's projected token is: a file that somebody replaces.
+    // A file that is replaced externally, like a pod's projected token.
     let identity = clouds.identity();
     std::fs::write(path("identity"), json!({"id": identity}).to_string()).unwrap();
     let audience =
@@ -165,7 +165,7 @@ async fn googles_default_may_be_a_user_or_known_to_another_provider() {
         "subject_token_type": "urn:ietf:params:oauth:token-type:jwt",
         "credential_source": {"file": path("identity"), "format": {"type": "json", "subject_token_field_name": "id"}},
     });
-    // At Amazon: the machine's keys sign who it is.
+    // On AWS, the machine's keys sign a request that proves its identity.
     let mut of_amazon = external.clone();
     of_amazon["subject_token_type"] = json!("urn:ietf:params:aws:token-type:aws4_request");
     of_amazon["credential_source"] = json!({

@@ -21,7 +21,7 @@ const TOO_LONG: &str =
 struct Setup {
     gateway: Gateway,
     mock: Mock,
-    /// Lets the models go on that wait.
+    /// Releases the models that are waiting.
     gate: Arc<SetOnce<()>>,
 }
 

@@ -1,4 +1,4 @@
-//! The way of a good request: which rule and backend it finds, what arrives there, and what comes back.
+//! Successful requests: rule and backend selection, the upstream request, and the response.
 
 use serde_json::{Value, json};
 
@@ -34,7 +34,7 @@ async fn rules_match_models_and_headers() {
         ("else",     Some(("x-team", "abbd")),     "default", "nor this team"),
         ("else",     None,                         "default", "a rule without matches takes the rest"),
         ("else",     Some(("x-ai-eg-model", "exact")), "default", "the body says which model, not the client's header"),
-        ("bare",     Some(("x-ai-eg-model", "exact")), "bare",    "and the provider is not told otherwise"),
+        ("bare",     Some(("x-ai-eg-model", "exact")), "bare",    "the provider gets the body's model too"),
     ];
     for (model, header, expected, why) in cases {
         let mut ask = TestRequest::chat(model);
@@ -261,7 +261,7 @@ async fn headers_end_where_they_should() {
         let headers = simulator.last_request().await["headers"].take();
         assert_eq!(headers[header], value, "{why}: {header}");
         for name in ["te", "keep-alive", "proxy-connection", "x-named", "transfer-encoding"] {
-            assert_eq!(headers[name], Value::Null, "{name} ends here");
+            assert_eq!(headers[name], Value::Null, "{name} must not be forwarded");
         }
         assert_eq!(headers["accept-encoding"], "identity", "a compressed answer would have to be read here");
         assert_eq!(headers["x-custom"], "client");
@@ -270,7 +270,7 @@ async fn headers_end_where_they_should() {
     }
 }
 
-/// What concerns only the provider and us, or one hop, is not told to clients.
+/// Provider-internal and hop-by-hop headers are not forwarded to clients.
 #[tokio::test]
 async fn headers_of_answers_end_where_they_should() {
     const ANSWER: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 2\r\nset-cookie: a=b\r\n\
@@ -345,7 +345,7 @@ async fn models_are_listed_in_either_dialect() {
     assert_eq!(ids(&list), ["org/a", "b"], "patterns are no names");
     let first = json!({"id": "org/a", "object": "model", "created": 1_746_057_600, "owned_by": "someone"});
     assert_eq!(list["data"][0], first);
-    // A file's route has no age but its file's.
+    // A route from a file uses the file's modification time.
     let written = std::fs::metadata(gateway.file()).unwrap().modified().unwrap();
     let written_s = written.duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
     assert_eq!(list["data"][1]["created"], written_s);
@@ -375,7 +375,7 @@ async fn models_are_listed_in_either_dialect() {
 /// Where both sides speak one dialect the gateway adds nothing and takes nothing away.
 #[tokio::test]
 async fn answers_of_the_same_dialect_pass_byte_for_byte() {
-    // Answers are numbered: two that are asked the same in the same order give the same.
+    // Responses are numbered, so two simulators return the same bytes for the same sequence of requests.
     let simulator = Simulator::start(&["--chunk-tokens", "3"]).await;
     let twin = Simulator::start(&["--chunk-tokens", "3"]).await;
     let address = simulator.address();
@@ -452,7 +452,7 @@ fn ids(list: &Value) -> Vec<String> {
     models.map(|model| model["id"].as_str().unwrap().to_owned()).collect()
 }
 
-/// The text without when it was made, to the byte otherwise.
+/// The response text without its creation timestamps.
 fn undated(answer: &TestResponse) -> String {
     let mut text = answer.text().to_owned();
     for field in ["\"created\":", "\"created_at\":"] {
@@ -465,7 +465,7 @@ fn undated(answer: &TestResponse) -> String {
     text
 }
 
-/// Backends that have more than chat.
+/// Starts backends with endpoints other than chat.
 async fn beside() -> (Simulator, Gateway) {
     let simulator = Simulator::start(&[]).await;
     let address = simulator.address();
@@ -490,7 +490,7 @@ async fn beside() -> (Simulator, Gateway) {
     (simulator, gateway)
 }
 
-/// Images are made and booked; what only counts tokens passes and costs nothing.
+/// Image generation is recorded as usage. Token counting is forwarded and is free.
 #[tokio::test]
 async fn endpoints_beside_chat_pass_to_those_who_have_them() {
     let (simulator, gateway) = beside().await;
@@ -559,7 +559,7 @@ async fn coheres_clients_are_refused_in_its_words() {
     }
 }
 
-/// The dashboard writes nothing by itself: whatever it asks has to be answered, and a refusal is told as the client heard it.
+/// Every API path that the dashboard uses must respond, and refusals are listed as the client received them.
 #[tokio::test]
 async fn the_dashboard_has_its_answers() {
     let manifest = GATEWAY.to_owned()

@@ -1,5 +1,4 @@
-//! Models at Google Cloud: Gemini and Claude for every kind of client, Gemini's own clients with every kind of backend, and
-//! the access tokens that it takes.
+//! Google Cloud: Gemini and Claude for every client dialect, Gemini clients with every backend, and access tokens.
 
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 const GEMINI: &str = "gemini-3-pro-preview";
 const CLAUDE: &str = "claude-sonnet-4-5@20250929";
 const HOUR: u64 = 3_600;
-/// Longer than an answer takes, shorter than a wait for a token.
+/// Longer than a response takes, shorter than the wait for a token.
 const HURRY: Duration = Duration::from_millis(300);
 
 struct Bed {
@@ -24,7 +23,7 @@ struct Bed {
     gateway: Gateway,
 }
 
-/// `fields` are further ones of the policy, `rules` further ones of the route.
+/// `fields` extends the policy and `rules` extends the route.
 async fn bed(expires_in: u64, fields: &str, rules: &str) -> Bed {
     let simulator = Simulator::start(&[]).await;
     let tokens = TokenEndpoint::start(expires_in).await;
@@ -41,14 +40,14 @@ async fn bed(expires_in: u64, fields: &str, rules: &str) -> Bed {
     Bed { simulator, tokens, gateway }
 }
 
-/// A Gemini client's question.
+/// A Gemini client's request.
 fn generate(model: &str, stream: bool) -> TestRequest {
     let verb = if stream { "streamGenerateContent?alt=sse" } else { "generateContent" };
     let contents = json!({"contents": [{"role": "user", "parts": [{"text": "How much is the fish?"}]}]});
     TestRequest::post(&format!("/v1beta/models/{model}:{verb}"), contents.to_string())
 }
 
-/// The text of an answer to any client, and how many tokens it says that it took.
+/// The text and the reported output tokens of a response in any dialect.
 fn read(answer: &TestResponse) -> (String, u64) {
     let whole = answer.header("content-type").unwrap().starts_with("application/json");
     let pieces = if whole {
@@ -100,7 +99,7 @@ async fn every_client_is_served_by_every_backend() {
             let mut clients =
                 vec![chat, TestRequest::messages(model).with("stream", stream), generate(model, stream)];
             if model != "gpt" {
-                clients.push(TestRequest::responses(model).with("stream", stream)); // Which OpenAI has itself.
+                clients.push(TestRequest::responses(model).with("stream", stream)); // OpenAI supports this API natively.
             }
             for ask in clients {
                 let answer = gateway.send(&ask).await.expect(200);
@@ -159,7 +158,7 @@ async fn tools_are_called_with_and_without_what_was_signed() {
     }
 }
 
-/// What an OpenAI client makes of a stream.
+/// The message that an OpenAI client assembles from a stream.
 fn joined(answer: &TestResponse) -> Value {
     let mut message = json!({"role": "assistant", "content": null});
     for event in answer.events() {
@@ -236,12 +235,12 @@ async fn gemini_clients_may_have_their_stream_as_a_list() {
 #[tokio::test]
 async fn tokens_are_renewed_in_the_background_one_at_a_time() {
     let Bed { simulator, tokens, gateway } = bed(2, "", "").await;
-    // Nobody asks anything meanwhile.
+    // Renewal needs no requests.
     until("a third token", async || (tokens.issued() >= 3).then_some(())).await;
     tokens.hold(true);
     until("the next exchange", async || (tokens.waiting() > 0).then_some(())).await;
     let before = tokens.issued();
-    // The token that there is expires meanwhile: then everybody waits, and nobody asks for another one.
+    // The current token expires meanwhile. All requests then wait, and none starts a second exchange.
     until("requests that find no valid token", async || {
         let ask = TestRequest::chat(GEMINI);
         let hurried = || tokio::time::timeout(HURRY, gateway.send(&ask));
@@ -336,7 +335,7 @@ async fn default_credentials_are_what_the_node_finds() {
     gateway.send(&TestRequest::chat(GEMINI)).await.expect(200);
     assert_eq!(simulator.last_request().await["headers"]["authorization"], "Bearer of-the-machine");
 
-    // A key file goes before.
+    // A key file takes precedence.
     let tokens = TokenEndpoint::start(HOUR).await;
     let file = tokens.key_file();
     let variables = [

@@ -1,4 +1,4 @@
-//! What budgets hold of a request, and what they are charged: a budget is felt only when it binds.
+//! Budget reservations and charges. A budget affects a request only when it is nearly exhausted.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,8 @@ const ALL: &str = "  - {matches: [{headers: [{name: x-ai-eg-model, type: Regular
 async fn bed(address: &str, more: &str) -> Gateway {
     let gateway =
         Gateway::start(&(GATEWAY.to_owned() + &openai("one", address) + &route("all", "", ALL) + more)).await;
-    // Until the cluster has heard of the budgets nobody can say what is left of them.
-    until("budgets to be kept", async || {
+    // The gateway returns 503 until the cluster has loaded the budgets.
+    until("budgets to be enforced", async || {
         (gateway.send(&TestRequest::chat("warm")).await.status != 503).then_some(())
     })
     .await;
@@ -32,7 +32,7 @@ fn number(value: &Value) -> u64 {
     value.as_u64().unwrap_or(0)
 }
 
-/// Spent and held of a budget.
+/// The amount spent in the first budget, over all of its buckets.
 async fn spent(gateway: &Gateway) -> u64 {
     let budgets = gateway.admin_json("/v1/budgets").await;
     budgets["budgets"][0]["buckets"].as_array().unwrap().iter().map(|bucket| number(&bucket["spent"])).sum()
@@ -64,7 +64,7 @@ async fn agents_that_ask_for_long_answers_share_a_budget() {
     }
 }
 
-/// Words have fewer tokens than bytes, and answers usually end long before they must.
+/// Text has fewer tokens than bytes, and responses usually end well before their cap.
 #[tokio::test]
 async fn what_fits_is_served_however_large_it_could_be() {
     let simulator = Simulator::start(&["--tokens", "300"]).await;
@@ -122,9 +122,9 @@ async fn what_a_provider_worked_for_is_charged_once() {
         .expect(504);
     let row = gateway.ledger_row("slow", 1).await;
     let total = number(&row["usage"]["total"]);
-    assert_eq!(row["estimated_usage"], row["usage"], "nobody told: {row}");
-    assert!((10..500).contains(&total), "what is written in half a second, not all that was held: {row}");
-    until("the budget to hear of it", async || (spent(&gateway).await == total).then_some(())).await;
+    assert_eq!(row["estimated_usage"], row["usage"], "no usage was reported: {row}");
+    assert!((10..500).contains(&total), "half a second of output, not the full reservation: {row}");
+    until("the budget to be charged", async || (spent(&gateway).await == total).then_some(())).await;
 }
 
 #[tokio::test]
@@ -155,7 +155,7 @@ spec: {prices: [{models: [free], perMillionTokens: {input: \"0\", output: \"0\"}
     gateway.send(&TestRequest::chat("dear")).await.expect(429);
 }
 
-/// What comes to the input from elsewhere is no part of the request.
+/// A stored conversation adds input that is not in the request body.
 #[tokio::test]
 async fn a_conversation_that_the_provider_keeps_is_held_for() {
     let simulator = Simulator::start(&["--tokens", "200"]).await;
@@ -166,7 +166,7 @@ async fn a_conversation_that_the_provider_keeps_is_held_for() {
     let refused = gateway.send(&stranger).await.expect(429);
     assert!(
         refused.text().contains("Budget default/day"),
-        "it may be as long as the model reads: {refused:?}"
+        "it may fill the context window: {refused:?}"
     );
     let first = gateway.send(&TestRequest::responses("gpt-5")).await.expect(200);
     let id = first.json()["id"].as_str().unwrap().to_owned();
@@ -184,7 +184,7 @@ async fn who_is_cut_learns_by_which_budget() {
     let told = |answer: &TestResponse| {
         answer.text().contains("\"length\"") && number(&answer.json()["usage"]["completion_tokens"]) <= 1_000
     };
-    // The first answer tells that the upstream streams; then one in one piece can be ended, too.
+    // The first response shows that the upstream can stream, so a non-streaming response can then be truncated too.
     let streamed = gateway.send(&TestRequest::chat("gpt").streamed()).await.expect(200);
     assert!(
         streamed.text().contains(": response truncated: Budget default/small cannot pay for more output"),

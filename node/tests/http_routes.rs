@@ -1,5 +1,5 @@
-//! HTTPRoutes: requests pass as they are, whatever method and body they have, beside the paths of models; and no door stands open
-//! beside a guarded one.
+//! HTTPRoutes forward requests with any method and body unchanged, alongside model routes, and cannot be used to bypass
+//! authentication.
 
 use http::Method;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -51,7 +51,7 @@ async fn what_is_no_models_passes_as_it_is() {
     let put = TestRequest { method: Method::PUT, ..TestRequest::post("/nowhere", "x".repeat(100_000)) };
     gateway.send(&to("app.test", put)).await.expect(404);
     let chat = gateway.send(&to("near.test", TestRequest::chat("whatever").streamed())).await.expect(200);
-    assert!(chat.text().contains("[DONE]"), "no AIGatewayRoute is as near as this host");
+    assert!(chat.text().contains("[DONE]"), "the HTTPRoute's hostname is more specific");
     gateway.send(&to("app.test", TestRequest::chat("whatever"))).await.expect(404);
     gateway.send(&to("app.test", TestRequest::chat("m"))).await.expect(200);
 
@@ -91,13 +91,13 @@ async fn callers_prove_who_they_are_and_their_requests_count() {
     let manifest = GATEWAY.to_owned() + &passed("app", "app.test", (simulator.port(), "")) + CONSUMER;
     let gateway = Gateway::start(&manifest).await;
     let ask = TestRequest::get("/simulate/requests").header("host", "app.test");
-    // Some clients send it wherever a key may stand.
+    // Some clients send the key in every supported header.
     let known = ask.clone().header("authorization", "Bearer alices-key").header("x-api-key", "alices-key");
     gateway.send(&ask).await.expect(401);
     gateway.send(&ask.header("authorization", "Bearer another")).await.expect(401);
     for _ in 0..2 {
         let answer = gateway.send(&known).await.expect(200);
-        assert!(!answer.text().contains("alices-key"), "what proved her goes no further");
+        assert!(!answer.text().contains("alices-key"), "the key must not be forwarded");
     }
     gateway.send(&known).await.expect(429);
 }
@@ -141,11 +141,11 @@ async fn no_other_way_to_write_a_path_leads_around_its_guard() {
     }
     for path in ["/x/..%2Fsimulate/stats", "/%5csimulate/stats"] {
         let refused = gateway.send(&to(path)).await.expect(404);
-        assert!(refused.text().contains("error"), "{path}: it is ours, and nobody was asked: {refused:?}");
+        assert!(refused.text().contains("error"), "{path}: the gateway itself must refuse: {refused:?}");
     }
 }
 
-/// A WebSocket, as far as a gateway sees it: two sides that talk as they like once both have agreed.
+/// A WebSocket upgrade: after the handshake, the gateway relays bytes in both directions.
 #[tokio::test]
 async fn connections_go_over_to_other_protocols() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

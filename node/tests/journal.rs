@@ -1,4 +1,4 @@
-//! What a node notes before it spends is there after a sudden end, and a node that can't note anything spends nothing.
+//! A node's journal survives a crash, and a node that cannot write its journal spends nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 const LIMIT: u64 = 20_000_000;
 /// How often a node is killed.
 const KILLS: u64 = 6;
-/// Answers between two of them.
+/// The number of responses between two kills.
 const SOME: u64 = 60;
 const CLIENTS: u64 = 16;
 
@@ -31,14 +31,14 @@ fn number(value: &Value) -> u64 {
     value.as_u64().unwrap_or(0)
 }
 
-/// What clients have whole answers of.
+/// Totals of the complete responses that clients received.
 #[derive(Default)]
 struct Got {
     answers: AtomicU64,
     tokens: AtomicU64,
 }
 
-/// Asks whoever is there, until it is told to stop.
+/// Sends requests to the running nodes until the task is aborted.
 async fn client(nodes: Arc<std::sync::Mutex<Vec<tollgate_harness::Client>>>, first: u64, got: Arc<Got>) {
     for turn in first.. {
         let node = {
@@ -89,7 +89,7 @@ async fn nodes_that_are_killed_again_and_again_tell_everything() {
     let produced = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
     let answered = got.tokens.load(Ordering::Relaxed);
     let any = cluster.running().next().expect("all run");
-    // What was running on a node that was killed counts in full, so that the sum alone does not tell that all is there.
+    // Requests in flight on a killed node are charged in full, so the total alone does not prove completeness.
     let (total, unknown) = until("the ledger to have all", async || {
         let rows = any.admin_json("/v1/ledger").await["rows"].take();
         let sum = |field: &str| {
@@ -103,7 +103,7 @@ async fn nodes_that_are_killed_again_and_again_tell_everything() {
     assert!(total - unknown <= produced, "{total} less {unknown} is more than {produced}");
 }
 
-/// `ready` and what it says.
+/// The status and body of `/readyz`.
 async fn ready(node: &Gateway) -> (u16, String) {
     let answer = node.admin.send(&TestRequest::get("/readyz")).await;
     (answer.status, answer.text().to_owned())
@@ -139,7 +139,7 @@ async fn a_node_whose_disk_is_full_admits_nothing_and_others_go_on() {
         }
         assert_eq!(node.send(&TestRequest::chat("sim")).await.status, 503, "it stays so");
     }
-    // With room again, it is the same node as before.
+    // After a restart with free disk space, the node recovers.
     cluster.kill(full);
     cluster.restart(full).await;
     let node = cluster.nodes[full].as_ref().expect("it runs");

@@ -1,4 +1,4 @@
-//! Several API keys of one backend: all are used alike, and one that is turned away rests while others serve.
+//! A backend with several API keys uses them in turn. A rejected key cools down while the others serve.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 /// A provider that tells its callers apart by their keys.
 struct Provider {
     desk: StubServer,
-    /// What each key gets in place of an answer.
+    /// The error status to return for each key.
     says: Arc<Mutex<BTreeMap<&'static str, u16>>>,
     /// Which keys were used, in order.
     used: Arc<Mutex<Vec<String>>>,
@@ -39,13 +39,13 @@ impl Provider {
         *self.says.lock().unwrap() = said.iter().copied().collect();
     }
 
-    /// The keys since the last time.
+    /// The keys used since the last call.
     fn used(&self) -> Vec<String> {
         std::mem::take(&mut *self.used.lock().unwrap())
     }
 }
 
-/// A backend with these keys, by their names in its Secret; and one elsewhere that takes over.
+/// A backend with these keys in its Secret, and a fallback backend.
 fn manifest(provider: &Provider, simulator: &Simulator, keys: &str) -> String {
     GATEWAY.to_owned()
         + &backend("many", "{name: OpenAI}", &provider.desk.address.to_string())
@@ -77,7 +77,7 @@ async fn keys_take_turns_and_rest_when_they_are_turned_away() {
     }
     assert_eq!(provider.used(), ["k1", "k2", "k3", "k1", "k2", "k3"]);
 
-    // One is over its limit, one is not known any more: the next one answers, in the same request.
+    // One key is rate limited and one is revoked, so the same request is served with the third.
     provider.say(&[("k1", 429), ("k2", 401)]);
     gateway.send(&ask).await.expect(200);
     assert_eq!(provider.used(), ["k1", "k2", "k3"]);
@@ -119,7 +119,7 @@ async fn a_callers_own_key_is_the_callers_matter() {
     assert!(untouched, "the gateway's own were not used");
 }
 
-/// The gateway's key is not the client's: neither its failure nor its text.
+/// A client sees neither the gateway's key nor a 401 that the key caused.
 #[tokio::test]
 async fn what_is_said_of_the_gateways_own_key_stays_here() {
     let quoting = StubServer::start(|asked| {

@@ -1,5 +1,5 @@
-//! Manifests applied with kubectl to a real API server: they serve, on every node; what is broken there keeps its last good
-//! version here and says so; what is gone there goes here, however it went.
+//! Manifests applied with kubectl to a real API server take effect on every node. An invalid object keeps its last good
+//! version and reports the error in its status. A deleted object is removed, even if the event was missed.
 
 mod endpoints;
 mod gateway_api;
@@ -20,7 +20,7 @@ use tollgate_harness::kubernetes::{Kubernetes, NEEDS, create};
 use tollgate_harness::manifest::{GATEWAY, backend, openai, rule};
 use tollgate_harness::{Client, Gateway, Simulator, TestRequest, until};
 
-/// An API server, or a reason why the test is skipped, which is told.
+/// Starts an API server, or reports the test as skipped and returns `None`.
 async fn started(test: &str) -> Option<Kubernetes> {
     let started = Kubernetes::start().await;
     started.map_err(|reason| skip::skip(&format!("kubernetes::{test}"), &reason, NEEDS)).ok()
@@ -51,7 +51,7 @@ fn everything(simulator: &Simulator) -> String {
         + &route("all", ("tollgate", "sim", "provider"))
 }
 
-/// Waits until a model is answered like that.
+/// Waits until a request for `model` returns `status`.
 async fn answered(client: &Client, model: &str, status: u16) {
     until(&format!("{status} for {model}"), async || {
         let answer = client.try_send(&TestRequest::chat(model)).await?;
@@ -111,7 +111,7 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
                   spec: {controllerName: example.com/other}\n---\napiVersion: v1\nkind: Secret\nmetadata: {name: theirs}\n\
                   stringData: {apiKey: secret}\n---\napiVersion: gateway.networking.k8s.io/v1\nkind: Gateway\n\
                   metadata: {name: other}\nspec:\n  gatewayClassName: other\n  listeners: [{name: http, protocol: HTTP, port: 80}]\n";
-    // Only who attached tools to us is told of them.
+    // Only an MCPRoute attached to our Gateway gets a status.
     let tools = |gateway: &str| {
         format!(
             "---\napiVersion: aigateway.envoyproxy.io/v1beta1\nkind: MCPRoute\nmetadata: {{name: tools-of-{gateway}}}\n\
@@ -124,7 +124,7 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
     answered(&gateway.client, "sim", 200).await;
     assert_eq!(gateway.send(&TestRequest::chat("other")).await.status, 404, "another controller's");
 
-    // Everything that is ours is told so.
+    // Every object that we own gets a status.
     kubernetes.condition(("gatewayclass", "tollgate"), ("Accepted", "True")).await;
     kubernetes.condition(("aiservicebackend", "provider"), ("Accepted", "True")).await;
     kubernetes.condition(("backendsecuritypolicy", "provider"), ("Accepted", "True")).await;
@@ -155,7 +155,7 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
     answered(&gateway.client, "mended", 200).await;
     kubernetes.condition(("aigatewayroute", "all"), ("Accepted", "True")).await;
 
-    // What is others' is neither taken nor told anything.
+    // Another controller's objects are not loaded and get no status.
     let known = gateway.admin_json("/v1/resources").await.to_string();
     assert!(
         known.contains("provider") && !known.contains("theirs") && !known.contains("\"other\""),
@@ -234,7 +234,7 @@ async fn an_api_server_that_is_away_changes_nothing_and_what_was_missed_is_made_
     answered(&gateway.client, "sim", 200).await;
     gateway.admin.send(&TestRequest::get("/readyz")).await.expect(200);
 
-    // No watcher will ever be told of this: the beginning of its watch is forgotten.
+    // No watch sees this deletion, because compaction removes the revision that the watch started from.
     kubernetes.delete_and_compact("/aigatewayroutes/default/second").await;
     kubernetes.resume().await;
     let expired = "tollgate_kubernetes_expired_total";
@@ -256,11 +256,11 @@ async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
         answered(&node.client, "second", 200).await;
     }
     cluster.kill(cluster.leader().await);
-    // While nobody looks.
+    // These changes happen while there is no leader.
     kubernetes.kubectl(&["delete", "aigatewayroute", "second"], "");
     kubernetes.apply(&route("third", ("tollgate", "third", "provider")));
     for node in cluster.running() {
-        // Not once is it gone.
+        // The unchanged route must never disappear.
         until("what is new on every node, and what is old without a break", async || {
             node.send(&TestRequest::chat("sim")).await.expect(200);
             let gone = node.send(&TestRequest::chat("second")).await.status == 404;
@@ -272,7 +272,7 @@ async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
     kubernetes.condition(("aigatewayroute", "third"), ("Accepted", "True")).await;
 }
 
-/// How long it takes from a word to the API server until every node serves by it. A command of its own, since it takes a
+/// Measures the time from a write to the API server until every node serves the route. Ignored because it takes a
 /// minute: `cargo test -p tollgate --test integration kubernetes:: -- --ignored --nocapture`.
 #[tokio::test]
 #[ignore = "long campaign: measures how fast 2,000 routes propagate"]

@@ -1,5 +1,5 @@
-//! A real server as upstream: llama.cpp over a tiny random model that is made here. Its token counts are true, its
-//! prefix cache is real, and it counts for itself what it reads and generates; the gateway's ledger has to agree.
+//! A real upstream: llama.cpp with a tiny generated model. It has a real tokenizer and prefix cache and counts its own
+//! input and output tokens. The gateway's ledger must match those counts.
 //!
 //! ```text
 //! python/llama_clients.py ─▶ tollgate run ─▶ python/llama_server.py: one spoken to in OpenAI's dialect,
@@ -16,7 +16,7 @@ use tollgate_harness::manifest_builder::{Backend, Key, Manifest};
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
 
-/// A hundred requests and some that are left in the middle: seconds, also on two busy cores.
+/// The hundred requests, some of them abandoned midway, take seconds even on two busy cores.
 const TIMEOUT: Duration = Duration::from_mins(3);
 
 #[test]
@@ -54,7 +54,7 @@ fn the_ledger_agrees_with_the_servers_own_counters() {
     let script = Script { name: "llama_clients.py", environment: &environment, timeout: TIMEOUT };
     match venv.run(&script) {
         Ok(output) => println!("{output}"),
-        Err(output) => panic!("{output}\n---- the gateway's last words:\n{}", gateway.output_tail()),
+        Err(output) => panic!("{output}\n---- the gateway's last output:\n{}", gateway.output_tail()),
     }
 }
 

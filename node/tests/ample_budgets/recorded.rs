@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use tollgate_harness::TestRequest;
 use tollgate_harness::request::form;
 
-/// What stands in the header that says who serves a request.
+/// The header that selects the backend.
 pub(crate) const TO: &str = "x-to";
 const GEMINI: &str = "/v1beta/models/gemini-2.5-flash";
 
-/// The golden folder, its endpoint, and who serves it: a backend of the client's own dialect, and the one it was recorded for.
+/// The golden folder, its endpoint, and two backends: one in the client's dialect, and the one it was recorded for.
 #[rustfmt::skip]
 const FOLDERS: [(&str, &str, [&str; 2]); 12] = [
     ("chat_to_anthropic",     "/v1/chat/completions", ["openai",    "claude"]),
@@ -28,10 +28,10 @@ const FOLDERS: [(&str, &str, [&str; 2]); 12] = [
     ("responses_to_openai",   "/v1/responses",        ["openai",    "gpt"]),
 ];
 
-/// What is asked, and a name for it.
+/// A name and a request.
 pub(crate) type Recorded = (String, TestRequest);
 
-/// All of them, each whole and as a stream where there is one, to each backend that serves it.
+/// All requests, with and without streaming where supported, for each backend that serves them.
 pub(crate) fn all() -> Vec<Recorded> {
     let mut all = Vec::new();
     for (folder, path, backends) in FOLDERS {
@@ -64,7 +64,7 @@ fn golden(folder: &str) -> Vec<(String, String)> {
     found
 }
 
-/// As it was recorded, and the other way round: as a stream, or whole.
+/// The request with and without streaming.
 fn both_ways(path: &str, body: &str) -> [TestRequest; 2] {
     if path == GEMINI {
         return ["generateContent", "streamGenerateContent?alt=sse"]

@@ -1,4 +1,4 @@
-//! Where Services and pools lead: what the API server says of endpoints is where requests go.
+//! Requests to Services and InferencePools go to the endpoints that the API server reports.
 
 use serde_json::json;
 
@@ -35,7 +35,7 @@ async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
     kubernetes.apply(&all);
     answered(&gateway.client, "sim", 200).await;
 
-    // A rolling update: the new one is ready, and the old one ends while it still answers.
+    // A rolling update: the new endpoint is ready, and the old one is terminating but still responds.
     slice(&kubernetes, "new", (new.port(), true)).await;
     until("requests to the new one", async || {
         gateway.send(&TestRequest::chat("sim")).await.expect(200);
@@ -54,7 +54,7 @@ async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
     for _ in 0..10 {
         gateway.send(&TestRequest::chat("sim")).await.expect(200);
     }
-    assert_eq!(old.request_count("sim").await, before, "one that ends gets no new requests");
+    assert_eq!(old.request_count("sim").await, before, "a terminating endpoint gets no new requests");
     let known = gateway.admin_json("/v1/resources").await.to_string();
     assert!(known.contains("models-new") && !known.contains("others"), "only what is referred to: {known}");
 
@@ -116,7 +116,7 @@ async fn a_service_that_may_not_be_looked_into_is_called_by_its_name() {
     let Some(kubernetes) = started("a_service_that_may_not_be_looked_into").await else { return };
     let gateway = gateway_with(&kubernetes.kubeconfig_without_secrets()).await;
     kubernetes.apply(&(GATEWAY.to_owned() + SERVICE + &route("all", ("tollgate", "sim", "models"))));
-    // Nobody resolves it here.
+    // The Service's DNS name does not resolve here.
     answered(&gateway.client, "sim", 502).await;
     kubernetes.condition(("aiservicebackend", "models"), ("Accepted", "True")).await;
 }

@@ -1,4 +1,4 @@
-//! What Gateway API asks of Gateways and listeners: each is a door of its own, and says where it is and who may hang there.
+//! Gateway API conformance: Gateways and listeners are isolated, report their addresses and restrict route attachment.
 
 use serde_json::Value;
 
@@ -55,8 +55,8 @@ async fn gateways_are_doors_of_their_own() {
     .await;
     for (host, model, status, why) in [
         ("other.test", "sim", 200, "the Gateway without a host"),
-        ("red.test", "sim", 404, "it has nothing for hosts of others"),
-        ("other.test", "ours", 404, "nor others for its own"),
+        ("red.test", "sim", 404, "its routes do not serve another Gateway's host"),
+        ("other.test", "ours", 404, "another Gateway's routes do not serve its hosts"),
         ("red.test", "foreign", 404, "a namespace without the label"),
         ("red.test", "stolen", 404, "a Gateway that came too late for this host"),
     ] {
@@ -66,7 +66,7 @@ async fn gateways_are_doors_of_their_own() {
         let mut all = object["status"]["listeners"][0]["conditions"].as_array().into_iter().flatten();
         all.find(|one| one["type"] == says).map(|one| (one["status"].clone(), one["reason"].clone()))
     };
-    until("a conflict to be told", async || {
+    until("a conflict to be reported", async || {
         let twins = ["red", "twin"].map(|name| condition(&kubernetes.object("gateway", name), "Conflicted"));
         let mut told: Vec<_> =
             twins.into_iter().flatten().map(|(status, reason)| format!("{status}{reason}")).collect();
@@ -77,7 +77,7 @@ async fn gateways_are_doors_of_their_own() {
     let address = kubernetes.object("gateway", "red")["status"]["addresses"][0].take();
     assert_eq!((&address["type"], &address["value"]), (&"IPAddress".into(), &"127.0.0.1".into()));
 
-    // Somebody's finalizer keeps the object; it serves no more.
+    // Another controller's finalizer keeps the object, but the route stops serving.
     kubernetes.kubectl(&["delete", "aigatewayroute", "ours", "-n", "red", "--wait=false"], "");
     until("it to stop", async || (ask("red.test", "ours").await == 404).then_some(())).await;
     assert_eq!(ask("other.test", "sim").await, 200);

@@ -1,4 +1,4 @@
-//! Why was somebody refused, what would a call meet, and who changed this budget.
+//! Explaining past refusals and hypothetical requests, and auditing budget changes.
 
 use crate::ledger::{Company, chat, eventually};
 use tollgate_harness::until;
@@ -8,7 +8,7 @@ async fn any_node_says_why_and_who_also_after_a_restart() {
     let mut company = Company::start(&[]).await;
     let failed_over = company.call(1, &chat("alice", "shaky"), 200).await;
     company.call(1, &chat("alice", "assistant").streamed().simulate("cut@2"), 200).await;
-    until("a backend that is left alone", async || {
+    until("an unhealthy backend", async || {
         company.call(1, &chat("alice", "shaky"), 200).await;
         company.node(1).admin_json("/v1/incidents?reason=unhealthy").await["incidents"].get(0).map(drop)
     })

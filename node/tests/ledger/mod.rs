@@ -1,4 +1,4 @@
-//! The questions that people ask the ledger, asked of real nodes by the commands.
+//! Ledger queries, run with the CLI against real nodes.
 
 mod explain;
 mod monitoring;
@@ -49,7 +49,8 @@ impl Company {
         self.cluster.nodes[place].as_ref().unwrap()
     }
 
-    /// Asks until the answer has this status: a busy machine may leave a cluster without a leader for a moment.
+    /// Retries until the response has this status, because a busy machine may briefly leave the cluster without a
+    /// leader.
     async fn call(&self, place: usize, ask: &TestRequest, status: u16) -> TestResponse {
         until("an answer", async || {
             Some(self.node(place).send(ask).await).filter(|answer| answer.status == status)
@@ -69,7 +70,7 @@ async fn typed(node: &Gateway, command: &str) -> (i32, String) {
     (code, text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "))
 }
 
-/// The same, as soon as it prints these words.
+/// Repeats the command until its output contains `words`.
 async fn eventually(node: &Gateway, command: &str, words: &str) -> (i32, String) {
     let mut last = String::new();
     until(&format!("`{words}` from `{command}`"), async || {
@@ -82,7 +83,7 @@ async fn eventually(node: &Gateway, command: &str, words: &str) -> (i32, String)
     .await
 }
 
-/// A server that keeps the JSON which it is sent, after it has refused so many calls.
+/// A server that fails the first `refusals` requests and records the JSON bodies of the rest.
 async fn receiver(refusals: usize) -> (StubServer, impl Fn() -> Vec<Value>) {
     let bodies = Arc::new(Mutex::new(Vec::<Value>::new()));
     let kept = Arc::clone(&bodies);

@@ -1,4 +1,4 @@
-//! What other programs are told: warnings, spans, and the metrics that `deploy/monitoring` names.
+//! Monitoring output: budget warnings, spans, and the metrics that `deploy/monitoring` uses.
 
 use std::process::Command;
 use std::time::Duration;
@@ -18,7 +18,7 @@ async fn each_crossing_is_one_warning_whoever_leads() {
     let warned = async |budget: &str, want: &[u64]| {
         let all = until("warnings", async || {
             let mut all: Vec<Value> = taken().into_iter().filter(|one| one["budget"] == budget).collect();
-            all.dedup(); // A leader that is lost in mid-delivery leaves one to be repeated, with its id.
+            all.dedup(); // If the leader fails during delivery, the warning is repeated with the same ID.
             (all.len() >= want.len()).then_some(all)
         })
         .await;
@@ -36,7 +36,7 @@ async fn each_crossing_is_one_warning_whoever_leads() {
     }
     warned("default/trial", &[50, 80, 100]).await;
 
-    // This one refuses with a rest that is too small for a request.
+    // This budget starts refusing when its remainder is too small for a request.
     let file = company.node(0).folder.path().join("extra.txt");
     let budget = "kind: Budget\nmetadata: {name: words}\nspec: {unit: inputTokens, limit: 409, window: {lifetime: true}}";
     std::fs::write(&file, budget).unwrap();
@@ -99,7 +99,7 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
     // In a month's first hour there is no forecast.
     let is_early = jiff::Timestamp::now().strftime("%d").to_string() == "01";
     named.retain(|name| !(told.contains(name) || is_early && name == "tollgate_budget_forecast"));
-    assert!(named.is_empty(), "no node tells {named:?}");
+    assert!(named.is_empty(), "no node exports {named:?}");
 }
 
 #[test]

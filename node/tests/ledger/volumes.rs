@@ -1,4 +1,5 @@
-//! Who spent what: the same from memory and from volumes, on every node, whatever becomes of the files.
+//! Ledger queries return the same results from memory and from volumes, on every node, even if files are lost or
+//! damaged.
 
 use std::fs;
 use std::time::Duration;
@@ -40,7 +41,7 @@ async fn volumes_answer_on_every_node_and_outlive_their_files() {
     eventually(company.node(1), "volume close", " 0 rows in memory").await;
     questions(company.node(2)).await;
 
-    // A late row stands beside the closed one, and another leader closes it without the first.
+    // A late row is added next to the closed one, and a new leader closes it while the old leader is down.
     company.call(1, &chat("bob", "assistant"), 200).await;
     let (_, csv) = eventually(company.node(2), BY_TAG, ",chat,,,,,,2,").await;
     let lost = company.cluster.leader().await;
