@@ -1,5 +1,5 @@
-//! The README and the manual: each command and each YAML is run as it is printed, page by page, as a reader would. What a page
-//! calls `sh elsewhere` needs what is not here (a cluster of Kubernetes, a container engine, an hour): its options are looked up.
+//! Runs every command and YAML block in the README and the manual exactly as printed, page by page. Blocks marked `sh
+//! elsewhere` need Kubernetes, a container engine or an hour, so only their options are checked.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -7,10 +7,10 @@ use std::process::{Command, Output};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_tollgate");
 const SESSION: &str = include_str!("manual/session.sh");
-/// What callers' keys are in; of the same text.
+/// Environment variables that hold API keys. Each variable's value is its own name.
 const KEYS: [&str; 5] = ["ALICE_KEY", "APP_KEY", "BOB_KEY", "BOT_KEY", "GITHUB_TOKEN"];
 
-/// A fenced part of a page.
+/// A fenced code block.
 struct Block<'p> {
     info: &'p str,
     text: &'p str,
@@ -20,7 +20,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// Each page, with its text.
+/// Returns the path and text of every page.
 fn pages() -> Vec<(PathBuf, String)> {
     let manual = std::fs::read_dir(root().join("deploy/docs")).unwrap().map(|entry| entry.unwrap().path());
     let manual = manual.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
@@ -36,7 +36,7 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
     inside.filter_map(|part| part.split_once('\n')).map(|(info, text)| Block { info, text }).collect()
 }
 
-/// The commands of a block, each with the status that its comment promises.
+/// Converts a block to a script that checks the HTTP status in each command's trailing comment.
 fn commands(block: &str) -> String {
     let mut script = String::new();
     for command in block.split_inclusive('\n') {
@@ -49,25 +49,25 @@ fn commands(block: &str) -> String {
     script + "\n"
 }
 
-/// A page's whole session. Files are written before anything runs.
+/// Builds the shell script for a page, and writes the page's YAML files before anything runs.
 fn script(page: &str, folder: &Path) -> String {
     let mut script = SESSION.to_owned();
     for Block { info, text } in blocks(page) {
         match info {
             "yaml" => {
                 let name = text.lines().next().and_then(|line| line.strip_prefix("# "));
-                let name = name.unwrap_or_else(|| panic!("a file's name comes first:\n{text}"));
+                let name = name.unwrap_or_else(|| panic!("a YAML block must start with its file name:\n{text}"));
                 std::fs::write(folder.join(name), text).unwrap();
             }
             "sh" => script.push_str(&commands(text)),
             "sh elsewhere" => options_exist(text),
-            other => panic!("a block of another kind: {other}"),
+            other => panic!("unknown block type: {other}"),
         }
     }
     script
 }
 
-/// Looks up the options of commands that can't be run here.
+/// Checks that `--help` lists the options of commands that cannot run here.
 fn options_exist(block: &str) {
     for line in block.lines().filter(|line| line.starts_with("tollgate ")) {
         let words: Vec<&str> = line.split(['#', '|']).next().unwrap().split_whitespace().collect();
@@ -83,7 +83,7 @@ fn options_exist(block: &str) {
     }
 }
 
-/// A reader's evening with these commands, in a folder of its own.
+/// Runs a page's commands in a temporary directory.
 fn session(page: &str) -> (tempfile::TempDir, Output) {
     let folder = tempfile::tempdir().unwrap();
     let (work, programs) = (folder.path().join("work"), folder.path().join("programs"));
@@ -103,7 +103,7 @@ fn session(page: &str) -> (tempfile::TempDir, Output) {
     (folder, told)
 }
 
-/// One after the other: all use the ports that the manual names.
+/// Pages run sequentially, because they all use the ports given in the manual.
 #[test]
 fn every_command_and_every_yaml_works_as_printed() {
     let mut wrong = Vec::new();
@@ -125,7 +125,7 @@ fn every_command_and_every_yaml_works_as_printed() {
     assert!(metrics.contains("# TYPE tollgate_raft_leads") && missing.is_empty(), "{missing:?}");
 }
 
-/// What `tollgate validate` says of a page's files.
+/// Returns the errors that `tollgate validate` reports for a page's files.
 fn invalid(work: &Path, page: &Path) -> Vec<String> {
     let files = std::fs::read_dir(work).unwrap().map(|entry| entry.unwrap().path());
     let files = files.filter(|path| path.extension().is_some_and(|ending| ending == "yaml"));

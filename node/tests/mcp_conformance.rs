@@ -1,5 +1,5 @@
-//! The official conformance suite of MCP through the gateway: whatever passes without it passes with it, at one node, and at three
-//! of which each request meets another.
+//! Runs the official MCP conformance suite. Every scenario that passes directly must also pass through one node, and
+//! through three nodes behind a round-robin load balancer.
 
 use tollgate_harness::Gateway;
 use tollgate_harness::child::Server;
@@ -10,12 +10,12 @@ use tollgate_harness::npm::NPM;
 use tollgate_harness::python::Venv;
 use tollgate_harness::skip::{PYTHON, skip};
 
-/// The last revision with sessions, and how many scenarios of its list pass: all.
+/// The last protocol revision with sessions, and the number of passing scenarios (all of them).
 const SESSIONS: (&str, usize) = ("2025-11-25", 33);
-/// The first one without. One more scenario, of an extension, has no check yet.
+/// The first stateless revision. One further scenario, for an extension, has no check yet.
 const STATELESS: (&str, usize) = ("2026-07-28", 49);
 
-/// What is asked of clients, OAuth aside.
+/// The client scenarios for each revision, excluding OAuth.
 const OF_CLIENTS: [(&str, &[&str]); 2] = [
     (
         SESSIONS.0,
@@ -42,7 +42,7 @@ const OF_CLIENTS: [(&str, &[&str]); 2] = [
     ),
 ];
 
-/// To the server that the suite plays.
+/// A route to the suite's mock server.
 const ROUTE: &str = "
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
@@ -70,7 +70,7 @@ spec:
   backendRefs: [{group: gateway.envoyproxy.io, kind: Backend, name: suite, path: SERVER_PATH}]
 ";
 
-/// None: what it needs can't be had.
+/// Returns `None` and skips the test if a dependency is unavailable.
 fn prepared(test: &str) -> Option<(Suite, Venv)> {
     let missing = |reason: &str, needs| skip(&format!("mcp_conformance::{test}"), reason, needs);
     let suite = Suite::prepare().map_err(|reason| missing(&reason, NPM)).ok()?;
@@ -78,13 +78,13 @@ fn prepared(test: &str) -> Option<(Suite, Venv)> {
     Some((suite, venv))
 }
 
-/// Runs a revision's list against a server of its own.
+/// Runs a revision's scenarios against a new server.
 fn report(suite: &Suite, venv: &Venv, revision: &str, flags: &[&str]) -> Report {
     let server = Server::start(venv.command("mcp_server.py").args(flags), &["listening on "]);
     suite.test_server(revision, &format!("{}/mcp", server.url(0)))
 }
 
-/// What fails.
+/// Prints the failed checks.
 fn print(revision: &str, name: &str, scenario: &Scenario) {
     for (check, reason) in &scenario.failed {
         println!("{revision} {name}: {check}: {reason}");
@@ -104,7 +104,8 @@ fn server() {
     }
 }
 
-/// A server that answers as JSON can't say or ask anything before its answer. The comparison finds that, and nothing else.
+/// A server that responds with plain JSON cannot send notifications or requests before its response. The comparison
+/// must report exactly those scenarios.
 #[test]
 fn comparison() {
     let Some((suite, venv)) = prepared("comparison") else { return };
@@ -126,7 +127,7 @@ fn comparison() {
     assert_eq!(scenarios, expected, "{}", lost.join("\n"));
 }
 
-/// A server at these ports of this machine, and a route of the kind to it.
+/// Builds a manifest with `route` and a backend on these local ports.
 fn to(ports: &[u16], route: &str) -> String {
     let endpoints: Vec<_> =
         ports.iter().map(|port| format!("{{ip: {{address: 127.0.0.1, port: {port}}}}}")).collect();
@@ -140,7 +141,7 @@ kind: MCPRoute
 metadata: {name: tools}
 spec: {parentRefs: [{name: tollgate}], prefixMode: Never, backendRefs: [{group: gateway.envoyproxy.io, kind: Backend, name: there}]}
 ";
-/// Each request goes to the next one.
+/// A round-robin route.
 const IN_TURN: &str = "apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: balancer}

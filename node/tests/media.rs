@@ -1,4 +1,4 @@
-//! Sound, images and typed questions: requests that are forms, and answers that are no text.
+//! Audio, images and typed questions: multipart requests and non-text responses.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use tollgate_harness::request::form;
 use tollgate_harness::{Gateway, Simulator, TestRequest};
 
 const PNG: &[u8] = b"\x89PNG\r\n\x1a\n and whatever follows";
-/// A second of packed speech.
+/// One second of compressed speech.
 const SOUND: [u8; 4_000] = [7; 4_000];
 
 async fn bed(budget: &str) -> (Simulator, Gateway) {
@@ -49,7 +49,7 @@ async fn forms_arrive_as_they_were_but_for_what_must_change() {
     let edit = |model| form("/v1/images/edits", &[("model", model), ("prompt", "red")], ("image", PNG));
     #[rustfmt::skip]
     let cases = [
-        // ask                 path at the provider                                   in the body                    not in it
+        // request             path at the provider                                   in the body                    not in it
         (hear("media"),        "/v1/audio/transcriptions",                            "\r\n\r\nmedia\r\n",           "language"),
         (hear("renamed"),      "/v1/audio/transcriptions",                            "\r\n\r\nwhisper-1\r\n",       "renamed"),
         (hear("edited"),       "/v1/audio/transcriptions",                            "\"language\"\r\n\r\nde\r\n",  "\"user\""),
@@ -72,7 +72,7 @@ async fn forms_arrive_as_they_were_but_for_what_must_change() {
     assert_eq!(
         (&row["estimated_requests"], &row["usage"]["input"]),
         (&json!(1), &json!(20)),
-        "by time: {row}"
+        "estimated from the duration: {row}"
     );
 }
 
@@ -85,7 +85,7 @@ async fn forms_that_make_no_sense_are_refused() {
     let long = "m".repeat(300);
     #[rustfmt::skip]
     let cases = [
-        // ask                                                                            status  param    word
+        // request                                                                        status  param    word
         (whole.clone().header("content-type", "multipart/form-data"),                     400, None,          "boundary"),
         (whole.clone().header("content-type", "application/json"),                        400, None,          "multipart/form-data"),
         (cut,                                                                             400, None,          "truncated"),
@@ -103,7 +103,7 @@ async fn forms_that_make_no_sense_are_refused() {
     assert_eq!(simulator.total().await["requests"], 0, "none went upstream");
 }
 
-/// Images as a stream, and questions that TypeSafe's models answer.
+/// Covers streamed images and questions for TypeSafe models.
 #[tokio::test]
 async fn what_has_figures_is_booked_to_the_token() {
     let (simulator, gateway) = bed("").await;
@@ -131,7 +131,7 @@ async fn what_has_figures_is_booked_to_the_token() {
     assert!(refused["error"]["message"].as_str().unwrap().contains("OpenAI"), "{refused}");
 }
 
-/// What nobody has counted yet is held by what it can be, not by its bytes: a file is no text.
+/// The reservation for an audio file is based on its longest possible duration. Its bytes are not counted as text.
 #[tokio::test]
 async fn budgets_hold_sound_by_what_it_can_be() {
     let budget = "---
@@ -141,7 +141,7 @@ metadata: {name: tokens}
 spec: {unit: totalTokens, limit: 30k, window: {every: day}, enforcement: strict}
 ";
     let (simulator, gateway) = bed(budget).await;
-    let sound = vec![7; 1_000_000]; // Four minutes, or sixteen of the tightest.
+    let sound = vec![7; 1_000_000]; // Four minutes, or sixteen at the lowest bit rate.
     let hear = form("/v1/audio/transcriptions", &[("model", "media")], ("file", &sound));
     gateway.send(&hear).await.expect(200);
     let spent = |row: &Value| row["usage"]["total"].as_u64().unwrap();

@@ -1,5 +1,5 @@
-//! What the gateway counted, against what the provider says that it produced: to the token where an answer was whole,
-//! marked as estimated where it was not. And where it can be seen: ledger, access log, metrics, and no secret in any.
+//! Compares the gateway's usage counts with the provider's: exact for complete responses, marked as estimated
+//! otherwise. Also checks that the ledger, access log and metrics show the usage and contain no secrets.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
-/// `gpt-…` is served by OpenAI's dialect, `claude-…` by Anthropic's.
+/// Routes `gpt-…` to an OpenAI backend and `claude-…` to an Anthropic backend.
 async fn bed() -> (Gateway, Simulator) {
     let simulator = Simulator::start(&[]).await;
     let rules = ["gpt", "claude"].map(|family| {
@@ -80,16 +80,16 @@ async fn an_unknown_price_is_not_a_price_of_nothing() {
     assert!(line.ends_with(",0.00,1,,0,0,0"), "{line}");
 }
 
-/// OpenAI's Responses API: a prompt that it keeps names the model, and an answer in the background is told elsewhere.
+/// In OpenAI's Responses API, a stored prompt selects the model, and a background response reports no usage.
 #[tokio::test]
 async fn what_openai_keeps_is_booked_as_far_as_it_is_known() {
     let answered = r#""model":"gpt-5.5-2026-04-23","status":"completed","output":[],"usage":{"input_tokens":1000,"output_tokens":100,"total_tokens":1100}"#;
     let queued = r#""model":"gpt-5.5-2026-04-23","status":"queued","output":[],"usage":null"#;
     #[rustfmt::skip]
     let rows = [
-        // asked                                                 answered  booked as  unknown, USD     why
-        (r#"{"prompt":{"id":"pmpt_1"},"input":"Hi"}"#,           answered, "pmpt_1",  0, 8_000_000,    "the answer names the model, and so the price"),
-        (r#"{"model":"gpt-5.5","input":"Hi","background":true,"max_output_tokens":1000}"#, queued, "gpt-5.5", 1, 30_000_000, "it may write all that it may"),
+        // request                                               response  recorded as unknown, USD     why
+        (r#"{"prompt":{"id":"pmpt_1"},"input":"Hi"}"#,           answered, "pmpt_1",  0, 8_000_000,    "the response's model sets the price"),
+        (r#"{"model":"gpt-5.5","input":"Hi","background":true,"max_output_tokens":1000}"#, queued, "gpt-5.5", 1, 30_000_000, "the maximum output is charged"),
     ];
     for (asked, answer, model, unknown, at_least, why) in rows {
         let body = format!(r#"{{"id":"resp_1","object":"response",{answer}}}"#);
@@ -150,7 +150,7 @@ async fn the_ledger_agrees_with_the_provider_to_the_token() {
     agree(&gateway.ledger_row("gpt-embeds", 1).await, &simulator.model("gpt-embeds").await, "embeddings");
 }
 
-/// The gateway always asks for usage; a client that did not ask must not see the answer to it.
+/// The gateway always requests usage from the provider, but forwards it only to clients that requested it.
 #[tokio::test]
 async fn usage_is_shown_to_those_who_asked() {
     let (gateway, _simulator) = bed().await;
@@ -195,7 +195,7 @@ async fn a_client_that_leaves_pays_for_what_passed() {
         let row = gateway.ledger_row(model, 1).await;
         assert_eq!(row["estimated_requests"], 1, "{row}");
         let output = row["usage"]["output"].as_u64().unwrap();
-        // What it saw at least; no more than double of what was produced, since it is counted by bytes too.
+        // At least what the client received. At most twice what was produced, because the estimate also counts bytes.
         let most = 2 * produced["output_tokens"].as_u64().unwrap();
         assert!((7..=most).contains(&output), "{row} {produced}");
         let line = gateway.logged_where(|line| line["original_model"] == model).await;
@@ -223,7 +223,7 @@ async fn every_request_has_one_line_in_the_access_log() {
 
     #[rustfmt::skip]
     let expected = [
-        // answer    what the line says
+        // response  expected log fields
         (&answered, json!({"status": 200, "end": "whole", "streamed": false, "backend": "default/openai", "route": "default/all",
                            "operation": "chat", "original_model": "gpt-x", "request_model": "gpt-x", "response_model": "gpt-x", "attempts": 1,
                            "usage": "reported", "client_retry": "2", "method": "POST", "path": "/v1/chat/completions"})),
@@ -248,7 +248,7 @@ async fn every_request_has_one_line_in_the_access_log() {
     assert_eq!((gateway.log().len(), ids.len()), (7, 7), "one line each");
 }
 
-/// An answer may be over with its head; nobody left then.
+/// A response can end with its headers. That is not a client disconnect.
 #[tokio::test]
 async fn an_answer_of_no_bytes_is_whole() {
     const EMPTY: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 0\r\n\r\n";
@@ -289,7 +289,7 @@ async fn costs_are_in_the_access_log() {
         assert!(line["cost_error.trap"].is_string() && line.get("cost.trap").is_none(), "{line}");
     }
     let declined = gateway.send(&TestRequest::chat("gpt").simulate("400")).await.expect(400);
-    assert!(gateway.logged(&declined).await.get("cost.in").is_none(), "no answer, no cost");
+    assert!(gateway.logged(&declined).await.get("cost.in").is_none(), "a failed request has no cost");
 }
 
 #[tokio::test]
@@ -376,7 +376,7 @@ async fn secrets_are_shown_nowhere() {
     assert!(!shown.contains("hush"), "{shown}");
 }
 
-/// Whoever has a key could fill them otherwise, and push real models out.
+/// Otherwise any client with a key could use up the label values and displace real models.
 #[tokio::test]
 async fn models_that_nobody_has_do_not_fill_the_metrics() {
     let simulator = Simulator::start(&["--model", "gpt-5"]).await;

@@ -1,4 +1,4 @@
-//! Nodes that come and go: five that vote, more than vote, some that are killed, and one whose data are lost.
+//! Cluster membership: five voters, non-voting nodes, killed nodes and a node that loses its data.
 
 use std::time::Duration;
 
@@ -28,11 +28,11 @@ async fn id(node: &Gateway) -> u64 {
 }
 
 async fn served(node: &Gateway) {
-    until("an answer", async || (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
+    until("a successful response", async || (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
         .await;
 }
 
-/// The number that a metric has, without its labels.
+/// Returns the value of an unlabelled metric, or -1 if it is missing.
 async fn measured(node: &Gateway, name: &str) -> f64 {
     let metrics = node.metrics().await;
     let mut lines = metrics.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -77,7 +77,7 @@ async fn metrics_tell_of_the_cluster() {
     assert!(followers.count() >= 2, "{metrics}");
 }
 
-/// Who knows where the cluster is, and what it is called, but not its key.
+/// The outsiders know the cluster's address and name, but not its key.
 #[tokio::test]
 async fn strangers_change_nothing() {
     let simulator = Simulator::start(&[]).await;
@@ -88,13 +88,13 @@ async fn strangers_change_nothing() {
         nodes.as_array().into_iter().flatten().map(|node| node["id"].clone()).collect::<Vec<_>>()
     };
 
-    // A web page that a browser on this machine shows.
+    // Requests from a web page in a browser on this machine.
     for (name, value) in [("origin", "https://evil.example"), ("host", "evil.example")] {
         let ask = TestRequest::post("/v1/nodes/leave", String::new()).header(name, value);
         assert_eq!(node.admin.send(&ask).await.status, 403, "{name}");
     }
 
-    // A newcomer without a token, with none that anybody gave, and with that of another cluster.
+    // A node tries to join with no token, an invalid token and another cluster's token.
     let data = tempfile::tempdir().expect("a folder");
     let variables = [("TOLLGATE_DATA", text(data.path()))];
     let mut other = Gateway::with(Settings { variables: &variables, ..Settings::default() }).await;
@@ -107,7 +107,7 @@ async fn strangers_change_nothing() {
         assert!(code != 0 && output.contains(says), "{token}: {output}");
     }
 
-    // A node of another cluster that is told to look for its own here.
+    // A node of another cluster is given this cluster's join address.
     other.process.terminate();
     assert!(other.process.exited().await.success());
     let mut rogue = Gateway::with(Settings {
@@ -116,14 +116,14 @@ async fn strangers_change_nothing() {
         ..Settings::default()
     })
     .await;
-    // And somebody who sends whatever comes to mind.
+    // Garbage is sent over UDP and TCP.
     let (udp, door) = (std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket"), cluster.join_address());
     for length in [0, 1, 100, 1_400] {
         udp.send_to(&vec![0x5a; length], door).expect("sent");
-        let mut tcp = std::net::TcpStream::connect(door).expect("the door is open");
+        let mut tcp = std::net::TcpStream::connect(door).expect("the listener accepts connections");
         let _it_may_be_closed_already = std::io::Write::write_all(&mut tcp, &vec![0x5a; length]);
     }
-    until("what they sent to be thrown away", async || {
+    until("the datagrams to be dropped", async || {
         let metrics = node.metrics().await;
         let thrown = |reason: &str| {
             let line = format!("tollgate_gossip_datagrams_dropped_total{{reason=\"{reason}\"}}");
@@ -132,12 +132,12 @@ async fn strangers_change_nothing() {
         (thrown("unknown_key") && thrown("garbage")).then_some(())
     })
     .await;
-    assert_eq!(ids(&node.admin_json("/v1/nodes").await), ids(&before), "nobody came in");
+    assert_eq!(ids(&node.admin_json("/v1/nodes").await), ids(&before), "no node joined");
     assert_eq!(cluster.voter_ids().await.len(), 3);
     assert_eq!(
         rogue.admin_json("/v1/nodes").await.as_array().map(Vec::len),
         Some(1),
-        "nor does it see anybody"
+        "the foreign node sees only itself"
     );
     rogue.process.terminate();
     assert!(rogue.process.exited().await.success());
@@ -145,10 +145,10 @@ async fn strangers_change_nothing() {
 }
 
 fn text(path: &std::path::Path) -> &str {
-    path.to_str().expect("of letters")
+    path.to_str().expect("the path is UTF-8")
 }
 
-/// What one node found of a backend, the others need not find out by themselves.
+/// Nodes share backend failures, so each node does not have to detect them itself.
 #[tokio::test]
 async fn a_backend_that_fails_on_one_node_is_passed_over_on_others() {
     let (good, bad) = (Simulator::start(&[]).await, Simulator::start(&[]).await);
@@ -169,7 +169,7 @@ async fn a_backend_that_fails_on_one_node_is_passed_over_on_others() {
         for _ in 0..16 {
             nodes[0].send(&TestRequest::chat("sim")).await.expect(200);
         }
-        // It is doubted for a while only, which a busy machine may miss.
+        // The backend is `doubted` only briefly, and a busy machine may miss that period.
         for _ in 0..200 {
             if doubted().await {
                 break;
@@ -181,7 +181,7 @@ async fn a_backend_that_fails_on_one_node_is_passed_over_on_others() {
             nodes[1].send(&TestRequest::chat("sim")).await.expect(200);
         }
         let after = bad.request_count("sim").await;
-        // Where it was doubted all the time, nobody asked.
+        // If the backend was `doubted` throughout, it must have received no requests.
         doubted().await.then(|| assert_eq!(after, before))
     })
     .await;
@@ -217,7 +217,7 @@ async fn a_node_that_is_promoted_votes() {
     let (code, output) = tollgate(any, &["snapshot"]).await;
     assert!(code == 0 && output.contains("\"entry\""), "{output}");
     let applied = measured(any, "tollgate_raft_snapshot_entry").await;
-    assert!(applied >= 1.0, "nothing was in a snapshot of so young a cluster before: {applied}");
+    assert!(applied >= 1.0, "the command must create the cluster's first snapshot: {applied}");
 
     let stopped = id(cluster.nodes[3].as_ref().expect("it runs")).await;
     cluster.kill(3);
@@ -251,13 +251,13 @@ async fn a_node_that_stays_a_learner_never_votes() {
     let number = learner.to_string();
     let (code, output) = tollgate(any, &["node", "promote", &number]).await;
     assert!(code != 0 && output.contains("--learner"), "{output}");
-    assert_eq!(cluster.voter_ids().await.len(), 1, "of two that may, neither is enough for three");
+    assert_eq!(cluster.voter_ids().await.len(), 1, "two eligible nodes are too few for three voters");
 
     cluster.add().await;
     cluster.voters(3).await;
-    assert!(!cluster.voter_ids().await.contains(&learner), "it was there before the others");
+    assert!(!cluster.voter_ids().await.contains(&learner), "the learner does not vote although it joined earlier");
     let (code, output) = Process::run(&["run", "--learner"], &[]).await;
-    assert!(code == 2 && output.contains("--join"), "a cluster needs somebody who votes: {output}");
+    assert!(code == 2 && output.contains("--join"), "a cluster needs a voter: {output}");
 }
 
 #[tokio::test]
@@ -267,7 +267,7 @@ async fn the_cluster_s_secrets_are_replaced_while_it_runs() {
     let folder = cluster.data(0).to_owned();
     let kept = || std::fs::read_to_string(folder.join("join-token")).unwrap_or_default();
     let first = kept();
-    // One node misses all of it.
+    // One node is down during all rotations.
     cluster.kill(2);
     let other = cluster.nodes[1].as_ref().expect("it runs");
 
@@ -286,7 +286,7 @@ async fn the_cluster_s_secrets_are_replaced_while_it_runs() {
     let (code, output) = tollgate(any, &["rotate", "gossip-key"]).await;
     assert!(code == 0 && output.contains("away"), "{output}");
 
-    // The one that missed it comes back, and a new one comes in: all see all.
+    // That node restarts and a new node joins. Every node must see all the others.
     cluster.restart(2).await;
     cluster.add().await;
     for node in cluster.running() {
@@ -320,7 +320,7 @@ async fn five_that_vote_outlive_two() {
     }
     assert_ne!(cluster.leader().await, leader);
 
-    // One comes back with its data. Those of the other one are lost: another node comes, and the old one is forgotten.
+    // One node restarts with its data. The other lost its data, so a new node joins and the old one is forgotten.
     cluster.restart(leader).await;
     cluster.add().await;
     cluster.voters(5).await;
@@ -337,7 +337,7 @@ async fn five_that_vote_outlive_two() {
     for node in cluster.running() {
         served(node).await;
     }
-    // What the lost one held counts as spent, and nothing else is missing.
+    // The lost node's leases count as spent, and nothing else is missing.
     let row = any.ledger_row("sim", 1).await;
     let produced = simulator.model("sim").await;
     assert!(row["requests"].as_u64() <= produced["requests"].as_u64(), "{row}, {produced}");
@@ -351,7 +351,7 @@ async fn a_node_without_a_majority_says_so_until_there_is_one() {
     cluster.kill(2);
     let left = cluster.nodes[0].as_ref().expect("it runs");
     let ready = TestRequest::get("/readyz");
-    let told = until("the end of its readiness", async || {
+    let told = until("the node to become unready", async || {
         let answer = left.admin.send(&ready).await;
         (answer.status == 503).then_some(answer)
     })
@@ -362,7 +362,7 @@ async fn a_node_without_a_majority_says_so_until_there_is_one() {
     assert_eq!(
         left.admin.send(&TestRequest::get("/healthz")).await.status,
         200,
-        "a new start would not help"
+        "a restart would not help"
     );
     cluster.restart(1).await;
     let left = cluster.nodes[0].as_ref().expect("it runs");

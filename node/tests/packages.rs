@@ -1,4 +1,4 @@
-//! What `deploy/package` makes is installed as its users do, outside of the checkout, and answers a request.
+//! Installs each package built by `deploy/package` outside the checkout, as a user would, and sends it a request.
 
 use tollgate_harness::skip;
 
@@ -21,7 +21,7 @@ fn is_there(program: &str) -> bool {
     Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
 }
 
-/// The packages, made of the program that was built for these tests, without what only debuggers read.
+/// Builds a package from the test binary, with debug symbols stripped.
 fn packages(kind: &str, to: &Path) -> PathBuf {
     let program = to.join("tollgate");
     run(Command::new("objcopy").arg("--strip-debug").arg(env!("CARGO_BIN_EXE_tollgate")).arg(&program));
@@ -31,7 +31,7 @@ fn packages(kind: &str, to: &Path) -> PathBuf {
     PathBuf::from(made.trim_end())
 }
 
-/// Ends what it started.
+/// Kills the child process on drop.
 struct Running(Child);
 
 impl Drop for Running {
@@ -41,7 +41,7 @@ impl Drop for Running {
     }
 }
 
-/// Starts a node as `command` does, and asks it.
+/// Starts a node with `command` and checks that it serves a chat request.
 fn answers(command: &mut Command, data: &str) {
     let free = || SocketAddr::from(([127, 0, 0, 1], tollgate_harness::ports::reserve()));
     let doors: [SocketAddr; 3] = [free(), free(), free()];
@@ -75,7 +75,7 @@ fn a_tar_file_has_all_that_goes_below_a_prefix() {
     let made = packages("tar", folder.path());
     run(Command::new("tar").arg("-xf").arg(made).args(["--strip-components", "1", "-C"]).arg(folder.path()));
     let page = folder.path().join("share/man/man1/tollgate-budget-give.1.gz");
-    assert!(page.is_file(), "each command has its page");
+    assert!(page.is_file(), "each command has a man page");
     answers(
         &mut Command::new(folder.path().join("bin/tollgate")),
         folder.path().join("data").to_str().unwrap(),
@@ -121,7 +121,7 @@ fn an_image_has_all_that_the_program_needs() {
     let root = folder.path().join("root");
     std::fs::create_dir(&root).unwrap();
     run(Command::new("tar").args(["--no-same-owner", "-xf"]).arg(made).arg("-C").arg(&root));
-    // As root of a user namespace of its own where it isn't root.
+    // A user namespace provides the root privileges needed to change the root directory.
     let mut inside = Command::new("unshare");
     inside.args(["--map-root-user", "--root"]).arg(&root).arg("/usr/local/bin/tollgate");
     answers(&mut inside, "/data");

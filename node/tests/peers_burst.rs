@@ -1,6 +1,6 @@
-//! The burst that breaks other gateways: a strict budget of exactly 20 requests' tokens, and 100 requests at once, of one node and of
-//! three, by clients that try again as the official SDKs do. Never more than the budget, and no fewer than 19 whole answers,
-//! whatever length the requests ask for and however long the provider takes.
+//! Sends 100 concurrent requests against a strict budget that covers exactly 20, on one node and on three. Clients
+//! retry as the official SDKs do. The budget must never be exceeded and at least 19 responses must complete, regardless
+//! of `max_tokens` and provider latency.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,11 @@ use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route};
 use tollgate_harness::{Simulator, TestRequest, until};
 
-/// What `Ask::chat` takes of the simulator, input and output together.
+/// Input plus output tokens of one `TestRequest::chat` at the simulator.
 const WHOLE: u64 = 13 + 20;
 const LIMIT: u64 = 20 * WHOLE;
 
-/// The model, what its requests ask for, whether they are streamed, and how the provider takes its time.
+/// The model, `max_tokens`, whether to stream, and the simulated provider delay.
 type Case = (&'static str, Option<u64>, bool, &'static str);
 
 #[rustfmt::skip]
@@ -65,10 +65,10 @@ async fn bursts(nodes: usize) {
 async fn burst(cluster: &Cluster, simulator: &Simulator, case: Case) {
     let (model, max_tokens, streamed, pace) = case;
     let nodes: Vec<_> = cluster.running().collect();
-    // Too much input for the budget: refused without having spent anything, once the cluster has heard of the budget.
+    // This input exceeds the budget, so once the budget has propagated it is refused at no cost.
     let large = TestRequest::chat(model).with("user_said", "word ".repeat(1_000));
     for node in &nodes {
-        until("the budget to be kept", async || (node.send(&large).await.status == 429).then_some(())).await;
+        until("the budget to be enforced", async || (node.send(&large).await.status == 429).then_some(())).await;
     }
     let mut ask = TestRequest::chat(model).with("stream", streamed).simulate(pace);
     if let Some(max_tokens) = max_tokens {
@@ -94,8 +94,8 @@ async fn burst(cluster: &Cluster, simulator: &Simulator, case: Case) {
     let spent = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
     assert!(spent <= LIMIT, "{case:?}: {spent} of {LIMIT}");
     assert!(served >= 19, "{case:?}: {served} served for {spent} of {LIMIT}: {ended:?}, {refused:#?}");
-    assert_eq!(spent, served * WHOLE, "{case:?}: answers are whole");
-    // Any node answers for all.
+    assert_eq!(spent, served * WHOLE, "{case:?}: responses are complete");
+    // Any node reports the whole cluster's usage.
     let row = nodes[nodes.len() - 1].ledger_row(model, served).await;
     assert_eq!(
         (number(&row["requests"]), number(&row["usage"]["total"])),

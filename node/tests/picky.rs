@@ -1,12 +1,12 @@
-//! Conversations in which models of several vendors spoke, with what people's programs ask for, at providers that refuse what the
-//! real ones refuse.
+//! Sends conversations that mix several vendors' models, with commonly used parameters, to simulated providers that
+//! validate requests as strictly as the real ones.
 
 use serde_json::{Value, json};
 
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest};
 
-/// Of those who speak OpenAI's format.
+/// Models that use OpenAI's format.
 const CHATS: [&str; 8] =
     ["gpt-5", "gpt-5.1", "gpt-5.6", "gpt-4o", "mistral-large-latest", "deepseek-v4", "kimi-k2", "qwen3.6"];
 const CLAUDES: [&str; 4] = ["claude-sonnet-4-5", "claude-opus-4-6", "claude-opus-5", "claude-sonnet-5-5"];
@@ -40,7 +40,7 @@ async fn bed() -> (Gateway, Simulator) {
     (Gateway::start(&manifest).await, simulator)
 }
 
-/// A call's id and a tool's name that only some would take.
+/// Tool call IDs and tool names that only some providers accept.
 fn names() -> [(&'static str, String); 3] {
     let long = format!("mcp__{}__read", "a_server_of_tools_".repeat(4));
     [
@@ -97,7 +97,8 @@ async fn a_conversation_can_change_its_model_at_any_turn() {
     for model in models {
         for (id, name) in &names() {
             let asked = chat(model, (id, name));
-            // What OpenAI's own clients say to its own format is their matter.
+            // Requests in OpenAI's format pass through to these models untranslated, so the client is responsible for
+            // them.
             if !CHATS.contains(model) {
                 let answer =
                     gateway.send(&TestRequest::post("/v1/chat/completions", asked.to_string())).await;
@@ -124,7 +125,7 @@ async fn a_conversation_can_change_its_model_at_any_turn() {
     }
 }
 
-/// However the model knows it.
+/// The client must see the original tool name, even if the provider was sent a different one.
 fn called_by_own_name(call: &Value, name: &str) {
     assert!(call.is_null() || call["name"] == name, "{call}");
 }

@@ -1,5 +1,5 @@
-//! Policies of Envoy Gateway, as people bring them along: limits that count as Envoy's do, retries and time-outs, pages of other
-//! sites, and programs that are not run here.
+//! Existing Envoy Gateway policies: rate limits that count as Envoy's do, retries, timeouts, CORS and unsupported
+//! extensions.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
-/// A policy for `Kind name`, or by `label=value`. `spec` is a line each, with two spaces before it.
+/// Builds a policy that targets `Kind name` or `label=value`. Each line of `spec` is indented by two spaces.
 fn policy(kind: &str, name: &str, target: &str, spec: &str) -> String {
     let target = match (target.split_once(' '), target.split_once('=')) {
         (_, Some((label, value))) => {
@@ -26,7 +26,7 @@ fn policy(kind: &str, name: &str, target: &str, spec: &str) -> String {
     )
 }
 
-/// As `examples/token_ratelimit` of Envoy AI Gateway: a request may take more than there is, and the next one is refused.
+/// As in Envoy AI Gateway's `examples/token_ratelimit`, a request may exceed the limit, and the next one is refused.
 #[tokio::test]
 async fn limits_by_header_count_when_the_answer_is_whole() {
     let simulator = Simulator::start(&[]).await;
@@ -53,8 +53,8 @@ async fn limits_by_header_count_when_the_answer_is_whole() {
         })
         .await;
     }
-    assert!(simulator.request_count("gpt").await <= 4, "what was counted late let one more pass at most");
-    gateway.send(&TestRequest::chat("gpt")).await.expect(200); // Who names no tenant has no limit.
+    assert!(simulator.request_count("gpt").await <= 4, "late counting admits at most one extra request each");
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200); // No tenant header, so no limit.
 }
 
 #[tokio::test]
@@ -100,7 +100,7 @@ async fn backends_are_tried_as_long_and_as_often_as_a_policy_says() {
     assert_eq!(running.join_all().await, [200; 6]);
     assert!(
         (first.request_count("crowded").await, second.request_count("crowded").await) >= (2, 2),
-        "what is too much goes on"
+        "excess requests go to the second backend"
     );
     assert!(first.request_count("crowded").await < 6);
 }
@@ -116,7 +116,7 @@ async fn pages_of_other_sites_may_call_where_a_policy_says_so() {
         + &policy("SecurityPolicy", "pages", "Gateway tollgate", cors);
     let gateway = Gateway::start(&manifest).await;
     let allowed = |answer: &TestResponse| answer.header("access-control-allow-origin").map(str::to_owned);
-    gateway.send(&TestRequest::chat("gpt")).await.expect(200); // It asks nothing of anybody.
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200); // The policy requires no authentication.
     for (origin, may) in [("https://app.example.com", true), ("https://example.org", false)] {
         let question = TestRequest { method: Method::OPTIONS, ..TestRequest::get("/v1/chat/completions") };
         let question = question.header("origin", origin).header("access-control-request-method", "POST");
@@ -126,7 +126,7 @@ async fn pages_of_other_sites_may_call_where_a_policy_says_so() {
         let answer = gateway.send(&TestRequest::chat("gpt").header("origin", origin)).await.expect(200);
         assert_eq!(allowed(&answer).as_deref(), may.then_some(origin), "{answer:?}");
         let refused = gateway.send(&TestRequest::chat("other").header("origin", origin)).await.expect(404);
-        assert_eq!(allowed(&refused).as_deref(), may.then_some(origin), "a page reads refusals, too");
+        assert_eq!(allowed(&refused).as_deref(), may.then_some(origin), "refusals also have CORS headers");
     }
 }
 
@@ -145,8 +145,8 @@ async fn what_a_program_was_to_look_at_is_not_served_without_it() {
     for (name, target, checked, why) in [
         ("a", "HTTPRoute guarded", 404, "by name"),
         ("b", "guard=yes", 404, "by its labels"),
-        ("c", "guard=no", 200, "for nobody"),
-        ("ai-eg-eep-tollgate", "Gateway tollgate", 200, "Envoy AI Gateway's own, whose work is done here"),
+        ("c", "guard=no", 200, "matches no route"),
+        ("ai-eg-eep-tollgate", "Gateway tollgate", 200, "Envoy AI Gateway's extension, which is built in"),
     ] {
         fs::write(gateway.file(), open.clone() + &extension(name, target)).unwrap();
         let is_told = !name.starts_with("ai-");

@@ -1,7 +1,7 @@
-//! InferencePools: whichever dialect a client speaks, its request goes to the endpoint that the pool's picker names, or to the
-//! one that has the least to do.
+//! InferencePools: in any client dialect, a request goes to the endpoint that the picker selects, or else to the least
+//! loaded one.
 
-#[expect(dead_code, reason = "they are the gateway's, which uses all of them")]
+#[expect(dead_code, reason = "shared with the gateway, which uses all of them")]
 #[path = "../upstream/src/pool/picker/messages.rs"]
 mod messages;
 mod picker;
@@ -64,8 +64,8 @@ async fn the_server_with_the_least_to_do_gets_the_request() {
     for (busy, idle) in [(&one, &other), (&other, &one)] {
         busy.is_busy(20);
         idle.is_busy(0);
-        // What they say is known a moment after the first request.
-        until("the figures", async || {
+        // The gateway learns the servers' metrics shortly after the first request.
+        until("the metrics", async || {
             for _ in 0..8 {
                 gateway.send(&TestRequest::chat("m")).await.expect(200);
             }
@@ -79,14 +79,14 @@ async fn the_server_with_the_least_to_do_gets_the_request() {
         }
         assert_eq!((busy.chats().len(), idle.chats().len()), (0, 3));
     }
-    // One that is gone costs no request.
+    // A stopped server causes no request to fail.
     let port = one.port;
     drop(one);
     other.is_busy(20);
     for _ in 0..5 {
         gateway.send(&TestRequest::chat("m")).await.expect(200);
     }
-    assert_eq!(other.chats().len(), 5, "nobody is at {port}");
+    assert_eq!(other.chats().len(), 5, "nothing listens on {port}");
 }
 
 fn text(message: &ProcessingRequest, namespace: &str, name: &str) -> Option<String> {
@@ -100,7 +100,7 @@ fn text(message: &ProcessingRequest, namespace: &str, name: &str) -> Option<Stri
 #[tokio::test]
 async fn an_endpoint_picker_says_who_gets_the_request() {
     let (picker, one, other) = (Picker::start().await, Server::start().await, Server::start().await);
-    // The other is not among the pool's endpoints: its picker knows better.
+    // The second server is not in the pool, but the picker's choice takes precedence.
     let manifest = GATEWAY.to_owned() + &pool(&[one.port], &picked_by(picker.port, ""));
     let gateway = Gateway::start(&manifest).await;
     let (first, second) = (format!("127.0.0.1:{}", one.port), format!("127.0.0.1:{}", other.port));
@@ -113,7 +113,7 @@ async fn an_endpoint_picker_says_who_gets_the_request() {
         picker.says(Says::Pick(picked.clone()));
         let answer = gateway.send(&TestRequest::messages("m").header("x-gone", "1")).await.expect(200);
         assert_eq!(answer.json()["content"][0]["text"], "It is a cod.", "in the client's dialect");
-        let (headers, body) = by.chats().pop().unwrap_or_else(|| panic!("{picked}: nobody came"));
+        let (headers, body) = by.chats().pop().unwrap_or_else(|| panic!("{picked}: no request arrived"));
         assert_eq!(body["messages"][0]["content"], "How much is the fish?", "as the server reads it");
         assert_eq!(
             (headers.get("x-picked").unwrap(), headers.get("x-gone")),
@@ -124,7 +124,7 @@ async fn an_endpoint_picker_says_who_gets_the_request() {
             matches!(message.request, Some(Request::ResponseHeaders(_)))
                 && text(message, "envoy.lb", name).as_ref() == Some(served)
         };
-        until("the picker to hear who served", async || picker.has_heard(is_told).then_some(())).await;
+        until("the served endpoint's report", async || picker.has_heard(is_told).then_some(())).await;
         picker.heard();
     }
     for status in [429, 503] {
@@ -139,7 +139,7 @@ async fn an_endpoint_picker_says_who_gets_the_request() {
 async fn without_its_picker_a_pool_is_closed_or_open_as_it_says() {
     let server = Server::start().await;
     for (more, status, served) in [("", 502, 0), (", failureMode: FailOpen", 200, 1)] {
-        let picker = picked_by(1, more); // Nobody is there.
+        let picker = picked_by(1, more); // Nothing listens on this port.
         let gateway = Gateway::start(&(GATEWAY.to_owned() + &pool(&[server.port], &picker))).await;
         gateway.send(&TestRequest::chat("m")).await.expect(status);
         assert_eq!(server.chats().len(), served, "{more}");

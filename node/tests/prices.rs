@@ -1,7 +1,7 @@
-//! Money: the built-in prices against the package that they are made from, and what the ledger books against the package's own
-//! arithmetic, over bodies of every provider that reach the gateway as answers do.
+//! Compares the built-in prices with the package they are generated from, and ledger costs with the package's own
+//! calculation, for response bodies from every provider.
 //!
-//! The prices are renewed by raising the pin in `python/requirements/prices.txt` and running
+//! To update the prices, raise the pinned version in `python/requirements/prices.txt` and run:
 //!
 //! ```sh
 //! UPDATE_GOLDEN=1 cargo test -p tollgate --test integration prices::
@@ -29,10 +29,10 @@ use tollgate_harness::skip::{PYTHON, skip};
 use tollgate_harness::{Gateway, TestRequest, until};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Requests at once.
+/// Number of concurrent requests.
 const CLIENTS: usize = 8;
 
-/// What a script of `python/` prints; None where there is no Python.
+/// Returns the output of a script in `python/`, or `None` if Python is unavailable.
 fn printed(test: &str, script: &str, arguments: &[(&str, &str)]) -> Option<String> {
     match Venv::prepare("prices") {
         Ok(venv) => {
@@ -107,7 +107,7 @@ async fn the_ledger_books_what_the_package_makes_of_the_same_answers() {
     assert!(differ.is_empty(), "{} of {} differ:\n{}", differ.len(), expected.len(), differ.join("\n"));
 }
 
-/// What a client asks for this answer.
+/// Builds the client request for a case.
 fn asked(case: &Value) -> TestRequest {
     let model = case["model"].as_str().unwrap();
     let ask = match case["ask"].as_str().unwrap() {
@@ -129,7 +129,7 @@ fn asked(case: &Value) -> TestRequest {
     ask.header("x-wanted", case["backend"].as_str().unwrap()).header("x-answer", &case["answer"].to_string())
 }
 
-/// A provider that answers what the request's `x-answer` says.
+/// Starts a provider that responds with the value of the request's `x-answer` header.
 async fn upstream() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -148,7 +148,7 @@ async fn answer(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Inf
     Ok(Response::builder().header("content-type", "application/json").body(Full::new(body)).unwrap())
 }
 
-/// A backend of every kind; the header `x-wanted` names one.
+/// One backend of every kind, selected by the `x-wanted` header.
 fn manifest(address: &str, google: &TokenEndpoint) -> String {
     let amazon = ["bedrock", "amazon-claude", "amazon-openai"];
     let others =

@@ -1,4 +1,5 @@
-//! Upstreams behind a proxy: of a GatewayConfig, with and without a login, and of the environment; and the tokens that they take.
+//! Forward proxies set by a GatewayConfig (with and without credentials) or by the environment, for upstream and token
+//! requests.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use tollgate_harness::proxy::Proxy;
 use tollgate_harness::tls::{Authority, TlsTerminator};
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
-/// A Gateway whose traffic takes this proxy; `annotation` is one of its GatewayConfig.
+/// Builds a Gateway that uses `proxy`. `annotation` is added to its GatewayConfig.
 fn by_way_of(proxy: &Proxy, annotation: &str) -> String {
     let gateway = GATEWAY.replace(
         "kind: Gateway\nmetadata: {name: tollgate}",
@@ -49,7 +50,7 @@ async fn a_forward_proxy_is_asked_for_a_tunnel() {
     gateway.send(&TestRequest::chat("forbidden")).await.expect(502);
     assert_eq!(proxy.take_targets(), ["127.0.0.1:1", "127.0.0.1:1"], "two tries");
     gateway.send(&TestRequest::chat("beside")).await.expect(200);
-    assert!(proxy.take_targets().is_empty(), "it says that it needs none");
+    assert!(proxy.take_targets().is_empty(), "this backend opts out of the proxy");
 }
 
 #[tokio::test]
@@ -76,7 +77,7 @@ async fn a_proxy_may_want_a_login() {
     }
 }
 
-/// `HTTPS_PROXY` and `NO_PROXY`, as other programs have them.
+/// `HTTPS_PROXY` and `NO_PROXY` have their conventional meaning.
 #[tokio::test]
 async fn routes_of_the_environment_take_its_proxy() {
     let simulator = Simulator::start(&[]).await;
@@ -103,11 +104,11 @@ async fn routes_of_the_environment_take_its_proxy() {
         gateway.send(&TestRequest::chat("gpt")).await.expect(200);
         assert_eq!(proxy.take_targets(), asked, "{host}");
         gateway.send(&TestRequest::chat("tollgate-demo")).await.expect(200);
-        assert!(proxy.take_targets().is_empty(), "the demo model is next door");
+        assert!(proxy.take_targets().is_empty(), "the demo model is local");
     }
 }
 
-/// Who gives out tokens is behind the proxy, too.
+/// The token endpoints are also behind the proxy.
 #[tokio::test]
 async fn tokens_are_had_by_the_way_of_their_backend() {
     let simulator = Simulator::start(&[]).await;
@@ -130,6 +131,6 @@ async fn tokens_are_had_by_the_way_of_their_backend() {
         Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
     gateway.send(&TestRequest::chat("gpt")).await.expect(200);
     let tokens = clouds.server.address.to_string();
-    // What the provider says of itself, its token, Entra's, and the request.
+    // OIDC discovery, the OIDC token, the Entra token and the request itself.
     assert_eq!(proxy.take_targets(), [tokens.clone(), tokens.clone(), tokens, simulator.address()]);
 }

@@ -1,4 +1,4 @@
-//! Nodes that lost something for good: the end of a log, or the majority.
+//! Recovery after permanently losing the end of a log or the majority of voters.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ fn manifest(simulator: &Simulator) -> String {
 }
 
 async fn served(node: &Gateway) {
-    until("an answer", async || (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
+    until("a response", async || (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
         .await;
 }
 
@@ -54,7 +54,7 @@ async fn survivors_go_on_without_the_majority_when_told_twice() {
 
     let left = cluster.nodes[2].as_ref().unwrap();
     served(left).await;
-    assert_eq!(left.ledger_row("sim", 5).await["requests"], 5, "the ledger is whole");
+    assert_eq!(left.ledger_row("sim", 5).await["requests"], 5, "the ledger is complete");
     assert_eq!(left.admin_json("/v1/nodes").await.as_array().unwrap().len(), 1);
     assert_eq!(left.admin_json("/v1/regions").await[0]["voters"], 1);
 }
@@ -66,7 +66,7 @@ async fn a_node_that_starts_without_a_majority_says_so_and_can_be_recovered() {
     served(cluster.nodes[1].as_ref().unwrap()).await;
     let (mut admin, mut client) = cluster.nodes[1].as_ref().map(|node| (node.admin, node.client)).unwrap();
     (0..3).for_each(|place| cluster.kill(place));
-    // No other test takes ports of this address.
+    // No other test binds ports on this address.
     admin.address.set_ip([127, 0, 0, 77].into());
     client.address.set_ip([127, 0, 0, 77].into());
     let (at, listen) = (admin.address.to_string(), client.address.to_string());
@@ -80,7 +80,7 @@ async fn a_node_that_starts_without_a_majority_says_so_and_can_be_recovered() {
 
     let (code, output) = recover(&at, &["--confirm"]).await;
     assert_eq!(code, 0, "{output}");
-    until("an answer", async || (client.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
+    until("a response", async || (client.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
         .await;
 }
 

@@ -1,5 +1,5 @@
-//! A region with a quota of its own, on real nodes. The first node stands elsewhere and is the cluster's only voter, so the region is
-//! cut off while that one is down.
+//! Regional quotas on real nodes. The first node is in another region and is the cluster's only voter, so stopping it
+//! isolates the region under test.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
 const LIMIT: u64 = 24;
-/// Half of the limit, between two regions.
+/// Half of the limit, divided between two regions.
 const ADVANCE: u64 = 6;
 
 async fn start(regions: &[&'static str], more: &str) -> (Simulator, Cluster) {
@@ -39,7 +39,7 @@ async fn lease_from(cluster: &Cluster, places: &[usize], whom: &str) {
     }
 }
 
-/// The region, once it is so. Some changes wait for half a minute of silence.
+/// Waits until the `us` region satisfies the predicate. Some changes happen only after 30 seconds without contact.
 async fn us(cluster: &Cluster, is_so: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + Duration::from_mins(2);
     loop {
@@ -56,21 +56,21 @@ fn chat(user: &str) -> TestRequest {
     TestRequest::chat("sim").header("x-user", user)
 }
 
-/// So many answers, from these nodes in turn.
+/// Gets `count` successful responses from these nodes in round-robin order.
 async fn spend(cluster: &Cluster, places: &[usize], user: &str, count: u64) {
     for (_, place) in (0..count).zip(places.iter().cycle()) {
-        until("an answer", async || {
+        until("a response", async || {
             (node(cluster, *place).send(&chat(user)).await.status == 200).then_some(())
         })
         .await;
     }
 }
 
-/// No further one, and in the end for this reason.
+/// Waits for a refusal with `status`, and checks that no request succeeds meanwhile.
 async fn refused(cluster: &Cluster, place: usize, user: &str, status: u16) {
     until("a refusal", async || {
         let answer = node(cluster, place).send(&chat(user)).await;
-        assert_ne!(answer.status, 200, "{user} has had all");
+        assert_ne!(answer.status, 200, "{user} has no budget left");
         (answer.status == status).then_some(())
     })
     .await;

@@ -16,7 +16,7 @@ const LIMIT: u64 = 24;
 /// How many of them `record` spent.
 const SPENT: u64 = 8;
 
-/// One release after the other: the stored cluster addresses are the same in all.
+/// Releases run sequentially, because all archives store the same cluster addresses.
 #[tokio::test]
 async fn data_folders_of_every_release_open() {
     let Some(faketime) = faketime() else {

@@ -1,5 +1,5 @@
-//! Resources in the cluster's store: applied by command, served on every node, there after a restart, and never shown with
-//! their secrets.
+//! Resources in the cluster's store are applied from the CLI, served on every node and kept across restarts. Their
+//! secrets are never shown.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use tollgate_harness::{Client, Gateway, Process, Simulator, TestRequest, until};
 
 const KEY: &str = "key-of-the-backend";
 
-/// One model, called `model`, that the upstream is asked for as `called`.
+/// Defines one model, `model`, whose upstream name is `upstream_model`.
 fn manifest(simulator: &Simulator, called: &str) -> String {
     let backends = format!("{{name: one, modelNameOverride: \"{called}\"}}");
     GATEWAY.to_owned()
@@ -33,7 +33,7 @@ async fn listed(client: &Client, model: &str, is_there: bool) {
     .await;
 }
 
-/// Whether any file below holds these bytes.
+/// Returns whether any file under `folder` contains `bytes`.
 fn is_in_files(folder: &Path, bytes: &[u8]) -> bool {
     fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).any(|path| {
         if path.is_dir() {
@@ -68,9 +68,10 @@ async fn what_is_applied_is_served_on_every_node() {
     listed(&first.client, "tollgate-demo", true).await;
     let (code, output) = tollgate(&first.admin, &["apply", "-f", file]).await;
     assert!(code == 0 && output.contains("AIGatewayRoute default/all created"), "{output}");
-    // Before any call: afterwards the ledger names the model that served.
+    // Check before any request, because the ledger then records the upstream model name.
     assert!(!is_in_files(&data, b"from-a-variable"));
-    // At once where it was applied, and soon on the other one; what was made of the environment is gone.
+    // The change takes effect immediately on this node and soon on the other. It replaces the default routes from the
+    // environment.
     first.send(&TestRequest::chat("model")).await.expect(200);
     assert_eq!(simulator.model("from-a-variable").await["requests"], 1);
     listed(&second.client, "tollgate-demo", false).await;
@@ -78,7 +79,7 @@ async fn what_is_applied_is_served_on_every_node() {
     let (code, output) = tollgate(&second.admin, &["apply", "-f", file]).await;
     assert!(code == 0 && output.contains("AIGatewayRoute default/all unchanged"), "{output}");
 
-    // Nothing secret is shown or lies on the disk in clear text.
+    // No secret is displayed or stored on disk in clear text.
     for arguments in [["get", "secret", "one", "-o", "yaml"], ["get", "secret", "one", "-o", "json"]] {
         let (code, output) = tollgate(&second.admin, &arguments).await;
         assert!(code == 0 && output.contains("REDACTED") && !output.contains(KEY), "{output}");
@@ -86,10 +87,10 @@ async fn what_is_applied_is_served_on_every_node() {
     let (_, output) = tollgate(&second.admin, &["get", "aigatewayroutes", "-o", "yaml"]).await;
     assert!(output.contains("${CALLED}") && !output.contains("from-a-variable"), "{output}");
     assert!(!is_in_files(&data, KEY.as_bytes()));
-    assert!(is_in_files(&data, b"AIGatewayRoute"), "or it was looked for in the wrong place");
+    assert!(is_in_files(&data, b"AIGatewayRoute"), "the search must cover the store's files");
     assert!(!first.process.output().contains(KEY));
 
-    // Taken away on one node, it is gone on all.
+    // A deletion on one node applies to all.
     let (code, output) = tollgate(&second.admin, &["delete", "aigatewayroute", "all"]).await;
     assert!(code == 0 && output.contains("AIGatewayRoute default/all deleted"), "{output}");
     listed(&first.client, "\"model\"", false).await;
@@ -128,7 +129,7 @@ async fn a_node_that_comes_back_serves_what_the_store_has() {
     let settings = Settings { manifest: &text, variables: &variables, ..Settings::default() };
     let mut gateway = Gateway::with(settings).await;
     gateway.send(&TestRequest::chat("model")).await.expect(200);
-    // A version that can't serve does not replace the one that does, after a restart neither.
+    // An invalid version does not replace the last good one, even after a restart.
     fs::write(gateway.file(), text.replace("name: one, model", "name: absent, model")).unwrap();
     until("the problem", async || {
         let status = gateway.admin_json("/v1/resources/AIGatewayRoute/default/all").await;
@@ -163,7 +164,7 @@ async fn what_can_not_be_taken_changes_nothing_and_says_why() {
     let taken = openai("one", "127.0.0.1:1");
     #[rustfmt::skip]
     let rows = [
-        // what is sent                               status  word of the answer
+        // request                                    status  expected text
         (yaml(put(&(map("m") + &dangling))),          422,    "absent"),
         (yaml(put(&(map("m") + "---\n" + &taken))),   422,    "one from files ("),
         (yaml(put("kind: [")),                        422,    "expected valid YAML"),
@@ -182,7 +183,7 @@ async fn what_can_not_be_taken_changes_nothing_and_says_why() {
     gateway.admin.send(&yaml(put(&map("m")))).await.expect(200);
     assert_eq!(gateway.admin_json("/v1/resources?kind=configmaps").await["resources"][0]["name"], "m");
 
-    // Commands say it with their exit code.
+    // CLI commands report these failures in their exit code.
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("a.yaml");
     fs::write(&file, map("n") + "---\n" + &dangling).unwrap();
@@ -195,7 +196,7 @@ async fn what_can_not_be_taken_changes_nothing_and_says_why() {
     assert!(code == 1 && output.contains("is a node running there?"), "{output}");
 }
 
-/// A key that was taken away over one node opens no other one, while those of others stay good.
+/// A key revoked through one node is refused on all nodes, while other keys stay valid.
 #[tokio::test]
 async fn a_revoked_key_is_refused_everywhere() {
     let simulator = Simulator::start(&[]).await;
@@ -225,10 +226,10 @@ async fn a_revoked_key_is_refused_everywhere() {
         until("the key to be good", async || (status(node, "sk-alice-1").await == 200).then_some(())).await;
     }
     apply(nodes[1], &key("alice", "two")).await;
-    assert_eq!(status(nodes[1], "sk-alice-1").await, 401, "at once where it was said");
+    assert_eq!(status(nodes[1], "sk-alice-1").await, 401, "immediately on the node that applied it");
     for node in &nodes {
         until("the key to be bad", async || (status(node, "sk-alice-1").await == 401).then_some(())).await;
-        assert_eq!(status(node, "sk-alice-2").await, 200, "her other one");
-        assert_eq!(status(node, "sk-bob-1").await, 200, "somebody else's");
+        assert_eq!(status(node, "sk-alice-2").await, 200, "the same consumer's other key");
+        assert_eq!(status(node, "sk-bob-1").await, 200, "another consumer's key");
     }
 }

@@ -1,9 +1,10 @@
-//! A node that runs out of what its machine lends it goes on when there is some again.
+//! A node that runs out of operating system resources recovers when they are available again.
 
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
-/// Without free file descriptors no connection can be accepted. Who waits meanwhile is served afterwards, on both doors.
+/// Without free file descriptors, no connection can be accepted. Waiting clients are served afterwards, on both
+/// listeners.
 #[tokio::test]
 async fn connections_are_accepted_again_when_there_are_files_again() {
     let simulator = Simulator::start(&[]).await;
@@ -19,7 +20,7 @@ async fn connections_are_accepted_again_when_there_are_files_again() {
         tokio::spawn(async move { client.send(&TestRequest::get("/v1/models")).await }),
         tokio::spawn(async move { admin.send(&TestRequest::get("/readyz")).await }),
     ];
-    until("the admin door to be short of files", async || {
+    until("the admin listener to run out of descriptors", async || {
         gateway.process.output().contains("could not accept a connection").then_some(())
     })
     .await;

@@ -1,4 +1,4 @@
-//! Searches that the provider bills beside its tokens: in the ledger, in what clients are told, and in what budgets hold.
+//! Searches that providers bill in addition to tokens: in the ledger, the cost header and budget reservations.
 
 use serde_json::json;
 
@@ -6,7 +6,7 @@ use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
-/// A thousand tokens read are a tenth of a cent, a search in the web is a cent, and one in files a quarter.
+/// 1,000 input tokens cost 0.1 cents, a web search 1 cent and a file search 0.25 cents.
 const PRICES: &str = "---
 apiVersion: tollgate.dev/v1alpha1
 kind: PriceList
@@ -18,7 +18,7 @@ spec:
     perThousandCalls: {webSearch: \"10\", fileSearch: \"2.50\"}
 ";
 
-/// What a provider answers, whole or in events.
+/// Builds a provider's raw HTTP response, as JSON or as an event stream.
 fn answer(parts: &[serde_json::Value], streamed: bool) -> &'static str {
     let (kind, body) = if streamed {
         let event = |part: &serde_json::Value| {
@@ -31,7 +31,7 @@ fn answer(parts: &[serde_json::Value], streamed: bool) -> &'static str {
     };
     let length = body.len();
     let answer = format!("HTTP/1.1 200 OK\r\ncontent-type: {kind}\r\ncontent-length: {length}\r\n\r\n{body}");
-    Box::leak(answer.into_boxed_str()) // It is there until the test has ended.
+    Box::leak(answer.into_boxed_str()) // Must live until the test ends.
 }
 
 fn message(searches: u64) -> [serde_json::Value; 4] {
@@ -82,7 +82,7 @@ async fn searches_are_in_the_bill() {
     };
     #[rustfmt::skip]
     let cases = [
-        // model,       the provider's answer,                 request,                                         cost in nano-dollars
+        // model,       the provider response,                 request,                                         cost in nano-dollars
         ("claude",      answer(&claude, false),                TestRequest::messages("claude"),                         31_000_000),
         ("claude-live", answer(&claude[1..], true),            TestRequest::messages("claude-live").streamed(),         31_000_000),
         ("claude-chat", answer(&claude, false),                TestRequest::chat("claude-chat"),                        31_000_000),
@@ -115,7 +115,7 @@ async fn searches_are_in_the_bill() {
         }
         let row = gateway.ledger_row(model, 1).await;
         assert_eq!((&row["cost_nano_usd"], &row["estimated_requests"]), (&json!(cost), &json!(0)), "{row}");
-        assert_eq!(row["usage"]["total"], 1_005, "searches are no tokens: {row}");
+        assert_eq!(row["usage"]["total"], 1_005, "searches are not tokens: {row}");
     }
 }
 
@@ -135,7 +135,7 @@ spec: {unit: cost, limit: \"0.01 USD\", window: {lifetime: true}, match: {models
         + &openai("one", &simulator.address())
         + &route("all", "", &rules);
     let gateway = Gateway::start(&manifest).await;
-    until("the budget to be kept", async || {
+    until("the budget to be enforced", async || {
         (gateway.send(&TestRequest::responses("gpt")).await.status == 200).then_some(())
     })
     .await;
@@ -143,7 +143,7 @@ spec: {unit: cost, limit: \"0.01 USD\", window: {lifetime: true}, match: {models
     let refused = gateway.send(&searching).await.expect(429);
     assert!(
         refused.text().contains("Budget default/cent"),
-        "a search is a cent, and what it finds: {refused:?}"
+        "a search costs a cent plus its results: {refused:?}"
     );
     gateway.send(&searching.with("max_tool_calls", 0)).await.expect(200);
     gateway.send(&TestRequest::responses("gpt")).await.expect(200);

@@ -1,4 +1,4 @@
-//! SIGTERM: what runs finishes, nothing new begins, and it ends in time.
+//! On SIGTERM, in-flight requests finish, new ones are refused, and the process exits in time.
 
 use std::fs::OpenOptions;
 use std::process::Command;
@@ -33,7 +33,7 @@ async fn running_answers_finish_and_nothing_new_begins() {
     flowing.next_chunk().await.unwrap().unwrap();
 
     gateway.process.terminate();
-    let not_ready = until("readiness to go", async || {
+    let not_ready = until("the node to be unready", async || {
         let ready = gateway.admin.send(&TestRequest::get("/readyz")).await;
         (ready.status == 503).then_some(ready)
     })
@@ -72,7 +72,7 @@ async fn what_does_not_finish_is_cut_off() {
     assert!(took >= Duration::from_millis(900), "{took:?}");
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
     let line = gateway.logged_where(|line| line["original_model"] == "gpt").await;
-    assert_eq!(line["usage"], "estimated", "what passed is not forgotten: {line}");
+    assert_eq!(line["usage"], "estimated", "partial output is recorded: {line}");
 }
 
 #[tokio::test]
@@ -89,14 +89,14 @@ async fn connections_without_a_request_hold_up_nobody() {
         stream.write_all(sent.as_bytes()).await.unwrap();
         open.push(stream);
     }
-    gateway.send(&TestRequest::chat("gpt")).await.expect(200); // By now it has read what came before.
+    gateway.send(&TestRequest::chat("gpt")).await.expect(200); // The earlier bytes have been read by now.
     gateway.process.terminate();
     let status = gateway.process.exited().await;
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
     drop(open);
 }
 
-/// Whoever reads the access log may be stuck; it is no reason to stay.
+/// A stalled reader of the access log must not block shutdown.
 #[tokio::test]
 async fn a_log_that_nobody_reads_holds_up_nobody() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,16 +1,16 @@
-//! `tollgate simulate-provider` as people start it: the line it prints, an answer, its counts, and a
-//! script that it refuses.
+//! Runs `tollgate simulate-provider` from the command line: its startup line, responses, statistics and an invalid
+//! script.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
-/// Ends the process when the test does.
+/// Kills the process on drop.
 struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Fails only if it ended by itself.
+        // Fails only if the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -1,5 +1,5 @@
-//! Three nodes, 64 clients and one strict budget: it is used up and never exceeded, whatever happens to a node, and the ledger
-//! has what the provider produced.
+//! Three nodes, 64 clients and one strict budget. Under any node fault, the budget is used up but never exceeded, and
+//! the ledger matches what the provider produced.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Client, Simulator, TestRequest, TestResponse, until};
 
 const LIMIT: u64 = 100_000;
-/// Of the budget, what must have been spent when all were refused for good.
+/// The minimum that must be spent by the time all clients are permanently refused.
 const USED: u64 = 99_000;
 const CLIENTS: u64 = 64;
 const PAUSE: Duration = Duration::from_millis(20);
-/// Into the run, something happens.
+/// Number of requests served before the fault is injected.
 const SOME: u64 = 100;
 
 fn manifest(simulator: &Simulator) -> String {
@@ -32,19 +32,19 @@ fn manifest(simulator: &Simulator) -> String {
         + &budget
 }
 
-/// A request of some size, streamed or not.
+/// Builds a request whose size and streaming mode depend on `number`.
 fn ask(number: u64) -> TestRequest {
     let tokens = 20 + number * 7919 % 380;
     let ask = TestRequest::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
     if number.is_multiple_of(2) { ask.streamed().include_usage() } else { ask }
 }
 
-/// Sends to one node after the other until one says that all is spent. How many were served.
+/// Sends requests round-robin until a node reports that the budget is exhausted. Counts successes in `served`.
 async fn client(number: u64, nodes: Arc<[Client]>, served: Arc<AtomicU64>) {
     for request in 0.. {
         let ask = ask(number * 1_000 + request);
         let node = nodes[usize::try_from(number + request).unwrap() % nodes.len()];
-        // A node that is gone or cuts the connection: the client goes to the next one.
+        // If a node is down or drops the connection, the client tries the next one.
         let answer = node.try_send(&ask).await;
         match answer {
             Some(answer) if answer.status == 200 => _ = served.fetch_add(1, Ordering::Relaxed),
@@ -54,12 +54,12 @@ async fn client(number: u64, nodes: Arc<[Client]>, served: Arc<AtomicU64>) {
     }
 }
 
-/// Nothing comes any more: the budget is never whole again.
+/// Returns whether the refusal is permanent because the budget is exhausted.
 fn is_final(answer: &TestResponse) -> bool {
     answer.status == 429 && answer.json()["error"]["code"] == "insufficient_quota"
 }
 
-/// What happens to a node in the middle of the run.
+/// The fault injected during the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     None,
@@ -94,7 +94,7 @@ async fn run(fault: Fault) {
             let more = || served.load(Ordering::Relaxed) > seen + SOME;
             until("more requests under another leader", async || more().then_some(())).await;
             cluster.leader().await;
-            cluster.restart(leader).await; // What it held comes back with it.
+            cluster.restart(leader).await; // Its leases are recovered on restart.
         }
         Fault::FollowerKilledAndBack => {
             let follower = (leader + 1) % 3;
@@ -113,15 +113,15 @@ async fn run(fault: Fault) {
     let produced = simulator.total().await;
     let produced = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
     assert!(produced <= LIMIT, "{fault:?}: {produced} of {LIMIT}");
-    // What is not known of a request counts in full: with that, the rows of one node may already be more than all produced.
-    let told = until("the ledger to have all, and its rows to be what the budget counted", async || {
+    // A request with unknown usage is charged in full, so one node's rows may already exceed the provider's total.
+    let told = until("the ledger to be complete and to match the budget", async || {
         let told = told(&cluster).await;
         (told.total >= produced && told.total == told.spent).then_some(told)
     })
     .await;
     assert!(told.total <= LIMIT, "{fault:?}: {told:?}");
     assert!(told.total >= USED, "{fault:?}: {told:?}");
-    // What was running on a node that was killed counts in full.
+    // Requests in flight on a killed node are charged in full.
     assert!(told.total - told.unknown <= produced, "{fault:?}: {told:?}, the provider counted {produced}");
     if told.unknown == 0 {
         assert_eq!(told.total, produced, "{fault:?}");
@@ -136,10 +136,10 @@ fn signal(which: &str, process: u32) {
 
 #[derive(Debug)]
 struct Told {
-    /// By the rows.
+    /// Sum of the ledger rows.
     total: u64,
     unknown: u64,
-    /// By the budget.
+    /// The budget's own count.
     spent: u64,
 }
 

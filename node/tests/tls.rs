@@ -1,5 +1,4 @@
-//! TLS on both sides: to clients on the same port as clear text, with certificates that change while it serves; and to
-//! upstreams, whose names are checked.
+//! TLS for clients (on the clear-text port, with certificate reloads) and to upstreams (with hostname verification).
 
 use std::fs;
 
@@ -93,7 +92,7 @@ async fn clients_may_use_tls_on_the_same_port() {
     let mut stream = connect(&gateway, &authority.connector(&["http/1.1"]), "gateway.test").await.unwrap();
     let upload =
         [&b"POST /nowhere HTTP/1.1\r\nhost: h\r\ncontent-length: 8388608\r\n\r\n"[..], &vec![0; 8 << 20]];
-    stream.write_all(&upload.concat()).await.expect("what was refused can be sent to its end");
+    stream.write_all(&upload.concat()).await.expect("a refused upload can be sent in full");
     let mut refusal = String::new();
     stream.read_to_string(&mut refusal).await.unwrap();
     assert!(refusal.starts_with("HTTP/1.1 404 "), "{refusal}");
@@ -101,7 +100,7 @@ async fn clients_may_use_tls_on_the_same_port() {
     let wrong = connect(&gateway, &authority.connector(&[]), "other.test").await;
     assert!(wrong.is_err(), "it has no certificate for that name");
 
-    // A certificate of another authority takes over without a restart, and running connections go on.
+    // A certificate from another CA takes effect without a restart, and open connections keep working.
     let kept = connect(&gateway, &authority.connector(&["http/1.1"]), "gateway.test").await.unwrap();
     let next = Authority::new();
     fs::write(gateway.file(), manifest(&next.sign(&["gateway.test"]))).unwrap();
@@ -121,7 +120,7 @@ async fn clients_may_use_tls_on_the_same_port() {
     open_over(kept, &TestRequest::chat("gpt").header("host", "gateway.test")).await.rest().await.expect(200);
 }
 
-/// Neither a broken certificate nor a broken authority takes away what served before it; both are told.
+/// An invalid certificate or CA is reported, and the previous one stays in use.
 #[tokio::test]
 async fn bad_certificates_are_told_and_the_last_good_ones_serve() {
     let simulator = Simulator::start(&[]).await;
@@ -153,7 +152,7 @@ async fn bad_certificates_are_told_and_the_last_good_ones_serve() {
     let ca = authority.pem();
     #[rustfmt::skip]
     let cases = [
-        // certificate and key                          authority    who is told
+        // certificate and key                          authority    reported resource
         (identity(&good.certificate, &other.key),       ca.as_str(), "Secret default/cert"),   // of another certificate
         (identity(garbage, &good.key),                  ca.as_str(), "Secret default/cert"),   // no certificate
         (identity("nonsense", &good.key),               ca.as_str(), "Secret default/cert"),   // no PEM
@@ -162,7 +161,7 @@ async fn bad_certificates_are_told_and_the_last_good_ones_serve() {
         (identity(&good.certificate, &good.key),        "nonsense",  "ConfigMap default/ca"),
     ];
     for (at, (identity, roots, told)) in (1..).zip(cases) {
-        let model = format!("model-{at}"); // Its route is good, so that its answer says that the edit is in force.
+        let model = format!("model-{at}"); // A response for this model shows that the edit is applied.
         fs::write(&file, manifest(&identity, roots, &model)).unwrap();
         let (code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
         assert!(code == 1 && output.contains(told), "{told}: {output}");
@@ -180,7 +179,7 @@ async fn bad_certificates_are_told_and_the_last_good_ones_serve() {
         (gateway.send(&TestRequest::chat("model-7")).await.status == 200).then_some(())
     })
     .await;
-    connect(&gateway, &authority.connector(&[]), "gateway.test").await.expect("its type was forgotten");
+    connect(&gateway, &authority.connector(&[]), "gateway.test").await.expect("the Secret's type is optional");
 }
 
 #[tokio::test]
@@ -200,9 +199,9 @@ async fn upstreams_are_called_by_tls_and_their_names_are_checked() {
         // model      validation                                                               status why
         ("right",     "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: ca}], hostname: up.test",     200, "authority and name are right"),
         ("wrong",     "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: ca}], hostname: down.test",   502, "the name is not on the certificate"),
-        ("alt",       "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: ca}], hostname: sni.test, subjectAltNames: [{type: Hostname, hostname: none.test}, {type: Hostname, hostname: alt.test}]", 200, "another name is asked for"),
-        ("alt-wrong", "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: ca}], hostname: up.test, subjectAltNames: [{type: Hostname, hostname: none.test}]", 502, "the hostname is for SNI alone then"),
-        ("stranger",  "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: strange}], hostname: up.test", 502, "signed by somebody else"),
+        ("alt",       "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: ca}], hostname: sni.test, subjectAltNames: [{type: Hostname, hostname: none.test}, {type: Hostname, hostname: alt.test}]", 200, "an alternative name matches"),
+        ("alt-wrong", "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: ca}], hostname: up.test, subjectAltNames: [{type: Hostname, hostname: none.test}]", 502, "with SANs, the hostname is only for SNI"),
+        ("stranger",  "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: strange}], hostname: up.test", 502, "signed by another CA"),
         ("system",    "wellKnownCACertificates: System, hostname: up.test",                                   502, "unknown to this machine"),
     ];
     let mut manifest = GATEWAY.to_owned() + &config_map("ca", &authority) + &config_map("strange", &stranger);
@@ -220,7 +219,7 @@ async fn upstreams_are_called_by_tls_and_their_names_are_checked() {
     }
 }
 
-/// By HTTP/2 where the upstream takes it, and never more answers on a connection than it allows.
+/// The gateway uses HTTP/2 if the upstream supports it, and respects its limit of concurrent streams per connection.
 #[tokio::test]
 async fn upstreams_choose_their_version_of_http() {
     let simulator = Simulator::start(&[]).await;
@@ -254,7 +253,7 @@ async fn upstreams_choose_their_version_of_http() {
             assert_eq!(simulator.last_request().await["version"], version, "{model}");
         }
     }
-    // Each holds its place on a connection until it has ended: with one connection a worker, the last ones would not begin.
+    // Each response occupies a stream until it ends. With one connection per worker, the last ones would never start.
     let slow = TestRequest::chat("both").streamed().simulate("stall@2");
     let begun = futures_util::future::join_all((0..700).map(async |_| {
         let mut flowing = gateway.client.open(&slow).await;

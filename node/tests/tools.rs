@@ -1,5 +1,5 @@
-//! Servers of tools behind one path, as agents meet them: whose tool is called, who may, who pays, and what happens where a server,
-//! a node or a program fails.
+//! MCP servers behind one path: tool routing, authorization, billing, and failures of servers, nodes and child
+//! processes.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tollgate_harness::{Gateway, TestRequest, TestResponse, until};
 
 const VERSION: &str = "2025-11-25";
 
-/// None: what it needs can't be had.
+/// Starts the MCP servers. Returns `None` and skips the test if Python is unavailable.
 fn servers(test: &str, all: &[&[&str]]) -> Option<Vec<Server>> {
     let venv = match Venv::prepare("mcp") {
         Ok(venv) => venv,
@@ -31,7 +31,7 @@ fn servers(test: &str, all: &[&[&str]]) -> Option<Vec<Server>> {
     Some(all.iter().map(start).collect())
 }
 
-/// A server's address, by the name that tools get.
+/// Builds a Backend for a server. `name` becomes the prefix of its tools.
 fn backend(name: &str, url: &str) -> String {
     let port = url.rsplit(':').next().unwrap();
     format!(
@@ -40,7 +40,7 @@ fn backend(name: &str, url: &str) -> String {
     )
 }
 
-/// A route. `spec` is the inside of its spec in YAML's flow style, `backends` that of each of its backends.
+/// Builds an `MCPRoute`. `spec` holds extra spec fields and `backends` each backend's fields, in YAML flow style.
 fn route(spec: &str, backends: &[&str]) -> String {
     let backends =
         backends.iter().map(|one| format!("{{group: gateway.envoyproxy.io, kind: Backend, {one}}}"));
@@ -52,7 +52,7 @@ fn route(spec: &str, backends: &[&str]) -> String {
     )
 }
 
-/// A message of an agent.
+/// Builds a JSON-RPC request or notification.
 fn message(method: &str, params: &Value) -> TestRequest {
     let id = (!method.starts_with("notifications/")).then_some(1);
     let mut body = json!({"jsonrpc": "2.0", "method": method, "params": params});
@@ -66,7 +66,7 @@ fn call(tool: &str, arguments: &Value) -> TestRequest {
     message("tools/call", &json!({"name": tool, "arguments": arguments}))
 }
 
-/// The last message of an answer, whether it came alone or in a stream.
+/// Returns the last JSON-RPC message of a plain or streamed response.
 fn told(answer: &TestResponse) -> Value {
     match answer.header("content-type") {
         Some("text/event-stream") => answer.events().last().unwrap().json(),
@@ -107,7 +107,7 @@ impl Agent {
         tools.map(|tool| tool["name"].as_str().unwrap().to_owned()).collect()
     }
 
-    /// What a tool says, and whether it failed.
+    /// Returns the tool's text and whether the call failed.
     async fn call(&self, gateway: &Gateway, tool: &str, arguments: Value) -> (String, bool) {
         let answer = told(&self.send(gateway, call(tool, &arguments)).await.expect(200));
         let result = &answer["result"];
@@ -213,7 +213,7 @@ async fn calls_are_paid_for_by_who_makes_them() {
         booked,
         [json!(["default/ann", backend, 2, "0.50"]), json!(["default/bob", backend, 3, "0.75"])]
     );
-    // Who leaves does not undo a call that has begun.
+    // A call that has started is recorded even if the client disconnects.
     let wait = call("first__wait", &json!({"seconds": 600})).header("mcp-session-id", &bob.session);
     let wait = wait.header("authorization", "Bearer key-of-bob");
     let left = tokio::time::timeout(Duration::from_secs(5), gateway.send(&wait)).await;
@@ -238,7 +238,7 @@ async fn a_session_outlives_its_node() {
     }
 }
 
-/// What a user shows, and what its server gets instead.
+/// The token that the server receives in exchange for the user's token.
 const AT_SERVER: &str = "token-for-the-server";
 
 #[tokio::test]
@@ -301,7 +301,7 @@ async fn users_prove_themselves_and_their_tokens_stay_here() {
     assert_eq!(
         agent.tools(&gateway).await,
         ["first__headers"],
-        "what scopes may open is shown to who has them"
+        "only tools that the token's scopes allow are listed"
     );
     let (headers, _) = agent.call(&gateway, "first__headers", json!({})).await;
     assert!(headers.contains(AT_SERVER) && !headers.contains(reader), "{headers}");
@@ -310,7 +310,7 @@ async fn users_prove_themselves_and_their_tokens_stay_here() {
     assert!(challenge.contains("insufficient_scope") && challenge.contains("scope=\"write\""), "{challenge}");
 }
 
-/// A server of tools in the words of a shell.
+/// A stdio MCP server written in shell.
 const PROGRAM: &str = r#"while read -r line; do
   id=$(printf '%s' "$line" | sed -n 's/.*"id":\([0-9]*\).*/\1/p')
   case "$line" in

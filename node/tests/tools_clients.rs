@@ -1,9 +1,9 @@
-//! Official clients of the Model Context Protocol at an `MCPRoute`: the TypeScript SDK, the Inspector, and two coding agents in whole
-//! turns, whose models the same gateway serves.
+//! Runs official MCP clients against an `MCPRoute`: the TypeScript SDK, the Inspector, and full turns of two coding
+//! agents whose models the same gateway serves.
 //!
 //! ```text
-//! client ─▶ Gateway /mcp ─┬▶ files      both are python/mcp_server.py, whose `echo` says the server's name
-//!                         └▶ web        and the text that it was given: what came back tells what was called
+//! client ─▶ Gateway /mcp ─┬▶ files      both are python/mcp_server.py, whose `echo` returns the server's name
+//!                         └▶ web        and its input, so the result shows which server was called
 //! ```
 
 use std::process::Command;
@@ -21,7 +21,7 @@ use tollgate_harness::skip::{PYTHON, skip};
 use tollgate_harness::{Gateway, Simulator, until};
 
 const SDK: [&str; 1] = ["@modelcontextprotocol/client@2.6.0"];
-/// With the Node.js that it needs.
+/// The Inspector and the Node.js version that it needs.
 const INSPECTOR: [&str; 2] = ["@modelcontextprotocol/inspector@2.12.0", "node@22.23.3"];
 const TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -35,9 +35,9 @@ spec:
   - {name: files, group: gateway.envoyproxy.io, kind: Backend, toolSelector: {include: [echo, headers]}}
   - {name: web, group: gateway.envoyproxy.io, kind: Backend, toolSelector: {include: [echo, headers]}}
 ";
-/// What it shows.
+/// The tools that the route lists.
 const TOOLS: [&str; 4] = ["files__headers", "files__echo", "web__headers", "web__echo"];
-/// One of Anthropic's, which is asked in its own dialect by Claude Code, and one of OpenAI's, by Codex.
+/// The native models of Claude Code and of Codex.
 const MODELS: [&str; 2] = ["claude-sonnet-5-5", "gpt-5.6"];
 
 const KEY: &str = "sk-ada";
@@ -62,7 +62,7 @@ struct Bed {
 }
 
 impl Bed {
-    /// None: the packages can't be had.
+    /// Returns `None` and skips the test if the packages are unavailable.
     async fn new(test: &str, packages: &[&str]) -> Option<Self> {
         let missing = |reason: &str, needs| skip(&format!("tools_clients::{test}"), reason, needs);
         let packages = Packages::prepare(test, packages).map_err(|reason| missing(&reason, NPM)).ok()?;
@@ -94,7 +94,7 @@ impl Bed {
         format!("http://{}{path}", self.gateway.client.address)
     }
 
-    /// What the ledger has of calls of tools, as soon as it has so many: consumer, tool, server, calls.
+    /// Waits until the ledger has `calls` tool calls, and returns rows of consumer, tool, server and call count.
     async fn booked(&self, calls: u64) -> Value {
         until(&format!("{calls} calls in the ledger"), async || {
             let rows =
@@ -110,7 +110,7 @@ impl Bed {
     }
 }
 
-/// Where a server is.
+/// Builds a Backend for a server.
 fn place(name: &str, server: &Server) -> String {
     let port = server.url(0).rsplit(':').next().unwrap();
     format!(
@@ -123,7 +123,7 @@ spec: {{endpoints: [{{ip: {{address: 127.0.0.1, port: {port}}}}}]}}
     )
 }
 
-/// What a client wrote, which must have ended well.
+/// Runs a client, asserts that it succeeded and returns its stdout.
 fn said(command: &mut Command) -> String {
     let output = run_with_timeout(command, TIMEOUT).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
@@ -132,12 +132,12 @@ fn said(command: &mut Command) -> String {
     text
 }
 
-/// What an agent wrote, an event a line.
+/// Runs an agent and parses each output line as a JSON event.
 fn events(command: &mut Command) -> Vec<Value> {
     said(command).lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
 
-/// Both with sessions and without.
+/// Covers both session-based and stateless revisions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn typescript_sdk() {
     let Some(mut bed) = Bed::new("typescript_sdk", &SDK).await else { return };
@@ -160,7 +160,7 @@ async fn typescript_sdk() {
     assert_eq!(bed.booked(6).await, expected);
 
     drop(bed.servers.remove(0));
-    // Its list may be kept for a moment.
+    // The stopped server's tool list may be cached briefly.
     let told = until("the tools of the server that is left", async || {
         let mut client = bed.packages.script("mcp_client.cjs");
         client.env("KEY", KEY).args([&bed.url("/mcp"), "auto", "files__echo", r#"{"text": "three"}"#]);

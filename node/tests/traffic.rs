@@ -1,12 +1,13 @@
-//! Real traffic against budgets that bind, held against a perfect accountant who knows how long every answer gets.
+//! Sends realistic traffic that exhausts budgets, and compares the result with an ideal accountant that knows every
+//! response's length in advance.
 //!
 //! ```text
-//! seed ─▶ draw ─▶ clients of three nodes ─▶ provider: what was spent in truth
+//! seed ─▶ draw ─▶ clients of three nodes ─▶ provider: actual spending
 //!           └───▶ accountant: what could have been served
 //! ```
 //!
-//! `TOLLGATE_TRAFFIC_KIND` (chat, coding, agents), `…_SEED`, `…_REQUESTS`, `…_SECONDS` (in which they come) and `…_SPEED` (output
-//! tokens a second) make other campaigns of it.
+//! To vary the run, set `TOLLGATE_TRAFFIC_KIND` (chat, coding, agents), `…_SEED`, `…_REQUESTS`, `…_SECONDS` (the
+//! arrival period) or `…_SPEED` (output tokens per second).
 
 mod accountant;
 mod draw;
@@ -27,14 +28,14 @@ use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 const MODEL: &str = "gpt-5.1";
-/// Tokens that the simulator counts of a chat around its text.
+/// Tokens that the simulator adds to the text of a chat request.
 const AROUND: u64 = 7;
 
 /// How a request ended for its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Whole,
-    /// After so many output tokens.
+    /// Truncated after this many output tokens.
     Cut(u64),
     Refused(u16),
 }
@@ -48,7 +49,7 @@ struct Ended {
 
 fn asked<T: FromStr>(name: &str, usual: T) -> T {
     let Ok(text) = std::env::var(format!("TOLLGATE_TRAFFIC_{name}")) else { return usual };
-    text.parse().unwrap_or_else(|_| panic!("TOLLGATE_TRAFFIC_{name}: {text} makes no sense"))
+    text.parse().unwrap_or_else(|_| panic!("TOLLGATE_TRAFFIC_{name}: invalid value {text}"))
 }
 
 fn plan() -> Plan {
@@ -86,11 +87,11 @@ fn manifest(simulator: &Simulator, users: usize, limits: Limits) -> String {
     all
 }
 
-/// What became of a plan.
+/// The result of running a plan.
 struct Trial {
     cluster: Cluster,
     ended: Vec<Ended>,
-    /// What the provider did.
+    /// Spending as counted by the provider.
     truth: Books,
     ideal: Books,
 }
@@ -101,18 +102,18 @@ async fn nearly_all_is_served_that_a_perfect_accountant_would_serve() {
     trial.check_ledger().await;
     let Trial { truth, ideal, .. } = &trial;
     let (used, limits) = truth.used_of_exhausted(ideal);
-    assert!(100 * truth.served >= 97 * ideal.served, "too few whole answers");
+    assert!(100 * truth.served >= 97 * ideal.served, "too few complete responses");
     assert!(100 * used >= 98 * limits, "{used} of {limits} used: {truth:?}");
 }
 
 #[tokio::test]
-#[ignore = "where leases come later than a fast provider writes, answers are cut and a limit is passed by some tokens"]
+#[ignore = "if leases lag behind a fast provider, responses are truncated and a limit is exceeded by a few tokens"]
 async fn no_answer_is_cut_in_vain_and_nothing_is_overspent() {
     let trial = Trial::run().await;
     let (cut, refused) = (trial.in_vain(End::is_cut), trial.in_vain(End::is_refused));
     assert!(trial.truth.is_within_limits(), "overspent: {:?}", trial.truth);
-    assert!(cut.is_empty(), "cut although there was room: {cut:#?}");
-    assert!(100 * refused.len() <= trial.ended.len(), "refused although there was room: {refused:#?}");
+    assert!(cut.is_empty(), "truncated despite available budget: {cut:#?}");
+    assert!(100 * refused.len() <= trial.ended.len(), "refused despite available budget: {refused:#?}");
 }
 
 impl Trial {
@@ -155,7 +156,7 @@ impl Trial {
         )
     }
 
-    /// Those of them for which there was room: what was left in the end would have served them as well, all together.
+    /// Returns the matching requests that the budget left at the end could have served in full, all together.
     fn in_vain(&self, is_one: fn(End) -> bool) -> Vec<&Ended> {
         let mut books = self.truth.clone();
         let mut all: Vec<&Ended> = self.ended.iter().filter(|one| is_one(one.end)).collect();
@@ -164,7 +165,7 @@ impl Trial {
         all
     }
 
-    /// The ledger says of each user what the provider said of all answers that ended whole.
+    /// Checks that each user's ledger total matches the usage that the provider reported.
     async fn check_ledger(&self) {
         let log: Vec<Value> = self.cluster.running().flat_map(Gateway::log).collect();
         let reported: HashSet<&str> = log
@@ -177,7 +178,7 @@ impl Trial {
             let own = self.ended.iter().filter(|one| one.request.user == user && !one.end.is_refused());
             let (whole, others): (Vec<&Ended>, Vec<&Ended>) =
                 own.partition(|one| reported.contains(&*one.id));
-            let row = until("all answers to be booked", async || {
+            let row = until("all responses to be recorded", async || {
                 let rows =
                     node.admin_json(&format!("/v1/ledger?group_by=consumer&consumer=default/u{user}")).await;
                 let row = rows["rows"].get(0).cloned().unwrap_or_default();
@@ -194,7 +195,7 @@ impl Trial {
     }
 }
 
-/// Each request goes to the next node, at its time.
+/// Sends each request at its arrival time, round-robin across the nodes.
 async fn send(cluster: &Cluster, requests: Vec<Request>) -> Vec<Ended> {
     let clients: Vec<Client> = cluster.running().map(|node| node.client).collect();
     for client in &clients {
@@ -253,7 +254,7 @@ fn end(request: &Request, answer: &TestResponse) -> End {
     if is_its_own && output == request.answer() && !answer.truncated { End::Whole } else { End::Cut(output) }
 }
 
-/// Tokens of the text in a piece: the simulator writes words and full stops.
+/// Counts the tokens in a chunk. The simulator writes one token per word or full stop.
 fn written(piece: &Value) -> u64 {
     let choice = &piece["choices"][0];
     let text = ["message", "delta"].iter().find_map(|of| choice[of]["content"].as_str()).unwrap_or_default();
@@ -272,7 +273,7 @@ impl End {
 }
 
 impl Ended {
-    /// Tokens that it would have taken to serve it whole.
+    /// The additional tokens needed to serve the request in full.
     fn missing(&self) -> u64 {
         match self.end {
             End::Whole => 0,

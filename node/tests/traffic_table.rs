@@ -93,7 +93,7 @@ async fn exchange(gateway: &Gateway, model: &str, case: &Case, backend: &Mock) -
     is_gathered
 }
 
-/// It does not repeat within a buffer's length, so lost or reordered parts show.
+/// The payload does not repeat within a buffer's length, so lost or reordered parts are detected.
 fn payload(case: &Case) -> String {
     let mut payload = String::with_capacity(case.size + 100);
     while payload.len() < case.size {
@@ -115,7 +115,7 @@ fn script(case: &Case, request: &Request<Bytes>) -> Script {
     }
     let payload = payload(case);
     let script = if asks_for_stream(request) {
-        // Short events around one that has nearly all of it, as an image has.
+        // One event carries nearly the whole payload, as for an image, with short events around it.
         let cuts = [0, 1, 10, payload.len() - 10, payload.len()].map(|at| payload.floor_char_boundary(at));
         Script::stream(
             case.backend.stream(&cuts.windows(2).map(|cut| &payload[cut[0]..cut[1]]).collect::<Vec<_>>()),

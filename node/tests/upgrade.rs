@@ -1,5 +1,5 @@
-//! A rolling upgrade under load: each node of three is stopped as Kubernetes stops a pod, and comes back; no request fails, and
-//! the ledger has what the provider produced.
+//! A rolling upgrade under load. Each of three nodes is stopped as Kubernetes stops a pod, then restarted. No request
+//! may fail, and the ledger must match what the provider produced.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Client, Simulator, TestRequest, binary, until};
 
 const CLIENTS: u64 = 16;
-/// Served while a node is away, and after it is back.
+/// Requests to serve in each phase: while a node is down, and after it is back.
 const SOME: u64 = 60;
 
 fn manifest(simulator: &Simulator) -> String {
@@ -24,8 +24,8 @@ fn manifest(simulator: &Simulator) -> String {
            window: {lifetime: true}, enforcement: strict}\n"
 }
 
-/// What a Service is to clients: the nodes that are ready. Who takes one away waits until no request is on its way to it, as
-/// the chart's `endpointGraceSeconds` does.
+/// Models a Kubernetes Service: the set of ready nodes. Removing a node waits until no request is on its way to it,
+/// like the chart's `endpointGraceSeconds`.
 struct Service {
     ready: RwLock<Vec<Client>>,
     served: AtomicU64,
@@ -41,14 +41,14 @@ impl Service {
         self.ready.write().await.push(node);
     }
 
-    /// Waits until so many more were served than now.
+    /// Waits until `REQUESTS_PER_PHASE` more requests have been served.
     async fn goes_on(&self, what: &str) {
         let before = self.served.load(Ordering::Relaxed);
         until(what, async || (self.served.load(Ordering::Relaxed) >= before + SOME).then_some(())).await;
     }
 }
 
-/// Streams and plain answers, some of which are still running when their node is told to stop.
+/// Sends streamed and unstreamed requests. Some are still in flight when their node is stopped.
 async fn client(number: u64, service: Arc<Service>) {
     for request in 0.. {
         if service.over.load(Ordering::Relaxed) {
@@ -101,12 +101,12 @@ async fn nodes_are_replaced_one_by_one_and_no_request_fails() {
     service.goes_on("requests over three new nodes").await;
     service.over.store(true, Ordering::Relaxed);
     while let Some(client) = clients.join_next().await {
-        client.expect("every request was answered whole");
+        client.expect("every request got a complete response");
     }
 
     let produced = simulator.total().await;
     let produced = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
-    let booked = until("the ledger to have all", async || {
+    let booked = until("the ledger to be complete", async || {
         let booked = booked(&cluster).await;
         (booked >= produced).then_some(booked)
     })

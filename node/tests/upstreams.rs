@@ -1,5 +1,5 @@
-//! How upstreams are reached: by address, name and socket, by HTTP/1.1 and HTTP/2; and that they are
-//! read no faster than the client reads.
+//! Upstream connections by IP address, hostname and Unix socket, over HTTP/1.1 and HTTP/2, and backpressure from slow
+//! clients.
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixListener};
@@ -7,7 +7,7 @@ use tokio::net::{TcpStream, UnixListener};
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, key, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
-/// A backend, and the Backend of Envoy Gateway's group that it may refer to.
+/// Builds an `AIServiceBackend` with its key, its route and an Envoy Gateway Backend that it can refer to.
 fn service(name: &str, reference: &str, spec: &str) -> String {
     let resources = format!(
         "---
@@ -72,7 +72,7 @@ async fn backends_are_reached_by_address_name_and_socket() {
     relay.abort();
 }
 
-/// Two addresses of one backend take turns, and one that is down is passed over.
+/// A backend's addresses are used round-robin, and one that is down is skipped.
 #[tokio::test]
 async fn addresses_of_a_backend_take_turns() {
     let [first, second] = [Simulator::start(&[]).await, Simulator::start(&[]).await];
@@ -96,7 +96,7 @@ async fn relayed(mut front: impl AsyncRead + AsyncWrite + Unpin, mut behind: Tcp
     let _either_side_left = tokio::io::copy_bidirectional(&mut front, &mut behind).await;
 }
 
-/// A client that does not read holds up its own provider, not this node's memory.
+/// A client that stops reading slows its provider down, so the node does not buffer the response.
 #[tokio::test]
 async fn streams_flow_no_faster_than_they_are_read() {
     let simulator = Simulator::start(&[]).await;
@@ -116,8 +116,8 @@ async fn streams_flow_no_faster_than_they_are_read() {
             (now > 0 && unchanged == 30).then_some(now)
         })
         .await;
-        // What the kernel's buffers hold is some 40,000.
-        assert!(produced < 80_000, "{produced} of 90,000 tokens went somewhere");
+        // The kernel's buffers hold about 40,000 tokens.
+        assert!(produced < 80_000, "{produced} of 90,000 tokens were buffered");
         drop(flowing);
         until("the upstream call to be cancelled", async || {
             (simulator.model(model).await["cancelled"] == 1).then_some(())
@@ -126,7 +126,7 @@ async fn streams_flow_no_faster_than_they_are_read() {
     }
 }
 
-/// Many of those who imitate OpenAI have chat completions only.
+/// Many OpenAI-compatible providers support only chat completions.
 #[tokio::test]
 async fn responses_are_asked_as_chats_where_only_those_are_known() {
     let (responses, chat) = ("/v1/responses", "/v1/chat/completions");
@@ -137,7 +137,7 @@ async fn responses_are_asked_as_chats_where_only_those_are_known() {
     let gateway = Gateway::start(&manifest).await;
     let ask = TestRequest::responses("m");
 
-    // An unknown model is no reason to think so.
+    // A 404 for an unknown model does not trigger the fallback.
     simulator.play("404").await;
     gateway.send(&ask).await.expect(404);
     simulator.play("ok").await;
@@ -153,7 +153,7 @@ async fn responses_are_asked_as_chats_where_only_those_are_known() {
             "{answer}"
         );
         assert_eq!(simulator.last_request().await["path"], chat);
-        assert_eq!(simulator.request_count("m").await, asked, "it is remembered");
+        assert_eq!(simulator.request_count("m").await, asked, "the fallback is cached");
     }
     let stored = ask.with("previous_response_id", "resp_1");
     let refused = gateway.send(&stored).await.expect(422).json();

@@ -1,4 +1,4 @@
-//! An endpoint picker as the inference extension has them: Envoy's external processing over gRPC, in full duplex.
+//! A mock endpoint picker for the inference extension: Envoy external processing over full-duplex gRPC.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -21,7 +21,7 @@ use super::messages::{
     Request as Told, Response as Said, StreamedBody,
 };
 
-/// What it says.
+/// How the picker responds.
 #[derive(Clone, Debug)]
 pub(crate) enum Says {
     Pick(String),
@@ -29,7 +29,7 @@ pub(crate) enum Says {
     Nothing,
 }
 
-/// A running picker. Dropped, it is gone.
+/// A running picker. It stops on drop.
 pub(crate) struct Picker {
     pub(crate) port: u16,
     says: Arc<Mutex<Says>>,
@@ -61,12 +61,12 @@ impl Picker {
         *self.says.lock().unwrap() = what;
     }
 
-    /// What it was told since the last look.
+    /// Takes the messages received since the last call.
     pub(crate) fn heard(&self) -> Vec<ProcessingRequest> {
         std::mem::take(&mut *self.heard.lock().unwrap())
     }
 
-    /// The same, without forgetting it.
+    /// Checks for a matching message without removing it.
     pub(crate) fn has_heard(&self, what: impl Fn(&ProcessingRequest) -> bool) -> bool {
         self.heard.lock().unwrap().iter().any(what)
     }
@@ -109,7 +109,7 @@ async fn process((says, heard): Shared, request: Request<Incoming>) -> Result<Re
     Ok(response.body(StreamBody::new(Box::pin(frames) as _)).unwrap())
 }
 
-/// The next message that is here as a whole: a zero, its length, its bytes.
+/// Decodes the next complete gRPC message: a zero byte, the length and the payload.
 fn message(read: &mut BytesMut) -> Option<ProcessingRequest> {
     let length = u32::from_be_bytes(read.get(1..5)?.try_into().unwrap()) as usize;
     if read.len() < 5 + length {

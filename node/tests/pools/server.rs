@@ -1,4 +1,4 @@
-//! A model server as pools have them: it answers chats, tells how busy it is, and remembers what it was asked.
+//! A mock model server in a pool. It serves chat requests, records them and reports its queue length.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 
-/// A running server. Dropped, it is gone.
+/// A running server. It stops on drop.
 pub(crate) struct Server {
     pub(crate) port: u16,
     seen: Arc<Seen>,
@@ -33,7 +33,7 @@ impl Server {
         let seen = Arc::<Seen>::default();
         let all = Arc::clone(&seen);
         let serving = tokio::spawn(async move {
-            let mut connections = JoinSet::new(); // They end with it.
+            let mut connections = JoinSet::new(); // Aborted with this task.
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
                 let seen = Arc::clone(&all);
@@ -47,12 +47,12 @@ impl Server {
         Self { port, seen, serving }
     }
 
-    /// So many requests wait in its queue, as it says.
+    /// Sets the queue length that the server reports.
     pub(crate) fn is_busy(&self, waiting: u32) {
         *self.seen.waiting.lock().unwrap() = waiting;
     }
 
-    /// The chats that it was asked since the last look.
+    /// Takes the chat requests received since the last call.
     pub(crate) fn chats(&self) -> Vec<(HeaderMap, Value)> {
         std::mem::take(&mut *self.seen.chats.lock().unwrap())
     }

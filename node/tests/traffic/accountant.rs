@@ -1,5 +1,5 @@
-//! Whoever knows how long every answer gets: serves in the order of arrival whatever still fits. Nobody does better without
-//! turning away one who came first.
+//! An ideal accountant that knows every response's length and serves each request that still fits, in arrival order.
+//! Doing better would require refusing an earlier request.
 
 use crate::traffic::draw::Request;
 
@@ -10,7 +10,7 @@ pub(crate) struct Limits {
     pub(crate) all: u64,
 }
 
-/// What is served, and what that leaves.
+/// The number of requests served and the tokens spent.
 #[derive(Clone, Debug)]
 pub(crate) struct Books {
     pub(crate) limits: Limits,
@@ -20,7 +20,7 @@ pub(crate) struct Books {
 }
 
 impl Limits {
-    /// Some of the users, and at last all of them together, want more than they get.
+    /// Chooses limits that some users exceed individually, and that all users eventually exceed together.
     pub(crate) fn that_bind(requests: &[Request], users: usize) -> Self {
         let mut wanted = vec![0; users];
         for request in requests {
@@ -37,7 +37,7 @@ impl Books {
         Self { limits, served: 0, spent: vec![0; users] }
     }
 
-    /// Those of somebody who serves these requests.
+    /// Returns the ideal accountant's result for these requests.
     pub(crate) fn ideal(requests: &[Request], limits: Limits, users: usize) -> Self {
         let mut books = Self::new(limits, users);
         for request in requests {
@@ -46,7 +46,7 @@ impl Books {
         books
     }
 
-    /// Spends so much if there is room for it.
+    /// Spends `tokens` if both budgets allow it, and returns whether they did.
     pub(crate) fn serve(&mut self, user: usize, tokens: u64) -> bool {
         let has_room =
             self.spent[user] + tokens <= self.limits.each && self.total() + tokens <= self.limits.all;
@@ -65,7 +65,7 @@ impl Books {
         self.total() <= self.limits.all && self.spent.iter().all(|spent| *spent <= self.limits.each)
     }
 
-    /// What was spent of all budgets that the accountant uses up but for a hundredth, and their limits.
+    /// Returns the total spent and the total limit of the budgets that the ideal accountant uses to at least 99%.
     pub(crate) fn used_of_exhausted(&self, ideal: &Self) -> (u64, u64) {
         let Limits { each, all } = self.limits;
         let users = self.spent.iter().zip(&ideal.spent).map(|(spent, ideal)| (*spent, *ideal, each));

@@ -1,6 +1,6 @@
-//! Requests as services get them, drawn from a seed: how long, from whom, when, and within which caps.
+//! Generates realistic requests from a seed: lengths, users, arrival times and output caps.
 //!
-//! Lengths have log-normal bodies; one in fifty is from a heavy tail.
+//! Lengths are log-normal, and one in fifty comes from a heavy tail.
 
 #![expect(
     clippy::cast_precision_loss,
@@ -15,35 +15,35 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-/// A length of which half are shorter, and how far the others are spread.
+/// A log-normal length distribution.
 struct Length {
     median: f64,
     sigma: f64,
 }
 
-/// What a service is like.
+/// A workload profile.
 pub(crate) struct Kind {
     pub(crate) name: &'static str,
     input: Length,
     output: Length,
 }
 
-/// Agents send more than 85,000 tokens one time in a hundred.
+/// In the `agents` profile, 1% of requests exceed 85,000 input tokens.
 #[rustfmt::skip]
 pub(crate) const KINDS: [Kind; 3] = [
     Kind { name: "chat",   input: Length { median: 1_000.0, sigma: 1.0  }, output: Length { median: 130.0, sigma: 1.1 } },
     Kind { name: "coding", input: Length { median: 1_500.0, sigma: 0.8  }, output: Length { median: 15.0,  sigma: 1.1 } },
     Kind { name: "agents", input: Length { median: 7_000.0, sigma: 1.07 }, output: Length { median: 300.0, sigma: 0.8 } },
 ];
-/// No model reads more.
+/// The maximum input length in tokens.
 const MAX_INPUT: f64 = 200_000.0;
-/// Clients of the test bed wait for so many seconds of an answer.
+/// The maximum duration of a response in seconds, so that test clients do not time out.
 const LONGEST_ANSWER_S: u64 = 20;
 const IN_THE_TAIL: f64 = 0.02;
 const CAPS: [Option<u64>; 4] = [None, Some(4_096), Some(32_000), Some(64_000)];
 const STREAMED: f64 = 0.6;
 
-/// What to draw.
+/// Parameters of the generated traffic.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
@@ -55,21 +55,21 @@ pub(crate) struct Plan {
     pub(crate) users: usize,
 }
 
-/// One request, and what a provider makes of it.
+/// One request and the length of its response.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub(crate) at: Duration,
     pub(crate) user: usize,
     /// Tokens, by the simulator's count.
     pub(crate) input: u64,
-    /// How long its answer gets if nobody ends it.
+    /// Output tokens if no cap applies.
     pub(crate) output: u64,
     pub(crate) cap: Option<u64>,
     pub(crate) is_streamed: bool,
 }
 
 impl Request {
-    /// Output tokens of a whole answer.
+    /// Output tokens of the complete response, after applying the cap.
     pub(crate) fn answer(&self) -> u64 {
         self.cap.map_or(self.output, |cap| cap.min(self.output))
     }
@@ -79,7 +79,7 @@ impl Request {
     }
 }
 
-/// All requests of a plan, by the time of their arrival.
+/// Generates the plan's requests, sorted by arrival time.
 pub(crate) fn draw(plan: &Plan) -> Vec<Request> {
     let mut dice = StdRng::seed_from_u64(plan.seed);
     let Kind { input, output, .. } = &KINDS[plan.kind];
@@ -98,7 +98,7 @@ pub(crate) fn draw(plan: &Plan) -> Vec<Request> {
     all
 }
 
-/// By Zipf's law: the second asks half as often as the first, the third a third as often.
+/// Picks a user by Zipf's law: user n sends 1/n as many requests as the first.
 fn user(dice: &mut StdRng, users: usize) -> usize {
     let weight = |user: usize| 1.0 / (user + 1) as f64;
     let mut left = dice.random::<f64>() * (0..users).map(weight).sum::<f64>();

@@ -16,7 +16,7 @@ const ENDPOINTS: [Format; 9] = [
 ];
 const FRAMINGS: [Framing; 4] = [Framing::Length, Framing::Chunked, Framing::Close, Framing::Gzip];
 const BUDGETS: [Budget; 3] = [Budget::None, Budget::Ample, Budget::Scarce];
-/// Between two neighbors lies a buffer size of the request path.
+/// Adjacent sizes lie on either side of a buffer size in the request path.
 #[rustfmt::skip]
 const SIZES: [usize; 11] = [
     100,        // 1 KiB: a step of decompression
@@ -46,7 +46,7 @@ pub(super) enum Budget {
 pub(super) struct Case {
     pub(super) client: Format,
     pub(super) backend: Format,
-    /// Of the prompt, and of the response's payload.
+    /// Size of the prompt and of the response payload.
     pub(super) size: usize,
     pub(super) framing: Framing,
     pub(super) budget: Budget,
@@ -55,7 +55,7 @@ pub(super) struct Case {
     pub(super) backend_h2: bool,
 }
 
-/// Passes over all combinations with a falling threshold, and takes each that has that many new pairs.
+/// Scans all combinations with a decreasing threshold, and takes each one that covers at least that many new pairs.
 pub(super) fn pairwise() -> Vec<Case> {
     let combinations = (0..VALUES.iter().product()).map(|mut number: usize| {
         VALUES.map(|count| {
@@ -80,7 +80,7 @@ pub(super) fn pairwise() -> Vec<Case> {
     cases
 }
 
-/// A number for each pair of its values.
+/// Returns an ID for each pair of the given values.
 fn pairs(values: [usize; DIMENSIONS]) -> Vec<usize> {
     let id = |dimension: usize| dimension * SIZES.len() + values[dimension];
     (0..DIMENSIONS).flat_map(|a| (0..a).map(move |b| id(a) * DIMENSIONS * SIZES.len() + id(b))).collect()

@@ -1,5 +1,5 @@
-//! `tollgate validate` gives an API server's own verdict without one: thousands of objects, each a good one that was changed in
-//! one place, are taken or refused by both alike. And each rule that our CRDs carry was the reason of a refusal.
+//! Checks that `tollgate validate` agrees with a Kubernetes API server on thousands of objects, each a valid one with a
+//! single change. Every validation rule in the CRDs must also reject at least one object.
 
 mod mutants;
 mod objects;
@@ -15,9 +15,9 @@ use mutants::Mutant;
 use tollgate_harness::Process;
 use tollgate_harness::kubernetes::{Kubernetes, NEEDS};
 
-/// An empty list passes for a text that has a format there, and nothing can be read from it.
+/// The API server wrongly accepts an empty list for a string field with a format, and the value is unusable.
 const OWN_SLIPS: [&str; 2] = ["/spec/rules/0/modelsCreatedAt: []", "/spec/apiKeys/0/notAfter: []"];
-/// Requests at once.
+/// Number of concurrent requests.
 const AT_ONCE: usize = 16;
 
 #[tokio::test]
@@ -51,7 +51,7 @@ async fn we_take_what_an_api_server_takes_and_nothing_else() {
             .await;
 
         let taken = theirs.iter().filter(|verdict| verdict.is_ok()).count();
-        println!("{plural} {version}: {} objects, {taken} of them taken", all.len());
+        println!("{plural} {version}: {} objects, {taken} accepted", all.len());
         assert!(taken > 5 && theirs[0].is_ok(), "{plural} {version}: {:?}", theirs[0]);
         let other = all.iter().zip(&theirs).filter(|(mutant, _)| !OWN_SLIPS.contains(&mutant.done.as_str()));
         for (mutant, theirs) in other {
@@ -71,7 +71,7 @@ async fn we_take_what_an_api_server_takes_and_nothing_else() {
     assert!(disputed.is_empty(), "{} verdicts differ:\n{}", disputed.len(), disputed.join("\n"));
 }
 
-/// The command says what the parts say.
+/// The CLI reports the same verdicts as the library.
 #[tokio::test]
 async fn the_command_refuses_what_a_rule_forbids() {
     let folder = tempfile::tempdir().unwrap();
@@ -100,7 +100,7 @@ fn definition(kubernetes: &Kubernetes, plural: &str) -> Value {
     found.find(|one| one["spec"]["names"]["plural"] == plural).unwrap().take()
 }
 
-/// The API server's. An error says why it refuses.
+/// Returns the API server's verdict. An error holds the reason for the rejection.
 async fn verdict(client: &kube::Client, path: &str, object: &Value) -> Result<(), String> {
     tollgate_harness::kubernetes::create(client, path, object).await
 }
@@ -114,7 +114,7 @@ fn our_verdict(object: &Value) -> Result<(), String> {
     if refused.is_empty() { Ok(()) } else { Err(refused.join("; ")) }
 }
 
-/// What the rules of a schema say when they are broken.
+/// Collects the messages of all validation rules in a schema.
 fn messages(schema: &Value) -> BTreeSet<String> {
     let mut all = BTreeSet::new();
     let rules = schema["x-kubernetes-validations"].as_array();

@@ -1,20 +1,20 @@
-//! Objects that differ from a good one in one place each, as its schema suggests: at every bound and one beyond it, every
-//! choice and none, every type but the right one, twice what may be there once, without what is there and with what is not.
+//! Generates objects that differ from a valid one in a single place, guided by the schema: values at and beyond each
+//! bound, valid and invalid enum values, wrong types, duplicates, and removed or added fields.
 
 use serde_json::{Map, Value, json};
 
-/// Longer lists than that are not made: their bound is that of a list that is made.
+/// Lists with a larger `maxItems` are not tested at their bound. A shorter list covers that kind of bound.
 const LONGEST_LIST: u64 = 200;
-/// Longer texts than that are not made.
+/// The longest string bound that is tested.
 const LONGEST_TEXT: u64 = 5_000;
 
-/// An object, and what was done to it.
+/// A mutated object and a description of the mutation.
 pub(crate) struct Mutant {
     pub(crate) done: String,
     pub(crate) object: Value,
 }
 
-/// All of one object.
+/// Returns the unchanged object, followed by all its mutants.
 pub(crate) fn mutants(object: &Value, schema: &Value) -> Vec<Mutant> {
     let mut all = vec![Mutant { done: "nothing".to_owned(), object: object.clone() }];
     let spec = &schema["properties"]["spec"];
@@ -30,7 +30,7 @@ pub(crate) fn mutants(object: &Value, schema: &Value) -> Vec<Mutant> {
     all
 }
 
-/// Takes out what a change would be at a place: another value there, or none.
+/// Receives each mutation: a JSON pointer and the new value, or `None` to remove the field.
 type Take<'a> = &'a mut dyn FnMut(&str, Option<Value>);
 
 fn walk(value: &Value, schema: &Value, pointer: &str, take: Take<'_>) {
@@ -55,7 +55,7 @@ fn walk(value: &Value, schema: &Value, pointer: &str, take: Take<'_>) {
     }
 }
 
-/// What else may stand in its place, or must not.
+/// Returns valid and invalid replacements for `value`.
 fn changed(value: &Value, schema: &Value) -> Vec<Value> {
     let mut others =
         vec![Value::Null, json!(true), json!(false), json!(7), json!("text"), json!([]), json!({})];
@@ -111,7 +111,7 @@ fn lists(items: &[Value], schema: &Value) -> Vec<Value> {
     others
 }
 
-/// An item as the first, of another name where items must have names of their own.
+/// Copies `first`, appending `number` to the fields that must be unique in the list.
 fn told_apart(first: &Value, schema: &Value, number: u64) -> Value {
     let mut item = first.clone();
     let keys: Vec<&str> = match schema["x-kubernetes-list-map-keys"].as_array() {
@@ -151,7 +151,7 @@ fn objects(fields: &Map<String, Value>, schema: &Value) -> Vec<Value> {
     others
 }
 
-/// The least that a schema lets stand somewhere, but for rules and patterns.
+/// Returns the minimal value that satisfies a schema, ignoring rules and patterns.
 fn least(schema: &Value) -> Value {
     let required = || schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str);
     match schema["type"].as_str() {

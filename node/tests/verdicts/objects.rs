@@ -1,5 +1,5 @@
-//! One good object of each kind and version, with as much in it as fits together, and some that differ from it in several
-//! places, where a rule looks at several.
+//! One valid object of each kind and version, with as many fields set as possible, plus variants for rules that span
+//! several fields.
 
 use serde_json::{Value, json};
 
