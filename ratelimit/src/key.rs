@@ -104,11 +104,11 @@ mod tests {
     fn a_key_is_the_values_in_their_order() {
         let rows = [
             ("search", "alice", "search/alice", "team=search, user=alice", "as they are"),
-            ("a", "b/c", "a/b%2Fc", "team=a, user=b/c", "a slash of a value is told from ours"),
+            ("a", "b/c", "a/b%2Fc", "team=a, user=b/c", "a slash in a value is escaped"),
             ("a/b", "c", "a%2Fb/c", "team=a/b, user=c", "on either side"),
             ("a%2Fb", "c", "a%252Fb/c", "team=a%252Fb, user=c", "and so is what looks escaped"),
             ("", "", "/", "team=, user=", "empty values are values"),
-            ("ä", "a\u{1b}[2J\n", "ä/a%1B[2J%0A", "team=ä, user=a%1B[2J%0A", "no terminal is told anything"),
+            ("ä", "a\u{1b}[2J\n", "ä/a%1B[2J%0A", "team=ä, user=a%1B[2J%0A", "control characters are escaped"),
         ];
         let per = [Dimension::Team, Dimension::User];
         for (team, user, key, described, why) in rows {

@@ -1,10 +1,10 @@
-//! Figures worked out by hand from published prices.
+//! Expected costs derived from published prices.
 
 use super::*;
 use crate::modalities::{TokenRates, Tokens};
 use crate::test_rng::TestRng;
 
-/// Nano-dollars per million from dollars and hundredths of cents, so that figures read like price pages.
+/// Converts dollars and hundredths of a cent to nano-dollars per million tokens, so that values read like a price list.
 const fn dollars(whole: u64, ten_thousandths: u64) -> PerMillion {
     whole * NANO_USD + ten_thousandths * (NANO_USD / 10_000)
 }
@@ -191,7 +191,7 @@ fn a_bound_is_the_dearest_way_to_use_the_tokens() {
     }
 }
 
-/// What a hold rests on: whatever kinds the tokens turn out to be, they cost no more than was held.
+/// Reservations rely on this: no mix of token kinds costs more than the reserved bound.
 #[test]
 fn no_usage_within_a_bound_costs_more() {
     let mut dice = TestRng(4);

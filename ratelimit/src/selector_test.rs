@@ -1,4 +1,4 @@
-//! Who is covered, and which definitions are refused.
+//! Selector matching and validation.
 
 use super::*;
 use crate::test_rng::TestRng;
@@ -31,7 +31,7 @@ fn a_star_stands_for_any_run_of_characters() {
     }
 }
 
-/// Compared with the plainest definition, over all kinds of short patterns.
+/// Compares with a naive reference implementation on random short patterns.
 #[test]
 fn matching_is_what_its_definition_says() {
     fn defined(pattern: &[u8], value: &[u8]) -> bool {

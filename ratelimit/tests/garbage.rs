@@ -1,4 +1,4 @@
-//! Bytes that nobody wrote: random ones, and good ones with something changed. Whatever comes, there is an answer.
+//! Feeds random and mutated bytes to every decoder. None may panic.
 
 use std::borrow::Cow;
 
@@ -98,7 +98,7 @@ fn records() -> Vec<Record<'static>> {
     ]
 }
 
-/// Reads `bytes` as everything that they could be. What is taken says the same when it is written and read again.
+/// Passes `bytes` to every decoder. An accepted command must round-trip.
 fn read(bytes: &[u8]) {
     if let Ok(command) = wire::decode_command(bytes) {
         let again = wire::decode_command(&wire::encode_command(&command).expect("it came in as little"));
@@ -170,7 +170,7 @@ fn changed_bytes_are_answered() {
     }
 }
 
-/// Checksums keep accidents out, not programs that are wrong: these frames are whole, what they say is not.
+/// Checksums do not catch a buggy writer: these frames are intact, but their records are corrupt.
 #[test]
 fn whole_frames_with_changed_records_are_answered() {
     let mut dice = Dice(0xf4a3e);
@@ -196,7 +196,7 @@ fn whole_frames_with_changed_records_are_answered() {
     }
 }
 
-/// A length of four billion in a few bytes: the end of the bytes refuses it, at once and at every depth.
+/// A length prefix of four billion in a few bytes fails at the end of input, at every nesting depth.
 #[test]
 fn a_claimed_length_makes_no_room() {
     let many = [0xff, 0xff, 0xff, 0xff, 0x0f];

@@ -121,7 +121,7 @@ fn what_is_spent_is_seen_or_noticed() {
                 balance.mark_dirty()
             })
         };
-        // The reporter looks, and tells what it sees.
+        // The reporter reads the total and reports it.
         balance.clear_dirty();
         let told = balance.lease.spent();
         let is_noticed = request.join().unwrap();

@@ -1,4 +1,4 @@
-//! A journal is believed up to its first bad byte, wherever that is, and no further.
+//! Replay trusts a journal only up to its first bad byte.
 
 use std::borrow::Cow;
 
@@ -58,13 +58,13 @@ fn sent(sequence: u64, rows: &[(&str, u64, u64)]) -> Record<'static> {
     Record::Sent { sequence, rows: Cow::Owned(rows) }
 }
 
-/// As given to `sent`.
+/// The rows in the form that `sent` takes.
 fn said(rows: &RowsByKey) -> Vec<(&str, u64, u64)> {
     let rows = sorted(rows).into_iter();
     rows.map(|(key, row)| (key.model.as_str(), row.requests, row.usage.output)).collect()
 }
 
-/// One of everything that a session does.
+/// A session with one record of every kind.
 fn life() -> Vec<Record<'static>> {
     vec![
         opened(),
@@ -155,7 +155,7 @@ fn a_cut_anywhere_leaves_the_whole_records_before_it() {
         }
         let got = got.expect("begun");
         assert_eq!(got.state, books(&life[..whole]), "cut at {length}");
-        // A few zeros of a length can't be told from room that was made ahead.
+        // A few zero bytes of a length field look the same as preallocated space.
         if let Some(cut) = &got.truncation {
             assert_eq!((cut.at_byte, got.complete), (ends[whole], false), "cut at {length}: {cut:?}");
         } else {
@@ -379,7 +379,7 @@ fn amounts_and_lengths_beyond_all_bounds_are_taken_as_such() {
         settled(2, &most, 1),
     ];
     let spent = books(&life).spent[&lease(1)];
-    assert_eq!((spent.leased, spent.overrun), (u64::MAX, u64::MAX), "full, not started again");
+    assert_eq!((spent.leased, spent.overrun), (u64::MAX, u64::MAX), "saturates instead of wrapping");
 
     let mut bytes = written(&life);
     let at_byte = bytes.len();

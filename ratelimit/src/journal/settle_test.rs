@@ -1,5 +1,5 @@
-//! One session crashes at every point of its life, with every fate of the batch that was under way. However it went, the
-//! ledger knows each request once, and gets back what was not spent.
+//! Crashes a session after every event, with every outcome of the in-flight batch. In each case the ledger must record
+//! each request once and recover the unspent amount.
 
 use std::borrow::Cow;
 
@@ -23,11 +23,11 @@ const SECOND: LeaseId = LeaseId { slot: 2, generation: 1 };
 #[derive(Clone)]
 enum Event {
     Writes(Box<Record<'static>>),
-    /// The journal says so, is flushed, and the batch is under way.
+    /// The batch is journaled, flushed and sent.
     Sends(Batch),
-    /// The ledger applies what is under way.
+    /// The ledger applies the in-flight batch.
     Applies,
-    /// The answer comes, and the journal says so.
+    /// The response arrives and is journaled.
     Hears,
 }
 
@@ -106,7 +106,7 @@ fn life() -> Vec<Event> {
     ]
 }
 
-/// As much of a ledger as a session sees.
+/// The part of a ledger that a session can observe.
 #[derive(Clone)]
 struct Ledger {
     state: UnfinishedSession,
@@ -122,7 +122,7 @@ impl Ledger {
         Self { state, rows: RowsByKey::default(), answered: 0 }
     }
 
-    /// How many items the answer has. Panics where a real ledger would reject.
+    /// Returns the number of items in the response. Panics where a real ledger would reject the batch.
     fn apply(&mut self, batch: &Batch) -> usize {
         if batch.sequence == self.state.last_sequence {
             return self.answered;
@@ -153,14 +153,14 @@ impl Ledger {
     }
 }
 
-/// What is left when a session ends in the midst of its life.
+/// The state left by a crashed session.
 struct Crash {
     ledger: Ledger,
     records: Vec<Record<'static>>,
     /// How many of the records are flushed.
     flushed: usize,
     under_way: Option<Batch>,
-    /// What requests have spent, the open ones in full.
+    /// Total spend, counting open reservations in full.
     spent: u64,
     requests: u64,
 }
@@ -202,7 +202,7 @@ fn crash(events: &[Event]) -> Crash {
     left
 }
 
-/// When the batch that was under way gets there.
+/// When the in-flight batch reaches the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Lost,
@@ -268,7 +268,7 @@ fn killed_anywhere_each_request_is_booked_once_and_the_rest_comes_back() {
     }
 }
 
-/// Whoever restarts dies as well, after some of its batches were applied, and is restarted.
+/// The restarted node crashes too, after some of its batches were applied, and restarts again.
 #[test]
 fn killed_while_it_settles_each_request_is_booked_once() {
     let life = life();
@@ -306,7 +306,7 @@ fn without_power_nothing_is_booked_twice_and_nothing_spent_comes_back() {
                 let (ledger, forfeited) = restart(&left, kept, OTHER_BOOT, fate);
                 let case = format!("after event {point} with {kept} records, the batch under way: {fate:?}");
                 let requests: u64 = ledger.rows.values().map(|row| row.requests).sum();
-                // Those whose release is forgotten count as unknown; nothing else may add to them.
+                // Requests whose release record was lost count as unknown. Nothing else may add to the count.
                 let most =
                     left.records.iter().filter(|record| matches!(record, Record::Reserved { .. })).count();
                 assert!(requests <= most as u64, "{case}: {requests} of {most}");

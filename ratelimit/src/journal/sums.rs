@@ -85,7 +85,7 @@ mod tests {
 
     const FULL: u64 = u64::MAX;
 
-    /// Rows by what they say: consumer, hour, requests, nano-dollars.
+    /// Rows as tuples: consumer, hour, requests, nano-dollars.
     type Said = &'static [(&'static str, u32, u64, u64)];
 
     fn rows(said: Said) -> RowsByKey {

@@ -1,4 +1,4 @@
-//! What was spent beyond leases: which of it is a debt, who pays it, and that none of it gets lost.
+//! Overruns: when they become debt, which window pays them, and that none is lost.
 
 use super::command::{BucketAdjustment, Command, Item, Keep, Target};
 use super::edges_test::{change, close, entry, free, set};
@@ -24,7 +24,7 @@ fn kept(limit: Amount, enforcement: Enforcement) -> Command {
     set(Budget { enforcement, ..budget(limit, minute()) })
 }
 
-/// A node that keeps to its allowance, and says so in any order.
+/// A node that stays within its allowance and reports in any order.
 #[derive(Clone, Copy, Default)]
 struct Honest {
     lease: Option<super::command::LeaseId>,
@@ -99,7 +99,7 @@ fn what_is_told_once_while_there_is_no_window_waits_for_one() {
     assert_eq!(
         bench.send(4_000, 1, told(90)),
         ItemResponse::Closed,
-        "what a restart tells does not come again"
+        "a recovery report is sent only once"
     );
     assert_eq!(bench.send(4_001, 1, told(60)), ItemResponse::Closed);
     assert_eq!(bench.send(4_002, 1, ask(Target::Current(name()), 0, 1)), none, "nothing is granted of it");

@@ -1,4 +1,4 @@
-//! What an adversary tries: the largest numbers, the longest texts, odd moments, and what a lost message leaves behind.
+//! Edge cases: extreme numbers, long strings, unusual timing and lost messages.
 
 use super::command::{Batch, BucketAdjustment, Item, Keep, Target};
 use super::ledger_test::{Bench, ask, budget, minute, name, tell, until, written};
@@ -168,7 +168,7 @@ fn who_was_refused_is_told_also_after_a_report() {
     assert_eq!(
         bench.nudges,
         [(SessionId(1), NotificationReason::Changed)],
-        "the refusal is remembered over there"
+        "the node has cached the refusal"
     );
 }
 
@@ -179,7 +179,7 @@ fn a_recall_that_was_lost_is_said_again() {
     assert_eq!(bench.ask(1, 2, 10, 10).verdict, Verdict::Wait);
     assert_eq!(bench.nudges, [(SessionId(1), NotificationReason::Recalled)]);
     assert_eq!(bench.ask(1, 2, 10, 10).verdict, Verdict::Wait);
-    assert_eq!(bench.nudges, [], "not at each question");
+    assert_eq!(bench.nudges, [], "not resent on every request");
     assert_eq!(bench.ask(2, 2, 10, 10).verdict, Verdict::Wait);
     assert_eq!(bench.nudges, [(SessionId(1), NotificationReason::Recalled)], "it had time to answer");
 }
@@ -294,5 +294,5 @@ fn a_budget_that_is_gone_says_so() {
     bench.apply(1, &Command::DeleteBudget { name: "b".to_owned() });
     let asks = Item { need: 5, ..tell(lease, 50, 0, 0) };
     assert_eq!(bench.lease(2, 1, asks).verdict, Verdict::NotKept);
-    assert_eq!(bench.lease(2, 1, tell(lease, 50, 0, 0)).verdict, Verdict::Granted, "a report is a report");
+    assert_eq!(bench.lease(2, 1, tell(lease, 50, 0, 0)).verdict, Verdict::Granted, "a plain report is still accepted");
 }

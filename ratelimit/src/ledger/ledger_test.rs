@@ -1,4 +1,4 @@
-//! The ledger told step by step: each row a command, what it answers, and why.
+//! Step-by-step ledger tests. Each table row holds a command, its response and the reason.
 
 use super::command::{Batch, BucketAdjustment, Item, Keep, LeaseId, Target};
 use super::outcome::{
@@ -32,7 +32,7 @@ pub(super) fn name() -> BucketName {
     BucketName { budget: BudgetId(1), key: Key::default() }
 }
 
-/// A ledger, and nodes that count their batches.
+/// A ledger and the batch sequence number of each node.
 pub(super) struct Bench {
     pub(super) ledger: Ledger,
     sequences: Vec<u64>,
@@ -75,7 +75,7 @@ impl Bench {
         answer
     }
 
-    /// The last lease of each node, and what it said of it.
+    /// Tracks each node's latest lease and the last item sent for it.
     fn remember(&mut self, node: u32, said: Item, answer: &ItemResponse) {
         match answer {
             ItemResponse::Lease(state)
@@ -95,7 +95,7 @@ impl Bench {
         }
     }
 
-    /// Many items in one batch, of which nothing is remembered.
+    /// Sends many items in one batch without tracking their leases.
     pub(super) fn send_all(&mut self, at_s: u64, node: u32, items: Vec<Item>) {
         self.sequences[node as usize] += 1;
         let sequence = self.sequences[node as usize];
@@ -103,7 +103,7 @@ impl Bench {
         assert_eq!(self.batch(at_s, batch).verdict, BatchVerdict::Applied);
     }
 
-    /// Says something about a lease that goes on.
+    /// Sends an item and expects the lease to stay open.
     pub(super) fn lease(&mut self, at_s: u64, node: u32, item: Item) -> LeaseState {
         let answer = self.send(at_s, node, item);
         let ItemResponse::Lease(state) = answer else { panic!("a lease was expected, got {answer:?}") };
@@ -328,13 +328,13 @@ fn limits_move_while_leases_are_out() {
     assert_eq!(free(&bench), Some(-40));
     assert_eq!(bench.ask(2, 2, 0, 1).verdict, Verdict::Wait, "down below what is out: grants stop");
     let recalled = |bench: &Bench| bench.ledger.recalled(SessionId(1)).len();
-    assert_eq!(recalled(&bench), 1, "who was away hears of it when it is back");
+    assert_eq!(recalled(&bench), 1, "a disconnected node gets the recall on reconnect");
     bench.send(3, 1, tell(lease, 60, 0, 30));
     assert_eq!(recalled(&bench), 0, "it has answered");
     assert_eq!(free(&bench), Some(-10), "down below what is spent is legal");
     assert_eq!(bench.ask(4, 2, 0, 1).verdict, Verdict::Exhausted { until: Timestamp::NEVER });
     bench.apply(5, &Command::SetBudget(Box::new(budget(80, Window::Lifetime))));
-    assert_eq!(bench.nudges, [(SessionId(2), NotificationReason::Changed)], "up: who was refused is told");
+    assert_eq!(bench.nudges, [(SessionId(2), NotificationReason::Changed)], "a raise notifies refused sessions");
     assert_eq!(bench.ask(6, 2, 0, 20).granted, 20);
     let other_unit = Budget { unit: Unit::Cost, ..budget(80, Window::Lifetime) };
     assert!(matches!(bench.apply(7, &Command::SetBudget(Box::new(other_unit))), Outcome::Rejected(_)));

@@ -1,4 +1,4 @@
-//! Budgets that go and come back: what was spent of them in a window counts in all of it.
+//! Budgets that are removed and restored keep their spend for the whole window.
 
 use super::ledger_test::{Bench, budget, minute, tell};
 use super::*;
@@ -8,7 +8,8 @@ use crate::unit::Unit;
 use crate::window::{Fixed, Period, Window};
 
 impl Bench {
-    /// Does what makes the ledger's budgets these, once. In short: `+` sets one, `-` puts it away, `x` deletes it, `>` extends its calendar.
+    /// Reconciles to `wanted` once. Returns one character per command: `+` set, `-` retire, `x` delete, `>` extend the
+    /// calendar.
     fn want(&mut self, at_s: u64, wanted: &[Budget]) -> String {
         let commands = self.ledger.reconcile(wanted.to_vec(), Timestamp(at_s * 1000));
         for command in &commands {
@@ -38,7 +39,7 @@ impl Bench {
     }
 }
 
-/// When, what is wanted, what is done, what is spent then, why.
+/// Time, desired budget, expected commands, expected spend, reason.
 type Step<'a> = (u64, Option<Budget>, &'a str, Option<Amount>, &'a str);
 
 #[test]

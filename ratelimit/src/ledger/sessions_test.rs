@@ -1,4 +1,4 @@
-//! Runs of nodes that end: which of them may still speak, and what they may say.
+//! Ended and superseded sessions: which of them may still send batches, and what is accepted.
 
 use super::command::{Batch, Command, Item, Keep, Target};
 use super::edges_test::free;
@@ -34,7 +34,7 @@ fn a_run_that_another_took_over_from_settles_and_gets_nothing() {
     let (newer, earlier) = open(&mut bench, 1, 2);
     assert_eq!(earlier.len(), 1);
 
-    // On its way since before the restart.
+    // This batch was sent before the restart.
     let late = batch(
         SessionId(1),
         2,

@@ -66,7 +66,7 @@ mod tests {
     fn the_same_size_gets_the_same_length() {
         let alike = LengthCache::default();
         alike.record(7, 540, 16);
-        assert_eq!(alike.max_tokens(7, 540), None, "one says nothing");
+        assert_eq!(alike.max_tokens(7, 540), None, "one sample is not enough");
         alike.record(7, 541, 24);
         #[rustfmt::skip]
         let rows = [

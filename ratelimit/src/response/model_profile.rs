@@ -250,7 +250,7 @@ mod tests {
             "guesses"
         );
         typical.record_rate(2, 5);
-        assert_eq!((typical.rate(), typical.has_rate()), (100, false), "a moment says nothing of a slow one");
+        assert_eq!((typical.rate(), typical.has_rate()), (100, false), "a short, slow sample is ignored");
         typical.record_rate(100, 400);
         assert!(typical.has_rate());
         typical.record_density(256, 1_024);
@@ -262,7 +262,7 @@ mod tests {
         typical.record_rate(1, 1_000);
         assert_eq!(typical.rate(), 243);
         typical.record_rate(1_000, 5);
-        assert_eq!(typical.rate(), 4_000, "but of a fast one");
+        assert_eq!(typical.rate(), 4_000, "a short, fast sample counts");
         assert_eq!(typical.tokens(0), 0);
         typical.record_density(9, 1);
         assert_eq!(typical.tokens(10), 10, "no byte is more than one token");

@@ -1,4 +1,4 @@
-//! What the reporter does in its own time: reports, prefetches, and allotments that nobody needs.
+//! The reporter's background work: reports, prefetches and eviction of unused allotments.
 
 use super::pair_test::{Pair, budget, minute, row};
 use super::*;
@@ -30,7 +30,7 @@ fn what_is_spent_all_the_time_is_told_once_a_period() {
         pair.now += 10;
         drop(pair.wallets[0].tick(pair.now()));
         let Some(batch) = pair.wallets[0].poll(pair.now()) else { continue };
-        pair.reserve(0, 1).expect("plenty").settle(&[1], row()); // While the batch is on its way.
+        pair.reserve(0, 1).expect("plenty").settle(&[1], row()); // While the batch is in flight.
         let answer = pair.answer(batch);
         drop(pair.wallets[0].handle(&answer, pair.now()));
     }
@@ -40,7 +40,7 @@ fn what_is_spent_all_the_time_is_told_once_a_period() {
 
 #[test]
 fn what_is_next_to_nothing_of_the_limit_is_told_seldom() {
-    // A second's spending, and how often the ledger hears of it in a minute.
+    // Spend per second, and the expected number of reports per minute.
     for (amount, told) in [(100, 55..=60), (99, 28..=32), (1, 2..=3)] {
         let mut pair = Pair::new(&budget(1_000_000, Window::Lifetime, Enforcement::Strict), 1);
         let (mut heard, mut times) = (0, 0);
@@ -86,7 +86,7 @@ fn a_little_that_was_spent_once_is_told_in_the_end() {
 
 #[test]
 fn rows_of_many_users_are_told_less_often_and_none_is_lost() {
-    // Users that call each second, and how often the ledger gets rows in half a minute.
+    // Users that call every second, and the expected number of batches with rows in 30 s.
     for (users, told) in [(50, 28..=30), (1_000, 5..=7)] {
         let mut pair = Pair::new(&budget(MAX_AMOUNT, Window::Lifetime, Enforcement::Strict), 1);
         let (mut requests, mut times) = (0, 0);
@@ -126,7 +126,7 @@ fn a_prefetch_that_was_refused_is_tried_again() {
         let Some(batch) = pair.wallets[0].poll(pair.now()) else { continue };
         let mut answer = pair.answer(batch.clone());
         for (item, said) in batch.items.iter().zip(&mut answer.items) {
-            // There is no room for another bucket before five seconds to midnight.
+            // The ledger has no capacity for another bucket until 5 s before the window ends.
             if matches!(item.target, Target::Next(_)) && pair.now < 55_000 {
                 *said = ItemResponse::Rejected(Rejected::full("buckets", 1));
                 refused += 1;
@@ -243,7 +243,7 @@ fn what_the_budget_could_pay_for_may_be_lent_again() {
         Enforcement::Bounded { per_node: 50 },
     ))));
     let allowance = |pair: &Pair| pair.allotments[0].current.load().balance.allowance.avail();
-    // All 60 are spent by leases, then 50 are lent: nothing can pay for them.
+    // Leases pay for all 60. The next 50 come from the allowance and cannot be covered.
     let mut spent = 0;
     while let Ok(hold) = pair.hold(0, 10) {
         hold.settle(&[10], row());
@@ -298,7 +298,7 @@ fn what_is_nearly_spent_is_told_sooner() {
     ];
     for (enforcement, spent, told, why) in cases {
         let mut pair = Pair::new(&budget(1_000, Window::Lifetime, enforcement), 1);
-        // All of it is leased, so that nothing but reports is said.
+        // The whole budget is leased, so batches carry only reports.
         let all = pair.hold(0, 1_000).expect("all of it");
         all.settle(&[spent], row());
         for _ in 0..30 {

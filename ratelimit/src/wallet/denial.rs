@@ -134,12 +134,12 @@ mod tests {
     const LARGE: Denied = Denied::TooLarge { limit: 100 };
     const LONG: u64 = 10_000;
 
-    /// When, of which need, and how.
+    /// Time, need and reason of a denial.
     type Refused = (u64, Amount, Denied);
-    /// What was refused; then when another need is asked, what is known of it, and why.
+    /// Earlier denials, lookup time, need, expected result, reason.
     type Case<'a> = (&'a [Refused], u64, Amount, Option<Denied>, &'a str);
 
-    /// What the allotment has is nothing.
+    /// Builds the denials of an empty allotment.
     fn denials(refused: &[Refused]) -> Denials {
         let mut denials = Denials::default();
         for (at, need, reason) in refused {

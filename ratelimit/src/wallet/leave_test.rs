@@ -1,4 +1,4 @@
-//! A node that leaves: nothing stays with it, whatever gets lost on the way.
+//! A draining node returns all leases and reports all usage, even if messages are lost.
 
 use super::pair_test::{Pair, budget, row};
 use super::*;

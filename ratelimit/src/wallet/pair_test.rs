@@ -1,4 +1,4 @@
-//! Real wallets against the real ledger: what goes wrong between them when time passes, terms change and answers get lost.
+//! Real wallets against the real ledger, with time passing, terms changing and responses getting lost.
 
 use super::*;
 use crate::budget::{Budget, BudgetId, Enforcement, Key, OnExhausted};
@@ -35,17 +35,17 @@ pub(super) fn row() -> (RowKey, Row) {
     (key, Row { requests: 1, ..Row::default() })
 }
 
-/// Wallets of one bucket, their ledger, and a time that is the same for all.
+/// Wallets that share one bucket, their ledger and a common clock.
 pub(super) struct Pair {
     pub(super) ledger: Ledger,
     pub(super) wallets: Vec<Arc<Wallet>>,
     pub(super) allotments: Vec<Arc<Allotment>>,
-    /// Hints on their way.
+    /// Undelivered notifications.
     nudges: Vec<LeaseNotification>,
     pub(super) now: u64,
-    /// Cluster time goes no further: there is no leader, or one whose clock is behind.
+    /// Cluster time stops here, as if there were no leader or its clock were behind.
     stands_at: u64,
-    /// That the ledger was told.
+    /// The number of batches that the ledger received.
     pub(super) batches: u64,
 }
 
@@ -103,7 +103,7 @@ impl Pair {
         }
     }
 
-    /// Time passes, and every node has its say.
+    /// Advances time and lets every node exchange one batch.
     pub(super) fn pass(&mut self, ms: u64) -> Vec<WaitResult> {
         self.now += ms;
         let mut woken = Vec::new();
@@ -124,7 +124,7 @@ impl Pair {
         self.wallets[node].reserve(&parts, self.now()).map_err(|refused| refused.reason)
     }
 
-    /// A hold, after a wait if need be.
+    /// Reserves, waiting for a lease if necessary.
     pub(super) fn hold(&mut self, node: usize, amount: Amount) -> Result<WalletReservation, RefusalReason> {
         match self.reserve(node, amount) {
             Err(RefusalReason::NeedsLease) => {}
@@ -231,7 +231,7 @@ fn a_refusal_is_not_believed_past_a_change_that_overtook_it() {
         pair.pass(2_000);
         if first > 0 {
             assert!(pair.hold(0, first).is_err(), "spent");
-            pair.now += 10_100; // Past what a refusal is believed for.
+            pair.now += 10_100; // The cached refusal has expired.
         }
         let parts = [Part { allotment: &pair.allotments[0], amount: 10 }];
         let asked = pair.wallets[0].enqueue(&parts, pair.now().plus(20_000), pair.now());
@@ -272,7 +272,7 @@ fn a_refusal_ends_with_the_window_it_is_about() {
     let other = pair.hold(0, 80).expect("there is enough");
     pair.hold(1, 20).expect("the rest").settle(&[20], row());
     while pair.now < 59_600 {
-        pair.pass(200); // Who is silent for long is not waited for.
+        pair.pass(200); // The ledger does not wait for a node that stays silent.
     }
     assert!(
         matches!(pair.hold(1, 20), Err(RefusalReason::Contended { .. })),
@@ -284,7 +284,7 @@ fn a_refusal_ends_with_the_window_it_is_about() {
     assert!(matches!(asked, Enqueued::Pending(_)), "a refusal is not believed for long: {asked:?}");
     let batch = pair.wallets[1].poll(pair.now()).expect("somebody waits");
     let answer = pair.answer(batch);
-    pair.now = 60_010; // On the answer's way the window has ended.
+    pair.now = 60_010; // The window ends while the response is in flight.
     let mut woken = pair.wallets[1].handle(&answer, pair.now());
     for _ in 0..10 {
         woken.extend(pair.pass(10));
@@ -452,15 +452,15 @@ fn a_lease_that_was_laid_down_while_somebody_took_from_it_stands_in_nobodys_way(
     leased.settle(taken, 10);
 }
 
-/// Three nodes, one bucket a minute, and everything that may happen to them. `spent` is what truly was, by window.
+/// A random walk over three nodes and one budget. `settled` is the true spend.
 struct Walk {
     pair: Pair,
     dice: TestRng,
     holds: Vec<(usize, WalletReservation)>,
-    /// Batches that the ledger got, and answers that did not come yet.
+    /// Responses to applied batches, kept for late or duplicate delivery.
     answers: Vec<(usize, BatchResponse)>,
     limit: Amount,
-    /// The largest limit of all.
+    /// The highest limit so far.
     most: Amount,
     credits: Amount,
     entries: u64,
@@ -545,7 +545,7 @@ impl Walk {
         hold.settle(&[actual], row());
     }
 
-    /// A batch goes out, perhaps twice; its answers come now, later, or never.
+    /// Sends a batch once or twice. Each response arrives now, later or never.
     fn send(&mut self, node: usize) {
         let Some(batch) = self.pair.wallets[node].poll(self.pair.now()) else { return };
         for _ in 0..=self.dice.below(2) {
@@ -583,7 +583,7 @@ impl Walk {
         self.pair.apply(&Command::Adjust(Box::new(entry)));
     }
 
-    /// No bucket has more leased and spent than it ever could give; nothing held or spendable is beyond that.
+    /// Checks that leased plus spent stays within the highest limit, and that wallets hold no more than is leased.
     fn check(&self, seed: u64) {
         for bucket in self.pair.ledger.buckets() {
             let gone = bucket.spent + bucket.outstanding;
@@ -596,7 +596,7 @@ impl Walk {
         assert!(reach <= open, "seed {seed}: {reach} can be spent, {open} are leased");
     }
 
-    /// All is healed: what the nodes spent is what the ledger has, and nothing is out.
+    /// Drains all nodes, then checks that the ledger matches the true spend and no lease is outstanding.
     fn end(mut self, seed: u64) {
         self.holds.clear();
         for wallet in &self.pair.wallets {

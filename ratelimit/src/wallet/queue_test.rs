@@ -18,7 +18,7 @@ fn a_large_request_is_not_starved_by_small_ones() {
     let mut small = 0;
     for _ in 0..100 {
         let batch = pair.wallets[0].poll(pair.now());
-        // While the answer is on its way, small ones take whatever they can have.
+        // While the response is in flight, small requests take all that they can.
         while let Ok(hold) = pair.reserve(0, 10) {
             hold.settle(&[10], row());
             small += 10;

@@ -1,4 +1,4 @@
-//! Refusals that are remembered: what is said to whom, and that nobody is asked for it.
+//! Cached refusals: which requests they apply to, and that they need no round trip.
 
 use super::pair_test::{Pair, budget, row};
 use super::*;

@@ -1,5 +1,5 @@
-//! The wallet against a ledger of a few lines: tables of steps with their effects, and random walks that check I2 (avail +
-//! held + spent = granted - returned, for each lease) after every step.
+//! The wallet against a minimal ledger: table tests, and random walks that check invariant I2 (avail + held + spent =
+//! granted - returned, per lease) after every step.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ struct Lease {
     closed: bool,
 }
 
-/// A ledger of a few lines: budgets of one limit, windows of one length, one session.
+/// A minimal ledger with one limit, one window length and one session.
 struct SmallLedger {
     limit: Amount,
     window_ms: u64,
@@ -152,7 +152,7 @@ impl Bench {
         Timestamp(START + self.now)
     }
 
-    /// Time passes, and one batch goes to the ledger and back if there is one.
+    /// Advances time and exchanges one batch with the ledger, if one is due.
     fn pass(&mut self, ms: u64) -> Option<Batch> {
         self.now += ms;
         self.woken.extend(self.wallet.tick(self.now()));
@@ -162,7 +162,7 @@ impl Bench {
         Some(batch)
     }
 
-    /// A hold of one part, after a wait if need be.
+    /// Reserves one part, waiting for a lease if necessary.
     fn hold(
         &mut self,
         allotment: &Arc<Allotment>,
@@ -202,7 +202,7 @@ fn row() -> (RowKey, Row) {
     (key, Row { requests: 1, ..Row::default() })
 }
 
-/// I2 for every lease, and that open holds are what is held.
+/// Checks I2 for every lease, and that the held amounts equal the open reservations.
 fn check(wallet: &Wallet, holds: &[WalletReservation]) {
     let reporter = lock(&wallet.reporter);
     let mut held = reporter.held();
@@ -463,7 +463,7 @@ fn a_window_that_ended_is_not_spent_from_unless_the_ledger_says_that_it_goes_on(
     bench.now = end;
     assert!(matches!(bench.wallet.enqueue(&parts, NodeTime(end + 1_000), bench.now()), Enqueued::Pending(_)));
     let batch = bench.wallet.poll(bench.now()).expect("somebody waits");
-    // The leader's clock is 40 ms behind what this node made of it.
+    // The leader's clock is 40 ms behind this node's estimate.
     let answer = bench.ledger.apply(&batch, Timestamp(bench.at().0 - 40));
     let woken = bench.wallet.handle(&answer, bench.now());
     assert!(woken[0].result.is_ok(), "the old window goes on: {woken:?}");
@@ -581,7 +581,7 @@ fn many_threads_spend_what_was_granted_and_not_one_more() {
                     let _ = wallet.enqueue(&parts, NodeTime(1_000), NodeTime(1_000));
                     std::thread::yield_now();
                 }
-                // Spent, at the end. Before, another thread holds what this one needs.
+                // Late in the run the budget is exhausted. Earlier, another thread holds what this one needs.
                 Err(_) if done > 1_000 => break,
                 Err(_) => std::thread::yield_now(),
             }
@@ -617,7 +617,7 @@ fn many_threads_spend_what_was_granted_and_not_one_more() {
     }
 }
 
-/// Numbers that look random and are the same each time (SplitMix64).
+/// A deterministic random number generator (SplitMix64).
 struct Dice(u64);
 
 impl Dice {

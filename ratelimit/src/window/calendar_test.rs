@@ -85,7 +85,7 @@ fn windows_begin_on_the_day_and_at_the_hour_that_were_chosen() {
     }
 }
 
-/// Told another way than they are made: the clock shows another date just before, and no hour is longer than one.
+/// An independent check: the local date changes at each boundary, and no hourly window exceeds one hour.
 #[test]
 fn in_every_zone_windows_follow_each_other() {
     let database = TimeZoneDatabase::bundled();
@@ -123,7 +123,7 @@ fn in_every_zone_windows_follow_each_other() {
     assert!(zones > 400, "the bundled data were read: {zones}");
 }
 
-/// What `first_moment` leans on.
+/// `first_moment` relies on this property.
 #[test]
 fn clocks_that_skip_midnight_do_so_from_midnight_on() {
     let database = TimeZoneDatabase::bundled();

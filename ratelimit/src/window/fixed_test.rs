@@ -1,4 +1,4 @@
-//! Calendars that grow, run out and are refused.
+//! Extension, expiry and validation of calendars.
 
 use super::*;
 

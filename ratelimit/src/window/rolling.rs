@@ -158,7 +158,7 @@ mod tests {
         }
     }
 
-    /// The promise of a token bucket, for every pair of moments: at most the burst and what the rate gives meanwhile.
+    /// The token bucket guarantee: spend in any interval is at most the burst plus the refill.
     #[test]
     fn in_any_interval_no_more_is_spent_than_burst_and_rate_allow() {
         let mut dice = TestRng(2);

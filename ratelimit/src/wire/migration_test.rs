@@ -1,4 +1,4 @@
-//! A made-up version 0 is read beside the current one: the way that a real change takes.
+//! Decodes a fictional version 0 beside the current version, as a real format change would.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::ledger::command::{LeaseId, SessionId};
 use crate::ledger::outcome::NotificationReason;
 
-/// Nudges as they never were: without a reason, since there was only one.
+/// A fictional earlier notification format without a reason field.
 mod v0 {
     use super::*;
 
@@ -43,7 +43,7 @@ fn an_old_version_is_read_as_the_new_one() {
     assert_eq!(
         decode_notification(&old),
         Err(WireError::Version { name: "notification", known: vec![1], got: 0 }),
-        "who was never told of the old version refuses it"
+        "a codec without version 0 rejects it"
     );
 }
 

@@ -1,4 +1,4 @@
-//! A snapshot is taken whole or not at all.
+//! A snapshot is accepted only if it is complete and intact.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! The bytes of everything that is kept or sent, against `testdata/`: what one release wrote, the next one must read. A
-//! difference here needs a new version (see `wire`), not just `UPDATE_GOLDEN=1`, once a release has written the old one.
+//! Compares every stored or transmitted encoding with `testdata/`, because each release must read what the previous one
+//! wrote. Once an encoding is released, a difference needs a new version (see `wire`), not just `UPDATE_GOLDEN=1`.
 
 mod samples;
 
@@ -16,7 +16,7 @@ use tollgate_ratelimit::ledger::command::{LeaseId, NodeId, SessionId};
 use tollgate_ratelimit::wire::{self, WireError, snapshot};
 use tollgate_ratelimit::{RowKey, Usage};
 
-/// `UPDATE_GOLDEN=1` renews it.
+/// Compares `got` with a golden file. `UPDATE_GOLDEN=1` rewrites the file.
 #[expect(clippy::disallowed_methods, reason = "golden data are files, renewed on request")]
 fn check(file: &str, got: &str) {
     let path: PathBuf = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(file);
@@ -34,18 +34,18 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// The name of the variant, or of the type: what its debug form begins with.
+/// The variant or type name, taken from the start of the `Debug` output.
 fn named(value: &impl Debug) -> String {
     format!("{value:?}").chars().take_while(char::is_ascii_alphanumeric).collect()
 }
 
-/// There is one sample for each variant, in their order: one variant fewer or more does not pass.
+/// Checks that there is exactly one sample per variant, in declaration order.
 fn check_variants<T: Serialize + DeserializeOwned + Debug>(samples: &[T]) {
     for (at, sample) in samples.iter().enumerate() {
         let bytes = postcard::to_allocvec(sample).unwrap();
         assert_eq!(usize::from(bytes[0]), at, "{sample:?} is in its place");
     }
-    // A variant that exists would be read, or would want its fields.
+    // An existing variant would decode, or fail on its missing fields.
     let next = [u8::try_from(samples.len()).unwrap()];
     let refused = postcard::from_bytes::<T>(&next).map(|_| ()).unwrap_err();
     assert_eq!(
@@ -77,7 +77,7 @@ fn every_variant_has_a_sample() {
     check_variants(&records());
 }
 
-/// What is sent as such: its bytes with kind and version, and that they are read back.
+/// Checks top-level messages: their bytes, including kind and version, and the round trip.
 fn check_form<T: PartialEq + Debug>(
     file: &str,
     samples: &[T],
@@ -93,7 +93,7 @@ fn check_form<T: PartialEq + Debug>(
     check(file, &text);
 }
 
-/// What is only sent as a part of something.
+/// Appends the encodings of values that are only sent inside other messages.
 fn part<T: Serialize + Debug>(text: &mut String, samples: &[T]) {
     for sample in samples {
         writeln!(text, "{} {}", named(sample), hex(&postcard::to_allocvec(sample).unwrap())).unwrap();

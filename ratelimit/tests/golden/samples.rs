@@ -1,4 +1,4 @@
-//! One value for each shape that is kept or sent, in the order in which their types name them.
+//! One sample per stored or transmitted variant, in declaration order.
 
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Enforcement, Key, OnExhausted};
 use tollgate_ratelimit::ledger::command::{
@@ -39,7 +39,7 @@ pub(super) fn row() -> Row {
 fn budget(unit: Unit, window: Window, enforcement: Enforcement, on_exhausted: OnExhausted) -> Budget {
     let matcher = Matcher { dimension: Dimension::Organization, patterns: vec![name("acme"), name("a*")] };
     let covers = BudgetSelector { matchers: vec![matcher] };
-    // Those that there were when the bytes of these budgets were kept: a newer one must not change them.
+    // Only the dimensions that existed when the golden files were written. Newer ones must not change the bytes.
     let per = dimensions()[..11].to_vec();
     Budget {
         name: name("monthly"),
@@ -180,7 +180,7 @@ pub(super) fn batch_verdicts() -> Vec<BatchVerdict> {
     ]
 }
 
-/// One answer for each verdict about a batch.
+/// One response per batch verdict.
 pub(super) fn answers() -> Vec<BatchResponse> {
     let (session, at) = (SessionId(3), Timestamp(1_727_800_000_000));
     let answer = |verdict| {

@@ -3,10 +3,10 @@
 use crate::journal::world::{Seen, Who, World, check, key};
 use tollgate_ratelimit::RowKey;
 
-/// Four steps a batch: poll, append `Sent`, deliver, answer.
+/// Four steps per batch: poll, append `Sent`, deliver, handle the response.
 const MAX_REPORTER_STEPS: usize = 8;
 
-/// Every order of steps that goes on from `steps`.
+/// Explores every interleaving that starts with `steps`.
 fn explore(keys: &[RowKey; 2], steps: &mut Vec<Who>, seen: &mut Seen) -> usize {
     let mut world = World::new(keys.clone());
     for who in &*steps {

@@ -1,5 +1,5 @@
-//! The ledger has closed a node's session while the node goes on. What was not told yet is told under the new session's name,
-//! also by a restart that knows nothing but the new session's file.
+//! The ledger closes the session of a running node. Unreported usage must be reported under the new session, even by a
+//! restart that has only the new session's journal.
 
 use tollgate_ratelimit::journal::{BootId, JournalState, LastBatch, Opened};
 use tollgate_ratelimit::ledger::command::Command;

@@ -1,4 +1,4 @@
-//! The journal between a real wallet and a real ledger: however a node is killed, the ledger knows each request once.
+//! The journal with a real wallet and ledger: after any crash, the ledger records each request once.
 
 mod interleavings;
 mod lost_session;

@@ -1,4 +1,4 @@
-//! A node and its ledger, the node as its shell would drive it, and what a kill leaves of it.
+//! A simulated node and its ledger, with checks of recovery after a crash.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -15,15 +15,15 @@ use tollgate_ratelimit::{Ledger, Row, RowKey, Usage};
 
 pub(crate) const NODE: NodeId = NodeId(2);
 pub(crate) const AT: Timestamp = Timestamp(1_000);
-/// What the requests had reserved, and what they did cost: no two sums are alike.
+/// Reserved and actual amounts of the two requests, chosen so that all sums differ.
 const RESERVED: [u64; 2] = [1_000, 2_000];
 const ACTUAL: [u64; 2] = [10, 1];
-/// Who takes the next step.
+/// The actor that takes the next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Who {
-    /// A request: it appends `Settled`, then settles its hold.
+    /// A request: appends `Settled`, then settles its reservation.
     Request(usize),
-    /// Whoever moves batches: polls, appends `Sent`, sends, hears.
+    /// The reporter: polls, appends `Sent`, sends and handles the response.
     Reporter,
 }
 
@@ -40,7 +40,7 @@ fn usage(tokens: u64) -> Usage {
     Usage { output: tokens, total: tokens, ..Usage::default() }
 }
 
-/// A batch's way.
+/// The state of the current batch.
 pub(crate) enum Flight {
     None,
     Polled(Batch),
@@ -56,7 +56,7 @@ pub(crate) struct World {
     pub(crate) wallet: Arc<Wallet>,
     holds: [Option<WalletReservation>; 2],
     settled: [bool; 2],
-    /// What the journal's file begins with, if that is a checkpoint, and its records.
+    /// The checkpoint that starts the journal file, if any.
     pub(crate) begun: Option<JournalState>,
     pub(crate) records: Vec<Record<'static>>,
     pub(crate) flight: Flight,
@@ -138,10 +138,11 @@ pub(crate) fn deliver(ledger: &mut Ledger, batch: &Batch) -> BatchResponse {
     answers.into_iter().next().unwrap()
 }
 
-/// When the batch that was under way gets there, if it does: before the restart asks, or before or after one of its batches.
+/// The points at which the in-flight batch can arrive: before the restart opens its session, or around one of its
+/// batches.
 const MAX_MOMENTS: usize = 5;
 
-/// What the restart meets.
+/// The state that a restart finds.
 struct Restart<'a> {
     journal: &'a [u8],
     ledger: Ledger,
@@ -158,7 +159,7 @@ impl Restart<'_> {
         }
     }
 
-    /// Settles the earlier session. Killed again after so many batches, before anything else.
+    /// Settles the previous session, crashing again after `batches_left` batches.
     fn settle(&mut self, incarnation: u64, mut batches_left: usize) {
         for _ in 0..4 {
             self.moment();
@@ -188,10 +189,10 @@ impl Restart<'_> {
     }
 }
 
-/// What a kill leaves, of which each is looked at once: the journal, and whether its last batch is under way.
+/// Crash states already checked: the journal, and whether its last batch is in flight.
 pub(crate) type Seen = BTreeSet<(Vec<u8>, bool)>;
 
-/// Kills the node here, and looks at what the ledger knows after every way of a restart.
+/// Crashes the node at this point and checks the ledger after every possible restart.
 pub(crate) fn check(world: &World, steps: &[Who], seen: &mut Seen) {
     let mut journal = Vec::new();
     let mut writer = Writer::begin(1, &mut journal);

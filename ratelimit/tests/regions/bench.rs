@@ -1,4 +1,4 @@
-//! A world, groups and a node in each region. Nothing travels between the ledgers unless a test says so.
+//! A global ledger, regional groups and one node per region. Messages between ledgers are delivered only by the test.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +16,9 @@ use tollgate_ratelimit::{Command, Ledger, Outcome};
 
 pub(crate) const LIMIT: u64 = 600;
 pub(crate) const REGIONS: [&str; 3] = ["ap", "eu", "us"];
-/// The limit each minute.
+/// Refills the whole limit every minute.
 pub(crate) const ROLLING: Window = Window::Rolling(Rolling { period_ms: 60_000, burst: LIMIT });
-/// Stands for the world's ledger among those of groups.
+/// The key of the global ledger among the group ledgers.
 pub(crate) const WORLD: SessionId = SessionId(0);
 
 /// A node's session in one ledger.
@@ -32,9 +32,9 @@ pub(crate) struct Bench {
     pub(crate) now: Timestamp,
     pub(crate) ledgers: BTreeMap<SessionId, Ledger>,
     pub(crate) budget: Budget,
-    /// Of each region, one that leases from the world.
+    /// One node per region that leases directly from the global ledger.
     pub(crate) direct: Vec<Node>,
-    /// The commands about regions, as logs keep them.
+    /// The encoded region commands, as stored in the log.
     pub(crate) log: Vec<Vec<u8>>,
 }
 
@@ -96,7 +96,7 @@ impl Bench {
         self.apply(WORLD, RegionCommand::Reserve { name: "b".to_owned(), reserved });
     }
 
-    /// A node of the region's new group, which is open. None if the region has one.
+    /// Creates and opens a group for the region and returns a node in it. `None` if the region already has a group.
     pub(crate) fn found(&mut self, region: usize) -> Option<Node> {
         self.apply(WORLD, RegionCommand::Found { region: REGIONS[region].to_owned(), founder: NodeId(0) });
         let group = *self.world().groups().keys().find(|group| !self.ledgers.contains_key(group))?;
@@ -139,7 +139,7 @@ impl Bench {
         }
     }
 
-    /// For so many seconds these nodes' groups reach the world, and the others don't.
+    /// Runs for `seconds`, during which only the groups of `nodes` can reach the global ledger.
     pub(crate) fn talk(&mut self, nodes: &[Node], seconds: u64) {
         for _ in 0..2 * seconds {
             self.pass(500);
@@ -159,7 +159,7 @@ impl Bench {
         }
     }
 
-    /// A new lease.
+    /// Requests a new lease.
     pub(crate) fn ask(&mut self, node: Node, user: &str, need: u64) -> Option<LeaseState> {
         self.say(node, Item { need, ..item(Target::Current(bucket(user))) })
     }
@@ -169,7 +169,7 @@ impl Bench {
         self.say(node, Item { settled, overrun, keep: Keep::Close, ..item(Target::Lease(lease.lease)) });
     }
 
-    /// Spends so much if it is granted, at once or after these groups have talked for a while.
+    /// Spends `need` if it is granted, at once or after the groups of `talking` have synchronized.
     pub(crate) fn spend(&mut self, node: Node, user: &str, need: u64, talking: &[Node]) -> Verdict {
         let mut lease = self.ask(node, user, need).expect("the budget is known");
         for _ in 0..if talking.is_empty() { 0 } else { 12 } {
@@ -192,7 +192,7 @@ impl Bench {
         if let ItemResponse::Lease(state) = answers[0].items[0] { Some(state) } else { None }
     }
 
-    /// All ledgers go on from their snapshots, which are returned.
+    /// Restores all ledgers from snapshots and returns the snapshots.
     pub(crate) fn restart(&mut self) -> Vec<Vec<u8>> {
         let restarted = self.ledgers.values_mut().map(|ledger| {
             let mut out = Writer::begin([0; 16], Vec::new()).expect("memory");

@@ -1,4 +1,4 @@
-//! Regions' groups and reserves: what they promise, case by case. `seeded` tries the same under drawn faults.
+//! The guarantees of regional groups and reserves, case by case. `seeded` checks them under random faults.
 
 mod bench;
 mod seeded;
@@ -13,7 +13,7 @@ use tollgate_ratelimit::ledger::regions::{MANDATE_MS, RegionCommand};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
-/// Half of the limit, among three.
+/// Half of the limit, split among three regions.
 const ADVANCE: u64 = 100;
 
 fn three(window: Window) -> (Bench, [Node; 3]) {
@@ -204,7 +204,7 @@ fn a_group_forgets_idle_users() {
     );
 }
 
-/// What data format 3 keeps. Other bytes need another format.
+/// The encoding of data format 3. Any change needs a new format version.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a golden file is renewed on request")]
 fn logs_and_snapshots_have_the_bytes_that_they_had() {

@@ -1,5 +1,5 @@
-//! Drawn histories: reports and notices come late, twice or never; groups are founded, closed and given up while they live on;
-//! advances change. `SEEDS=100000` makes it a campaign.
+//! Random histories: reports and notices are delayed, duplicated or lost; groups are created, closed and given up while
+//! still running; advances change. Set `SEEDS=100000` for a long run.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ struct Run {
     nodes: Vec<Node>,
     under_way: Vec<(SessionId, RegionCommand)>,
     open: Vec<(Node, String, LeaseState)>,
-    /// When how much was really spent, by user and window.
+    /// The time and amount of each true spend, by user and window.
     spent: BTreeMap<(String, Timestamp), Vec<(Timestamp, u64)>>,
     has_lost: bool,
 }
@@ -68,7 +68,7 @@ impl Run {
         let group = node.ledger;
         match rng.below(200) {
             0..60 => {
-                // Users come and go, so that lifetime budgets are at their end again and again.
+                // Users rotate, so that lifetime budgets run out repeatedly.
                 let (user, need) =
                     (format!("u{}", step / 150 + rng.below(2)), pick(rng, &[1, 20, 50, 100, 100, 200]));
                 self.open.extend(bench.ask(node, &user, need).map(|lease| (node, user.clone(), lease)));
@@ -89,7 +89,7 @@ impl Run {
             192..197 => bench.reserve([0; 3].map(|_| pick(rng, &[0, 0, 100, 500]))),
             197 if rng.below(3) == 0 => bench.pass(MANDATE_MS),
             198 if rng.below(3) == 0 => drop(bench.apply(WORLD, RegionCommand::Close { group })),
-            // Of a rate, what is forfeited comes back with time: that is right only if its holder is gone.
+            // A rolling budget refills forfeited amounts, which is correct only if their holder is gone.
             199 if self.seed.is_multiple_of(4) && bench.budget.window != ROLLING => {
                 self.has_lost = true;
                 bench.apply(WORLD, RegionCommand::GiveUp { group });
@@ -105,7 +105,7 @@ impl Run {
         self.spent.entry((user, lease.window.start)).or_default().push((self.bench.now, amount));
     }
 
-    /// Were all that is leased of the last lease's bucket spent now, that would be within the budget, over any stretch of time.
+    /// Checks that spending all open leases of the latest bucket now would stay within the budget over any interval.
     fn check(&self) {
         let Some((_, user, last)) = self.open.last() else { return };
         let same = self.open.iter().filter(|(_, of, lease)| of == user && lease.window == last.window);

@@ -1,4 +1,4 @@
-//! A node's disk: one journal a session, of which a part is flushed.
+//! A simulated disk with one partly flushed journal per session.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ struct File {
     flushed: usize,
 }
 
-/// See the file's purpose.
+/// A node's journal files.
 #[derive(Default)]
 pub(crate) struct Disk {
     files: BTreeMap<SessionId, File>,
@@ -39,7 +39,7 @@ impl Disk {
         file.writer.append(record, &mut file.bytes).map_err(|error| error.to_string())
     }
 
-    /// What is written survives a power loss.
+    /// Makes all written bytes survive a power loss.
     pub(crate) fn flush(&mut self) -> Result<(), String> {
         if self.fails {
             return Err("the journal can't be flushed".to_owned());
@@ -48,26 +48,26 @@ impl Disk {
         Ok(())
     }
 
-    /// Power is lost. Says how many bytes went with it.
+    /// Discards unflushed bytes and returns their number.
     pub(crate) fn lose_power(&mut self) -> usize {
         let lost = self.files.values().map(|file| file.bytes.len() - file.flushed).sum();
         self.files.values_mut().for_each(|file| file.bytes.truncate(file.flushed));
         lost
     }
 
-    /// The last record was being written when the process was killed.
+    /// Simulates a crash in the middle of writing the last record.
     pub(crate) fn tear(&mut self) {
         if let Some(file) = self.files.values_mut().next_back() {
             file.bytes.truncate(file.bytes.len().saturating_sub(1));
         }
     }
 
-    /// Everything is gone.
+    /// Deletes all files.
     pub(crate) fn wipe(&mut self) {
         self.files.clear();
     }
 
-    /// What a session's journal says; none where there is none.
+    /// Replays a session's journal, if it exists.
     pub(crate) fn read(&self, session: SessionId, boot: BootId) -> Option<Result<Replayed, JournalError>> {
         self.files.get(&session).map(|file| replay(&file.bytes, boot))
     }

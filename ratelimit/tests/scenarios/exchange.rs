@@ -1,4 +1,4 @@
-//! Batches on their way to the ledger, and answers on their way back: in one go, step by step, lost, or once more.
+//! Delivers batches and responses: all at once, step by step, lost or duplicated.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -10,11 +10,11 @@ use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemRespo
 use crate::scenarios::words::Words;
 use crate::scenarios::world::{World, restored, written};
 
-/// Batches that one exchange may take: more of them go round in a circle.
+/// The maximum number of batches in one exchange. More indicate a loop.
 const MAX_ROUNDS: usize = 8;
 
 impl World {
-    /// Everything that the node has to say now, and the answers.
+    /// Exchanges all of the node's pending batches.
     pub(crate) fn sync(&mut self, node: &str) -> Result<(), String> {
         self.tick_node(node)?;
         for _ in 0..MAX_ROUNDS {
@@ -30,7 +30,7 @@ impl World {
         Err("the node and the ledger go round in a circle".to_owned())
     }
 
-    /// Puts the node's next batch on the wire. Whether it has one.
+    /// Sends the node's next batch. Returns whether there was one.
     pub(crate) fn send(&mut self, node: &str) -> Result<bool, String> {
         let now = self.clock(node)?;
         let one = self.node(node)?;
@@ -65,7 +65,7 @@ impl World {
         Ok(())
     }
 
-    /// The ledger takes what the node has sent, if it gets there.
+    /// Delivers the node's batch to the ledger, if it is reachable.
     fn take(&mut self, node: &str) -> Result<(), String> {
         let quorum = self.quorum;
         let one = self.node(node)?;
@@ -81,7 +81,7 @@ impl World {
         Ok(())
     }
 
-    /// Tells the ledger one batch.
+    /// Applies one batch to the ledger.
     pub(crate) fn tell(&mut self, batch: &Batch) -> Result<BatchResponse, String> {
         let outcome = self.apply(&Command::Batches(vec![batch.clone()]))?;
         let Outcome::Answers(mut answers) = outcome else { return Err(format!("no answer: {outcome:?}")) };
@@ -97,7 +97,7 @@ impl World {
         Ok(answer)
     }
 
-    /// The node hears the answer that is on the wire.
+    /// Delivers the pending response to the node.
     pub(crate) fn hear(&mut self, node: &str) -> Result<(), String> {
         let now = self.clock(node)?;
         let one = self.node(node)?;
@@ -150,7 +150,7 @@ impl World {
         if was_there { Ok(()) } else { Err(format!("no {what} of {node} is on its way")) }
     }
 
-    /// A batch that the ledger has taken comes once more.
+    /// Redelivers a batch that the ledger has already applied.
     pub(crate) fn again(&mut self, mut words: Words) -> Result<(), String> {
         let node = words.next("a node")?;
         let wire = &self.node(&node)?.wire;

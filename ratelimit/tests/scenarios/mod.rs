@@ -1,8 +1,8 @@
-//! Scenarios that are read as documentation: `testdata/scenarios/*.txt` tell what happens to real wallets, a real ledger and
-//! real journals, command by command. This runs them and compares what they say.
+//! Runs the scenarios in `testdata/scenarios/*.txt` against real wallets, a real ledger and real journals, and compares
+//! the output. The scenarios also serve as documentation.
 //!
-//! A file is a title, a line `shows: <rule>, ...`, a paragraph, and then blocks of commands, `----`, what happened, and an
-//! empty line. `UPDATE_GOLDEN=1` writes what happened anew; read the difference before you believe it.
+//! A file has a title, a line `shows: <rule>, ...`, a paragraph, and then blocks of commands, `----`, the expected
+//! output and an empty line. `UPDATE_GOLDEN=1` rewrites the output; review the diff afterwards.
 //!
 //! ```text
 //!  script: blocks of a file ─▶ world: time, ledger, nodes ─▶ lines ─▶ script: compared, or written
@@ -149,7 +149,7 @@ fn the_index_names_every_scenario_and_every_rule_has_one() {
     assert_eq!(read(&path), index, "INDEX.md is not current; UPDATE_GOLDEN=1 writes it anew");
 }
 
-/// What a scenario can get wrong is said with its line, and nothing of it is run past that.
+/// A script error is reported with its line number and stops the run.
 #[test]
 fn mistakes_are_told_with_their_line() {
     let rows = [
@@ -171,7 +171,7 @@ fn mistakes_are_told_with_their_line() {
     }
 }
 
-/// The runner must be able to fail: what is written is what is compared, to the letter.
+/// The runner must be able to fail: output is compared exactly.
 #[test]
 fn a_wrong_outcome_is_shown_with_its_line() {
     let text = "title\nshows: 4.1 strict\n\nnode A\n----\nA serves as session 2\n";

@@ -1,5 +1,5 @@
-//! One node: its clock, its disk, and while its process runs a wallet and the requests that hold parts of it. Notes in the
-//! journal what the journal's rules ask for, before it counts.
+//! A simulated node: its clock, its disk and, while its process runs, a wallet and open requests. Every change is
+//! journaled before it takes effect.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,12 +18,12 @@ use crate::scenarios::disk::Disk;
 use crate::scenarios::usage;
 use crate::scenarios::world::START;
 
-/// See the file's purpose.
+/// A simulated node.
 pub(crate) struct Node {
     pub(crate) id: NodeId,
-    /// Which run of its process this is, or was.
+    /// The incarnation of its current or last process.
     pub(crate) run: u64,
-    /// What its clock showed at the scenario's start.
+    /// The clock offset at the start of the scenario.
     pub(crate) ahead_ms: u64,
     /// How often the machine was started.
     pub(crate) boots: u8,
@@ -33,7 +33,7 @@ pub(crate) struct Node {
     pub(crate) wire: Wire,
 }
 
-/// A process that runs.
+/// A running process.
 pub(crate) struct Life {
     pub(crate) session: SessionId,
     pub(crate) wallet: Arc<Wallet>,
@@ -41,12 +41,12 @@ pub(crate) struct Life {
     pub(crate) waits: BTreeMap<Ticket, Waiting>,
 }
 
-/// What is on its way.
+/// Messages in flight.
 #[derive(Default)]
 pub(crate) struct Wire {
     pub(crate) batch: Option<Batch>,
     pub(crate) answer: Option<BatchResponse>,
-    /// Batches that were noted and sent.
+    /// Batches that were journaled and sent.
     pub(crate) sent: BTreeSet<(SessionId, u64)>,
     /// All batches that the ledger took.
     pub(crate) taken: Vec<Batch>,
@@ -59,7 +59,7 @@ pub(crate) struct Request {
     pub(crate) key: RowKey,
 }
 
-/// A part of it.
+/// One part of a request.
 #[derive(Clone)]
 pub(crate) struct Asked {
     pub(crate) text: String,
@@ -69,11 +69,11 @@ pub(crate) struct Asked {
     pub(crate) amount: Amount,
 }
 
-/// A request that runs.
+/// An admitted request.
 pub(crate) struct Held {
     pub(crate) request: Request,
     pub(crate) hold: WalletReservation,
-    /// In whose name.
+    /// The session that made the reservation.
     pub(crate) session: SessionId,
 }
 
@@ -97,7 +97,7 @@ impl Node {
         }
     }
 
-    /// Its boot-time clock. Of no meaning elsewhere.
+    /// The node's monotonic clock, not comparable across nodes.
     pub(crate) fn clock(&self, now: Timestamp) -> NodeTime {
         NodeTime(1_000 * self.id.0 + self.ahead_ms + now.since(START))
     }
@@ -115,7 +115,7 @@ impl Node {
         self.disk.append(session, record)
     }
 
-    /// Notes what a request may spend from here on.
+    /// Journals a new reservation.
     pub(crate) fn note_reserved(
         &mut self,
         request: &Request,
@@ -129,7 +129,7 @@ impl Node {
         self.append(&Record::Reserved { hold: hold.id(), parts, intent: Cow::Owned(intent) })
     }
 
-    /// Notes how much more it may spend than what was held `before`.
+    /// Journals the growth of a reservation since `before`.
     pub(crate) fn note_extended(&mut self, held: &Held, before: &[ReservedPart]) -> Result<(), String> {
         let mut parts = Vec::new();
         let mut amounts = Vec::new();
@@ -147,7 +147,7 @@ impl Node {
         self.append(&Record::Extended { hold: record_of, parts: Cow::Owned(parts), usage, cost_nano_usd })
     }
 
-    /// Notes a batch and its rows before it leaves.
+    /// Journals and flushes a batch before it is sent.
     pub(crate) fn note_sent(&mut self, batch: &Batch) -> Result<(), String> {
         self.append(&Record::Sent { sequence: batch.sequence, rows: Cow::Borrowed(&batch.rows) })?;
         self.disk.flush()
@@ -158,7 +158,7 @@ fn held_spent(held: &ReservedPart) -> Spent {
     Spent { leased: held.leased, overrun: held.allowance }
 }
 
-/// A part of a hold as the journal has it.
+/// Converts a reserved part to its journal form.
 pub(crate) fn noted(held: &ReservedPart, request: &Request, spent: Spent) -> journal::Part {
     let place = match held.lease {
         Some(lease) => FundingSource::Lease(lease),
@@ -167,7 +167,8 @@ pub(crate) fn noted(held: &ReservedPart, request: &Request, spent: Spent) -> jou
     journal::Part { place, spent }
 }
 
-/// What each piece of a hold pays of an actual cost: earlier pieces of a part first, its last one all that is left.
+/// Splits the actual cost over the reserved pieces. Earlier pieces of a part pay first, and its last piece pays the
+/// rest.
 pub(crate) fn pays(held: &[ReservedPart], actual: &[Amount]) -> Vec<Spent> {
     let mut left = actual.to_vec();
     let pay = |(at, piece): (usize, &ReservedPart)| {

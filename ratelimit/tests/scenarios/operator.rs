@@ -1,4 +1,4 @@
-//! What operators do: budgets made, changed and taken away, credits and corrections, nodes forgotten.
+//! Operator commands: create, change and delete budgets, book credits and corrections, and forget nodes.
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
@@ -13,7 +13,7 @@ use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window, upcoming};
 use crate::scenarios::words::{Words, duration, number, signed};
 use crate::scenarios::world::World;
 
-/// Boundaries of a calendar that a budget knows at first, unless a scenario says otherwise.
+/// The default number of calendar boundaries of a new budget.
 const KNOWN: u64 = 60;
 
 impl World {

@@ -1,4 +1,4 @@
-//! How processes start and end: sessions are opened, journals replayed, and what an earlier run left is settled in its name.
+//! Process start and exit: opening sessions, replaying journals and settling previous sessions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use crate::scenarios::node::{Life, Node, Wire};
 use crate::scenarios::words::Words;
 use crate::scenarios::world::World;
 
-/// Batches of the earlier run may get there first so often.
+/// The maximum number of retries caused by late batches of the previous session.
 const MAX_ROUNDS: usize = 3;
 
 impl World {
-    /// A node that was never there.
+    /// Starts a new node.
     pub(crate) fn start(&mut self, name: &str, ahead_ms: u64) -> Result<(), String> {
         if self.nodes.contains_key(name) {
             return Err(format!("node {name} is there already"));
@@ -92,7 +92,8 @@ impl World {
         Ok(())
     }
 
-    /// A session for this run, its journal begun, and those of earlier runs. None if the ledger can't be reached.
+    /// Opens a session and its journal, and returns it with the unfinished earlier sessions. `None` if the ledger is
+    /// unreachable.
     fn open_session(&mut self, name: &str) -> Result<Option<(SessionId, Vec<UnfinishedSession>)>, String> {
         let quorum = self.quorum;
         let one = self.node(name)?;
@@ -121,7 +122,7 @@ impl World {
         }
     }
 
-    /// Says in the name of an earlier run what its journal tells, and closes its session.
+    /// Settles an earlier session from its journal and closes it.
     fn settle_earlier(&mut self, name: &str, mut unfinished: UnfinishedSession) -> Result<(), String> {
         let session = unfinished.session;
         for round in 0..MAX_ROUNDS {
@@ -165,7 +166,7 @@ impl World {
         Err("the earlier session can't be settled".to_owned())
     }
 
-    /// A node whose session is gone goes on under another one.
+    /// Opens a new session for a node that lost its own.
     fn reopen(&mut self, name: &str) -> Result<(), String> {
         let now = self.clock(name)?;
         let one = self.node(name)?;
@@ -183,7 +184,7 @@ impl World {
         Ok(())
     }
 
-    /// A node that has drained closes its session: nothing follows.
+    /// Closes the session of a drained node.
     fn leave(&mut self, name: &str) -> Result<(), String> {
         let one = self.node(name)?;
         let session = one.life()?.session;

@@ -1,8 +1,8 @@
-//! A scenario's text: read into blocks, run, and written again with what happened.
+//! Parses a scenario into blocks, runs it and renders it with the actual output.
 
 use crate::scenarios::world::World;
 
-/// A line and what is wrong there.
+/// A line number and an error message.
 pub(crate) type Mistake = (usize, String);
 
 /// A scenario.
@@ -14,14 +14,14 @@ pub(crate) struct Script {
     blocks: Vec<Block>,
 }
 
-/// Commands, or words between them.
+/// Commands, or the prose between them.
 enum Block {
     Words(Vec<String>),
     Commands(Vec<(usize, String)>),
 }
 
 impl Script {
-    /// Reads a file. Paragraphs are words if they have no line `----`.
+    /// Parses a file. A paragraph without a `----` line is prose.
     pub(crate) fn parse(text: &str) -> Result<Self, Mistake> {
         let lines: Vec<(usize, &str)> = text.lines().enumerate().map(|(at, line)| (at + 1, line)).collect();
         let mut paragraphs =
@@ -39,7 +39,7 @@ impl Script {
         })
     }
 
-    /// The whole text, with what happened.
+    /// Runs the script and returns its text with the actual output.
     pub(crate) fn run(&self, world: &mut World) -> Result<String, Mistake> {
         let mut paragraphs = vec![self.head.clone()];
         for block in &self.blocks {
@@ -80,7 +80,7 @@ fn outcome(commands: &[(usize, String)], world: &mut World) -> Result<Vec<String
     Ok(lines)
 }
 
-/// The first lines that differ, and all up to where both are the same again at their ends.
+/// The differing lines, without the common prefix and suffix.
 pub(crate) fn difference(name: &str, kept: &str, got: &str) -> String {
     let (kept, got): (Vec<&str>, Vec<&str>) = (kept.lines().collect(), got.lines().collect());
     let same = kept.iter().zip(&got).take_while(|(one, other)| one == other).count();

@@ -1,4 +1,4 @@
-//! What an operator can see.
+//! The `show` commands.
 
 use tollgate_ratelimit::ledger::BucketView;
 use tollgate_ratelimit::ledger::ClosedWindow;
@@ -180,7 +180,7 @@ impl World {
         if earlier.buckets > 0 {
             self.say(format!("folded: {}", closed_line(&earlier)));
         }
-        // Long lists are told by their ends.
+        // Long lists show only their first and last entries.
         let shown = closed.len().min(3);
         for one in &closed[..shown] {
             self.say(closed_line(one));
@@ -194,7 +194,7 @@ impl World {
         Ok(())
     }
 
-    /// What buckets and rows say of the same spending.
+    /// Shows the spend according to buckets and according to rows.
     fn show_books(&mut self, mut words: Words) -> Result<(), String> {
         let name = words.next("a budget")?;
         words.done()?;

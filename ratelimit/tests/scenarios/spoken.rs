@@ -1,4 +1,4 @@
-//! How batches and their answers read.
+//! Formats batches and their responses.
 
 use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, Target};
 use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, LeaseState, Verdict};

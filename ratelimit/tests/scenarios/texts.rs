@@ -1,4 +1,4 @@
-//! How times, amounts and refusals read.
+//! Formats times, amounts and refusals.
 
 use jiff::Timestamp as Instant;
 use tollgate_ratelimit::budget::OnExhausted;
@@ -56,7 +56,7 @@ pub(crate) fn amount(unit: &Unit, amount: i128) -> String {
     }
 }
 
-/// What the ledger says of what was asked.
+/// Formats the ledger's verdict.
 pub(crate) fn verdict(verdict: Verdict) -> String {
     match verdict {
         Verdict::Granted => "granted".to_owned(),
@@ -70,7 +70,7 @@ pub(crate) fn verdict(verdict: Verdict) -> String {
     }
 }
 
-/// What a wallet says to a request.
+/// Formats a wallet's refusal.
 pub(crate) fn refusal(why: RefusalReason) -> String {
     match why {
         RefusalReason::NeedsLease => "no lease, or too little on it".to_owned(),
@@ -85,7 +85,7 @@ pub(crate) fn refusal(why: RefusalReason) -> String {
     }
 }
 
-/// What then becomes of the request.
+/// Formats the action taken on exhaustion.
 pub(crate) const fn then(on_exhausted: OnExhausted) -> &'static str {
     match on_exhausted {
         OnExhausted::Refuse => "the client is told",

@@ -1,4 +1,4 @@
-//! What a node does, and its requests: they reserve, wait, extend, settle.
+//! Node and request commands: reserve, wait, extend and settle.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::scenarios::words::{Words, duration};
 use crate::scenarios::world::World;
 use crate::scenarios::{texts, usage};
 
-/// A request waits for so long, unless it says otherwise.
+/// The default time that a request waits for a lease.
 const PATIENCE_MS: u64 = 10_000;
 
 impl World {
@@ -97,7 +97,7 @@ impl World {
         Ok(Asked { text, bucket, unit: terms.unit, allotment, amount })
     }
 
-    /// What came of asking: a request goes on only once its journal says so.
+    /// Handles the result of a reservation. The request proceeds only after it is journaled.
     fn admit(
         &mut self,
         node: &str,
@@ -211,7 +211,7 @@ impl World {
         let mut held = self.take_held(node, &name)?;
         let (actual, row) = usage::actual(&mut words, &held.request)?;
         words.done()?;
-        // All that can be had of what it did cost too much is held first, so that the journal knows what paid for it.
+        // Reserve as much of the excess cost as possible first, so that the journal records what paid for it.
         for (part, actual) in actual.iter().enumerate() {
             hold_more(&mut held.hold, part, *actual, now);
         }
@@ -269,7 +269,7 @@ impl World {
         self.wake(node, woken)
     }
 
-    /// Requests that do not wait any more.
+    /// Handles requests whose wait has ended.
     pub(crate) fn wake(&mut self, node: &str, woken: Vec<WaitResult>) -> Result<(), String> {
         for WaitResult { ticket, result } in woken {
             if let Some(waiting) = self.node(node)?.life()?.waits.remove(&ticket) {
@@ -284,7 +284,7 @@ fn wallet_parts(request: &Request) -> Vec<Part<'_>> {
     request.parts.iter().map(|part| Part { allotment: &part.allotment, amount: part.amount }).collect()
 }
 
-/// Holds what can be had, to the last unit, of what `actual` passes the hold by.
+/// Reserves as much as possible of the amount by which `actual` exceeds the reservation.
 fn hold_more(hold: &mut WalletReservation, part: usize, actual: Amount, now: NodeTime) {
     let mut lacking = actual.saturating_sub(hold.amount(part));
     let mut step = lacking.next_power_of_two();

@@ -1,4 +1,4 @@
-//! What a request did cost, told as one number a part or as tokens by kind, and what that is in each part's unit.
+//! Parses a request's actual cost, given per part or as tokens by kind, and converts it to each part's unit.
 
 use tollgate_ratelimit::unit::{Amount, Measured, Unit};
 use tollgate_ratelimit::{Row, Usage};
@@ -6,7 +6,7 @@ use tollgate_ratelimit::{Row, Usage};
 use crate::scenarios::node::Request;
 use crate::scenarios::words::Words;
 
-/// The most that a hold of these amounts stands for.
+/// The maximum usage and cost that a reservation of these amounts represents.
 pub(crate) fn most(amounts: &[(&Unit, Amount)]) -> (Usage, Amount) {
     let (mut usage, mut cost_nano_usd) = (Usage::default(), 0);
     for (unit, amount) in amounts {
@@ -24,7 +24,7 @@ pub(crate) fn most(amounts: &[(&Unit, Amount)]) -> (Usage, Amount) {
     (usage, cost_nano_usd)
 }
 
-/// What was said that a request did cost: of each part, and for the ledger's row.
+/// Parses a request's actual cost: the amount per part, and the ledger row.
 pub(crate) fn actual(words: &mut Words, request: &Request) -> Result<(Vec<Amount>, Row), String> {
     if !words.is_empty() {
         return by_amounts(words, request);

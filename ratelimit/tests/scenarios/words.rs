@@ -1,10 +1,10 @@
-//! The words of one command: some by their place, some by their name. What is not asked for is a mistake.
+//! Parses the positional and named arguments of a command. Unused arguments are an error.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use tollgate_ratelimit::money::parse_usd;
 
-/// See the file's purpose.
+/// The remaining arguments of a command.
 pub(crate) struct Words {
     placed: VecDeque<String>,
     named: BTreeMap<String, String>,
@@ -59,7 +59,7 @@ impl Words {
         number(what, &self.next(what)?)
     }
 
-    /// What is said under that name.
+    /// The value of a named argument.
     pub(crate) fn named(&mut self, name: &str) -> Option<String> {
         self.named.remove(name)
     }
@@ -69,7 +69,7 @@ impl Words {
         self.named(name).map(|text| number(name, &text)).transpose()
     }
 
-    /// Nothing is left.
+    /// Fails if any argument is left.
     pub(crate) fn done(self) -> Result<(), String> {
         if let Some(word) = self.placed.front() {
             return Err(format!("unexpected {word:?}"));

@@ -1,5 +1,4 @@
-//! Everything that a scenario acts on: time, one ledger, nodes, and what is on its way between them. Nothing happens that no
-//! command says.
+//! The state of a scenario: time, one ledger, nodes and messages in flight. It changes only through commands.
 
 use std::collections::BTreeMap;
 
@@ -17,17 +16,17 @@ use crate::scenarios::words::{Words, duration};
 /// 2026-03-02 00:00, a Monday.
 pub(crate) const START: Timestamp = Timestamp(1_772_409_600_000);
 
-/// See the file's purpose.
+/// The state that a scenario acts on.
 pub(crate) struct World {
     pub(crate) ledger: Ledger,
-    /// All that the ledger was told: replayed, it must give the same bytes.
+    /// All applied commands. Replaying them must produce the same bytes.
     pub(crate) log: Vec<(Command, Timestamp)>,
     pub(crate) now: Timestamp,
     /// How far the leader's clock is behind.
     pub(crate) stamps_behind_ms: u64,
     pub(crate) quorum: bool,
     pub(crate) ids: BTreeMap<String, BudgetId>,
-    /// Budgets as nodes last heard of them.
+    /// The budget definitions that nodes last received.
     pub(crate) rules: BTreeMap<BudgetId, Budget>,
     pub(crate) nodes: BTreeMap<String, Node>,
     pub(crate) nudges: Vec<LeaseNotification>,
@@ -56,7 +55,7 @@ impl World {
         }
     }
 
-    /// Runs one command. What happened, or what is wrong with it.
+    /// Runs one command and returns its output or an error.
     pub(crate) fn run(&mut self, line: &str) -> Result<Vec<String>, String> {
         self.out.clear();
         let mut words = Words::of(line);
@@ -151,7 +150,7 @@ impl World {
         Ok(())
     }
 
-    /// Applies a command, as it travels: in bytes.
+    /// Applies a command after a round trip through its wire encoding.
     pub(crate) fn apply(&mut self, command: &Command) -> Result<Outcome, String> {
         let bytes = wire::encode_command(command).map_err(|error| error.to_string())?;
         let command = wire::decode_command(&bytes).map_err(|error| error.to_string())?;
@@ -185,8 +184,8 @@ impl World {
         }
     }
 
-    /// What must hold at the end of every scenario: another member that applies the same commands has the same bytes, and a
-    /// snapshot restores to them.
+    /// Final checks of every scenario: a replica that applies the same commands has the same bytes, and so does a
+    /// restored snapshot.
     pub(crate) fn end(&self) -> Result<(), String> {
         let bytes = written(&self.ledger)?;
         let mut other = Ledger::new(2);

@@ -1,4 +1,4 @@
-//! Tables of rows: sums, bounds, questions and folding.
+//! Usage rows: totals, size limits, queries and roll-ups.
 
 use super::*;
 use crate::test_rng::TestRng;
@@ -87,7 +87,7 @@ fn a_full_ledger_keeps_its_totals() {
     assert_eq!(ledger.settled.len(), MAX_ROWS + 1, "one row more for all others of that hour");
     let known = ledger.names.clone();
 
-    // Nor does a clock that shows any day make it grow for ever.
+    // An arbitrary clock cannot make the table grow without bound either.
     for day in 0..20_000 {
         ledger.add(&key("bob", "new", day * 100), &row(1));
     }
@@ -292,7 +292,7 @@ fn a_year_does_not_fold_before_its_days_may() {
     }
 }
 
-/// Whatever is booked and whenever it folds: by name, sums stay what they are without folding.
+/// Totals by name are the same with and without roll-ups, for any rows and any roll-up times.
 #[test]
 fn folding_never_changes_a_total() {
     let mut dice = TestRng(5);
@@ -360,7 +360,7 @@ fn keys_are_told_apart_where_that_is_asked_for() {
     let by = |consumer: &str, key: Option<&str>, day: u32| key_of(&RowKey::caller(consumer, key), day);
     let mut ledger = Rows::default();
     for (key, requests) in [
-        (by("alice", None, DAY), 1), // As programs wrote that knew no keys.
+        (by("alice", None, DAY), 1), // Written by a version without key names.
         (by("alice", Some("laptop"), DAY), 10),
         (by("alice", Some("laptop"), DAY + 1), 20),
         (by("alice", Some("phone"), DAY), 100),
@@ -404,7 +404,7 @@ fn in_pieces_the_answer_is_the_same() {
         assert_eq!(asking.lines(), before, "{most} at once");
         assert!(looks >= 300 / most, "{looks} looks at {most}");
     }
-    // What is written in between is in the answer or not; what was there before always is, once, also when it folds.
+    // Rows added during the scan may or may not appear. Existing rows appear exactly once, even across a roll-up.
     let mut asking = QueryScan::new(query);
     let mut looks = 0;
     while !asking.step(&ledger, 10) {

@@ -1,4 +1,4 @@
-//! What was lent, and what the ledger covered of it later.
+//! Allowance spend that the ledger covers later.
 
 use super::*;
 use crate::budget::{BucketName, BudgetId, Enforcement, Key};
