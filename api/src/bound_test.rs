@@ -1,4 +1,4 @@
-//! What requests may take at most, over the endpoints and what stands in their bodies.
+//! Tests the upper bound on a request's tokens for each endpoint and body shape.
 
 use super::*;
 
@@ -19,15 +19,15 @@ fn texts_are_bounded_by_their_bytes_and_not_by_what_stands_around_them() {
         (Chat, r#"{"messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"data:…"}}]}]}"#, tokens + 2 + IMAGE_TOKENS, 1, "an image, whatever its bytes"),
         (Chat, r#"{"messages":[{"role":"assistant","images":[{"type":"image_url","image_url":{"url":"data:…"}}]}]}"#, tokens + 2 + IMAGE_TOKENS, 1, "a generated image"),
         (Responses, r#"{"input":[{"type":"image_generation_call","result":"AAAA"}]}"#, tokens + IMAGE_TOKENS, 1, "a generated image"),
-        (Chat, r#"{"messages":[],"tools":[{"a":1}]}"#, REQUEST_TOKENS + TOOLS_TOKENS + 9, 1, "tools, with what is said of them"),
-        (Chat, r#"{"messages":[],"response_format":{"a":1},"stop":"end","unknown":["text"]}"#, REQUEST_TOKENS + 7 + 5 + 8, 1, "whatever is no plain setting"),
-        (Chat, r#"{"messages":[],"n":3}"#, REQUEST_TOKENS, 3, "several answers"),
-        (Chat, r#"{"messages":[],"n":0}"#, REQUEST_TOKENS, 1, "never none"),
-        (Chat, r#"{"messages":[{"role":"user","content":"1"},7,-7,0.5,true,null]}"#, tokens + 1 + 5 * MESSAGE_TOKENS + 1 + 2 + 3 + 4, 1, "what is no message: as it is written"),
+        (Chat, r#"{"messages":[],"tools":[{"a":1}]}"#, REQUEST_TOKENS + TOOLS_TOKENS + 9, 1, "tools and their prompt overhead"),
+        (Chat, r#"{"messages":[],"response_format":{"a":1},"stop":"end","unknown":["text"]}"#, REQUEST_TOKENS + 7 + 5 + 8, 1, "every field that is not a scalar setting"),
+        (Chat, r#"{"messages":[],"n":3}"#, REQUEST_TOKENS, 3, "several choices"),
+        (Chat, r#"{"messages":[],"n":0}"#, REQUEST_TOKENS, 1, "at least one choice"),
+        (Chat, r#"{"messages":[{"role":"user","content":"1"},7,-7,0.5,true,null]}"#, tokens + 1 + 5 * MESSAGE_TOKENS + 1 + 2 + 3 + 4, 1, "non-messages count as raw JSON"),
         (Chat, r#"{"messages":{"role":"user","content":"1"}}"#, tokens + 1, 1, "one alone"),
-        (Chat, r#"{"messages":[{"role":"user","content":"\ud800"}]}"#, tokens + 8, 1, "half a character: all of its bytes"),
-        (Chat, r#"{"messages":"text"}"#, tokens + 4, 1, "not as it should be: for the upstream to refuse"),
-        (Completions, r#"{"prompt":"123","n":2,"best_of":4}"#, tokens + 3, 4, "all that are made, not those that are shown"),
+        (Chat, r#"{"messages":[{"role":"user","content":"\ud800"}]}"#, tokens + 8, 1, "a lone surrogate counts as raw bytes"),
+        (Chat, r#"{"messages":"text"}"#, tokens + 4, 1, "invalid: left for the upstream to reject"),
+        (Completions, r#"{"prompt":"123","n":2,"best_of":4}"#, tokens + 3, 4, "counts generated choices, not returned ones"),
         (Completions, r#"{"prompt":["1","22"],"n":2}"#, tokens + MESSAGE_TOKENS + 3, 4, "for each prompt"),
         (Completions, r#"{"prompt":[1,22]}"#, tokens + MESSAGE_TOKENS + 3, 1, "one prompt, in tokens"),
         (Completions, r#"{"prompt":[[1,22],[3]]}"#, tokens + MESSAGE_TOKENS + 6 + 3, 2, "two of them"),
@@ -35,12 +35,12 @@ fn texts_are_bounded_by_their_bytes_and_not_by_what_stands_around_them() {
         (Embeddings, r#"{"input":["1","22"]}"#, tokens + MESSAGE_TOKENS + 3, 1, "texts to embed"),
         (Responses, r#"{"instructions":"1","input":[{"role":"user","content":[{"type":"input_text","text":"22"}]}]}"#, tokens + MESSAGE_TOKENS + 1 + 2 + 2, 1, "instructions, and a message"),
         (Messages, r#"{"system":"1","messages":[{"role":"user","content":"22"}]}"#, tokens + MESSAGE_TOKENS + 3, 1, "as Anthropic has it"),
-        (Cohere, r#"{"messages":[{"role":"user","content":"1"}],"documents":["22",{"id":"d","data":{"a":"b"}}]}"#, tokens + 2 * MESSAGE_TOKENS + 1 + 2 + 3 + 9, 1, "texts to answer by, too"),
+        (Cohere, r#"{"messages":[{"role":"user","content":"1"}],"documents":["22",{"id":"d","data":{"a":"b"}}]}"#, tokens + 2 * MESSAGE_TOKENS + 1 + 2 + 3 + 9, 1, "documents count too"),
         (Gemini, r#"{"system_instruction":{"parts":[{"text":"1"}]},"contents":[{"role":"user","parts":[{"text":"22"},{"text":"3"}]}]}"#, tokens + MESSAGE_TOKENS + 2 + 1 + 4 + 3, 1, "as Google has it"),
         (Gemini, r#"{"contents":{"parts":{"text":"22"}}}"#, tokens + 2 + 2, 1, "one alone"),
         (Gemini, r#"{"contents":[{"parts":[{"inline_data":{"mimeType":"image/png","data":"…"}}]}]}"#, tokens + 2 + IMAGE_TOKENS, 1, "an image, whatever its bytes"),
         (Gemini, r#"{"contents":[{"parts":[{"inlineData":{"mimeType":"application/pdf"}}]}]}"#, tokens + 2 + 30, 1, "other data"),
-        (Gemini, r#"{"generation_config":{"candidate_count":3}}"#, REQUEST_TOKENS + 21, 3, "several answers"),
+        (Gemini, r#"{"generation_config":{"candidate_count":3}}"#, REQUEST_TOKENS + 21, 3, "several choices"),
         (Messages, "no JSON", REQUEST_TOKENS + 7, 1, "all of its bytes"),
     ];
     for (endpoint, body, input, answers, why) in rows {
@@ -64,7 +64,7 @@ fn nothing_hides() {
             format!(r#"{{"messages":[{{{junk}"role":"user","content":[{image}]}}]}}"#),
         ),
         (
-            Endpoint::ChatCompletions, // A name that is no text is valid JSON.
+            Endpoint::ChatCompletions, // A key with a lone surrogate is valid JSON.
             format!(r#"{{"messages":[{{"\ud800":0,{junk}"content":[{image}]}}]}}"#),
         ),
         (Endpoint::GenerateContent, format!(r#"{{"contents":[{{{junk}"parts":[{picture}]}}]}}"#)),
@@ -87,7 +87,7 @@ fn what_is_kept_elsewhere_is_told() {
         (Responses, r#"{"input":[{"role":"user","content":[{"type":"input_file","file_id":"f"}]}]}"#, true, "a file"),
         (Responses, r#"{"input":[{"role":"user","content":[{"type":"input_image","file_id":"f"}]}]}"#, false, "an image is of a known size"),
         (Chat, r#"{"messages":[{"role":"user","content":[{"type":"file","file":{"file_id":"f"}}]}]}"#, true, "a file in a chat"),
-        (Chat, r#"{"messages":[{"role":"user","content":[{"type":"file","file":{"file_data":"data:…"}}]}]}"#, false, "it is all here"),
+        (Chat, r#"{"messages":[{"role":"user","content":[{"type":"file","file":{"file_data":"data:…"}}]}]}"#, false, "inline data"),
         (Messages, r#"{"messages":[{"role":"user","content":[{"type":"document","source":{"type":"url","url":"https://a/b"}}]}]}"#, true, "a page"),
         (Messages, r#"{"messages":[{"role":"user","content":[{"type":"image","source":{"type":"url","url":"https://a/b"}}]}]}"#, false, "an image"),
         (Gemini, r#"{"cachedContent":"c","contents":[]}"#, true, "cached content"),
@@ -115,10 +115,10 @@ fn a_count_is_never_above_the_bound_and_near_the_truth() {
 fn searches_are_bounded_by_what_the_client_says() {
     #[rustfmt::skip]
     let rows = [
-        (r#"{"input":"x","tools":[{"type":"web_search"}]}"#,                                      (10, 0), "it does not say"),
+        (r#"{"input":"x","tools":[{"type":"web_search"}]}"#,                                      (10, 0), "the default limit"),
         (r#"{"max_tool_calls":2,"tools":[{"type":"web_search"},{"type":"file_search"}]}"#,        (2, 2),  "for all tools of the provider's"),
         (r#"{"tools":[{"type":"web_search"}],"max_tool_calls":null}"#,                            (10, 0), "no limit"),
-        (r#"{"input":"web_search"}"#,                                                             (0, 0),  "nobody searches"),
+        (r#"{"input":"web_search"}"#,                                                             (0, 0),  "no search tool"),
     ];
     for (body, (web, files), why) in rows {
         let allowed = bound(Endpoint::Responses, body.as_bytes()).searches;

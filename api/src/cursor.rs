@@ -92,7 +92,7 @@ impl<'a> JsonCursor<'a> {
 mod tests {
     use super::*;
 
-    /// What is met on the way, in order.
+    /// Records the keys and scalar values in document order.
     fn met(cursor: &mut JsonCursor<'_>, out: &mut Vec<String>) {
         match cursor.peek_byte() {
             Some(b'{') => cursor.members(|name, cursor| {
@@ -111,7 +111,7 @@ mod tests {
             (" { \"a\" : 1 , \"b\\n\":[ \"x,]\" ,{\"c\":[2,3]},[],{}], \"a\":null} ", "a: 1 b\n: \"x,]\" c: 2 3 a: null"),
             ("7", "7"),
             ("{}", ""),
-            (r#"{"a":[1,2"#, "a: 1 2"), // never valid, from here on
+            (r#"{"a":[1,2"#, "a: 1 2"), // this row and the following are invalid JSON
             (r#"{"a" 1}"#,   "a: "),
             (r#"{"a":[1 2]}"#, "a: 1"),
             (r#"{"a"#,       ": "),

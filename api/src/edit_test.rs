@@ -1,4 +1,4 @@
-//! Edits as a table, and against `serde_json::Value` on many seeded objects.
+//! Tests body edits with a table, and against `serde_json::Value` on seeded random objects.
 
 use bytes::Bytes;
 use serde_json::{Map, Value};

@@ -1,4 +1,4 @@
-//! Forms as clients write them, as nobody should, and what they become on their way upstream.
+//! Tests parsing of valid and malformed multipart forms, and editing them for the upstream.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::edit::BodyEdits;
 
 const TYPE: &str = "multipart/form-data; boundary=b";
 
-/// With line ends as forms have them.
+/// Converts line endings to CRLF.
 fn body(text: &str) -> Bytes {
     Bytes::from(text.replace('\n', "\r\n"))
 }
@@ -90,7 +90,7 @@ fn what_can_be_read_in_two_ways_is_refused() {
             }
         }
     }
-    // A reader that is content with half a line end would find another model in the file.
+    // A parser that accepts a bare LF would find a second `model` field inside the file.
     let hidden = body(USUAL).iter().copied().collect::<Vec<u8>>();
     let text = String::from_utf8(hidden)
         .unwrap()

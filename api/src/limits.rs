@@ -108,7 +108,7 @@ mod tests {
             ("claude-opus-4-7",                          128_000, "newer than any row"),
             ("claude-3-5-sonnet@20241022",                 8_192, "as Google calls it"),
             ("gemini-2.5-flash",                          65_536, "all since 2.5"),
-            ("our-own",                                  131_072, "nobody knows"),
+            ("our-own",                                  131_072, "unknown model"),
         ];
         for (model, output, why) in rows {
             assert_eq!(default_max_output(Endpoint::ChatCompletions, model), output, "{why}");

@@ -186,13 +186,13 @@ mod tests {
     fn sound_and_images_are_told_by_each_provider_in_its_way() {
         #[rustfmt::skip]
         let rows = [
-            // answer                                                                                                     audio      images     why
-            (Wire::ChatCompletions, r#"{"usage":{"prompt_tokens_details":{"audio_tokens":7,"cached_tokens":2},"completion_tokens_details":{"audio_tokens":5}}}"#, [7, 0, 5], [0, 0, 0], "a chat that speaks"),
+            // response                                                                                                   audio      images     why
+            (Wire::ChatCompletions, r#"{"usage":{"prompt_tokens_details":{"audio_tokens":7,"cached_tokens":2},"completion_tokens_details":{"audio_tokens":5}}}"#, [7, 0, 5], [0, 0, 0], "audio chat"),
             (Wire::ChatCompletions, r#"{"usage":{"prompt_tokens_details":{"audio_tokens":0},"completion_tokens_details":{"audio_tokens": 0}}}"#, [0; 3], [0; 3], "text alone"),
-            (Wire::ImageGenerations, r#"{"usage":{"input_tokens_details":{"text_tokens":1,"image_tokens":9},"output_tokens_details":{"image_tokens":40}}}"#, [0; 3], [9, 0, 40], "a picture of a picture"),
-            (Wire::Transcriptions, r#"{"usage":{"type":"tokens","input_token_details":{"text_tokens":0,"audio_tokens":14}}}"#, [14, 0, 0], [0; 3], "what was said"),
+            (Wire::ImageGenerations, r#"{"usage":{"input_tokens_details":{"text_tokens":1,"image_tokens":9},"output_tokens_details":{"image_tokens":40}}}"#, [0; 3], [9, 0, 40], "image input and output"),
+            (Wire::Transcriptions, r#"{"usage":{"type":"tokens","input_token_details":{"text_tokens":0,"audio_tokens":14}}}"#, [14, 0, 0], [0; 3], "transcription"),
             (Wire::GenerateContent, r#"{"usageMetadata":{"promptTokensDetails":[{"modality":"TEXT","tokenCount":3},{"modality":"AUDIO","tokenCount":20},{"modality":"VIDEO","tokenCount":8}],"cacheTokensDetails":[{"modality":"AUDIO","tokenCount":4}],"candidatesTokensDetails":[{"modality":"IMAGE","tokenCount":6}]}}"#, [20, 4, 0], [8, 0, 6], "by a list"),
-            (Wire::GenerateContent, r#"{"candidates":[{"content":{"parts":[{"text":"\"modality\""}]}}]}"#, [0; 3], [0; 3], "a text about them"),
+            (Wire::GenerateContent, r#"{"candidates":[{"content":{"parts":[{"text":"\"modality\""}]}}]}"#, [0; 3], [0; 3], "the keyword appears only in text"),
         ];
         let tokens = |[input, cached_input, output]: [u64; 3]| Tokens { input, cached_input, output };
         for (wire, response, audio, images, why) in rows {

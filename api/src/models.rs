@@ -210,7 +210,7 @@ mod tests {
             ("after_id=f",                  &[],                            false),
             ("limit=2&before_id=e",         &["b", "c/d"],                  true),  // the ones next to it
             ("before_id=b",                 &["a"],                         false),
-            ("beta=true",                   &["a", "b", "c/d", "e", "f"],   false), // of no concern
+            ("beta=true",                   &["a", "b", "c/d", "e", "f"],   false), // ignored
         ];
         for (query, ids, has_more) in cases {
             let page: Value = serde_json::from_slice(&list(Anthropic, &models, query).unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! What a body must look like before it is routed, as tables.
+//! Tests the parsing and validation of request bodies before routing.
 
 use super::{PathParams, Peek, peek, peek_by_content_type, peek_gemini};
 use crate::endpoint::Endpoint::{
@@ -32,13 +32,13 @@ fn picks_what_routing_and_admission_need() {
         (ChatCompletions, r#"{"model":"m","stream":null,"max_tokens":null,"stream_options":null}"#, Peek { has_output_cap_field: true, ..peeked(false, None, false) }), // null is absent
         (ChatCompletions, r#"{"model":"m","stream":true,"stream_options":{"x":1,"include_usage":true}}"#, peeked(true, None, true)),
         (Completions,     r#"{"model":"m","stream":true,"stream_options":{"include_usage":false}}"#, peeked(true, None, false)),
-        (Embeddings,      r#"{"model":"m","stream":true,"max_tokens":"x"}"#,                    peeked(false, None, false)),    // fields of others
+        (Embeddings,      r#"{"model":"m","stream":true,"max_tokens":"x"}"#,                    peeked(false, None, false)),    // fields of other endpoints
         (Responses,       r#"{"model":"m","max_output_tokens":7,"max_tokens":1}"#,              peeked(false, Some(7), false)),
-        (Responses,       r#"{"prompt":{"id":"m","version":"2"},"input":"Hi"}"#,                    peeked(false, None, false)),    // kept at OpenAI, with its model
+        (Responses,       r#"{"prompt":{"id":"m","version":"2"},"input":"Hi"}"#,                    peeked(false, None, false)),    // a stored prompt has its own model
         (Responses,       r#"{"model":"m","stream":true,"stream_options":{"include_obfuscation":false}}"#, peeked(true, None, false)),
         (Messages,        r#"{"model":"m","max_tokens":8,"stream":true}"#,                      peeked(true,  Some(8), false)),
         (CohereChat,      r#"{"model":"m","max_tokens":8,"stream":true,"stream_options":7}"#,   peeked(true,  Some(8), false)),
-        (CountTokens,     r#"{"model":"m","max_tokens":8,"stream":true}"#,                      peeked(false, None, false)),    // nothing is written
+        (CountTokens,     r#"{"model":"m","max_tokens":8,"stream":true}"#,                      peeked(false, None, false)),    // no output is generated
         (ImageGenerations, r#"{"model":"m","stream":true,"n":2}"#,                             peeked(true,  None, false)),
         (Speech,          r#"{"model":"m","stream_format":"sse"}"#,                             peeked(true,  None, false)),
         (Speech,          r#"{"model":"m","stream_format":"audio","stream":true}"#,             peeked(false, None, false)),
@@ -99,7 +99,7 @@ fn of_gemini_clients_the_path_says_the_rest() {
         (r#"{"generation_config":{"max_output_tokens":5}}"#,               Ok(Some(5))),
         (r#"{"generationConfig":{"maxOutputTokens":null}}"#,               Ok(None)),
         (r#"{"generationConfig":null}"#,                                   Ok(None)),
-        (r#"{"generationConfig":{},"generation_config":{}}"#,              Err("generationConfig")), // which one?
+        (r#"{"generationConfig":{},"generation_config":{}}"#,              Err("generationConfig")), // duplicate field
         (r#"{"generationConfig":{"maxOutputTokens":5,"max_output_tokens":9}}"#, Err("generationConfig.maxOutputTokens")),
         (r#"{"generationConfig":{"maxOutputTokens":-1}}"#,                 Err("generationConfig.maxOutputTokens")),
         (r#"{"generationConfig":[]}"#,                                     Err("generationConfig")),
@@ -138,13 +138,13 @@ fn of_forms_the_fields_are_read() {
     let rows: [(Endpoint, &str, Texts<'_>, Result<bool, &str>); 9] = [
         (Transcriptions, FORM,               &[("model", "m"), ("stream", "true")],  Ok(true)),
         (Transcriptions, FORM,               &[("stream", "False"), ("model", "m")], Ok(false)),
-        (Translations,   FORM,               &[("model", "m"), ("stream", "true")],  Ok(false)), // whole only
+        (Translations,   FORM,               &[("model", "m"), ("stream", "true")],  Ok(false)), // never streamed
         (ImageEdits,     FORM,               &[("model", "m"), ("stream", "1")],     Ok(true)),
         (Transcriptions, FORM,               &[("model", "m"), ("stream", "yes")],   Err("`stream` must be true or false, not `yes`")),
         (Transcriptions, FORM,               &[("stream", "true")],                  Err("`model` is required")),
         (Transcriptions, FORM,               &[("model", "")],                       Err("must not be empty")),
         (Transcriptions, "application/json", &[("model", "m")],                      Err("multipart/form-data, not `application/json`")),
-        (ImageEdits,     "application/json", &[("model", "m")],                      Err("valid JSON")), // which it takes too
+        (ImageEdits,     "application/json", &[("model", "m")],                      Err("valid JSON")), // this endpoint also accepts JSON
     ];
     for (endpoint, content_type, fields, expected) in rows {
         match (peek_by_content_type(endpoint, content_type, body(fields).as_bytes()), expected) {

@@ -1,4 +1,4 @@
-//! Searches as providers tell them, in whole answers and in events.
+//! Tests the counting of searches that providers report in responses and stream events.
 
 use super::*;
 
@@ -29,11 +29,11 @@ fn anthropic_says_how_many_there_were_so_far() {
     #[rustfmt::skip]
     let rows: [(&[&str], u64, &str); 6] = [
         (&[&whole],                               3, "whole"),
-        (&[&begun, &went_on("1"), &went_on("2")], 2, "the last figure, not the sum"),
+        (&[&begun, &went_on("1"), &went_on("2")], 2, "the last count, not the sum"),
         (&[&begun],                               0, "none yet"),
-        (&[&went_on("null")],                     0, "nothing said"),
-        (&[fetched],                              0, "pages are fetched for nothing"),
-        (&[r#"{"type":"content_block_delta","delta":{"text":"{\"web_search_requests\":7}"}}"#], 0, "a text about them"),
+        (&[&went_on("null")],                     0, "not reported"),
+        (&[fetched],                              0, "fetches are free"),
+        (&[r#"{"type":"content_block_delta","delta":{"text":"{\"web_search_requests\":7}"}}"#], 0, "the keyword appears only in text"),
     ];
     for (parts, web, why) in rows {
         assert_eq!(counted(Wire::Messages, parts), (web, 0), "{why}");
@@ -54,13 +54,13 @@ fn openai_lists_its_calls() {
     let last = |items: &[&str]| format!(r#"{{"type":"response.completed","response":{}}}"#, whole(items));
     #[rustfmt::skip]
     let rows: [(&[&str], (u64, u64), &str); 7] = [
-        (&[&whole(&[SEARCH, OPEN, FIND, SEARCH, FILES, IMAGE])],                   (2, 1), "pages are opened for nothing"),
+        (&[&whole(&[SEARCH, OPEN, FIND, SEARCH, FILES, IMAGE])],                   (2, 1), "opening pages is free"),
         (&[&whole(&[OLD])],                                                        (1, 0), "without an action"),
         (&[&event("added", SEARCH), &event("done", SEARCH), &event("done", OPEN)], (1, 0), "each once"),
         (&[&event("done", SEARCH), &event("done", FILES), &last(&[SEARCH, FILES])], (1, 1), "the last event repeats them"),
-        (&[&event("done", SEARCH), &last(&[])],                                    (1, 0), "or does not"),
-        (&[&last(&[SEARCH, SEARCH])],                                              (2, 0), "or says them first"),
-        (&[&whole(&[r#"{"type":"message","content":[{"text":"\"web_search_call\""}]}"#])], (0, 0), "a text about them"),
+        (&[&event("done", SEARCH), &last(&[])],                                    (1, 0), "the last event omits them"),
+        (&[&last(&[SEARCH, SEARCH])],                                              (2, 0), "only the last event has them"),
+        (&[&whole(&[r#"{"type":"message","content":[{"text":"\"web_search_call\""}]}"#])], (0, 0), "the keyword appears only in text"),
     ];
     for (parts, expected, why) in rows {
         assert_eq!(counted(Wire::Responses, parts), expected, "{why}");

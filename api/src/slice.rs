@@ -423,7 +423,7 @@ mod tests {
             r#""\ud83d\u0041""#,
             r#""\ude00""#,
             r#""\ud83d\n""#,
-            r#""\u12""#,                      // never valid, from here on
+            r#""\u12""#,                      // this row and the following are invalid JSON
             r#""\u+123""#,
             r#""\x""#,
             r#""\""#,
@@ -438,7 +438,7 @@ mod tests {
         }
     }
 
-    /// Written again from its slices; None if it can't be.
+    /// Serializes the value from its slices. Returns `None` if it cannot be read.
     fn again(value: Slice<'_>) -> Option<String> {
         match value.json.as_bytes().first() {
             Some(b'{') => {
@@ -469,11 +469,11 @@ mod tests {
             ("\n[ ] ",                                         Some("[]")),
             (r#" { "a" : 1 , "b\n":[ "x,]" ,{"c":[2,3]},[]], "a":null} "#, Some(r#"{"a":1,"b\n":["x,]",{"c":[2,3]},[]],"a":null}"#)),
             (" -1.50e3 ",                                      Some("-1.50e3")), // as it is written
-            (deep.as_str(),                                    Some(deep.as_str())), // deeper than is looked at once
-            (long.as_str(),                                    Some(long.as_str())), // more than that
+            (deep.as_str(),                                    Some(deep.as_str())), // deeper than one scan covers
+            (long.as_str(),                                    Some(long.as_str())), // more values than one scan covers
             (wide.as_str(),                                    Some(wide.as_str())),
             (too_wide.as_str(),                                None),
-            (r#"{"a":1"#,                                      None), // never valid, from here on
+            (r#"{"a":1"#,                                      None), // this row and the following are invalid JSON
             (r#"{"a" 1}"#,                                     None),
             ("[1]]",                                           None),
             ("\"a",                                            None),

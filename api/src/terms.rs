@@ -97,10 +97,10 @@ mod tests {
             (r#""priority""#,            "priority",  "a tier"),
             (r#""ultrafast""#,           "ultrafast", "one that is new"),
             (r#""default""#,             "",          "usual"),
-            ("null",                     "",          "not said"),
-            ("7",                        "",          "no word"),
+            ("null",                     "",          "absent"),
+            ("7",                        "",          "not a string"),
             (r#""abcdefghijklmno""#,     "abcdefghijklmno", "the longest"),
-            (r#""abcdefghijklmnop""#,    "",          "nobody's"),
+            (r#""abcdefghijklmnop""#,    "",          "too long"),
         ];
         for (json, want, why) in rows {
             assert_eq!(serde_json::from_str::<TermValue>(json).unwrap().as_str(), want, "{why}");

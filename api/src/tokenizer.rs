@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn no_text_takes_its_square() {
-        // Each would take minutes.
+        // Each would take minutes in quadratic time.
         for text in ["a", " ", "\n", "!", "9", "\u{e9}", "aB", " \n", "'s"] {
             let long = text.repeat(400_000 / text.len());
             assert!(count("gpt-4o", &long) > 1_000, "{text:?}");

@@ -1,4 +1,4 @@
-//! One exchange from outside the crate, as a server goes through it; also shows the order of calls.
+//! Runs one exchange through the public API as a server would, which also shows the order of calls.
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};

@@ -175,12 +175,12 @@ mod tests {
         #[rustfmt::skip]
         let rows = [
             // contents                                                                                 at most        likely        why
-            (of(Endpoint::Speech, r#"{"input":"12345678","voice":"alloy","instructions":"1234"}"#),     (12, 24),      (3, 12),      "it lasts as long as its text"),
+            (of(Endpoint::Speech, r#"{"input":"12345678","voice":"alloy","instructions":"1234"}"#),     (12, 24),      (3, 12),      "the duration depends on the text length"),
             (of(Endpoint::ImageGenerations, r#"{"prompt":"1234","n":2}"#),                              (4, 16_000),   (1, 2_112),   "two images"),
-            (of(Endpoint::ImageGenerations, r#"{"prompt":"1234","n":null}"#),                           (4, 8_000),    (1, 1_056),   "one, if nobody says"),
+            (of(Endpoint::ImageGenerations, r#"{"prompt":"1234","n":null}"#),                           (4, 8_000),    (1, 1_056),   "one image by default"),
             (of(Endpoint::ImageEdits, r#"{"prompt":"1234","images":[{"image_url":"data:…"}],"mask":{}}"#), (16_004, 8_000), (601, 1_056), "by reference"),
             (Some(MediaRequest { audio_bytes: 60_000, ..MediaRequest::default() }),                                   (610, 610),    (160, 0),     "a minute at most, 15 s usually"),
-            (Some(MediaRequest { audio_bytes: 25_000_000, ..MediaRequest::default() }),                               (16_000, 2_000), (16_000, 0), "never more than models take"),
+            (Some(MediaRequest { audio_bytes: 25_000_000, ..MediaRequest::default() }),                               (16_000, 2_000), (16_000, 0), "capped at the model limit"),
             (of(Endpoint::ChatCompletions, "{}"),                                                       (0, 0),        (0, 0),       "nothing but text"),
         ];
         for (contents, (input, made), (likely_input, output), why) in rows {

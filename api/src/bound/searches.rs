@@ -78,12 +78,12 @@ mod tests {
             (r#"[{"type":"web_search_20250305","name":"web_search","max_uses":3}]"#,            3,  0,  "Anthropic's, with its limit"),
             (r#"[{"type":"web_search_20250305","name":"web_search"}]"#,                         10, 0,  "without one"),
             (r#"[{"type":"function","name":"f"},{"type":"web_search"},{"type":"file_search"}]"#, 10, 10, "OpenAI's"),
-            (r#"[{"type":"web_search","external_web_access":false}]"#,                          10, 0,  "in pages that OpenAI keeps: billed alike"),
+            (r#"[{"type":"web_search","external_web_access":false}]"#,                          10, 0,  "cached pages are billed the same"),
             (r#"[{"googleSearch":{}}]"#,                                                        10, 0,  "Google's"),
             (r#"{"google_search":{}}"#,                                                         10, 0,  "one alone"),
             (r#"[{"name":"web_search","input_schema":{}}]"#,                                    0,  0,  "the client's own"),
             (r#"[{"type":"function","function":{"name":"file_search"}}]"#,                      0,  0,  "the client's own"),
-            (r#"[{"type":"tool_search"},7]"#,                                                   0,  0,  "it looks for tools"),
+            (r#"[{"type":"tool_search"},7]"#,                                                   0,  0,  "tool search is not counted"),
             ("null",                                                                            0,  0,  "no tools"),
         ];
         for (tools, web, files, why) in rows {

@@ -1,10 +1,10 @@
-//! What is carried in another form or left out because the upstream would refuse it: one member at a time.
+//! Tests fields that are converted or dropped because the upstream would reject them, one field at a time.
 
 use serde_json::{Value, json};
 
 use super::{ChatFields, Codec, EncodeTarget, anthropic_messages, cohere_chat, openai_chat};
 
-/// What leaves for the upstream's `model` when the client sends `body`.
+/// Returns the upstream request body for `model` when the client sends `body`.
 fn sent(pair: [&Codec; 2], model: &str, body: &Value) -> Value {
     let [client, upstream] = pair;
     let request = (client.decode_request)(body.to_string().as_bytes()).unwrap();
@@ -40,20 +40,20 @@ fn an_effort_never_makes_a_request_that_is_refused() {
     #[rustfmt::skip]
     let cases = [
         // model  messages                                        tool_choice        thinks  why
-        (OLD, json!([user]),                                      Value::Null,       true),  // nothing speaks against it
+        (OLD, json!([user]),                                      Value::Null,       true),  // nothing prevents thinking
         (OLD, json!([user, said, user]),                          Value::Null,       true),
-        (OLD, json!([user, call, result]),                        Value::Null,       false), // the call was not thought about
+        (OLD, json!([user, call, result]),                        Value::Null,       false), // the call has no thinking block
         (OLD, json!([user, unsigned, result]),                    Value::Null,       false), // unsigned thinking is not sent
         (OLD, json!([user, call, result, system]),                Value::Null,       false), // a system text is no turn
-        (OLD, json!([user, call, result, user]),                  Value::Null,       false), // said beside the result
+        (OLD, json!([user, call, result, user]),                  Value::Null,       false), // merged into the result's turn
         (OLD, json!([user, thought, result]),                     Value::Null,       true),
         (OLD, json!([user, redacted, result]),                    Value::Null,       true),
         (OLD, json!([user, thought, result, call, result]),       Value::Null,       false), // the last one counts
-        (OLD, json!([user, call, result, said, user]),            Value::Null,       true),  // long ago
+        (OLD, json!([user, call, result, said, user]),            Value::Null,       true),  // the call is in an earlier turn
         (OLD, json!([user]),                                      json!("auto"),     true),
         (OLD, json!([user]),                                      json!("required"), false),
         (OLD, json!([user]),                                      named,             false),
-        (NEW, json!([user, call, result]),                        Value::Null,       true),  // adaptive thinking may come or not
+        (NEW, json!([user, call, result]),                        Value::Null,       true),  // adaptive thinking is optional
     ];
     let tools = json!([{"type": "function", "function": {"name": "f"}}]);
     for (model, messages, choice, thinks) in cases {
@@ -62,7 +62,7 @@ fn an_effort_never_makes_a_request_that_is_refused() {
         let made = sent(TO_ANTHROPIC, model, &body);
         assert_eq!(made.get("thinking").is_some(), thinks, "{made:#}");
         assert_eq!(made.get("temperature").is_some(), !thinks, "{made:#}");
-        // What the client says itself is not second-guessed.
+        // An explicit `thinking` field from the client is not overridden.
         if model == OLD {
             body["thinking"] = json!({"type": "enabled", "budget_tokens": 2000});
             assert_eq!(sent(TO_ANTHROPIC, model, &body)["thinking"]["budget_tokens"], 2000);
@@ -70,7 +70,7 @@ fn an_effort_never_makes_a_request_that_is_refused() {
     }
 }
 
-/// Forced, a model may not think, and some think unless they are told not to.
+/// Thinking is not allowed with a forced tool choice, and some models think by default.
 #[test]
 fn a_forced_tool_is_not_thought_about() {
     let off = json!({"type": "disabled"});
@@ -81,8 +81,8 @@ fn a_forced_tool_is_not_thought_about() {
         ("claude-opus-4-6",  json!("high"),   Value::Null, Value::Null),
         (NEW,                json!("high"),   off.clone(), Value::Null),
         (NEW,                Value::Null,     off.clone(), Value::Null),
-        ("claude-opus-5",    Value::Null,     off,         Value::Null),    // thinks unasked
-        ("claude-opus-5-5",  Value::Null,     Value::Null, Value::Null),    // it can't be told, and says so itself
+        ("claude-opus-5",    Value::Null,     off,         Value::Null),    // thinks by default
+        ("claude-opus-5-5",  Value::Null,     Value::Null, Value::Null),    // cannot be disabled; the upstream reports the error
         ("claude-opus-5-5",  json!("low"),    json!({"type": "adaptive"}), json!("low")),
     ];
     for (model, effort, thinking, said) in cases {
@@ -95,7 +95,7 @@ fn a_forced_tool_is_not_thought_about() {
     }
 }
 
-/// From gpt-5.4 on chat completions takes functions only from those who do not reason, and reasoning is the default.
+/// From gpt-5.4, chat completions accepts functions only with reasoning off, and reasoning is on by default.
 #[test]
 fn functions_and_reasoning_are_not_asked_of_those_who_refuse_both() {
     let tools = json!([{"name": "f", "input_schema": {"type": "object", "properties": {}}}]);
@@ -104,7 +104,7 @@ fn functions_and_reasoning_are_not_asked_of_those_who_refuse_both() {
     let cases = [
         // model               tools           thinking            effort
         ("gpt-5.6",            tools.clone(),  thinking.clone(),   json!("none")),
-        ("gpt-5.6-terra",      tools.clone(),  Value::Null,        json!("none")), // it would reason unasked
+        ("gpt-5.6-terra",      tools.clone(),  Value::Null,        json!("none")), // reasons by default
         ("gpt-5.4-mini",       tools.clone(),  thinking.clone(),   json!("none")),
         ("gpt-6",              tools.clone(),  thinking.clone(),   json!("none")),
         ("gpt-5.6",            json!([]),      thinking.clone(),   json!("high")),
@@ -115,7 +115,7 @@ fn functions_and_reasoning_are_not_asked_of_those_who_refuse_both() {
         ("gpt-4o",             tools.clone(),  Value::Null,        Value::Null),
         ("o3",                 tools.clone(),  thinking.clone(),   json!("high")),
         ("gpt-oss-120b",       tools.clone(),  thinking.clone(),   json!("high")),
-        ("openai/gpt-5.6",     tools,          thinking,           json!("high")), // another vendor's gateway sees to it
+        ("openai/gpt-5.6",     tools,          thinking,           json!("high")), // another vendor's gateway handles it
     ];
     for (model, tools, thinking, effort) in cases {
         let body = json!({"model": "m", "messages": [], "tools": tools, "thinking": thinking});
@@ -137,7 +137,7 @@ fn a_tools_schema_is_made_complete() {
     assert_eq!(sent(TO_OPENAI, "gpt", &messages)["tools"][0]["function"]["parameters"], expected);
 }
 
-/// OpenAI refuses a strict schema that leaves something open.
+/// OpenAI rejects a strict schema that allows additional properties.
 #[test]
 fn only_a_closed_schema_is_strict() {
     for closed in [true, false] {
@@ -264,15 +264,15 @@ fn cohere_thinks_as_it_is_told() {
     #[rustfmt::skip]
     let rows = [
         // model                  wish             max_tokens    thinking                       why
-        (THINKS,                  json!({}),       Value::Null,  Value::Null),                  // by itself
+        (THINKS,                  json!({}),       Value::Null,  Value::Null),                  // the model's default
         (THINKS,                  effort("none"),  Value::Null,  json!({"type": "disabled"})),
         (THINKS,                  effort("high"),  Value::Null,  json!({"type": "enabled"})),   // without bound
         (THINKS,                  effort("low"),   Value::Null,  on(4096)),
-        (THINKS,                  effort("low"),   json!(2000),  on(1000)),                     // half for the answer
+        (THINKS,                  effort("low"),   json!(2000),  on(1000)),                     // half is left for the response
         (THINKS,                  budget.clone(),  Value::Null,  on(3000)),
         (THINKS,                  budget.clone(),  json!(2000),  on(1999)),
-        (THINKS,                  budget.clone(),  json!(1),     on(1)),                        // never none
-        ("command-a-03-2025",     budget,          Value::Null,  Value::Null),                  // it can't
+        (THINKS,                  budget.clone(),  json!(1),     on(1)),                        // at least 1
+        ("command-a-03-2025",     budget,          Value::Null,  Value::Null),                  // no thinking support
         ("command-r7b-12-2024",   effort("none"),  Value::Null,  Value::Null),
     ];
     for (model, wish, max_tokens, thinking) in rows {
@@ -283,7 +283,7 @@ fn cohere_thinks_as_it_is_told() {
     }
 }
 
-/// It has no way to name one.
+/// Cohere's `tool_choice` cannot name a tool.
 #[test]
 fn a_tool_that_cohere_must_call_is_the_only_one() {
     let tool = |name: &str| json!({"type": "function", "function": {"name": name}});
@@ -302,7 +302,7 @@ fn a_tool_that_cohere_must_call_is_the_only_one() {
         assert_eq!(made.get("tool_choice").unwrap_or(&Value::Null), &word);
         assert_eq!(made["tools"].as_array().unwrap().len(), tools);
         assert_eq!(made["tools"][tools - 1]["function"]["name"], "g");
-        assert_eq!(made["tools"][0]["function"]["parameters"]["type"], "object", "it wants a schema");
+        assert_eq!(made["tools"][0]["function"]["parameters"]["type"], "object", "Cohere requires a schema");
     }
 }
 
@@ -316,7 +316,7 @@ fn what_led_to_calls_is_told_to_cohere_and_by_it() {
     let made = sent(TO_COHERE, "command", &chat(Value::Null, &[&call]));
     assert_eq!(made["messages"][0], json!({"role": "assistant", "tool_plan": "t", "tool_calls": [call]}));
     let made = sent(TO_COHERE, "command", &chat(json!("x"), &[]));
-    assert_eq!(made["messages"][0], json!({"role": "assistant", "content": "x"}), "that is over");
+    assert_eq!(made["messages"][0], json!({"role": "assistant", "content": "x"}), "no tool plan without calls");
 
     let messages = json!([{"role": "assistant", "tool_plan": "t", "tool_calls": [call]}]);
     let body = json!({"model": "m", "messages": messages, "thinking": {"token_budget": 5000}});
@@ -325,7 +325,7 @@ fn what_led_to_calls_is_told_to_cohere_and_by_it() {
         (&made["messages"][0]["tool_calls"], &made["reasoning_effort"]),
         (&json!([call]), &json!("medium"))
     );
-    // Claude would want back the thinking that it signed.
+    // Claude would require its signed thinking block in the history.
     let made = sent(
         [&cohere_chat::CODEC, &anthropic_messages::CODEC],
         OLD,

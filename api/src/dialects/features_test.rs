@@ -1,7 +1,7 @@
-//! Derives `api/FEATURES.md`: what of each dialect reaches each kind of backend, and what comes back.
+//! Generates `api/FEATURES.md`, which lists the request and response features that each dialect pair supports.
 //!
-//! A cell is made of what comes out, never written by hand: a client's request that asks for one thing is translated, and
-//! the upstream's format says whether the thing is still there. `UPDATE_GOLDEN=1` renews the file; read it as a diff.
+//! Each cell is computed: a request that uses one feature is translated, and the result is decoded to check
+//! whether the feature is still present. `UPDATE_GOLDEN=1` regenerates the file; review the diff.
 #![expect(clippy::disallowed_methods, reason = "the table is a file")]
 
 use std::fmt::Write as _;
@@ -73,7 +73,7 @@ fn row(text: &mut String, first: &str, cells: impl Iterator<Item = String>) {
     writeln!(text, "| {first} | {} |", cells.join(" | ")).unwrap();
 }
 
-/// What becomes of one thing that `client` asks for.
+/// Returns the table cell for one request feature of `client`.
 fn asked(client: &Client, upstream: &Upstream, probe: &Probe) -> String {
     let members = probe.samples[client.index];
     if members.is_empty() {
@@ -97,7 +97,7 @@ fn asked(client: &Client, upstream: &Upstream, probe: &Probe) -> String {
             let field = error.param.unwrap_or_else(|| panic!("{}: {}", probe.feature, error.message));
             assert!(
                 !error.message.contains("missing"),
-                "a probe that is no sound request: {}",
+                "the probe is not a valid request: {}",
                 error.message
             );
             format!("refused: `{field}`")
@@ -105,7 +105,7 @@ fn asked(client: &Client, upstream: &Upstream, probe: &Probe) -> String {
     }
 }
 
-/// Whole and streamed answers must agree.
+/// Returns the table cell for one response feature, checked with and without streaming.
 fn answered(client: &Client, upstream: &Upstream, reply: &Reply, is_there: fn(&Reply) -> bool) -> String {
     let echo = Echo::default();
     let sent = (upstream.codec.encode_reply)(reply, &echo);

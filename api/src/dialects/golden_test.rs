@@ -1,12 +1,12 @@
-//! Runs the golden pairs: what a client and an upstream say on one side, what each of them gets on the other.
+//! Golden tests: translates each case's request and responses and compares the results with files.
 //!
-//! | file | is | made from |
+//! | file | content | generated from |
 //! | --- | --- | --- |
-//! | `upstream.json` | the request that leaves | `client.json`, and `target.json` if the case has one |
-//! | `client_reply.json` | the whole answer | `upstream_reply.json` |
-//! | `client_stream.sse` | the streamed answer | `upstream_stream.sse` |
+//! | `upstream.json` | the upstream request | `client.json`, and `target.json` if the case has one |
+//! | `client_reply.json` | the non-streaming response | `upstream_reply.json` |
+//! | `client_stream.sse` | the streaming response | `upstream_stream.sse` |
 //!
-//! `UPDATE_GOLDEN=1` renews the made ones; read them as a diff.
+//! `UPDATE_GOLDEN=1` regenerates these files; review the diff.
 #![expect(clippy::disallowed_methods, reason = "golden data are files")]
 
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::canonical::{Echo, Event};
 
-/// Below this the walk has lost its way.
+/// Finding fewer cases means that the test data was not read correctly.
 const FEWEST_CASES: usize = 6;
 
 #[test]
@@ -100,7 +100,7 @@ fn run(folder: &str, client: &Codec, upstream: &Codec, model: &str) {
     }
 }
 
-/// What the request leaves for its answer.
+/// Checks the translated request and returns the data that its response must echo.
 fn check_request(case: &Path, client: &Codec, upstream: &Codec, model: &str) -> Arc<Echo> {
     let Some(body) = read(&case.join("client.json")) else {
         return Arc::default();
@@ -135,7 +135,7 @@ fn check_stream(case: &Path, (client, upstream): (&Codec, &Codec), echo: Arc<Ech
             .decode(name, data.as_bytes(), &mut events)
             .unwrap_or_else(|error| panic!("{}: {error}", case.display()));
     }
-    // Google's streams have no last event: the connection's end is it.
+    // Google's streams have no terminal event; they end when the connection closes.
     if !events.iter().any(|event| matches!(event, Event::Ended | Event::Failed { .. })) {
         events.push(Event::Ended);
     }
@@ -145,7 +145,7 @@ fn check_stream(case: &Path, (client, upstream): (&Codec, &Codec), echo: Arc<Ech
     compare(&case.join("client_stream.sse"), String::from_utf8(out).unwrap());
 }
 
-/// Spaces and the order of members are no part of the meaning.
+/// Compares JSON, ignoring whitespace and key order.
 fn compare_json(path: &Path, made: &[u8]) {
     let made: Value = serde_json::from_slice(made).unwrap();
     compare(path, format!("{made:#}\n"));

@@ -1,4 +1,4 @@
-//! What is refused, in whose words, and what is dropped in silence although it was asked for.
+//! Tests which request fields are rejected, with which message, and which are silently dropped.
 
 use super::{
     ChatFields, Codec, EncodeTarget, anthropic_messages, bedrock_converse, cohere_chat, gemini, openai_chat,
@@ -8,7 +8,7 @@ use super::{
 const TARGET: EncodeTarget<'_> =
     EncodeTarget { model: "claude-sonnet-4-5", output_cap: None, fields: ChatFields::OPENAI };
 
-/// The path that is refused, or `-` if the request goes through.
+/// Returns the rejected path and the error message. The path is `-` if the request is accepted.
 fn refused(client: &Codec, upstream: &Codec, body: &str) -> (String, String) {
     let request = (client.decode_request)(body.as_bytes());
     match request.and_then(|request| (upstream.encode_request)(&request, &TARGET)) {
@@ -17,7 +17,7 @@ fn refused(client: &Codec, upstream: &Codec, body: &str) -> (String, String) {
     }
 }
 
-/// Each row: a member added to a sound request, the path refused, and a word of the reason.
+/// Each row has a field to add to a valid request, the rejected path, and part of the error message.
 fn check(client: &Codec, upstream: &Codec, sound: &str, rows: &[(&str, &str, &str)]) {
     assert_eq!(refused(client, upstream, &format!("{{{sound}}}")).0, "-");
     for (member, path, word) in rows {
@@ -35,9 +35,9 @@ fn a_chat_client_and_an_anthropic_upstream() {
     check(&openai_chat::CODEC, &anthropic_messages::CODEC, r#""model":"m","messages":[]"#, &[
         // member                                                path                 reason
         (r#""n":2"#,                                             "n",                 "one choice"),
-        (r#""n":1"#,                                             "-",                 ""),           // what is so anyway
+        (r#""n":1"#,                                             "-",                 ""),           // the default
         (r#""logprobs":true"#,                                   "logprobs",          "log prob"),
-        (r#""top_logprobs":3"#,                                  "-",                 ""),           // says nothing alone
+        (r#""top_logprobs":3"#,                                  "-",                 ""),           // no effect alone
         (r#""logit_bias":{"50256":-100}"#,                       "logit_bias",        "logit bias"),
         (r#""frequency_penalty":0.5,"presence_penalty":-0.5"#,   "-",                 ""),           // Anthropic's own chat endpoint ignores them
         (r#""frequency_penalty":"x""#,                           "frequency_penalty", "expected f64"),
@@ -49,7 +49,7 @@ fn a_chat_client_and_an_anthropic_upstream() {
         (r#""web_search_options":{}"#,                           "web_search_options","no such field"),
         (r#""moderation":{"model":"m"}"#,                        "moderation",        "no such field"),
         (r#""functions":[{"name":"f"}]"#,                        "functions",         "tools"),
-        (r#""response_format":{"type":"json_object"}"#,          "-",                 ""),           // asked for in words
+        (r#""response_format":{"type":"json_object"}"#,          "-",                 ""),           // becomes an instruction
         (r#""response_format":{"type":"grammar"}"#,              "response_format.type", "grammar"),
         (r#""service_tier":"flex""#,                             "service_tier",      "flex"),       // has a price of its own
         (r#""reasoning_effort":"huge""#,                         "reasoning_effort",  "huge"),
@@ -59,8 +59,8 @@ fn a_chat_client_and_an_anthropic_upstream() {
         (r#""tools":[{"type":"function","function":{"name":"f","x":1}}]"#, "tools[0].function.x", "no such field"),
         (r#""chat_template_kwargs":{}"#,                         "chat_template_kwargs", "no such field"),
         (r#""seed":1,"store":true,"metadata":{},"prediction":{},"verbosity":"low","prompt_cache_key":"k","safety_identifier":"s","stream_options":{}"#, "-", ""),
-        (r#""unheard_of":null"#,                                 "-",                 ""),           // null says nothing
-        (r#""model":"twice""#,                                   "model",             ""),           // which one?
+        (r#""unheard_of":null"#,                                 "-",                 ""),           // null is ignored
+        (r#""model":"twice""#,                                   "model",             ""),           // duplicate field
     ]);
 }
 
@@ -84,7 +84,7 @@ fn a_chat_clients_messages() {
         (r#""messages":[{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"[1]"}}]}]"#, "-", ""),
         (r#""messages":[{"role":"assistant","tool_calls":[{"id":"c","type":"custom","custom":{}}]}]"#, "messages[0].tool_calls[0].type", "custom"),
         (r#""messages":[{"role":"tool","content":"x"}]"#,                                       "messages[0].tool_call_id", "missing"),
-        (r#""messages":[{"role":"assistant","content":"x","thinking_blocks":[{"index":0,"type":"thinking","thinking":"t","signature":"s"}],"annotations":[],"audio":null,"function_call":null,"name":"a"}]"#, "-", ""),  // an echoed answer
+        (r#""messages":[{"role":"assistant","content":"x","thinking_blocks":[{"index":0,"type":"thinking","thinking":"t","signature":"s"}],"annotations":[],"audio":null,"function_call":null,"name":"a"}]"#, "-", ""),  // an echoed response
     ]);
 }
 
@@ -96,7 +96,7 @@ fn a_messages_client_and_a_chat_upstream() {
         (r#""container":"c1""#,                                         "container",          "no such field"),
         (r#""mcp_servers":[]"#,                                         "-",                  ""),               // nothing
         (r#""mcp_servers":[{"type":"url","url":"https://x"}]"#,         "mcp_servers",        "only Anthropic"),
-        (r#""inference_geo":"eu""#,                                     "inference_geo",      "no such field"),  // a promise about where
+        (r#""inference_geo":"eu""#,                                     "inference_geo",      "no such field"),  // a data residency requirement
         (r#""speed":"fast""#,                                           "speed",              "standard"),
         (r#""speed":"standard""#,                                       "-",                  ""),
         (r#""service_tier":"priority""#,                                "service_tier",       "priority"),
@@ -135,7 +135,7 @@ fn a_messages_clients_blocks() {
         check(&anthropic_messages::CODEC, &openai_chat::CODEC, r#""model":"m""#, &[(&messages, &path, word)]);
     }
     check(&anthropic_messages::CODEC, &openai_chat::CODEC, r#""model":"m""#, &[
-        (r#""messages":[{"role":"assistant","content":[{"type":"server_tool_use","id":"i","name":"n","input":{}},{"type":"web_search_tool_result","tool_use_id":"i","content":[]},{"type":"text","text":"x"}]}]"#, "-", ""), // the text tells what came of it
+        (r#""messages":[{"role":"assistant","content":[{"type":"server_tool_use","id":"i","name":"n","input":{}},{"type":"web_search_tool_result","tool_use_id":"i","content":[]},{"type":"text","text":"x"}]}]"#, "-", ""), // the text contains the outcome
         (r#""messages":[{"role":"user","content":[{"type":"tool_result","tool_use_id":"i","content":[{"type":"tool_reference","tool_name":"f"}]}]}]"#, "-", ""),
     ]);
 }
@@ -178,7 +178,7 @@ fn a_gemini_client() {
         (r#""generationConfig":{"responseSchema":{}}"#,                                 "generationConfig.responseMimeType",     "application/json"),
         (r#""generationConfig":{"thinkingConfig":{"thinkingLevel":"SOME"}}"#,           "generationConfig.thinkingConfig.thinkingLevel", "SOME"),
         (r#""generationConfig":{"maxOutputTokens":-1}"#,                                "generationConfig.maxOutputTokens",      "expected u64"),
-        (r#""generationConfig":{"topP":0.5,"top_p":0.7}"#,                              "generationConfig.top_p",                 ""),  // which one?
+        (r#""generationConfig":{"topP":0.5,"top_p":0.7}"#,                              "generationConfig.top_p",                 ""),  // duplicate field
     ]);
     let parts: &[(&str, &str, &str)] = &[
         (r#"{"inlineData":{"mimeType":"video/mp4","data":""}}"#,                        ".inlineData.mimeType",       "video/mp4"),
@@ -199,7 +199,7 @@ fn a_gemini_client() {
     check_body(r#""labels":{}"#, ("contents", "missing"));
 }
 
-/// The whole body of a Gemini client.
+/// Checks the rejection of a Gemini request that has only `members`.
 fn check_body(members: &str, (path, word): (&str, &str)) {
     let (refused_path, message) = refused(&gemini::CODEC, &openai_chat::CODEC, &format!("{{{members}}}"));
     assert_eq!(refused_path, path, "{members}: {message}");
@@ -223,7 +223,7 @@ fn a_converse_upstream() {
     ]);
 }
 
-/// Converse has no word for some choices; where the vendor has none either, they are refused.
+/// Converse cannot express some tool options. They are rejected unless the model's vendor has a field for them.
 #[test]
 fn choices_that_only_some_vendors_know() {
     let call = r#"{"role":"assistant","tool_calls":[{"id":"c","function":{"name":"f","arguments":"{}"}}]}"#;
@@ -249,7 +249,7 @@ fn choices_that_only_some_vendors_know() {
     }
 }
 
-/// Bodies that nobody should send end in a refusal, never in a panic or a deep stack.
+/// Malformed bodies cause an error, never a panic or a stack overflow.
 #[test]
 fn nonsense_is_refused() {
     let nested = format!(
@@ -289,7 +289,7 @@ fn a_responses_client() {
         (r#""background":false,"previous_response_id":null,"store":true"#,      "-",                       ""),
         (r#""prompt":{"id":"p"}"#,                                              "prompt",                  "stored"),
         (r#""moderation":{"model":"m"}"#,                                       "moderation",              "no such field"),
-        (r#""top_logprobs":3"#,                                                 "-",                       ""), // says nothing alone
+        (r#""top_logprobs":3"#,                                                 "-",                       ""), // no effect alone
         (r#""include":["message.output_text.logprobs"]"#,                       "include",                 "log prob"),
         (r#""include":["reasoning.encrypted_content","web_search_call.action.sources"]"#, "-",             ""),
         (r#""service_tier":"flex""#,                                            "service_tier",            "flex"),

@@ -1,4 +1,4 @@
-//! What a format can carry comes back as it was: requests, whole replies, streams, and streams through both formats.
+//! Round-trip tests for requests, responses and streams, including streams that pass through two formats.
 
 use super::random::{self, SeededRng, WireFormat};
 use super::{
@@ -21,8 +21,8 @@ const CODECS: [(WireFormat, &Codec); 6] = [
     (WireFormat::Cohere, &cohere_chat::CODEC),
 ];
 
-/// Neither Converse's answers nor Cohere's name the model or count reasoning. Converse's do not name themselves, and Cohere has no word
-/// for one that was declined.
+/// Removes what the format cannot represent. Converse and Cohere responses have no model name or reasoning count.
+/// Converse responses have no ID, and Cohere has no stop reason for a refusal.
 fn carried(carrier: WireFormat, mut reply: Reply) -> Reply {
     if matches!(carrier, WireFormat::Converse | WireFormat::Cohere) {
         reply.model = String::new();
@@ -64,7 +64,7 @@ fn replies_come_back() {
     }
 }
 
-/// One format, then two in a row, each way round.
+/// Tests each format alone and each ordered pair of formats.
 #[test]
 fn streams_come_back() {
     for first in CODECS {
@@ -88,7 +88,8 @@ fn stream_comes_back(path: &[(WireFormat, &Codec)]) {
     }
 }
 
-/// What all of the carriers can carry: neither Gemini nor Cohere has a word for what went into a cache, and Cohere signs no thinking.
+/// Generates a reply that all `carriers` can represent. Gemini and Cohere report no cache writes, and Cohere does not
+/// sign thinking.
 fn reply(dice: &mut SeededRng, carriers: &[WireFormat]) -> Reply {
     let mut reply = random::reply(dice);
     let is_any = |of: &[WireFormat]| carriers.iter().any(|carrier| of.contains(carrier));
@@ -98,7 +99,7 @@ fn reply(dice: &mut SeededRng, carriers: &[WireFormat]) -> Reply {
     if is_any(&[WireFormat::Cohere]) {
         let thoughts = reply.blocks.iter().filter(|block| matches!(block, Block::Thinking { .. })).count();
         reply.blocks.retain(|block| !matches!(block, Block::RedactedThinking { .. }));
-        // Without a signature one thought can't be told from the next.
+        // Without signatures, adjacent thinking blocks cannot be distinguished.
         reply.blocks.drain(..thoughts.saturating_sub(1));
         if let Some(Block::Thinking { signature, .. }) = reply.blocks.first_mut() {
             *signature = None;
@@ -107,7 +108,7 @@ fn reply(dice: &mut SeededRng, carriers: &[WireFormat]) -> Reply {
     reply
 }
 
-/// What is left of a streamed reply that went through all formats of `path`.
+/// Streams `reply` through each format in `path` and returns the resulting events.
 pub(super) fn streamed(reply: &Reply, path: &[&Codec], dice: &mut SeededRng) -> Vec<Event> {
     path.iter().fold(events(reply, dice), |events, codec| through(codec, &events))
 }
@@ -131,13 +132,13 @@ fn through(codec: &Codec, events: &[Event]) -> Vec<Event> {
     }
     let has_ended = read.last() == Some(&Event::Ended);
     if !has_ended && read.iter().any(|event| matches!(event, Event::Stopped(_))) {
-        // Google says it by the end of the connection.
+        // Google ends a stream by closing the connection.
         read.push(Event::Ended);
     }
     read
 }
 
-/// A reply as an upstream would stream it, cut anywhere, calls sometimes interleaved.
+/// Converts a reply to stream events, with text split at random and tool calls sometimes interleaved.
 fn events(reply: &Reply, dice: &mut SeededRng) -> Vec<Event> {
     let (id, model) = (reply.id.clone(), reply.model.clone());
     let mut events = vec![Event::Started { id, model, created_s: 0, usage: None }];
@@ -195,7 +196,7 @@ fn interleaved(calls: Vec<Vec<Event>>) -> Vec<Event> {
     }
 }
 
-/// What a client makes of the events.
+/// Assembles the events into a reply, as a client would.
 pub(super) fn collected(events: &[Event]) -> Reply {
     let mut reply = Reply::default();
     let mut calls: Vec<Block> = Vec::new();
@@ -219,7 +220,7 @@ pub(super) fn collected(events: &[Event]) -> Reply {
             Event::Signature(signed) => {
                 open = false;
                 let Some(Block::Thinking { signature, .. }) = reply.blocks.last_mut() else {
-                    panic!("a signature of nothing")
+                    panic!("a signature without a thinking block")
                 };
                 *signature = Some(signed.clone());
             }

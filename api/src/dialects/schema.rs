@@ -116,7 +116,7 @@ mod tests {
             (r#"{ "type": "object"}"#,             r#"{ "type": "object"}"#,                  r#"{"properties":{},"type": "object"}"#),
             (r#"{"properties":{"type":{}}}"#,      r#"{"type":"object","properties":{"type":{}}}"#, r#"{"properties":{"type":{}}}"#),
             (r#"{"type":"object","properties":{}}"#, r#"{"type":"object","properties":{}}"#,  r#"{"type":"object","properties":{}}"#),
-            (r#"{"type":"string"}"#,               r#"{"type":"string"}"#,                    r#"{"type":"string"}"#), // wrong, but not ours to judge
+            (r#"{"type":"string"}"#,               r#"{"type":"string"}"#,                    r#"{"type":"string"}"#), // invalid, but left to the upstream
             ("[1]",                                "[1]",                                     "[1]"),
         ];
         for (schema, typed, propertied) in cases {
@@ -136,7 +136,7 @@ mod tests {
             (r#"{"type":"object","properties":{"a":{}},"required":["a"]}"#, false), // open to others
             (r#"{"type":"object","properties":{"a":{}},"required":["a"],"additionalProperties":{}}"#, false),
             (r#"{"type":"object","properties":{"a":{},"b":{}},"required":["a"],"additionalProperties":false}"#, false), // b is optional
-            (r#"{"type":"object","properties":{"a":{"type":"array","items":{"type":"object"}}},"required":["a"],"additionalProperties":false}"#, false), // below
+            (r#"{"type":"object","properties":{"a":{"type":"array","items":{"type":"object"}}},"required":["a"],"additionalProperties":false}"#, false), // a nested object is open
             (r#"{"type":"object","properties":{"a":{"anyOf":[{"type":["object","null"]}]}},"required":["a"],"additionalProperties":false}"#, false),
             (r##"{"type":"object","properties":{"a":{"$ref":"#/$defs/x"}},"required":["a"],"additionalProperties":false,"$defs":{"x":{"properties":{"b":{}}}}}"##, false),
             (r#"{"type":"object","properties":{"properties":{"type":"string","default":{"type":"object"}}},"required":["properties"],"additionalProperties":false}"#, true), // a name and a value, no schemas

@@ -107,7 +107,7 @@ mod tests {
     fn long_texts_are_written_as_others() {
         let every: String = (0..300).filter_map(char::from_u32).collect();
         let texts = (0..every.len()).filter_map(|end| every.get(..end));
-        // Each length, with and without escapes at each place of a chunk.
+        // Covers every length, and an escape at every offset in a chunk.
         let plain = "é text ".repeat(20);
         let placed = (0..100).map(|at| format!("{}\n{}", &"-".repeat(at), &"-".repeat(100 - at)));
         for text in texts.map(str::to_owned).chain(placed).chain([plain]) {

@@ -267,7 +267,7 @@ mod tests {
         request
     }
 
-    /// Who speaks, and what: text as it is, calls and results by their ids.
+    /// Summarizes each turn as its role and parts. Calls and results are shown by ID.
     fn told(request: &Request) -> String {
         let part = |part: &Part| match &part.content {
             Content::Text(text) => text.replace("\n\n", "/"),
@@ -294,9 +294,9 @@ mod tests {
             // wire                  model              id                     stays   why
             (Wire::Messages,         "claude-opus-5",   "toolu_01-a",          true,   "Anthropic's own"),
             (Wire::Messages,         "claude-opus-5",   "functions.weather:0", false,  "Kimi's"),
-            (Wire::Messages,         "claude-opus-5",   "é",                   false,  "nothing of it is left"),
+            (Wire::Messages,         "claude-opus-5",   "é",                   false,  "no valid characters"),
             (Wire::Converse,         "anthropic.x",     "functions.weather:0", false,  "the same at Bedrock"),
-            (Wire::ChatCompletions,  "kimi-k2",         "functions.weather:0", true,   "it wants its own back"),
+            (Wire::ChatCompletions,  "kimi-k2",         "functions.weather:0", true,   "Kimi requires its own IDs"),
             (Wire::ChatCompletions,  "gpt-5",           &long,                 false,  "too long"),
             (Wire::Responses,        "gpt-5",           &long,                 false,  "too long"),
             (Wire::ChatCompletions,  "mistral-large",   "toolu_01",            false,  "9 letters and digits"),
@@ -368,7 +368,7 @@ mod tests {
         let rows = [
             (Wire::ChatCompletions, "gpt-5",        [Some(true), None]),
             (Wire::Responses,       "gpt-5",        [Some(true), None]),
-            (Wire::ChatCompletions, "llama",        [Some(true); 2]), // others are not so particular
+            (Wire::ChatCompletions, "llama",        [Some(true); 2]), // other vendors accept open schemas
             (Wire::CohereChat,      "command-a",    [Some(true); 2]),
         ];
         for (wire, model, strict) in rows {
@@ -385,7 +385,7 @@ mod tests {
         let rows = [
             ("json_object", "b",         &*spoken_of),
             ("text",        "b",         "System: a; User: b"),
-            ("json_object", "As JSON.",  "System: a; User: As JSON."), // it knows
+            ("json_object", "As JSON.",  "System: a; User: As JSON."), // the prompt already mentions JSON
         ];
         for (format, question, expected) in rows {
             let messages = [say("system", "a"), say("user", question)];
@@ -413,7 +413,7 @@ mod tests {
         assert_eq!(told(&suited(&body, Wire::Converse, "anthropic.claude")), texts);
         body["tools"] = json!([{"type": "function", "function": {"name": "f"}}]);
         body["tool_choice"] = json!("none");
-        // Claude can be told so, others have to do without.
+        // Claude supports `tool_choice: none`; for other models the tools are removed.
         for (model, tools) in [("anthropic.claude", 1), ("meta.llama4", 0)] {
             let request = suited(&body, Wire::Converse, model);
             assert_eq!((request.tools.len(), told(&request) == texts), (tools, tools == 0), "{model}");

@@ -121,7 +121,7 @@ mod tests {
         #[rustfmt::skip]
         let rows = [
             (422, r#"{"message":{"detail":[{"type":"extra_forbidden","loc":["body","stream_options"]}]}}"#, (true, false, false), "in Mistral's words"),
-            (400, "Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead.", (false, false, true), "only what was added is to blame"),
+            (400, "Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead.", (false, false, true), "only added fields are matched"),
             (400, "Invalid value for 'temperature'", (false, false, false), "the client's fault"),
             (500, "stream_options", (false, false, false), "no refusal"),
         ];
@@ -156,10 +156,10 @@ mod tests {
         let rows = [
             ("gpt-5",         Schema::OpenAi,      (false, false), Some(MaxCompletionTokens), "OpenAI's own"),
             ("mistral-large", Schema::OpenAi,      (false, false), Some(MaxTokens), "others know the older one"),
-            ("mistral-large", Schema::OpenAi,      (false, true),  Some(MaxCompletionTokens), "or not"),
-            ("gpt-4",         Schema::OpenAi,      (true, false),  Some(MaxTokens), "an imitator with OpenAI's names"),
+            ("mistral-large", Schema::OpenAi,      (false, true),  Some(MaxCompletionTokens), "unless it was rejected"),
+            ("gpt-4",         Schema::OpenAi,      (true, false),  Some(MaxTokens), "a compatible server with OpenAI's model names"),
             ("our-model",     Schema::AzureOpenAi, (false, false), Some(MaxCompletionTokens), "deployments have any name"),
-            ("m",             Schema::OpenAi,      (true, true),   None,        "nothing is left to say"),
+            ("m",             Schema::OpenAi,      (true, true),   None,        "both fields were rejected"),
         ];
         for (model, schema, (newer, older), want, why) in rows {
             assert_eq!(refused(newer, older).cap_field(schema, model), want, "{why}");

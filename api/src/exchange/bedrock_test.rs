@@ -1,4 +1,4 @@
-//! Bedrock's streams from their frames to the client: the same wherever they are cut, and ended as the client expects.
+//! Tests Bedrock streams from frames to client output: independence of chunk boundaries, and how streams end.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -11,7 +11,7 @@ use crate::canonical::Usage;
 use crate::framing::aws_event_stream::frame;
 use crate::wire::Wire;
 
-/// Begins a reply for a client.
+/// Creates a response processor for a client format.
 type Begin = fn(Wire) -> ResponseProcessor;
 
 const EVENT_STREAM: &str = "application/vnd.amazon.eventstream";
@@ -24,7 +24,7 @@ fn converse(client: Wire) -> ResponseProcessor {
     replies.begin_as(EVENT_STREAM)
 }
 
-/// Anthropic's words in Amazon's frames; the client speaks them or does not.
+/// Processes Anthropic events in AWS frames, for a client of any dialect.
 fn invoke(client: Wire) -> ResponseProcessor {
     ResponseContext::new(client, Wire::Messages, true).begin_as(EVENT_STREAM)
 }
@@ -124,14 +124,14 @@ fn how_streams_end() {
     let cases: [(Begin, Wire, Vec<u8>, bool, bool, bool); 13] = [
         // from    to        stream                                                    complete failed ended well
         (converse, chat,     [begun(), stopped(), figures()].concat(),                 true,    false, true),
-        (converse, chat,     [begun(), stopped()].concat(),                            true,    false, true),  // only the figures are missing
+        (converse, chat,     [begun(), stopped()].concat(),                            true,    false, true),  // only the usage is missing
         (converse, chat,     begun(),                                                  false,   false, false), // cut between frames
         (converse, chat,     cut(begun()),                                             false,   false, false), // cut inside one
         (converse, chat,     [begun(), cut(stopped())].concat(),                       false,   false, false),
         (converse, chat,     [begun(), stopped(), cut(figures())].concat(),            false,   false, false),
         (converse, chat,     [begun(), damaged(stopped())].concat(),                   false,   false, false),
-        (converse, messages, [begun(), exception("modelStreamErrorException")].concat(), false, true,  true),  // the client has been told
-        (converse, chat,     [begun(), stopped(), figures(), vec![7; 40]].concat(),    true,    false, true),  // not for the client any more
+        (converse, messages, [begun(), exception("modelStreamErrorException")].concat(), false, true,  true),  // the client received the error
+        (converse, chat,     [begun(), stopped(), figures(), vec![7; 40]].concat(),    true,    false, true),  // data after the end is ignored
         (converse, chat,     Vec::new(),                                               false,   false, false),
         (invoke,   messages, start.clone(),                                            false,   false, false),
         (invoke,   messages, [start.clone(), exception("throttlingException")].concat(), false, true,  true),
@@ -141,7 +141,7 @@ fn how_streams_end() {
         let (out, seen, ended) = pass_cut(|| from(to), &stream);
         assert_eq!((seen.complete, seen.failed, ended.is_ok()), (complete, failed, well), "{to:?} → {out}");
         let tidy = out.contains("[DONE]") || out.contains("message_stop");
-        assert_eq!(tidy, complete, "a tidy end only where the answer is whole: {out}");
+        assert_eq!(tidy, complete, "only a complete response has a terminal event: {out}");
         assert_eq!(out.contains("too much"), failed, "{out}");
     }
 }

@@ -1,4 +1,4 @@
-//! Answers that are not streamed: they pass as they are, and are read when they are whole.
+//! Tests that non-streaming responses pass through unchanged and are metered once complete.
 
 use bytes::Bytes;
 
@@ -6,7 +6,7 @@ use super::{Mode, ResponseContext, ResponseStats};
 use crate::canonical::Usage;
 use crate::wire::Wire;
 
-/// What left, what was seen, and whether the end was good.
+/// Returns the output, the stats, and whether `finish` succeeded.
 fn pass(wire: Wire, body: &str, cut: usize) -> (String, ResponseStats, bool) {
     let mut reply = ResponseContext::new(wire, wire, false).begin(false);
     assert_eq!(reply.mode(), Mode::Pass);
@@ -47,7 +47,7 @@ fn what_is_no_answer_passes_but_what_is_cut_short_is_told() {
     let cases = [
         // body                         whole  why
         ("{}",                          true),
-        ("[]",                          true),  // not ours to judge
+        ("[]",                          true),  // not validated
         ("hello",                       true),
         (r#"{"usage":{"prompt_tok"#,    false), // ends early
         ("",                            false),

@@ -1,4 +1,4 @@
-//! Cohere's chat on its way through: as it is, to and from other formats, and ended by the gateway.
+//! Tests Cohere chat: passthrough, translation in both directions, and streams that the gateway ends.
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
@@ -38,7 +38,7 @@ data: {"type":"message-end","delta":{"finish_reason":"TOOL_CALL","usage":{"bille
 
 "#;
 
-/// What is billed, not what the model read of Cohere's own.
+/// The billed units, which exclude the tokens of Cohere's own prompt.
 const BILLED: Usage = Usage {
     input: 37,
     cached_input: 20,
@@ -145,7 +145,7 @@ fn a_chat_stream_becomes_its_events() {
     let block = ["content-start", "content-delta", "content-end"];
     let call = ["tool-call-start", "tool-call-delta", "tool-call-end"];
     assert_eq!(names, [&["message-start"][..], &block, &block, &call, &["message-end"]].concat());
-    assert!(events.iter().all(|(name, event)| event["type"] == **name), "each says its name twice");
+    assert!(events.iter().all(|(name, event)| event["type"] == **name), "`type` matches the event name");
     assert_eq!(events.last().unwrap().1["delta"]["finish_reason"], "TOOL_CALL");
 }
 
@@ -164,14 +164,14 @@ fn whole_answers_are_read() {
     for client in [Wire::CohereChat, Wire::Messages] {
         let (seen, _) = read(&answer, client).unwrap();
         let usage = seen.usage.map(|usage| (usage.input, usage.output));
-        assert_eq!((usage, seen.output_bytes), (Some((9, 4)), 8), "nothing says what is billed");
+        assert_eq!((usage, seen.output_bytes), (Some((9, 4)), 8), "falls back to `tokens` without `billed_units`");
     }
     let mut failed = answer;
     failed["finish_reason"] = json!("ERROR");
     assert!(read(&failed, Wire::Messages).is_err(), "so that another backend is tried");
 }
 
-/// What a client of `endpoint` asks, and where `schema` gets it.
+/// Returns the upstream path and body for a request from `endpoint` to `schema`.
 fn sent(endpoint: Endpoint, schema: Schema, output_cap: Option<u64>) -> (String, Value) {
     let mut body = json!({"model": "m", "messages": [{"role": "user", "content": "Hi"}], "max_tokens": 90});
     if endpoint == Responses {

@@ -1,4 +1,4 @@
-//! What each provider is asked by each client who wants tokens counted, what becomes of the answer, and what is counted here.
+//! Tests token counting: the upstream request and client response for each dialect pair, and local estimates.
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
@@ -17,7 +17,7 @@ const PROMPT: &str = r#"{"model":"m","prompt":"hi"}"#;
 const CONTENTS: &str = r#"{"contents":[{"role":"user","parts":[{"text":"hi"}]}]}"#;
 const REQUEST: &str = r#"{"generateContentRequest":{"model":"models/m","contents":[{"role":"user","parts":[{"text":"hi"}]}],"generationConfig":{"topK":1}}}"#;
 
-/// The path and body of what leaves, and the client's answer to an upstream's.
+/// Returns the upstream path and body, and the client's response for the given upstream response.
 fn exchanged(
     (endpoint, body): (Endpoint, &str),
     (schema, prefix): (Schema, Option<&str>),
@@ -116,7 +116,7 @@ fn what_nobody_counts_is_estimated() {
         ((CountTokens, image),      "gpt-5",  json!({"input_tokens": 3 + 4 + 765})),
         ((CountContents, CONTENTS), "gpt-5",  json!({"totalTokens": 3 + 4 + 1})),
         ((Tokenize, CHAT),          "gpt-5",  json!({"count": 3 + 4 + 1, "max_model_len": 0, "tokens": []})),
-        ((Tokenize, PROMPT),        "gpt-5",  json!({"count": 1, "max_model_len": 0, "tokens": [3686]})),       // nothing around it
+        ((Tokenize, PROMPT),        "gpt-5",  json!({"count": 1, "max_model_len": 0, "tokens": [3686]})),       // no message overhead
         ((Tokenize, PROMPT),        "gpt-4",  json!({"count": 1, "max_model_len": 0, "tokens": [6151]})),
     ];
     for ((endpoint, body), model, expected) in cases {

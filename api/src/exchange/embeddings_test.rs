@@ -1,11 +1,11 @@
-//! Embeddings for providers that have words of their own: golden pairs of `testdata/embeddings`, and what is refused.
+//! Tests embeddings translation: the golden files in `testdata/embeddings`, and rejected requests.
 //!
-//! | file | is | made from |
+//! | file | content | generated from |
 //! | --- | --- | --- |
-//! | `upstream.json` | path and body of the request that leaves | `client.json` and `target.json` |
-//! | `client_reply.json` | the answer | `upstream_reply.json` |
+//! | `upstream.json` | path and body of the upstream request | `client.json` and `target.json` |
+//! | `client_reply.json` | the response | `upstream_reply.json` |
 //!
-//! `UPDATE_GOLDEN=1` renews the made ones; read them as a diff.
+//! `UPDATE_GOLDEN=1` regenerates these files; review the diff.
 #![expect(clippy::disallowed_methods, reason = "golden data are files")]
 
 use std::path::Path;
@@ -20,10 +20,10 @@ use crate::endpoint::{Endpoint, Schema};
 use crate::error::Untranslatable;
 use crate::peek::peek;
 
-/// Below this the walk has lost its way.
+/// Finding fewer cases means that the test data was not read correctly.
 const FEWEST_CASES: usize = 8;
 
-/// `target` names the schema, the model, and what else its backend has.
+/// `target` holds the schema, the model and the other backend settings.
 fn prepared(target: &Value, body: &str) -> Result<UpstreamRequest, Untranslatable> {
     let schema = Schema::ALL.into_iter().find(|schema| target["schema"] == schema.name());
     let region = "us-central1";

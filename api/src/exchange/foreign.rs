@@ -198,7 +198,7 @@ mod tests {
         assert_eq!(
             sent(&before),
             format!(r#"{{"messages":[{after}]}}"#),
-            "nor can it think on within a budget"
+            "budgeted thinking is removed too"
         );
     }
 

@@ -1,5 +1,5 @@
-//! Google's two schemas and Gemini's clients: what is sent, how streams without a last event pass, are translated and end,
-//! and whose errors say what.
+//! Tests Google's two schemas and Gemini clients: upstream requests, streams (which have no terminal event),
+//! and error translation.
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
@@ -36,7 +36,7 @@ const FIGURES: Usage = Usage {
     total: 13,
 };
 
-/// Begins a reply.
+/// Creates a response processor.
 type Begin = fn() -> ResponseProcessor;
 
 fn pass() -> ResponseProcessor {
@@ -93,7 +93,7 @@ fn how_streams_end() {
         // to         stream                               complete failed ended well
         (pass,        [STREAM, LAST].concat(),             true,    false, true),
         (pass,        [STREAM, LAST.trim_end()].concat(),  true,    false, true),  // no blank line
-        (pass,        STREAM.to_owned(),                   false,   false, false), // nobody said why it ended
+        (pass,        STREAM.to_owned(),                   false,   false, false), // no finish reason
         (pass,        [STREAM, &LAST[..60]].concat(),      false,   false, false), // cut inside
         (pass,        [STREAM, error].concat(),            false,   true,  true),
         (pass,        blocked.to_owned(),                  true,    false, true),  // nothing was generated
@@ -190,7 +190,7 @@ fn gemini_clients_bodies_pass_to_gemini() {
     let cases = [
         // cap      body                                                            sent
         (None,     r#"{"contents":[ 1.50 ]}"#,                                      r#"{"contents":[ 1.50 ]}"#),
-        (None,     r#"{"model":"models/m","contents":[]}"#,                         r#"{"contents":[]}"#), // the path says it
+        (None,     r#"{"model":"models/m","contents":[]}"#,                         r#"{"contents":[]}"#), // the model is in the path
         (Some(50), r#"{"contents":[]}"#,                                            r#"{"contents":[],"generationConfig":{"maxOutputTokens":50}}"#),
         (Some(50), r#"{"generationConfig":{"topK":1,"maxOutputTokens":60}}"#,       r#"{"generationConfig":{"topK":1,"maxOutputTokens":50}}"#),
         (Some(50), r#"{"generationConfig":{"maxOutputTokens":40}}"#,                r#"{"generationConfig":{"maxOutputTokens":40}}"#), // never raised
@@ -260,7 +260,7 @@ fn errors_are_told_in_the_clients_words() {
     let long = r#"{"error":{"code":400,"message":"The input token count (9) exceeds the maximum number of tokens allowed (8).","status":"INVALID_ARGUMENT"}}"#;
     #[rustfmt::skip]
     let cases = [
-        // upstream        client           status body     expected in the answer
+        // upstream        client           status body     expected in the response
         (GenerateContent, GenerateContent, 429, google,     r#""details":[]"#), // untouched
         (GenerateContent, ChatCompletions, 429, google,     r#"{"error":{"message":"slow","type":"rate_limit_error","param":null,"code":"rate_limit_exceeded"}}"#),
         (GenerateContent, Messages,        429, &listed,    r#"{"type":"error","error":{"type":"rate_limit_error","message":"slow"},"request_id":"q"}"#),

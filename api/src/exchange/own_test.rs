@@ -1,4 +1,4 @@
-//! What one provider's API alone has, from clients of other dialects.
+//! Tests provider-specific fields sent by clients of other dialects.
 
 use bytes::Bytes;
 use http::HeaderMap;

@@ -1,4 +1,4 @@
-//! Where batches are cut, and that nothing is lost on the way there and back.
+//! Tests how embedding batches are split and how their responses are joined.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -42,15 +42,15 @@ fn each_part_is_as_large_as_it_may_be() {
     let cases = [
         // target                                 input                     texts of each part      why
         ((AwsBedrock, "amazon.titan-embed-text"), texts(3, 9),              &[1, 1, 1][..]),        // one a call
-        ((AwsBedrock, "amazon.titan-embed-text"), texts(1, 900),            &[]),                   // whole
+        ((AwsBedrock, "amazon.titan-embed-text"), texts(1, 900),            &[]),                   // not split
         ((AwsBedrock, "amazon.titan-embed-text"), json!("long enough"),     &[]),                   // no list
         ((AwsBedrock, "amazon.titan-embed-text"), json!([1, 2, 3, 4, 5]),   &[]),                   // one, in tokens
         ((AwsBedrock, "cohere.embed-v4:0"),       texts(200, 1),            &[96, 96, 8]),
         ((Cohere, "embed-v4.0"),                  texts(96, 500),           &[]),
         ((GcpVertexAi, "gemini-embedding-001"),   texts(2, 1),              &[1, 1]),
         (old,                                     texts(251, 1),            &[250, 1]),
-        (old,                                     texts(5, 15_998),         &[2, 2, 1]),            // 8,000 tokens each, so to speak
-        (old,                                     texts(2, 50_000),         &[1, 1]),               // too long alone: for Google to say
+        (old,                                     texts(5, 15_998),         &[2, 2, 1]),            // estimated at 8,000 tokens each
+        (old,                                     texts(2, 50_000),         &[1, 1]),               // too long alone: left for Google to reject
         ((OpenAi, "text-embedding-3-small"),      texts(2_048, 8),          &[]),
         ((OpenAi, "text-embedding-3-small"),      texts(2_049, 1),          &[2_048, 1]),
         ((OpenAi, "text-embedding-3-small"),      json!(vec![[1, 2]; 2_049]), &[2_048, 1]),         // each in tokens
@@ -92,6 +92,6 @@ fn answers_are_joined_in_order_and_their_tokens_added() {
     assert_eq!(serde_json::from_slice::<Value>(&body).unwrap(), expected);
 
     let (reply, _) = join(&[part(Some(5), &two), part(None, &one)]).unwrap();
-    assert_eq!(reply.stats().usage, None, "a sum that lacks a part is none");
+    assert_eq!(reply.stats().usage, None, "no total if a part has no usage");
     assert!(join(&[part(None, &json!({"error": "no"}))]).is_err());
 }

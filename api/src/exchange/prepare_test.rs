@@ -1,4 +1,4 @@
-//! What each upstream is sent, and that nothing more is changed than must be.
+//! Tests the request sent to each upstream, and that only the necessary fields change.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -77,17 +77,17 @@ fn bodies_that_pass_change_where_they_must() {
     let azure = Asked { schema: AzureOpenAi, ..renamed };
     #[rustfmt::skip]
     let cases = [
-        // endpoint       asked                 body                                                    sent
+        // endpoint       options               body                                                    sent
         (ChatCompletions, &PLAIN,               r#"{"model":"m"}"#,                                     r#"{"model":"m"}"#),
         (ChatCompletions, &renamed,             r#"{"model":"m","x":1}"#,                               r#"{"model":"n\"","x":1}"#),
         (Embeddings,      &azure,               r#"{"model":"m","x":1}"#,                               r#"{"model":"n\"","x":1}"#),
-        // Usage is asked for on streams of choices.
+        // Chat and completions streams request usage.
         (ChatCompletions, &PLAIN,               r#"{"model":"m","stream":true}"#,                       r#"{"model":"m","stream":true,"stream_options":{"include_usage":true}}"#),
         (Completions,     &PLAIN,               r#"{"model":"m","stream":true,"stream_options":null}"#, r#"{"model":"m","stream":true,"stream_options":{"include_usage":true}}"#),
         (ChatCompletions, &PLAIN,               r#"{"model":"m","stream_options":{"include_usage":false,"x":[1]},"stream":true}"#, r#"{"model":"m","stream_options":{"include_usage":true,"x":[1]},"stream":true}"#),
         (ChatCompletions, &PLAIN,               r#"{"model":"m","stream":true,"stream_options":{"include_usage":true}}"#, r#"{"model":"m","stream":true,"stream_options":{"include_usage":true}}"#),
         (Responses,       &PLAIN,               r#"{"model":"m","stream":true}"#,                       r#"{"model":"m","stream":true}"#),
-        // A cap goes where the body has its own, and never raises it.
+        // The cap uses the body's own limit field and never raises its value.
         (ChatCompletions, &capped,              r#"{"model":"m"}"#,                                     r#"{"model":"m","max_tokens":50}"#),
         (ChatCompletions, &openais,             r#"{"model":"gpt-5"}"#,                                 r#"{"model":"gpt-5","max_completion_tokens":50}"#),
         (ChatCompletions, &capped,              r#"{"model":"m","max_tokens":60}"#,                     r#"{"model":"m","max_tokens":50}"#),
@@ -122,7 +122,7 @@ fn messages_pass_to_anthropic() {
         (Some(2000), r#"{"model":"m","thinking":{"type":"enabled","budget_tokens":4000},"max_tokens":9000}"#, r#"{"model":"m","thinking":{"type":"enabled","budget_tokens":1999},"max_tokens":2000}"#),
         (Some(5000), r#"{"model":"m","thinking":{"type":"enabled","budget_tokens":4000},"max_tokens":9000}"#, r#"{"model":"m","thinking":{"type":"enabled","budget_tokens":4000},"max_tokens":5000}"#),
         (Some(1024), r#"{"model":"m","thinking":{"type":"enabled","budget_tokens":4000},"max_tokens":9000}"#, r#"{"model":"m","max_tokens":1024}"#),
-        (Some(9000), r#"{"model":"m","thinking":{"type":"enabled","budget_tokens":4000},"max_tokens":90}"#,   r#"{"model":"m","thinking":{"type":"enabled","budget_tokens":4000},"max_tokens":90}"#), // the client's own fault stays
+        (Some(9000), r#"{"model":"m","thinking":{"type":"enabled","budget_tokens":4000},"max_tokens":90}"#,   r#"{"model":"m","thinking":{"type":"enabled","budget_tokens":4000},"max_tokens":90}"#), // the client's error is not corrected
         (Some(5),    r#"{"model":"m","thinking":{"type":"adaptive"},"max_tokens":90}"#,                       r#"{"model":"m","thinking":{"type":"adaptive"},"max_tokens":5}"#),
     ];
     for (cap, body, sent) in cases {
@@ -149,7 +149,7 @@ fn bedrock_has_model_and_stream_in_the_path() {
     let anthropic_capped = Asked { cap: Some(5), ..anthropic };
     #[rustfmt::skip]
     let cases = [
-        // endpoint       asked              body                                    path                                    sent
+        // endpoint       options            body                                    path                                    sent
         (ChatCompletions, &plain,            chat,                                   "/model/m/converse",                    r#"{"messages":[],"inferenceConfig":{"maxTokens":9}}"#),
         (Messages,        &plain,            messages,                               "/model/m/converse-stream",             r#"{"messages":[],"inferenceConfig":{"maxTokens":9}}"#),
         (ChatCompletions, &uncapped,         r#"{"model":"m","messages":[]}"#,       "/model/m/converse",                    r#"{"messages":[],"inferenceConfig":{"maxTokens":50}}"#),
@@ -162,7 +162,7 @@ fn bedrock_has_model_and_stream_in_the_path() {
         let request = prepared(endpoint, &Bytes::from(body), asked).unwrap();
         assert_eq!((&*request.path, &*request.body.concat()), (path, sent.as_bytes()), "{endpoint:?} {body}");
         let accepts: Vec<_> = request.headers.iter().filter(|(name, _)| name == "accept").collect();
-        assert_eq!(accepts.len(), 1, "the client's own must not decide: {accepts:?}");
+        assert_eq!(accepts.len(), 1, "the client's Accept header must be overridden: {accepts:?}");
     }
 }
 
@@ -250,7 +250,7 @@ fn headers_that_are_set() {
     assert_eq!(request.headers, [(http::header::CONTENT_TYPE, json)]);
 }
 
-/// What only the Responses API takes goes there, and to chat completions where that is all there is.
+/// Requests that need the Responses API use it, unless the backend supports only chat completions.
 #[test]
 fn which_of_openais_paths_carries_a_request() {
     const TOOLS: &str = r#""tools":[{"name":"f","input_schema":{}}]"#;
@@ -261,13 +261,13 @@ fn which_of_openais_paths_carries_a_request() {
         // endpoint      model      has              members                                               path        why
         (Responses,      "m",       ApiSupport::Responses,  r#""input":"x""#.to_owned(),                          responses),
         (Responses,      "m",       ApiSupport::ChatOnly,   r#""input":"x""#.to_owned(),                          chat),
-        (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS}"#),                  responses), // it thinks unasked
+        (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS}"#),                  responses), // reasons by default
         (Messages,       "gpt-5.6", ApiSupport::ChatOnly,   format!(r#""messages":[],{TOOLS}"#),                  chat),
         (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS},"thinking":{{"type":"disabled"}}"#), chat),
         (Messages,       "gpt-5.6", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS},"stop_sequences":["x"]"#), chat),
         (Messages,       "gpt-5.6", ApiSupport::Responses,  r#""messages":[]"#.to_owned(),                        chat),
         (Messages,       "gpt-5.2", ApiSupport::Responses,  format!(r#""messages":[],{TOOLS}"#),                  chat),
-        (ChatCompletions, "gpt-5.6", ApiSupport::Responses, format!(r#""messages":[],{FUNCTIONS}"#),              chat),      // not asked for thought
+        (ChatCompletions, "gpt-5.6", ApiSupport::Responses, format!(r#""messages":[],{FUNCTIONS}"#),              chat),      // no reasoning requested
         (ChatCompletions, "gpt-5.6", ApiSupport::Responses, format!(r#""messages":[],{FUNCTIONS},"reasoning_effort":"low""#), responses),
         (ChatCompletions, "gpt-5.6", ApiSupport::Responses, format!(r#""messages":[],{FUNCTIONS},"reasoning_effort":"low","n":2"#), chat), // can't be translated
     ];

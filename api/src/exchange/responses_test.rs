@@ -1,5 +1,5 @@
-//! Clients of the Responses API behind every other format: the same wherever the upstream's stream is cut, and ended as
-//! they expect.
+//! Tests Responses API clients against backends of other formats: independence of chunk boundaries, and how
+//! streams end.
 #![expect(clippy::disallowed_methods, reason = "the streams are those of the golden pairs")]
 
 use std::path::Path;
@@ -63,7 +63,7 @@ fn the_gateway_can_end_them() {
     let response = &data["response"];
     assert_eq!(name, "response.incomplete");
     assert_eq!(response["incomplete_details"]["reason"], "max_output_tokens");
-    assert_eq!(response["output"][1]["content"][0]["text"], "Hé\n", "what was said so far: {response}");
+    assert_eq!(response["output"][1]["content"][0]["text"], "Hé\n", "the output so far: {response}");
     assert_eq!(response["usage"]["output_tokens"], 4);
 
     let error = ApiError::from_kind(ErrorKind::Upstream, "gone".to_owned());

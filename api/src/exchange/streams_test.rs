@@ -1,4 +1,4 @@
-//! Streams that pass: what leaves and what is seen, wherever the stream is cut, and how the gateway ends one itself.
+//! Tests passthrough streams: output and stats at every chunk boundary, and streams that the gateway ends.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -92,7 +92,7 @@ fn begin(wire: Wire, asks_usage: bool) -> ResponseProcessor {
     ResponseContext::new(wire, wire, asks_usage).begin(true)
 }
 
-/// What left and what was seen; the end may be an error.
+/// Returns the output, the stats and the final result.
 pub(super) fn pass(
     mut reply: ResponseProcessor,
     chunks: &[&[u8]],
@@ -106,7 +106,7 @@ pub(super) fn pass(
     (String::from_utf8(out.concat()).unwrap(), reply.stats().clone(), ended)
 }
 
-/// The same wherever it is cut.
+/// Like `pass`, and asserts the same result at every chunk boundary.
 pub(super) fn pass_cut<S: AsRef<[u8]> + ?Sized>(
     begin: impl Fn() -> ResponseProcessor,
     stream: &S,
@@ -202,12 +202,12 @@ fn how_streams_end() {
     let cases = [
         // wire                stream                                         appended  complete failed  ended well
         (Wire::ChatCompletions, [CHAT, DONE].concat(),                        "",       true,    false,  true),
-        (Wire::ChatCompletions, CHAT.to_owned(),                              DONE,     true,    false,  true),  // said why it stopped: only [DONE] is missing
-        (Wire::ChatCompletions, [CHAT, ": ping"].concat(),                    DONE,     true,    false,  true),  // half a comment is no loss
+        (Wire::ChatCompletions, CHAT.to_owned(),                              DONE,     true,    false,  true),  // has a finish reason: only [DONE] is missing
+        (Wire::ChatCompletions, [CHAT, ": ping"].concat(),                    DONE,     true,    false,  true),  // a partial comment is dropped
         (Wire::ChatCompletions, CHAT.split_inclusive("\n\n").take(2).collect(), "",     false,   false,  false), // truncated
         (Wire::ChatCompletions, String::new(),                                "",       false,   false,  false),
         (Wire::ChatCompletions, [CHAT, "data: [DONE]"].concat(),              "\n\n",   true,    false,  true),  // no blank line
-        (Wire::ChatCompletions, format!("{refused}\n\n"),                     "",       false,   true,   true),  // the client has been told
+        (Wire::ChatCompletions, format!("{refused}\n\n"),                     "",       false,   true,   true),  // the client received the error
         (Wire::Responses,       RESPONSES.to_owned(),                         "",       false,   false,  false),
         (Wire::Responses,       RESPONSES_END.replace("response.completed", "response.incomplete"), "", true, false, true),
         (Wire::Responses,       RESPONSES_END.replace("response.completed", "response.failed"), "",     true, true,  true),
@@ -271,7 +271,7 @@ pub(super) fn events(parts: &[Bytes]) -> Vec<(String, Value)> {
     events
 }
 
-/// What follows `stream` and half an event when the gateway ends it.
+/// Feeds `stream` and a partial event, calls `end`, and returns the events that it emits.
 pub(super) fn ended(
     wire: Wire,
     stream: &str,

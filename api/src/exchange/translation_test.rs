@@ -1,5 +1,5 @@
-//! Answers on their way from one format to another: the same wherever the stream is cut, and ended as the client
-//! expects in every case. What each format's events look like is tested beside its codec.
+//! Tests response translation: independence of chunk boundaries, and how streams end. Each format's events are
+//! tested with its codec.
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
@@ -16,7 +16,7 @@ use crate::error::{ApiError, ErrorKind};
 use crate::peek::peek;
 use crate::wire::Wire;
 
-/// Begins a reply.
+/// Creates a response processor.
 type Begin = fn() -> ResponseProcessor;
 
 fn to_messages() -> ResponseProcessor {
@@ -79,11 +79,11 @@ fn how_translated_streams_end() {
         let (out, seen, ended) = pass_cut(to, &stream);
         assert_eq!((seen.complete, seen.failed, ended.is_ok()), (complete, failed, well), "{stream} → {out}");
         let tidy = out.contains("[DONE]") || out.contains("message_stop");
-        assert_eq!(tidy, complete, "a tidy end only where the answer is whole: {out}");
+        assert_eq!(tidy, complete, "only a complete response has a terminal event: {out}");
     }
 }
 
-/// The upstream's terminal event counts once, and an error is the last word.
+/// The terminal event is sent once, and nothing follows an error.
 #[test]
 fn nothing_follows_the_end() {
     let error = "data: {\"error\":{\"message\":\"o\"}}\n\n";
@@ -233,6 +233,6 @@ fn translated_requests() {
     assert_eq!((&sent["model"], &sent["max_tokens"]), (&Value::from("up"), &Value::from(50)));
     let versions: Vec<_> =
         request.headers.iter().filter(|(name, _)| belongs_to(Dialect::Anthropic, name)).collect();
-    assert_eq!(versions.len(), 1, "ours, since the client's do not pass: {versions:?}");
+    assert_eq!(versions.len(), 1, "the gateway's version replaces the client's: {versions:?}");
     assert_eq!(versions[0].1, "2023-06-01");
 }

@@ -1,4 +1,4 @@
-//! Frames: Amazon's own test vectors, every cut, and everything that must not be believed.
+//! Tests frame parsing with Amazon's test vectors, every chunk boundary, and invalid frames.
 
 use super::{
     BYTE, BYTES, EVENT_LIMIT_BYTES, FALSE, INTEGER, Kind, LONG, SHORT, Splitter, TIMESTAMP, TRUE, UUID,
@@ -8,7 +8,7 @@ use super::{frame, framed};
 /// A frame's kind and payload.
 type Read = (String, Vec<u8>);
 
-/// What comes out of `stream` in pieces: kind and payload of each frame, and how it ended.
+/// Feeds the chunks and returns each frame's kind and payload, and the final state.
 fn read(pieces: &[&[u8]]) -> (Vec<Read>, Result<bool, String>) {
     let mut splitter = Splitter::default();
     let mut read = Vec::new();
@@ -75,7 +75,7 @@ fn is_border(stream: &[u8], cut: usize) -> bool {
     at == cut
 }
 
-/// Any byte that changes on the way is noticed, and nothing of that frame is handed out.
+/// Any corrupted byte is detected, and the frame is not returned.
 #[test]
 fn damage_is_noticed() {
     let stream = frame(&[(":event-type", "a")], b"payload");
@@ -149,7 +149,7 @@ fn headers_of_every_type_are_passed_over() {
     assert!(ended.unwrap_err().contains("novel"));
 }
 
-/// A long stream keeps no more than what has not been handed out.
+/// The splitter buffers only data that it has not yet returned.
 #[test]
 fn memory_does_not_grow() {
     let one = frame(&[(":event-type", "a")], &[b'x'; 1_000]);

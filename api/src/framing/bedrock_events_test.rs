@@ -1,4 +1,4 @@
-//! What becomes of Bedrock's frames.
+//! Tests the conversion of Bedrock frames to server-sent events.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -55,7 +55,7 @@ fn faults_are_told_after_what_came_before_them() {
     let chunk = |payload: &[u8]| frame(&[(":event-type", "chunk")], payload);
     #[rustfmt::skip]
     let cases = [
-        // what follows a sound event   said
+        // what follows a valid event   error message
         (event[..20].to_vec(),          "inside an event"),
         (chunk(b"{}"),                  "without `bytes`"),
         (chunk(b"[1"),                  "without `bytes`"),

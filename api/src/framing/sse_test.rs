@@ -1,11 +1,11 @@
-//! The standard's rules as a table, each stream cut at every place.
+//! Tests the rules of the SSE standard, with each stream split at every offset.
 
 use super::{EVENT_LIMIT_BYTES, Splitter};
 
 /// Name and data of each event that carries data.
 type Events = Vec<(Option<String>, String)>;
 
-/// The same as a table writes it.
+/// `Events` in the form that the test table uses.
 type Expected<'a> = &'a [(Option<&'a str>, &'a str)];
 
 fn split(chunks: &[&[u8]]) -> Events {
@@ -42,7 +42,7 @@ fn follows_the_standard_wherever_it_is_cut() {
         (": hi\n\n: ho\n\ndata: a\n\n",           &[(None, "a")]),                // heartbeats
         ("id: 7\nretry: 5\nfoo: b\ndata: a\n\n",  &[(None, "a")]),                // fields of no concern here
         ("\u{feff}data: a\n\ndata: b\n\n",        &[(None, "a"), (None, "b")]),   // a byte order mark leads
-        ("data: a\n\n\u{feff}data: b\n\n",        &[(None, "a")]),                // and only leads
+        ("data: a\n\n\u{feff}data: b\n\n",        &[(None, "a")]),                // but only at the start
         ("\n\n\ndata: a\n\n\n\n",                 &[(None, "a")]),                // blank lines more than needed
         ("data: a\n\ndata: b\n",                  &[(None, "a")]),                // cut off: no event
     ];

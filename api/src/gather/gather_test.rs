@@ -1,4 +1,4 @@
-//! Streams as upstreams send them, and the answers that they would have written in one piece.
+//! Tests the assembly of upstream streams into non-streaming responses.
 
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ fn events(events: &[Value]) -> String {
     })
 }
 
-/// Put together from a stream that is cut into pieces of so many bytes; landed where a usage is given.
+/// Assembles a response from a stream fed in fixed-size chunks. Truncates the response if a usage is given.
 fn gathered(wire: Wire, stream: &str, piece: usize, landed: Option<Usage>) -> (Value, ResponseStats) {
     let (mut gather, mut seen) = (Gather::new(wire).unwrap(), ResponseStats::default());
     for piece in stream.as_bytes().chunks(piece) {

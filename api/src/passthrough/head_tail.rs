@@ -96,8 +96,8 @@ mod tests {
         let cases = [
             // body                                                                              input     why
             (format!(r#"{{"model":"m","choices":["{long}"],{usage}}}"#),                         Some(3)), // the usual order
-            (format!(r#"{{"model":"m","data":["{long}"],{usage},"system_fingerprint":"f"}} "#),  Some(3)), // something behind it
-            (format!(r#"{{"choices":["{long}"],"model":"m",{usage}}}"#),                         None),    // the model is behind the long part
+            (format!(r#"{{"model":"m","data":["{long}"],{usage},"system_fingerprint":"f"}} "#),  Some(3)), // another field follows
+            (format!(r#"{{"choices":["{long}"],"model":"m",{usage}}}"#),                         None),    // the model comes after the long part
             (format!(r#"{{"model":"m","choices":["{long}",{{{usage}}}]}}"#),                     None),    // not the top level's
             (format!(r#"{{"model":"m","choices":["{long}\"usage\":{{}}"]}}"#),                   None),    // inside a string
             (format!(r#"{{"model":"m",{usage},"choices":["{long}{long}{long}"]}}"#),             None),    // not at the end

@@ -162,7 +162,7 @@ mod tests {
     use crate::bound::media::MediaEstimate;
     use crate::framing::sse::Splitter;
 
-    /// Usage, likely input, bytes of text, whether it is complete.
+    /// Usage, estimated input, text bytes, and whether the response is complete.
     type Noted = (Option<(u64, u64)>, Option<u64>, u64, bool);
 
     fn noted(stats: &ResponseStats) -> Noted {
@@ -176,8 +176,8 @@ mod tests {
         let rows: [(&str, Noted); 6] = [
             (r#"{"text":"abc","usage":{"type":"tokens","input_tokens":14,"output_tokens":45,"total_tokens":59}}"#, (Some((14, 45)), Some(5), 3, false)),
             (r#"{"text":"abc","usage":{"type":"duration","seconds":27}}"#,                  (None, Some(280), 3, false)),  // by time
-            (r#"{"text":"abc","duration":8.47}"#,                                           (None, Some(90), 3, false)),   // its ninth second has begun
-            (r#"{"text":"abc"}"#,                                                           (None, Some(5), 3, false)),    // as was likely
+            (r#"{"text":"abc","duration":8.47}"#,                                           (None, Some(90), 3, false)),   // rounded up to 9 s
+            (r#"{"text":"abc"}"#,                                                           (None, Some(5), 3, false)),    // the estimate is kept
             ("1\n00:00:00,000 --> 00:00:01,000\nabc\n",                                     (None, Some(5), 36, false)),   // srt
             ("",                                                                            (None, Some(5), 0, false)),    // silence
         ];
@@ -198,7 +198,7 @@ mod tests {
         let done = |kind: &str| format!(r#"{{"type":"{kind}",{USAGE}}}"#);
         #[rustfmt::skip]
         let rows: [(Vec<String>, Noted, &str); 5] = [
-            (vec![r#"{"type":"speech.audio.delta","audio":"AAAA"}"#.into(), done("speech.audio.done")], (Some((1, 2)), None, 0, true), "sound is no text"),
+            (vec![r#"{"type":"speech.audio.delta","audio":"AAAA"}"#.into(), done("speech.audio.done")], (Some((1, 2)), None, 0, true), "audio is not counted as text"),
             (vec![r#"{"type":"transcript.text.delta","delta":"abc"}"#.into()],                          (None, None, 3, false),        "not over"),
             (vec![done("transcript.text.done")],                                                        (Some((1, 2)), None, 0, true), "over"),
             (vec![done("image_edit.completed"), done("image_edit.completed")],                          (Some((2, 4)), None, 0, true), "two images, each counted alone"),

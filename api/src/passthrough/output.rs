@@ -97,8 +97,8 @@ mod tests {
         output.finish(&raw(&json!({"type": "reasoning", "id": "rs", "summary": ["x"]})));
         output.begin(&raw(&json!({"type": "message", "id": "msg", "status": "in_progress", "content": []})));
         let first = json!({"type": "reasoning", "id": "rs", "summary": ["x"]});
-        assert_eq!(so_far(&output), json!([first]), "nothing is said yet");
-        // A character may come in two halves.
+        assert_eq!(so_far(&output), json!([first]), "the message has no text yet");
+        // A surrogate pair may be split across deltas.
         for delta in [r#""a \"b\"\n""#, r#""\ud83e""#, r#""\udd80""#] {
             output.push_text(&RawValue::from_string(delta.to_owned()).unwrap());
         }

@@ -213,7 +213,7 @@ mod tests {
             (r#"{"prompt_tokens":9,"completion_tokens":4}"#,                                                [9, 0, 0, 4, 0, 13]),  // no total
             (r#"{"prompt_tokens":9,"completion_tokens":4,"total_tokens":13,"prompt_tokens_details":{"cached_tokens":5,"cache_write_tokens":2},"completion_tokens_details":{"reasoning_tokens":3}}"#, [9, 5, 2, 4, 3, 13]),
             (r#"{"input_tokens":9,"output_tokens":4,"total_tokens":13,"input_tokens_details":{"cached_tokens":5},"output_tokens_details":{"reasoning_tokens":3}}"#, [9, 5, 0, 4, 3, 13]),
-            (r#"{"prompt_tokens":9,"completion_tokens":4,"total_tokens":16,"completion_tokens_details":{"reasoning_tokens":3}}"#, [9, 0, 0, 7, 3, 16]), // reasoning beside
+            (r#"{"prompt_tokens":9,"completion_tokens":4,"total_tokens":16,"completion_tokens_details":{"reasoning_tokens":3}}"#, [9, 0, 0, 7, 3, 16]), // reasoning is reported separately
             (r#"{"prompt_tokens":9,"completion_tokens":4,"prompt_cache_hit_tokens":6,"prompt_tokens_details":null}"#, [9, 6, 0, 4, 0, 13]),
             (r#"{"prompt_tokens":9,"completion_tokens":4,"cached_tokens":6}"#,                              [9, 6, 0, 4, 0, 13]),
             ("{}",                                                                                          [0, 0, 0, 0, 0, 0]),
@@ -235,7 +235,7 @@ mod tests {
             (r#"{"input_tokens":10,"cache_read_input_tokens":100,"cache_creation_input_tokens":20,"output_tokens":1}"#, [130, 100, 20, 1, 0, 131]),
             (r#"{"output_tokens":7}"#,                                                                       [130, 100, 20, 7, 0, 137]), // the rest stays
             (r#"{"input_tokens":12,"cache_read_input_tokens":null,"output_tokens":9,"output_tokens_details":{"thinking_tokens":4}}"#, [132, 100, 20, 9, 4, 141]),
-            (r#"{"cache_read_input_tokens":0}"#,                                                             [32, 0, 20, 9, 4, 41]),    // zero is a figure
+            (r#"{"cache_read_input_tokens":0}"#,                                                             [32, 0, 20, 9, 4, 41]),    // zero replaces the earlier count
         ];
         let mut tokens = AnthropicTokens::default();
         for (json, expected) in steps {
@@ -248,7 +248,7 @@ mod tests {
     fn anthropic_says_what_it_bills_by() {
         #[rustfmt::skip]
         let steps = [
-            (r#"{"input_tokens":1}"#,                                   None,                "it does not say"),
+            (r#"{"input_tokens":1}"#,                                   None,                "not reported"),
             (r#"{"service_tier":"standard","inference_geo":"global"}"#, Some(("", "")),      "as usual"),
             (r#"{"speed":"fast","inference_geo":"us"}"#,                Some(("fast", "us")), "both cost more"),
             (r#"{"output_tokens":7}"#,                                  Some(("fast", "us")), "the rest stays"),

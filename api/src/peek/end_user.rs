@@ -53,13 +53,13 @@ mod tests {
     fn end_users_are_named_as_the_dialect_has_it() {
         #[rustfmt::skip]
         let rows: [(Endpoint, &str, Option<&str>, &str); 10] = [
-            (ChatCompletions, r#""user":"u-1""#,                                 Some("u-1"),  "OpenAI's older word"),
+            (ChatCompletions, r#""user":"u-1""#,                                 Some("u-1"),  "OpenAI's older field"),
             (Responses,       r#""user":"u-1","safety_identifier":"s-1""#,       Some("s-1"),  "the newer one counts"),
-            (Embeddings,      r#""safety_identifier":null,"user":"u-1""#,        Some("u-1"),  "null says nothing"),
+            (Embeddings,      r#""safety_identifier":null,"user":"u-1""#,        Some("u-1"),  "null is ignored"),
             (ChatCompletions, r#""user":"a\u0062c""#,                            Some("abc"),  "with an escape"),
             (ChatCompletions, r#""metadata":{"user_id":"u-1"}"#,                 None,         "OpenAI's metadata is the client's own"),
             (Messages,        r#""metadata": {"x":1,"user_id":"u-1"}"#,          Some("u-1"),  "Anthropic's"),
-            (Messages,        r#""metadata":{},"user":"u-1""#,                   None,         "it has no other"),
+            (Messages,        r#""metadata":{},"user":"u-1""#,                   None,         "Messages has no `user` field"),
             (ChatCompletions, r#""user":"""#,                                    None,         "no name"),
             (ChatCompletions, r#""user":7"#,                                     None,         "no text"),
             (ChatCompletions, r#""stream":false"#,                               None,         "nobody"),

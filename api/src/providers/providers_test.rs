@@ -59,10 +59,10 @@ fn google_is_called_in_a_project_or_below_a_prefix() {
         // schema     project prefix                        path                                                                why
         (GcpVertexAi,  true,  None,                         Some("/v1/projects/p/locations/us-central1/publishers/google/models/m:streamGenerateContent?alt=sse")),
         (GcpAnthropic, true,  None,                         Some("/v1/projects/p/locations/us-central1/publishers/anthropic/models/m:streamRawPredict")),
-        (GcpVertexAi,  false, Some("v1beta"),               Some("/v1beta/models/m:streamGenerateContent?alt=sse")), // by a key
+        (GcpVertexAi,  false, Some("v1beta"),               Some("/v1beta/models/m:streamGenerateContent?alt=sse")), // with an API key
         (GcpVertexAi,  false, Some("v1/publishers/google"), Some("/v1/publishers/google/models/m:streamGenerateContent?alt=sse")),
         (GcpVertexAi,  false, None,                         None),
-        (GcpAnthropic, false, Some("v1"),                   None), // there only
+        (GcpAnthropic, false, Some("v1"),                   None), // requires a project
     ];
     for (schema, in_project, prefix, expected) in cases {
         let whole = Address { prefix, ..plain(Wire::GenerateContent) };
@@ -119,7 +119,7 @@ fn every_provider_is_complete() {
     let mut names = Vec::new();
     for schema in Schema::ALL {
         let provider = provider(schema);
-        assert!(!names.contains(&provider.name), "{} is told apart by its name", provider.name);
+        assert!(!names.contains(&provider.name), "{} must have a unique name", provider.name);
         names.push(provider.name);
         let carried: Vec<_> = Endpoint::ALL.into_iter().filter_map(provider.wire).collect();
         assert!(!carried.is_empty(), "{} serves something", provider.name);

@@ -1,4 +1,4 @@
-//! What goes wrong: the golden files, by what they are, and a request of each endpoint to each schema.
+//! Fuzzing inputs: the golden files by kind, and a request from each endpoint to each schema.
 
 use std::path::Path;
 
@@ -13,11 +13,11 @@ use tollgate_api::peek::{Peek, peek};
 /// Every golden file.
 #[derive(Default)]
 pub(crate) struct Corpus {
-    /// Bodies of clients and to upstreams.
+    /// Client and upstream request bodies.
     pub(crate) requests: Vec<Vec<u8>>,
-    /// Whole answers, either way.
+    /// Client and upstream non-streaming responses.
     pub(crate) replies: Vec<Vec<u8>>,
-    /// Streams, either way.
+    /// Client and upstream streams.
     pub(crate) streams: Vec<String>,
 }
 
@@ -48,7 +48,7 @@ impl Corpus {
     }
 }
 
-/// How answers are read, for each endpoint and schema that go together.
+/// Returns a response context for each supported pair of endpoint and schema.
 pub(crate) fn exchanges() -> Vec<(Endpoint, Schema, ResponseContext)> {
     let said = json!([{"role": "user", "content": "Hello?"}]);
     let bodies = [
@@ -93,7 +93,7 @@ pub(crate) fn target(schema: Schema, edits: &BodyEdits, output_cap: Option<u64>)
     }
 }
 
-/// A stream of server-sent events in Amazon's frames.
+/// Wraps server-sent events in AWS event stream frames.
 pub(crate) fn frames(stream: &str) -> Vec<u8> {
     let mut out = Vec::new();
     for block in stream.split_terminator("\n\n") {
@@ -103,7 +103,7 @@ pub(crate) fn frames(stream: &str) -> Vec<u8> {
         for (header, value) in [(":event-type", name), (":message-type", "event")] {
             headers.push(u8::try_from(header.len()).unwrap());
             headers.extend(header.as_bytes());
-            headers.push(7); // A text.
+            headers.push(7); // The string type.
             headers.extend(u16::try_from(value.len()).unwrap().to_be_bytes());
             headers.extend(value.as_bytes());
         }

@@ -1,4 +1,4 @@
-//! Messages of the Model Context Protocol, between clients and servers of tools that do not know each other.
+//! Fuzzes the MCP messages that are relayed between clients and MCP servers.
 
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -7,7 +7,7 @@ use tollgate_api::mcp::{EventCursor, Kind, Message, Naming, Page, Relay, Subject
 use super::mutate;
 use super::play;
 
-/// What both sides say, of each kind that is changed on its way, and the method that an answer is to.
+/// One message of each kind that is rewritten. Responses are paired with their request's method.
 const MESSAGES: [(&str, &str); 9] = [
     (
         "",
@@ -52,19 +52,19 @@ fn messages() {
             body = mutate::bytes(dice, &body, &other);
         }
         let Ok(message) = Message::read(&body) else { return };
-        // Deeper than others read, it goes on as it came.
+        // Skips messages that are nested too deeply for `serde_json`.
         if let Ok(came) = serde_json::from_slice::<Value>(&body) {
             assert_eq!(
                 serde_json::from_slice::<Value>(&message.to_json()).unwrap(),
                 came,
-                "what is read is written"
+                "the message round-trips"
             );
         }
         let naming = naming(dice.below(2) == 0);
         if let Some(inner) = Subject::of(&message).and_then(|subject| naming.server_subject(&subject)) {
             let mut there = message.clone();
             naming.rewrite_for_server(&mut there, &inner);
-            assert_eq!(Subject::of(&there), Some(inner), "a server is asked by its own names");
+            assert_eq!(Subject::of(&there), Some(inner), "the server receives its own names");
         }
         if let (Some(_), Some(result)) = (list_member(asked), message.result_fields()) {
             let page = Page::read(asked, &result, &naming, |_| true);

@@ -1,9 +1,9 @@
-//! Whatever a client or an upstream says: no panic, no memory without bound, and a stream reads the same however it is cut.
+//! Fuzz tests: no input causes a panic or unbounded memory use, and chunk boundaries never change a stream's output.
 //!
-//! The golden files of `testdata`, whichever there are, go wrong by their bytes and by their structure and are put to every reader
-//! through the public face: each endpoint to each schema, requests, whole answers, and streams in both framings.
+//! The golden files in `testdata` are mutated by byte and by structure and fed to every parser through the public API:
+//! each endpoint with each schema, for requests, non-streaming responses, and streams in both framings.
 //!
-//! Some seconds of it run with the other tests, the same each time. For more:
+//! A few seconds of deterministic rounds run with the other tests. To run more:
 //!
 //! ```sh
 //! TOLLGATE_FUZZ_ROUNDS=1000000 cargo test -p tollgate-api --release --test integration hostile::
@@ -35,12 +35,13 @@ use mutate::Dice;
 #[global_allocator]
 static MEMORY: Cap<System> = Cap::new(System, usize::MAX);
 
-/// The readers take answers of 64 MiB and events of 8, kept in pieces and then in one. More is without bound.
+/// The parsers accept 64 MiB responses and 8 MiB events, held as chunks and then joined. More than this counts as
+/// unbounded.
 const MAX_MEMORY_BYTES: usize = 400 * 1024 * 1024;
-/// Without a wish.
+/// The default number of rounds.
 const ROUNDS: u64 = 300;
 
-/// Which rounds to play; each is its own seed.
+/// Returns the rounds to run. Each round's number is its seed.
 fn rounds() -> Range<u64> {
     let Ok(wish) = std::env::var("TOLLGATE_FUZZ_ROUNDS") else { return 0..ROUNDS };
     let number =
@@ -48,13 +49,13 @@ fn rounds() -> Range<u64> {
     wish.split_once("..").map_or_else(|| 0..number(&wish), |(from, to)| number(from)..number(to))
 }
 
-/// Plays every round; a panic says which one it was.
+/// Runs every round and prints the failing round on panic.
 fn play(what: &str, mut round: impl FnMut(&mut Dice)) {
     struct Say<'a>(&'a str, u64);
     impl Drop for Say<'_> {
         fn drop(&mut self) {
             if std::thread::panicking() {
-                eprintln!("{}: TOLLGATE_FUZZ_ROUNDS={}..{} is this one alone", self.0, self.1, self.1 + 1);
+                eprintln!("{}: TOLLGATE_FUZZ_ROUNDS={}..{} reruns this round", self.0, self.1, self.1 + 1);
             }
         }
     }
@@ -78,7 +79,7 @@ fn requests() {
         for endpoint in Endpoint::ALL {
             let named = Peek { model: "m".to_owned(), stream: true, ..Peek::default() };
             let peeked = peek(endpoint, &body);
-            // What is no JSON goes no further.
+            // `peek` must reject invalid JSON.
             assert!(peeked.is_err() || serde_json::from_slice::<IgnoredAny>(&body).is_ok(), "{endpoint:?}");
             let _bounded = bound(endpoint, &body);
             let schema = *dice.pick(&Schema::ALL);
@@ -96,7 +97,7 @@ fn requests() {
     });
 }
 
-/// Short values take more room as what they mean than as text: only so many of them are there at once.
+/// Small values take more memory parsed than as text, so only a limited number may be held at once.
 #[test]
 fn long_lists_of_little() {
     const BODY_BYTES: usize = 16 << 20;
@@ -168,7 +169,7 @@ fn streams() {
     });
 }
 
-/// The same bytes in pieces: of one byte each, or cut anywhere.
+/// Splits `body` into single bytes or chunks of random length.
 fn cut(dice: &mut Dice, body: &Bytes) -> Vec<Bytes> {
     let longest = if dice.below(3) == 0 { 1 } else { 1 + dice.below(400) };
     let mut pieces = Vec::new();
@@ -181,7 +182,7 @@ fn cut(dice: &mut Dice, body: &Bytes) -> Vec<Bytes> {
     pieces
 }
 
-/// What became of an answer.
+/// The result of processing a response.
 #[derive(Debug, PartialEq)]
 struct Outcome {
     text: String,
@@ -189,7 +190,7 @@ struct Outcome {
     fault: Option<String>,
 }
 
-/// Reads an answer as a server does: a fault ends it with the client's own error.
+/// Processes a response as a server does: a parse error ends it with an error in the client's dialect.
 fn read(replies: &ResponseContext, content_type: &str, pieces: impl IntoIterator<Item = Bytes>) -> Outcome {
     let mut reply = replies.begin_as(content_type);
     let mut out = Vec::new();

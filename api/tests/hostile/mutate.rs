@@ -1,12 +1,12 @@
-//! Bodies gone wrong: by their bytes, and by their structure where they are JSON or events that carry it.
+//! Mutates bodies by byte, and by structure if they are JSON or events with JSON data.
 
 use serde_json::{Value, json};
 
-/// Numbers that look random and are the same for the same seed, by splitmix64.
+/// A seeded pseudo-random generator (splitmix64).
 pub(crate) struct Dice(pub(crate) u64);
 
 impl Dice {
-    /// From 0 up to, but without, `bound`.
+    /// Returns a number in `0..bound`.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -20,7 +20,7 @@ impl Dice {
     }
 }
 
-/// Bytes that mean something to one of the readers.
+/// Byte sequences that are significant to a parser.
 const TOKENS: [&[u8]; 22] = [
     b"\"",
     b"\\",
@@ -46,7 +46,7 @@ const TOKENS: [&[u8]; 22] = [
     b"1e999",
 ];
 
-/// A body with up to three faults in its bytes; `other` gives pieces.
+/// Applies up to three byte-level mutations. `other` supplies bytes to splice in.
 pub(crate) fn bytes(dice: &mut Dice, body: &[u8], other: &[u8]) -> Vec<u8> {
     let mut body = body.to_vec();
     for _ in 0..=dice.below(3) {
@@ -94,7 +94,7 @@ pub(crate) fn structure(dice: &mut Dice, body: &[u8]) -> Vec<u8> {
     value.to_string().into_bytes()
 }
 
-/// Events whose data are changed as JSON, left out, said twice, or in another order.
+/// Mutates a stream by changing event data, or by dropping, duplicating or reordering events.
 pub(crate) fn events(dice: &mut Dice, stream: &str) -> Vec<u8> {
     let mut blocks: Vec<String> = stream.split_terminator("\n\n").map(str::to_owned).collect();
     for _ in 0..=dice.below(3) {
@@ -131,7 +131,7 @@ fn node<'a>(dice: &mut Dice, value: &'a mut Value) -> &'a mut Value {
         Value::Object(fields) => fields.values_mut().nth(at),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
     };
-    node(dice, child.expect("there are so many children"))
+    node(dice, child.expect("the index is below the child count"))
 }
 
 fn odd_name(dice: &mut Dice) -> String {

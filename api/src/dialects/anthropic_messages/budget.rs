@@ -162,7 +162,7 @@ mod tests {
             (OLD,  None,                  None,          Some(20),     Some(10),     10,     None,                 None),         // the cap
             (OLD,  None,                  None,          None,         Some(9000),   9000,   None,                 None),         // only the cap
             (OLD,  None,                  Some(Medium),  None,         None,         12_288, Some(Tokens(8192)),   None),         // room for both
-            (OLD,  None,                  Some(High),    Some(8000),   None,         8000,   Some(Tokens(4000)),   None),         // half for the answer
+            (OLD,  None,                  Some(High),    Some(8000),   None,         8000,   Some(Tokens(4000)),   None),         // half is left for the response
             (OLD,  None,                  Some(Low),     Some(1500),   None,         1500,   Some(Tokens(1024)),   None),         // at least the minimum
             (OLD,  None,                  Some(Low),     Some(1024),   None,         1024,   None,                 None),         // below max_tokens: impossible
             (OLD,  None,                  Some(Minimal), Some(0),      None,         0,      None,                 None),
@@ -173,18 +173,18 @@ mod tests {
             (OLD,  Some(Off),             Some(High),    None,         None,         4096,   Some(Off),            Some(High)),   // the mode wins
             (NEW,  None,                  Some(Max),     None,         None,         28_672, Some(Adaptive),       Some(Max)),    // refuses budgets
             (NEW,  None,                  Some(Low),     Some(300),    None,         300,    Some(Adaptive),       Some(Low)),
-            (NEW,  Some(Tokens(3000)),    None,          Some(8000),   None,         8000,   Some(Adaptive),       Some(Low)),    // in words that it takes
-            (NEW,  Some(Tokens(3000)),    Some(Max),     Some(8000),   None,         8000,   Some(Adaptive),       Some(Max)),    // an effort that was said counts
-            (BOTH, Some(Tokens(3000)),    None,          Some(8000),   None,         8000,   Some(Tokens(3000)),   None),         // its own words stay
+            (NEW,  Some(Tokens(3000)),    None,          Some(8000),   None,         8000,   Some(Adaptive),       Some(Low)),    // the budget becomes an effort
+            (NEW,  Some(Tokens(3000)),    Some(Max),     Some(8000),   None,         8000,   Some(Adaptive),       Some(Max)),    // an explicit effort wins
+            (BOTH, Some(Tokens(3000)),    None,          Some(8000),   None,         8000,   Some(Tokens(3000)),   None),         // a supported budget is kept
             (OLD,  Some(Adaptive),        None,          None,         None,         20_480, Some(Tokens(16_384)), None),         // high is the default effort
             (OLD,  Some(Adaptive),        Some(Low),     None,         None,         8192,   Some(Tokens(4096)),   None),
-            (NEW,  Some(Off),             Some(Max),     None,         None,         4096,   Some(Off),            Some(High)),   // more is refused beside it
-            (EVER, Some(Off),             None,          Some(300),    None,         300,    Some(Adaptive),       Some(Low)),    // as little as it can
+            (NEW,  Some(Off),             Some(Max),     None,         None,         4096,   Some(Off),            Some(High)),   // the highest effort allowed with thinking off
+            (EVER, Some(Off),             None,          Some(300),    None,         300,    Some(Adaptive),       Some(Low)),    // thinking cannot be disabled
             (EVER, Some(Tokens(3000)),    None,          Some(8000),   None,         8000,   Some(Adaptive),       Some(Low)),
             (NEW,  Some(Adaptive),        Some(Low),     None,         None,         8192,   Some(Adaptive),       Some(Low)),
-            (NEW,  None,                  None,          None,         None,         4096,   None,                 None),         // it does not think unasked
-            (EVER, None,                  None,          None,         None,         20_480, None,                 None),         // it does
-            (BOTH, None,                  Some(Xhigh),   None,         None,         20_480, Some(Adaptive),       Some(High)),   // a word of later models
+            (NEW,  None,                  None,          None,         None,         4096,   None,                 None),         // thinking is off by default
+            (EVER, None,                  None,          None,         None,         20_480, None,                 None),         // thinking is on by default
+            (BOTH, None,                  Some(Xhigh),   None,         None,         20_480, Some(Adaptive),       Some(High)),   // only later models accept xhigh
         ];
         for (model, mode, effort, max_output, cap, max_tokens, fitted, said) in cases {
             let reasoning = Reasoning { mode, effort, display: None };

@@ -155,7 +155,7 @@ mod tests {
             ("claude-opus-5-5",                            Always,   None),
             ("claude-sonnet-5-5",                          Always,   None),
             ("claude-fable-5-1",                           Always,   None),
-            ("my-own-alias",                               Any,      All),  // whose?
+            ("my-own-alias",                               Any,      All),  // unknown model
         ];
         for (model, thinks, expected) in cases {
             assert_eq!(thinking_support(model), thinks, "{model}");

@@ -145,15 +145,15 @@ mod tests {
         let level = |word| (None, Some(word));
         #[rustfmt::skip]
         let cases = [
-            // model  mode                effort         bound       told             thoughts shown
+            // model  mode                effort         bound       expected         thoughts shown
             (FLASH, None,                 Some(Minimal), None,       budget(1024),    true),
             (FLASH, None,                 Some(Medium),  None,       budget(8192),    true),
-            (FLASH, None,                 Some(High),    Some(4000), budget(2000),    true),  // half for the answer
-            (FLASH, None,                 Some(High),    Some(0),    budget(1),       true),  // its least
+            (FLASH, None,                 Some(High),    Some(4000), budget(2000),    true),  // half is left for the response
+            (FLASH, None,                 Some(High),    Some(0),    budget(1),       true),  // the model's minimum
             (FLASH, Some(Off),            None,          None,       budget(0),       false),
             (PRO,   Some(Off),            None,          None,       budget(128),     false), // it always thinks
             (PRO,   Some(Budget(2000)),   Some(Low),     Some(900),  budget(2000),    true),  // the client's number
-            (PRO,   Some(Budget(90_000)), None,          None,       budget(32_768),  true),  // its most
+            (PRO,   Some(Budget(90_000)), None,          None,       budget(32_768),  true),  // the model's maximum
             (FLASH, Some(Adaptive),       None,          None,       budget(-1),      true),
             (FLASH, Some(Adaptive),       Some(Low),     None,       budget(1024),    true),
             (THREE, None,                 Some(Minimal), None,       level("LOW"),    true),
@@ -173,7 +173,7 @@ mod tests {
             assert_eq!(config(&reasoning, model, max_output), Some(expected), "{model} {reasoning:?}");
         }
         let wish = Reasoning { effort: Some(High), ..Reasoning::default() };
-        assert_eq!(config(&wish, NEVER, None), None, "it would refuse");
+        assert_eq!(config(&wish, NEVER, None), None, "the model rejects a thinking config");
         assert_eq!(config(&Reasoning::default(), PRO, None), None);
         let hidden = Reasoning { display: Some(OMITTED.to_owned()), ..wish };
         assert_eq!(config(&hidden, PRO, None).map(|config| config.include_thoughts), Some(false));

@@ -142,10 +142,10 @@ mod tests {
     fn models_are_asked_in_words_that_they_take() {
         #[rustfmt::skip]
         let rows = [
-            // model                 wish            asked           reasons
+            // model                 requested       expected        reasons
             ("gpt-5",                Some(Off),      Some(Minimal),  true),
             ("gpt-5-mini",           Some(Xhigh),    Some(High),     true),
-            ("gpt-5",                None,           None,           true),  // unasked
+            ("gpt-5",                None,           None,           true),  // by default
             ("gpt-5-codex",          Some(Minimal),  Some(Low),      true),
             ("gpt-5-pro",            Some(Low),      Some(High),     true),
             ("gpt-5-chat-latest",    Some(High),     None,           false),
@@ -159,7 +159,7 @@ mod tests {
             ("gpt-7",                Some(Off),      Some(Low),      true),  // unknown
             ("o3-mini",              Some(Off),      Some(Low),      true),
             ("gpt-4o",               Some(High),     None,           false),
-            ("deepseek-v4",          Some(Max),      Some(Max),      false), // whose rules are not these
+            ("deepseek-v4",          Some(Max),      Some(Max),      false), // not an OpenAI model
         ];
         for (model, requested, asked, thinks) in rows {
             let said = closest_effort(model, requested);

@@ -217,7 +217,7 @@ mod tests {
 
     type Case<'a> = (&'a [Value], &'a [(&'a str, &'a str)]);
 
-    /// Name, id and arguments of each call that `deltas` are read as.
+    /// Decodes `deltas` and returns the name, ID and arguments of each call.
     fn calls(deltas: &[Value]) -> Vec<(String, String, String)> {
         let mut decoder = Decoder::default();
         let mut events = Vec::new();
@@ -280,9 +280,9 @@ mod tests {
             // deltas                                                                             calls                       why
             (&[call(0, "a", "f", ""), call(0, "", "", "{\"x\":"), call(0, "", "", "1}")],         &[("f", "{\"x\":1}")]),     // OpenAI's own
             (&[call(0, "a", "f", "{}"), call(1, "b", "f", "{}")],                                 &[("f", "{}"), ("f", "{}")]),
-            (&[call(0, "a", "f", "{}"), call(0, "b", "f", "{}")],                                 &[("f", "{}"), ("f", "{}")]), // one index, ids tell
-            (&[call(0, "", "f", "{}"), call(0, "", "g", "{}")],                                   &[("f", "{}"), ("g", "{}")]), // one index, names tell
-            (&[call(0, "", "f", "{}"), call(0, "", "f", "{}")],                                   &[("f", "{}"), ("f", "{}")]), // the first was whole
+            (&[call(0, "a", "f", "{}"), call(0, "b", "f", "{}")],                                 &[("f", "{}"), ("f", "{}")]), // one index, different IDs
+            (&[call(0, "", "f", "{}"), call(0, "", "g", "{}")],                                   &[("f", "{}"), ("g", "{}")]), // one index, different names
+            (&[call(0, "", "f", "{}"), call(0, "", "f", "{}")],                                   &[("f", "{}"), ("f", "{}")]), // the first was complete
             (&[call(0, "", "f", ""), call(0, "", "f", "{\"x\":"), call(0, "", "f", "1}")],        &[("f", "{\"x\":1}")]),     // each delta names it
             (&[call(0, "a", "f", "{}"), call(0, "a", "f", "")],                                   &[("f", "{}")]),            // named once more at the end
             (&[call(0, "a", "f", "{}"), call(1, "a", "g", "{}")],                                 &[("f", "{}"), ("g", "{}")]), // one id for both
