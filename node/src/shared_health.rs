@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(said.updates(&breakers, 10), [], "all is well");
         (0..5).for_each(|_| breaker.record_failure(10));
         assert_eq!(said.updates(&breakers, 110), [HealthUpdate::Unhealthy { name: name(), for_ms: 1_900 }]);
-        assert_eq!(said.updates(&breakers, 210), [], "they know");
+        assert_eq!(said.updates(&breakers, 210), [], "already reported");
         assert!(breaker.probe(2_010));
         breaker.record_failure(2_020);
         assert_eq!(
@@ -147,7 +147,7 @@ mod tests {
         assert_eq!(
             said.updates(&breakers, 3_100),
             [HealthUpdate::Healthy { name: name() }],
-            "it is none of ours any more"
+            "the backend was removed"
         );
     }
 
@@ -162,6 +162,6 @@ mod tests {
         assert_eq!(breaker.check(20), Health::Suspect);
         breaker.record_success();
         apply_peer_reports(&mut heard, &breakers, 30);
-        assert_eq!(breaker.check(40), Health::Closed, "we know better");
+        assert_eq!(breaker.check(40), Health::Closed, "a local success overrides the report");
     }
 }

@@ -1,5 +1,5 @@
-//! Listeners of one port beside each other: the narrowest hostname that meets a request is asked alone (Gateway API,
-//! `Gateway.spec.listeners`, listener isolation).
+//! Listener isolation: of several listeners on one port, only the one with the most specific matching hostname handles
+//! a request (Gateway API, `Gateway.spec.listeners`).
 
 use http::HeaderMap;
 
@@ -64,8 +64,8 @@ fn the_narrowest_listener_is_asked_alone() {
     let of_80 = ["of-all", "of-all-hosts", "of-wild", "of-deep", "of-exact"];
     #[rustfmt::skip]
     let rows: [(&str, &[&str], &str); 7] = [
-        ("stranger.net",    &["of-all"],                 "no other listener means it"),
-        ("x.org",           &["of-all-hosts", "of-all"], "nor this; both routes of the listener are candidates"),
+        ("stranger.net",    &["of-all"],                 "no other listener matches"),
+        ("x.org",           &["of-all-hosts", "of-all"], "both routes of the catch-all listener are candidates"),
         ("empty.org",       &[],                         "a listener without routes keeps its host for itself"),
         ("x.example.com",   &["of-wild"],                "narrower than all hosts"),
         ("c.example.com",   &["of-wild"],                "also where a route of a wider listener names the very host"),
@@ -84,18 +84,18 @@ fn the_narrowest_listener_is_asked_alone() {
         };
         let mut want = models.to_vec();
         want.sort_unstable();
-        // The node's own address stands for the first listener of a host.
+        // The node's own address maps to the first listener that matches the host.
         for entrance in [entrance(80, false), entrance(80, true), entrance(1975, true)] {
             let mut got: Vec<&str> = of_80.iter().filter(|model| serves(entrance, model)).copied().collect();
             got.sort_unstable();
             assert_eq!(got, want, "{host} at {entrance:?}: {why}");
         }
-        assert!(serves(entrance(81, false), &&"of-other"), "{host}: ports are apart");
-        assert!(!serves(entrance(80, false), &&"of-other"), "{host}: ports are apart");
+        assert!(serves(entrance(81, false), &&"of-other"), "{host}: ports are isolated");
+        assert!(!serves(entrance(80, false), &&"of-other"), "{host}: ports are isolated");
         let door = snapshot.find_listener(entrance(80, false), host).unwrap();
         let listed: Vec<String> =
             snapshot.routes.models(door, host).into_iter().map(|model| model.id).collect();
-        assert_eq!(listed, models, "{host}: the list of models says the same");
+        assert_eq!(listed, models, "{host}: the list of models matches the routes");
         assert_eq!(snapshot.find_listener(entrance(82, false), host), None, "nobody listens there");
         let tls = InboundPort { protocol: Protocol::Https, ..entrance(80, true) };
         assert_eq!(snapshot.find_listener(tls, host), None, "nor by TLS");

@@ -188,7 +188,7 @@ mod tests {
             (&version_3, &key,   None,        "they belong together"),
             (&version_3, &other, Some(KEY),   "another's key"),
             (&version_1, &key,   None,        "what `openssl x509 -req` makes, and rustls alone would not take"),
-            (&version_1, &other, Some(CHAIN), "another's key, but nothing says more than that it can't be read"),
+            (&version_1, &other, Some(CHAIN), "wrong key, reported only as an unreadable certificate"),
             (&cut,       &key,   Some(CHAIN), "no client can read it"),
         ];
         for (certificate, key, at_fault, reason) in cases {

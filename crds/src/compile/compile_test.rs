@@ -9,7 +9,7 @@ use crate::load::parse;
 
 use super::*;
 
-/// A certificate that signs itself, and its key.
+/// A self-signed certificate and its key.
 static IDENTITY: LazyLock<CertifiedIssuer<'static, KeyPair>> = LazyLock::new(|| {
     let mut params = CertificateParams::new(vec!["gateway.test".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);

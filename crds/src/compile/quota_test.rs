@@ -1,4 +1,4 @@
-//! What manifests about money come to when a request asks: the golden cases, looked up.
+//! Budget and API key lookups against the compiled golden cases.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ fn snapshot(case: &str) -> Snapshot {
     compile(&loaded).0
 }
 
-/// `name=key` of what covers a request by candidate `at` of rule `rule`.
+/// Returns `name=key` for each budget that covers a request to the given rule and candidate.
 fn covering(
     snapshot: &Snapshot,
     (rule, at): (usize, usize),
@@ -86,8 +86,8 @@ fn buckets_of_a_model_stand_for_each_other() {
         (kept.alternative_group, kept.depends_on_backend)
     };
     assert_eq!(group("gpt-5/default"), (Some(1), true));
-    assert_eq!(group("gpt-5/0"), (Some(1), true), "one of them must have room");
-    assert_eq!(group("gpt-5/1"), (None, true), "a shadow gives no room to others");
+    assert_eq!(group("gpt-5/0"), (Some(1), true), "one of them must have capacity");
+    assert_eq!(group("gpt-5/1"), (None, true), "a shadow bucket is not an alternative");
     assert_eq!(group("service"), (None, true), "needed in any case");
 }
 
@@ -117,7 +117,7 @@ fn keys_are_found_and_guarded_rules_only_by_who_sees_to_it() {
 
     let access = snapshot("access");
     let headers = HeaderMap::new();
-    assert!(access.routes.find(1, "h", "m", &headers).is_none(), "nobody would ask for the token");
+    assert!(access.routes.find(1, "h", "m", &headers).is_none(), "`find` skips protected rules");
     let rule = access.routes.find_including_protected(1, "h", "m", &headers).unwrap();
     assert_eq!(rule.access.as_ref().unwrap().policy, "default/tokens");
     let keys = access.routes.rules()[1].access.as_ref().unwrap().api_keys.as_ref().unwrap();

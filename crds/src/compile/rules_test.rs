@@ -1,4 +1,4 @@
-//! Rules as operators write them, and what a request gets from them.
+//! Tests how route rules are matched and applied to requests.
 
 use http::HeaderMap;
 

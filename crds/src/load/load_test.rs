@@ -84,7 +84,7 @@ fn variables_are_values_and_never_yaml() {
     assert_eq!(problems, []);
     assert_eq!(loaded[0].metadata.annotations["x"], "}\nspec: {}\n# ");
     assert_eq!(loaded[0].json["spec"]["listeners"][0]["port"], 8080);
-    // Quoted, the same variable is a text, which a port is not; and what came from a variable is not shown.
+    // A quoted variable is a string, which is not a valid port. Values from variables are redacted.
     let quoted = text.replace("${PORT}", "\"${PORT}\"");
     let (_, problems) = parse("in.yaml", &quoted, &variables);
     assert_eq!(
@@ -124,10 +124,10 @@ fn a_variable_that_looks_like_a_number_is_a_text_where_one_is_due() {
     let (loaded, _) = parse("in.yaml", &text, &|_| Some(String::new()));
     assert!(
         loaded[0].metadata.annotations.is_empty(),
-        "nothing is nothing: an empty variable leaves a field out"
+        "an empty variable omits the field"
     );
     let written = text.replace("${V}", "12345");
-    assert!(problems(&written)[0].contains("expected a string"), "what stands in the file is read as YAML");
+    assert!(problems(&written)[0].contains("expected a string"), "a literal is parsed as YAML");
 }
 
 #[test]

@@ -88,11 +88,11 @@ mod tests {
             ("kind: Consumer\nmetadata: {name: a}",                                        true,  "no version"),
             ("apiVersion: tolgate.dev/v1alpha1\nkind: Consumer\nmetadata: {name: a}",      true,  "a group with a typing mistake"),
             ("apiVersion: tollgate.dev/v1alpha1\nkind: consumer\nmetadata: {name: a}",     true,  "lower case"),
-            ("apiVersion: tollgate.dev/v1alpha1\nkind: Consumer\nmetadata: {name: A_b}",   true,  "no name that can be"),
+            ("apiVersion: tollgate.dev/v1alpha1\nkind: Consumer\nmetadata: {name: A_b}",   true,  "invalid name"),
             ("apiVersion: tollgate.dev/v1alpha1\nkind: Consumer",                          true,  "cut after the kind"),
             ("apiVersion: tollgate.dev/v1alpha1\nkind: Cons",                              true,  "cut within the kind"),
             ("apiVersion: tollgate.dev/v1alpha1",                                          true,  "cut before the kind"),
-            ("apiVersion: tollgate.dev/v1alpha1\nkind: Consumr\nmetadata: {name: a}\nspec: {apiKeys: []}", true, "who has keys is a Consumer"),
+            ("apiVersion: tollgate.dev/v1alpha1\nkind: Consumr\nmetadata: {name: a}\nspec: {apiKeys: []}", true, "apiKeys implies a Consumer"),
             ("apiVersion: tollgate.dev/v1alpha1\nkind: Consumer\nmetadata: {name: a",      true,  "no YAML: cut within a mapping"),
             ("{\"kind\": \"Consumer\", \"spec\": ",                                        true,  "no JSON either"),
             ("apiVersion: tollgate.dev/v1alpha1\nkind: Budgt\nmetadata: {name: a}",        false, "some other kind"),
@@ -107,7 +107,7 @@ mod tests {
                 .map(|one| (one.kind, one.is_rejected()))
                 .collect();
             assert_eq!(kinds, if want { vec![("Consumer", true)] } else { Vec::new() }, "{why}");
-            assert!(!problems.is_empty(), "{why}: it is told");
+            assert!(!problems.is_empty(), "{why}: no problem reported");
         }
     }
 

@@ -130,7 +130,7 @@ mod tests {
         "apiVersion: aigateway.envoyproxy.io/v1beta1\nkind: AIGatewayRoute\nmetadata: {name: a}\n";
     const CALLER: &str = "apiVersion: tollgate.dev/v1alpha1\nkind: Consumer\nmetadata: {name: a}\n";
     const BUDGET: &str = "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: a}\n";
-    /// Of the keys 0123 and abc.
+    /// Hashes of the keys `0123` and `abc`.
     const HASHES: [&str; 2] = [
         "sha256:1be2e452b46d7a0d9656bbb1f768e8248eba1b75baed65f5d99eafa948899a6a",
         "sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad",
@@ -170,7 +170,7 @@ mod tests {
             (ROUTE,  "{rules: [{models: [1]}]}",                  "spec.rules[0].models"),   // no text
             (ROUTE,  "{rules: [{models: [a], matches: []}]}",     "spec.rules[0].models"),   // one or the other
             (CALLER, "{apiKeys: [{key: [sk-1]}]}",                "spec.apiKeys[0].hash"),
-            (CALLER, "{apiKeys: [{key: \"${NONE:-}\"}]}",         "spec.apiKeys[0].hash"),   // no key is no way in
+            (CALLER, "{apiKeys: [{key: \"${NONE:-}\"}]}",         "spec.apiKeys[0].hash"),   // an empty key is rejected
             (CALLER, "{apiKeys: [{key: sk-1, hash: a}]}",         "spec.apiKeys[0].key"),
             (CALLER, "{apiKeys: [{key: sk-1, secretRef: {name: a, key: b}}]}", "spec.apiKeys[0]"),
             (CALLER, "{apiKeys: [{name: a, hash: sk-1}]}",        "spec.apiKeys[0].hash"),   // a key where its hash belongs
@@ -186,7 +186,7 @@ mod tests {
         }
     }
 
-    /// An API server has none of this, and what came from one means what it says there.
+    /// The Kubernetes API server has no short forms, so its objects are read unchanged.
     #[test]
     fn objects_of_an_api_server_stay_as_they_are() {
         let (_, problems) =
@@ -194,7 +194,7 @@ mod tests {
         assert!(problems.iter().any(|problem| problem.field == "spec.unit"), "{problems:?}");
     }
 
-    /// What is kept is the text: a key in it must not be shown.
+    /// The source text is stored, so keys in it must be redacted.
     #[test]
     fn keys_are_not_shown() {
         let text = format!("{CALLER}spec: {{apiKeys: [{{key: sk-1}}, {{key: \"${{K}}\"}}]}}\n");

@@ -1,4 +1,4 @@
-//! What is kept gives the same again, and shows nothing secret.
+//! A stored resource source reloads to the same result and does not expose secrets.
 
 use super::*;
 use crate::{Resource, parse, parse_as_is};

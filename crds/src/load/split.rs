@@ -66,7 +66,7 @@ mod tests {
             ("a: 1\n...\nb: 2",                  vec![("a: 1\n", 1), ("b: 2", 3)]),        // ended by dots
             ("---a: 1",                          vec![("---a: 1", 1)]),                    // no marker
             ("--- {a: 1}\r\n--- {b: 2}",         vec![("--- {a: 1}\r\n", 1), ("--- {b: 2}", 2)]), // content beside
-            ("\u{feff}a: 1\n---\nb: 2",         vec![("a: 1\n", 1), ("---\nb: 2", 2)]), // a mark of byte order
+            ("\u{feff}a: 1\n---\nb: 2",         vec![("a: 1\n", 1), ("---\nb: 2", 2)]), // byte order mark
             ("a: 1\n\u{feff}---\nb: 2",         vec![("a: 1\n", 1), ("---\nb: 2", 2)]), // files put together
             ("a: 1\n---\n\u{feff}b: 2",         vec![("a: 1\n", 1), ("b: 2", 3)]),     // the same, with a line between
             ("a: 1\n---\n\u{feff}---\nb: 2",    vec![("a: 1\n", 1), ("---\nb: 2", 3)]), // and with two

@@ -1,4 +1,4 @@
-//! The CRDs: the same on every call, described throughout, and structural.
+//! The generated CRDs are deterministic, fully described and structural.
 
 use serde_json::Value;
 
@@ -63,7 +63,7 @@ fn structural(schema: &Value, path: &mut String) {
         let end = path.len();
         path.push('.');
         path.push_str(name);
-        // Of metadata nothing may be said: API servers know what is in it.
+        // `metadata` must have no description, because the API server defines its schema.
         let described = property["description"].as_str().is_some_and(|text| !text.is_empty())
             || *property == json!({"type": "object"}) && path.ends_with(".metadata");
         assert!(described, "{path} has no description");

@@ -1,4 +1,4 @@
-//! Derives the manual's page of every field from the schemas. `UPDATE_GOLDEN=1` renews it; read it as a diff.
+//! Generates the field reference page from the schemas. `UPDATE_GOLDEN=1` rewrites the page; review the diff.
 #![expect(clippy::disallowed_methods, reason = "the page is a file")]
 
 use std::fmt::Write as _;
@@ -63,7 +63,7 @@ fn rows(page: &mut String, path: &str, schema: &Value) {
     }
 }
 
-/// What may stand there, in a few words.
+/// Returns a short description of the field's type.
 fn type_name(inner: &Value, field: &Value) -> String {
     let choices = inner["enum"].as_array().map(|all| {
         let all: Vec<String> = all.iter().filter_map(Value::as_str).map(|one| format!("`{one}`")).collect();

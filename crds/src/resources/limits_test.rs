@@ -1,10 +1,10 @@
-//! Every limit and rule of the kinds, from both sides: what just fits and what just does not.
+//! Boundary tests for the limits and validation rules of each resource kind.
 
 use serde_json::{Value, json};
 
 use crate::load::parse;
 
-/// The problems of one resource of the AI gateway's group (or of the group that its kind says).
+/// Returns the problems of one resource. The API group is derived from `kind`.
 fn problems(kind: &str, spec: &Value) -> Vec<String> {
     let api_version = match kind {
         "Gateway" | "GatewayClass" | "BackendTLSPolicy" | "ReferenceGrant" => "gateway.networking.k8s.io/v1",
@@ -71,7 +71,7 @@ fn routes() {
         (rules(16),      "spec.rules: at most 15 entries", "16 rules"),
         (json!({"rules": [{"name": "a"}, {"name": "b"}, {}, {}]}), "", "names that differ, and none"),
         (json!({"rules": [{"name": "a"}, {"name": "a"}]}), "rule names must be unique", "a name twice"),
-        (rule(&json!({"name": "route-not-found"})), "this rule to be met: the name must not be route-not-found", "their own rule's name"),
+        (rule(&json!({"name": "route-not-found"})), "this rule to be met: the name must not be route-not-found", "reserved name"),
         (costs(36),      "", "36 costs"),
         (costs(37),      "spec.llmRequestCosts: at most 36 entries", "37 costs"),
         (json!({"rules": [], "llmRequestCosts": [{"metadataKey": "k", "type": "CEL"}]}), "cel is required", "CEL without an expression"),
@@ -104,7 +104,7 @@ fn routes() {
         (timeout("100000s"), "a string matching", "six digits"),
         (rule(&json!({"streamIdleTimeout": 5})), "a string", "a number is no duration"),
         (rule(&json!({"modelsCreatedAt": "2025-01-01T00:00:00Z", "modelsOwnedBy": "me", "excludeFromModelsEndpoint": true})), "", "listing"),
-        (rule(&json!({"modelsCreatedAt": "yesterday"})), "an RFC 3339 timestamp such as", "no moment"),
+        (rule(&json!({"modelsCreatedAt": "yesterday"})), "an RFC 3339 timestamp such as", "not a timestamp"),
     ]);
 }
 
@@ -276,7 +276,7 @@ fn gateways_and_their_configuration() {
     let two = json!({"gatewayClassName": "c", "listeners": [{"name": "l", "port": 1, "protocol": "HTTP"}, {"name": "l", "port": 2, "protocol": "HTTP"}]});
     #[rustfmt::skip]
     check("Gateway", vec![
-        (listener(json!({})), "", "the least"),
+        (listener(json!({})), "", "minimal"),
         (json!({"gatewayClassName": "c", "listeners": []}), "from 1 to 64 entries", "no listener"),
         (two, "entries with unique name", "a name twice"),
         (listener(json!({"port": 65536})), "port: an integer from 1 to 65535", "17 bits"),
@@ -314,7 +314,7 @@ fn where_upstreams_are() {
     let policy = |validation: Value| json!({"targetRefs": [{"group": "g.io", "kind": "Backend", "name": "b"}], "validation": validation});
     #[rustfmt::skip]
     check("BackendTLSPolicy", vec![
-        (policy(json!({"hostname": "a.com", "wellKnownCACertificates": "System"})), "", "the least"),
+        (policy(json!({"hostname": "a.com", "wellKnownCACertificates": "System"})), "", "minimal"),
         (policy(json!({"hostname": "a.com"})), "must have exactly one of", "no authority"),
         (policy(json!({"hostname": "a.com", "wellKnownCACertificates": "System", "caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "c"}]})), "must have exactly one of", "both"),
         (policy(json!({"wellKnownCACertificates": "System"})), "hostname: a value", "no name"),

@@ -1,4 +1,4 @@
-//! Limits and rules of the kinds about who may spend what, from both sides.
+//! Boundary tests for the limits and validation rules of the consumer, budget, price and policy kinds.
 
 use serde_json::{Value, json};
 
@@ -20,14 +20,14 @@ fn consumers() {
         (key(json!({"name": "k"})),                                    "exactly one of secretRef, hash", "nor neither"),
         (key(json!({"name": "k", "hash": HASH.to_uppercase()})),       "a string matching", "as sha256sum writes it"),
         (key(json!({"name": "K/1", "hash": HASH})),                    "a string matching", "names are parts of names"),
-        (key(json!({"name": "k", "hash": HASH, "notAfter": "2027"})),  "an RFC 3339 timestamp such as", "a whole moment"),
-        (json!({"apiKeys": [{"name": "k", "hash": HASH}, {"name": "k", "hash": HASH}]}), "entries with unique name", "one of a name"),
+        (key(json!({"name": "k", "hash": HASH, "notAfter": "2027"})),  "an RFC 3339 timestamp such as", "incomplete timestamp"),
+        (json!({"apiKeys": [{"name": "k", "hash": HASH}, {"name": "k", "hash": HASH}]}), "entries with unique name", "duplicate name"),
         (keys(32),                                                     "", "32 keys"),
         (keys(33),                                                     "at most 32 entries", "33 keys"),
         (json!({"user": ""}),                                          "from 1 to 128 characters", "an empty user is none"),
         (json!({"user": "u".repeat(129)}),                             "from 1 to 128 characters", "keys of buckets are short"),
-        (json!({"jwt": {"issuer": "i"}}),                              "spec.jwt.subject", "an issuer alone is everybody"),
-        (json!({"email": "a@b"}),                                      "a known field name", "no field that is skipped"),
+        (json!({"jwt": {"issuer": "i"}}),                              "spec.jwt.subject", "subject is required"),
+        (json!({"email": "a@b"}),                                      "a known field name", "unknown field"),
     ]);
 }
 
@@ -42,13 +42,13 @@ fn budgets() {
     #[rustfmt::skip]
     check("Budget", vec![
         (with("limit", json!("10M")),                                  "", "a text"),
-        (with("limit", json!(0)),                                      "", "nothing"),
-        (with("limit", json!(-1)),                                     "spec.limit: a non-negative integer", "less than nothing"),
-        (with("limit", json!(1.5)),                                    "spec.limit: a non-negative integer", "a part"),
+        (with("limit", json!(0)),                                      "", "zero"),
+        (with("limit", json!(-1)),                                     "spec.limit: a non-negative integer", "negative"),
+        (with("limit", json!(1.5)),                                    "spec.limit: a non-negative integer", "fraction"),
         (with("limit", json!("")),                                     "spec.limit: a non-negative integer", "an empty text"),
         (with("window", json!({})),                                    "exactly one of every, rolling, lifetime", "no window"),
         (with("window", json!({"lifetime": true})),                    "", "for ever"),
-        (with("window", json!({"lifetime": false})),                   "lifetime must be true if set", "not for ever is not said what"),
+        (with("window", json!({"lifetime": false})),                   "lifetime must be true if set", "false defines no window"),
         (with("window", json!({"lifetime": true, "every": "day"})),    "exactly one of", "two windows"),
         (with("window", json!({"rolling": "1m", "burst": "1k"})),      "", "a rate"),
         (with("window", json!({"every": "day", "burst": 1})),          "burst requires rolling", "a calendar has no burst"),
@@ -60,11 +60,11 @@ fn budgets() {
         (with("window", json!({"every": "year", "month": 4})),         "", "from its first day on"),
         (with("window", json!({"every": "day", "hour": 24})),          "spec.window.hour: an integer from 0 to 23", "midnight is 0"),
         (with("window", json!({"every": "hour", "hour": 9})),          "spec.window.hour: this rule to be met: hour requires every: day, week", "an hour has no hour"),
-        (with("window", json!({"rolling": "1m", "hour": 9})),          "spec.window.hour: this rule to be met: hour requires every", "a rate begins never"),
+        (with("window", json!({"rolling": "1m", "hour": 9})),          "spec.window.hour: this rule to be met: hour requires every", "a rolling window has no start"),
         (with("window", json!({"every": "month", "day": "Wednesday"})), "spec.window.day: this rule to be met: day must be a weekday name with every: week", "which of them"),
         (with("window", json!({"every": "week", "day": 3})),           "spec.window.day: this rule to be met: day must be a weekday name with every: week", "weeks begin with different days"),
         (with("window", json!({"every": "day", "day": 3})),            "spec.window.day: this rule", "a day has no day"),
-        (with("window", json!({"lifetime": true, "day": 3})),          "spec.window.day: this rule", "nor has for ever"),
+        (with("window", json!({"lifetime": true, "day": 3})),          "spec.window.day: this rule", "a lifetime window has no day"),
         (with("window", json!({"every": "month", "day": 32})),         "spec.window.day: this rule to be met: must be a day of the month from 1 to 31", "no month has it"),
         (with("window", json!({"every": "week", "day": "Someday"})),   "must be a day of the month from 1 to 31, or a weekday name", "nor a week"),
         (with("window", json!({"every": "month", "month": 4})),        "spec.window.month: this rule to be met: month requires every: year", "each month begins"),
@@ -93,9 +93,9 @@ fn price_lists() {
         (with("perRequest", json!("0.01")),                            "", "beside tokens"),
         (with("perMillionTokens", json!({"input": 1.25})),             "input: a string", "numbers with a point lose digits"),
         (with("perMillionTokens", json!({"input": "1,25"})),           "a string matching", "a comma"),
-        (with("perMillionTokens", json!({"input": "-1"})),             "a string matching", "less than nothing"),
+        (with("perMillionTokens", json!({"input": "-1"})),             "a string matching", "negative"),
         (with("perMillionTokens", json!({"output": "1"})),             "perMillionTokens.input: a value", "input is required"),
-        (with("notBefore", json!("2026-1-1")),                         "a string matching", "a day has ten letters"),
+        (with("notBefore", json!("2026-1-1")),                         "a string matching", "not YYYY-MM-DD"),
         (with("models", json!([])),                                    "from 1 to 64 entries", "of no model"),
         (with("tiers", times(17, |n| json!({"overInputTokens": n + 1, "perMillionTokens": {"input": "1"}}))), "at most 16 entries", "too many tiers"),
         (with("tiers", json!([{"overInputTokens": 0, "perMillionTokens": {"input": "1"}}])), "from 1 to", "which is no tier"),
@@ -113,13 +113,13 @@ fn policies() {
     let cost = |cost: Value| rule(json!({"limit": limit, "cost": {"response": cost}}));
     #[rustfmt::skip]
     check("BackendTrafficPolicy", vec![
-        (json!({"targetRefs": target, "loadBalancer": {"type": "Random"}}), "", "fields of others pass, and are told later"),
+        (json!({"targetRefs": target, "loadBalancer": {"type": "Random"}}), "", "unsupported fields are reported later"),
         (rule(json!({"limit": {"requests": 1, "unit": "Fortnight"}})), "one of Second, Minute", "no such unit"),
-        (rule(json!({"limit": {"requests": -1, "unit": "Hour"}})),     "requests: an integer", "less than nothing"),
+        (rule(json!({"limit": {"requests": -1, "unit": "Hour"}})),     "requests: an integer", "negative"),
         (selected(json!({})),                                          "clientSelectors[0]: at least 1 field", "a selector of nothing"),
         (selected(json!({"headers": [{"name": "h", "type": "Prefix", "value": "v"}]})), "one of Exact, RegularExpression, Distinct", "no such comparison"),
         (cost(json!({"from": "Number", "number": 2})),                 "", "a number"),
-        (cost(json!({"from": "Number"})),                              "Number requires only number", "which"),
+        (cost(json!({"from": "Number"})),                              "Number requires only number", "number is missing"),
         (cost(json!({"from": "Metadata", "number": 2})),               "Number requires only number", "the other's field"),
     ]);
     let quota = |quota: Value| json!({"perModelQuotas": [{"modelName": "m", "quota": quota}]});
@@ -129,7 +129,7 @@ fn policies() {
         (quota(json!({"mode": "Shared", "defaultBucket": value(1, "1d")})), "", "a bucket"),
         (quota(json!({"mode": "Exclusive"})),                          "one of Shared", "the one mode"),
         (quota(json!({"defaultBucket": value(1, "2h")})),              "one of 1s, 1m, 1h, 1d", "no such time"),
-        (quota(json!({"defaultBucket": value(-1, "1h")})),             "limit: an integer", "less than nothing"),
+        (quota(json!({"defaultBucket": value(-1, "1h")})),             "limit: an integer", "negative"),
         (json!({"perModelQuotas": [{"quota": {}}]}),                   "modelName: a value", "of which model"),
         (json!({"targetRefs": [{"group": "", "kind": "Service", "name": "s"}]}), "must reference AIServiceBackend", "another kind"),
     ]);
@@ -142,12 +142,12 @@ fn policies() {
     #[rustfmt::skip]
     check("SecurityPolicy", vec![
         (provider(json!({"remoteJWKS": {"uri": "https://a/jwks"}})),   "", "fetched"),
-        (provider(json!({"remoteJWKS": {"uri": "ftp://a/jwks"}})),     "a string matching", "from where we don't fetch"),
+        (provider(json!({"remoteJWKS": {"uri": "ftp://a/jwks"}})),     "a string matching", "unsupported scheme"),
         (provider(json!({})),                                          "exactly one of remoteJWKS, localJWKS", "no keys"),
         (provider(json!({"localJWKS": {"type": "ValueRef", "inline": "{}"}})), "ValueRef requires only valueRef", "the other's field"),
-        (json!({"targetRefs": target, "jwt": {"providers": []}}),      "from 1 to 4 entries", "nobody could have issued it"),
+        (json!({"targetRefs": target, "jwt": {"providers": []}}),      "from 1 to 4 entries", "no providers"),
         (keys(json!([{"headers": ["x-key"]}])),                        "", "a header"),
         (keys(json!([{"headers": ["x-key"], "params": ["key"]}])),     "exactly 1 field", "one place an entry"),
-        (keys(json!([])),                                              "from 1 to 16 entries", "keys that stand nowhere"),
+        (keys(json!([])),                                              "from 1 to 16 entries", "no key location"),
     ]);
 }

@@ -117,9 +117,9 @@ mod tests {
         let rows = [
             ("a", Ok("sk-1")),                // decoded
             ("b", Ok("sk-1")),                // wrapped lines
-            ("c", Err(SecretValueError::NotBase64)),  // letters that base64 has not
+            ("c", Err(SecretValueError::NotBase64)),  // invalid base64
             ("d", Err(SecretValueError::NotUtf8)),    // bytes that are no text
-            ("e", Err(SecretValueError::Empty)),      // nothing is no key
+            ("e", Err(SecretValueError::Empty)),      // empty value
             ("f", Ok("sk-2")),                // stringData wins, space is cut
             ("g", Err(SecretValueError::Missing)),    // not there
         ];

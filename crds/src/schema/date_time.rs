@@ -39,7 +39,7 @@ mod tests {
     fn moments_are_read() {
         #[rustfmt::skip]
         let rows = [
-            ("1970-01-01T00:00:00Z",          Some(0)),             // the beginning
+            ("1970-01-01T00:00:00Z",          Some(0)),             // the epoch
             ("2026-11-22T15:56:03Z",          Some(1_795_362_963)), // today
             ("2024-02-29T12:00:00.25+02:00",  Some(1_709_200_800)), // leap day, fraction, offset
             ("2000-03-01T00:00:00z",          Some(951_868_800)),   // the day after a leap day
@@ -50,7 +50,7 @@ mod tests {
             ("2026-01-01T00:00:00",           None),                // no zone
             ("2026-01-01T00:00:00.Z",         None),                // a point without digits
             ("2026-01-01T00:00:00+25:00",     None),                // no such zone
-            ("1969-12-31T23:59:59Z",          None),                // before the beginning
+            ("1969-12-31T23:59:59Z",          None),                // before the epoch
             ("",                              None),                // nothing
             ("2026-01-01T00:00:0€Z",          None),                // no digit
         ];

@@ -1,4 +1,4 @@
-//! Costs, with the traps of CEL's unsigned numbers.
+//! Tests cost expressions, including the pitfalls of CEL's unsigned integers.
 
 use super::*;
 
@@ -16,7 +16,7 @@ fn facts() -> CostInputs<'static> {
     CostInputs { model: "gpt", backend: "openai.default", route_name: "basic", usage: USAGE }
 }
 
-/// Half of what [`Cost::evaluate`] asks its caller for.
+/// Half of the stack size that [`Cost::evaluate`] requires.
 const EVALUATION_STACK_BYTES: usize = 4 * 1024 * 1024;
 
 #[test]
@@ -65,8 +65,7 @@ fn mistakes_show_when_read() {
         let error = Expression::compile(text).expect_err(text);
         assert!(error.contains(want), "{text}: {error}");
     }
-    // The deepest that are read, and evaluated on half the stack that the caller is told to have, and the first that are
-    // not.
+    // Each pair is the deepest accepted expression, evaluated on half the required stack, and the first rejected one.
     let brackets = |count: usize| format!("{}1u{}", "(".repeat(count), ")".repeat(count));
     let sum = |count: usize| format!("1u{}", " + 1u".repeat(count));
     let choice = |count: usize| format!("{}2u", "model == 'a-b+c' ? 1u : ".repeat(count));

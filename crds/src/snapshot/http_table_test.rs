@@ -1,4 +1,4 @@
-//! Which rule takes which request, and what becomes of paths.
+//! Tests HTTP rule matching and path rewriting.
 
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ fn the_nearest_rule_takes_a_request() {
         ("b.example.com",   "GET",  "/app",     "",         "x-b",   Some(7),   0,     "the host before the path"),
         ("a.example.com",   "GET",  "/only",    "",         "x-b",   Some(8),   5,     "the exact host"),
         ("a.example.com",   "GET",  "/app",     "",         "x-b",   Some(7),   0,     "which has nothing for this path"),
-        ("b.example.com",   "GET",  "/",        "",         "x-ai-eg-model", Some(7), 0, "no client says which model it is"),
+        ("b.example.com",   "GET",  "/",        "",         "x-ai-eg-model", Some(7), 0, "the client's model header is ignored"),
     ];
     for (host, method, path, query, name, want, prefix, why) in rows {
         let method = method.parse().unwrap();

@@ -1,4 +1,4 @@
-//! Lookups: hosts, precedence, ports, and that many routes cost a lookup nothing.
+//! Tests route lookup: hosts, precedence, listeners, and lookup cost with many routes.
 
 use std::sync::atomic::Ordering;
 
@@ -7,7 +7,7 @@ use http::HeaderMap;
 use super::*;
 use crate::snapshot::ResourceName;
 
-/// A rule for the hosts (`-` is any), at a listener, with conditions `name=value` or `name~pattern`.
+/// Adds a rule for a host (`-` is any) and listener, with conditions `name=value` or `name~pattern`.
 fn add(table: &mut TableBuilder, name: &str, (host, door): (&str, ListenerId), conditions: &[&str]) {
     let rule = Arc::new(Rule {
         models: Vec::new(),
@@ -66,7 +66,7 @@ fn the_most_specific_rule_answers() {
     let table = sample();
     #[rustfmt::skip]
     let rows = [
-        // host        door model tier    rule
+        // host    listener model tier    rule
         ("q.com",      0,   "m",  "",     "any-m"),       // an earlier route of as many conditions
         ("q.com",      0,   "m2", "",     "any-pattern"), // a pattern
         ("q.com",      0,   "q",  "",     "any"),         // the one that takes all, though it came first

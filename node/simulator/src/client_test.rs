@@ -1,5 +1,4 @@
-//! A small HTTP client over a raw socket, so that the tests see what the wire carries: whether a body
-//! ended well, early or with a reset.
+//! A small HTTP client over a raw socket, so that tests can see whether a body ended cleanly, early or with a reset.
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -9,7 +8,7 @@ use tokio::sync::oneshot;
 use super::options::Behaviour;
 use super::server::serve;
 
-/// As a table row has them.
+/// Request headers in a form that fits test tables.
 pub(super) type Headers = &'static [(&'static str, &'static str)];
 
 pub(super) const OPENAI: Headers = &[("authorization", "Bearer k")];
@@ -23,7 +22,7 @@ pub(super) struct Simulator {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// As the protocol ends a body.
+    /// The body is complete.
     Clean,
     /// The connection closed first.
     Early,
@@ -63,7 +62,7 @@ impl Simulator {
         stats["total"][name].as_u64().unwrap_or_else(|| panic!("no {name} in {stats}"))
     }
 
-    /// Waits until a counter has a value, or has passed it: clients learn of an end before the server's side of it is counted.
+    /// Waits until a counter is at least `value`. A client can see the end of a response before the server counts it.
     pub(super) async fn reaches(&self, name: &str, value: u64) {
         let reached = async {
             while self.total(name).await < value {
@@ -93,7 +92,7 @@ impl Simulator {
         Answer::read(&bytes, end)
     }
 
-    /// Sends a request and leaves the answer to the caller.
+    /// Sends a request and returns the socket without reading the response.
     pub(super) async fn begin(
         &self,
         method: &str,
@@ -117,7 +116,7 @@ impl Simulator {
 }
 
 impl Answer {
-    /// An answer that never came has status 0.
+    /// The status is 0 if no response arrived.
     fn read(bytes: &[u8], end: Option<End>) -> Self {
         let Some(split) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
             let end = end.unwrap_or(End::Early);
@@ -155,7 +154,7 @@ impl Answer {
             .collect()
     }
 
-    /// What stands at `pointer` of each event that has a string there, as one text.
+    /// Concatenates the strings at `pointer` in all events.
     pub(super) fn text_at(&self, pointer: &str) -> String {
         let at = |event: &Value| event.pointer(pointer).and_then(Value::as_str).map(str::to_owned);
         self.events().iter().filter_map(at).collect()

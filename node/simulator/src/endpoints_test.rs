@@ -1,4 +1,4 @@
-//! Every endpoint over a real socket, streamed and whole: both forms say the same and count the same.
+//! Tests every endpoint over a real socket. Streamed and non-streamed responses must have the same content and usage.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -26,7 +26,7 @@ async fn chat_says_the_same_whole_and_streamed() {
     let hello = json!({"model": "m", "messages": [{"role": "user", "content": "hello, world"}]});
     #[rustfmt::skip]
     let cases = [
-        // more in the request                                     prompt output thought finish
+        // more in the request                                     prompt output reasoning finish
         (json!({}),                                                10,    20,    0,      "stop"),
         (json!({"max_tokens": 5}),                                 10,    5,     0,      "length"),
         (json!({"max_completion_tokens": 5, "max_tokens": 9}),     10,    5,     0,      "length"),

@@ -146,11 +146,11 @@ async fn keeps_its_pace() {
     let paced = Behaviour { token_interval: Duration::from_millis(5), ..Behaviour::default() };
     #[rustfmt::skip]
     let cases = [
-        // behaviour                            stream least_ms  why
+        // behaviour                            stream min_ms    why
         (scripted("latency=100ms"),             true,  100),  // before the first byte
         (scripted("slow=5ms"),                  true,  100),  // 20 chunks
         (paced.clone(),                         true,  100),  // 20 tokens
-        (paced,                                 false, 100),  // the whole answer takes as long
+        (paced,                                 false, 100),  // same duration without streaming
     ];
     for (behaviour, stream, least_ms) in cases {
         let simulator = Simulator::start(behaviour).await;

@@ -1,4 +1,4 @@
-//! Which answer a request gets, as tables.
+//! Table tests of response generation.
 
 use serde_json::json;
 
@@ -56,7 +56,7 @@ fn calls_tools_as_they_are_written_out() {
         (r#"call `Get_Time`: {"a": [{}]}, now"#,   ToolChoice::Auto,  &[r#"get_time {"a":[{}]}"#]),          // marks between
         (r#"get_time{} get_weather {"a": 1}"#,     ToolChoice::Auto,  &["get_time {}", r#"get_weather {"a":1}"#]),
         (r#"get_time {"a": "get_weather {}"}"#,    ToolChoice::Any,   &[r#"get_time {"a":"get_weather {}"}"#]), // a text is no call
-        (r#"get_time {"a": "twice"}"#,             ToolChoice::Any,   &[r#"get_time {"a":"twice"}"#]),       // nor a wish
+        (r#"get_time {"a": "twice"}"#,             ToolChoice::Any,   &[r#"get_time {"a":"twice"}"#]),       // nor a repeat instruction
         (r#"get_time {"city": "Os"#,               ToolChoice::Auto,  &[r#"get_time {"city":"example"}"#]),  // no JSON
         (r#"get_times {"city": "Oslo"}"#,          ToolChoice::Auto,  &[]),                                  // no such tool
         (r#"get_weather {} get_time {"a": 1}"#,    named(),           &[r#"get_time {"a":1}"#]),             // forced by name
@@ -94,7 +94,7 @@ fn keeps_within_the_cap() {
         (0,          Some(100), 20,    0, FinishReason::Stop),   // a high cap changes nothing
         (0,          Some(20),  20,    0, FinishReason::Stop),   // just enough
         (0,          Some(5),    5,    0, FinishReason::Length), // cut
-        (8,          None,      28,    8, FinishReason::Stop),   // thought is output
+        (8,          None,      28,    8, FinishReason::Stop),   // reasoning counts as output
         (8,          Some(10),  10,    8, FinishReason::Length), // and counts first
         (8,          Some(3),    3,    3, FinishReason::Length), // even alone
     ];

@@ -156,7 +156,7 @@ mod tests {
     fn satisfies_schemas() {
         #[rustfmt::skip]
         let cases = [
-            // schema, value: the why is in the schema's key words
+            // Each row is a schema and the expected example value.
             (json!({}),                                                     json!({})),
             (json!({"type": "string"}),                                     json!("example")),
             (json!({"type": "string", "maxLength": 3}),                     json!("exa")),

@@ -1,4 +1,4 @@
-//! The grammar as tables: what is played, and what is refused.
+//! Table tests of valid and invalid failure scripts.
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn plays_steps_in_order() {
         ("500@1,429",              ["500", "500", "500", "500", "500"]),     // a certain chance wins
         ("500@0,429*1",            ["429", "ok", "ok", "ok", "ok"]),         // an impossible one never
         ("reset@2@1.0",            ["Reset@2"; 5]),                          // chunks, then probability
-        ("slow=5ms,bytes=7,503*1", ["503", "ok", "ok", "ok", "ok"]),         // manners are no steps
+        ("slow=5ms,bytes=7,503*1", ["503", "ok", "ok", "ok", "ok"]),         // options are not steps
     ];
     for (text, expected) in cases {
         let script: Script = text.parse().unwrap();

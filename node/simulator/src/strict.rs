@@ -268,7 +268,7 @@ mod tests {
         let converse = || Endpoint::Converse { stream: false };
         #[rustfmt::skip]
         let rows = [
-            // endpoint          model              body                                                                   of its words
+            // endpoint          model              body                                                                   in the error
             (Endpoint::Messages, "claude-opus-5",   result(json!({"type": "tool_result", "tool_use_id": "f:0"})),          "pattern"),
             (Endpoint::Messages, "claude-opus-5",   result(json!({"type": "thinking", "signature": ""})),                  "signature"),
             (Endpoint::Messages, "claude-opus-5",   result(json!({"content": [{"cache_control": {}}]})),                   "cache_control"),

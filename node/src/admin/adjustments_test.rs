@@ -1,4 +1,4 @@
-//! What operators wish, over a ledger in which somebody has spent.
+//! Tests operator adjustments against a ledger that has recorded usage.
 
 use serde_json::json;
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
@@ -37,7 +37,7 @@ fn spends(budget: u32, key: &str) -> Item {
     }
 }
 
-/// Of `a/all` 30 were spent, of `a/each` 30 by alice and by bob.
+/// Returns a ledger with 30 spent in `a/all`, and 30 each by alice and bob in `a/each`.
 fn ledger() -> Ledger {
     let mut ledger = Ledger::new(1);
     let items = vec![spends(1, ""), spends(2, "alice"), spends(2, "bob")];
@@ -56,11 +56,11 @@ fn ledger() -> Ledger {
     ledger
 }
 
-/// What is entered: the key and the amount of each change; or why nothing is.
+/// Returns the bucket key and amount of each resulting change, or the error message.
 fn wished(ledger: &Ledger, wish: Value) -> Result<Vec<(String, i64)>, String> {
     let mut wish = wish;
     wish["reason"] = json!("why");
-    let wish: AdjustmentRequest = serde_json::from_value(wish).expect("a wish");
+    let wish: AdjustmentRequest = serde_json::from_value(wish).expect("a valid request");
     let entries = entries(ledger, &wish, "id", NOW).map_err(|denied| denied.message)?;
     let changes = entries.into_iter().flat_map(|entry| entry.buckets);
     Ok(changes.map(|change| (change.bucket.key.0.into(), change.amount)).collect())
@@ -76,7 +76,7 @@ fn wishes_are_taken_or_told_what_is_wrong() {
         (json!({"budget": "money", "amount": "25.00 USD"}),                Ok(vec![("", 25_000_000_000)]), "money, of the only budget called so; nothing was spent of it"),
         (json!({"budget": "a/each", "amount": 7, "for": "alice"}),         Ok(vec![("alice", 7)]),       "one bucket"),
         (json!({"budget": "a/each", "amount": 7, "for": "user=bob"}),      Ok(vec![("bob", 7)]),         "by its name"),
-        (json!({"budget": "a/all"}),                                       Ok(vec![("", 30)]),           "anew: what was spent"),
+        (json!({"budget": "a/all"}),                                       Ok(vec![("", 30)]),           "a reset credits the usage"),
         (json!({"budget": "a/each"}),                                      Ok(vec![("alice", 30), ("bob", 30)]), "for all of them"),
         (json!({"budget": "a/each", "for": "bob"}),                        Ok(vec![("bob", 30)]),        "for one"),
         (json!({"budget": "all", "amount": 7}),                            Err("several budgets: a/all, b/all"), "which"),
@@ -84,12 +84,12 @@ fn wishes_are_taken_or_told_what_is_wrong() {
         (json!({"budget": "a/all", "amount": "7 USD"}),                    Err("integer"),               "tokens are no money"),
         (json!({"budget": "money", "amount": "7"}),                        Err("a sum in USD"),          "nor the other way"),
         (json!({"budget": "a/all", "amount": 0}),                          Err("a positive amount"),     "nothing"),
-        (json!({"budget": "a/all", "amount": -7}),                         Err("integer"),               "less than nothing"),
+        (json!({"budget": "a/all", "amount": -7}),                         Err("integer"),               "negative"),
         (json!({"budget": "a/each", "amount": 7}),                         Err("user=alice; user=bob"),  "to whom"),
         (json!({"budget": "a/each", "amount": 7, "for": "carol"}),         Err("one of user=alice; user=bob, got `carol`"), "those that there are"),
-        (json!({"budget": "a/all", "amount": 7, "for": "alice"}),          Err("a/all has no `per`"),  "nobody has a part of it"),
-        (json!({"budget": "a/all", "by": "\u{1b}[2J"}),                    Err("by: expected a line"),   "no terminal is told anything"),
-        (json!({"budget": "b/all"}),                                       Err("b/all needs no reset"),        "there is nothing to begin anew"),
+        (json!({"budget": "a/all", "amount": 7, "for": "alice"}),          Err("a/all has no `per`"),  "the budget has one bucket"),
+        (json!({"budget": "a/all", "by": "\u{1b}[2J"}),                    Err("by: expected a line"),   "control characters"),
+        (json!({"budget": "b/all"}),                                       Err("b/all needs no reset"),        "nothing to reset"),
     ];
     for (wish, want, why) in rows {
         match (wished(&ledger, wish.clone()), want) {
@@ -104,7 +104,7 @@ fn wishes_are_taken_or_told_what_is_wrong() {
 fn the_same_id_is_entered_once() {
     let mut ledger = ledger();
     let wish: AdjustmentRequest =
-        serde_json::from_value(json!({"budget": "a/all", "reason": "why"})).expect("a wish");
+        serde_json::from_value(json!({"budget": "a/all", "reason": "why"})).expect("a valid request");
     let first = entries(&ledger, &wish, "id", NOW).expect("something was spent").remove(0);
     ledger.apply(&Command::Adjust(Box::new(first)), NOW);
     assert!(entries(&ledger, &wish, "id", NOW).is_ok_and(|again| again.is_empty()), "it is known");

@@ -75,7 +75,7 @@ mod tests {
             ("",     PollResult::Pending),        // truncated
             ("ne",   PollResult::Pending),        // half of it
             ("new",  PollResult::Pending),        // all of it, which nobody can know yet
-            ("new",  settled("new")),     // it stands still
+            ("new",  settled("new")),     // stable
             ("new",  PollResult::Unchanged),    // loaded now
             ("newer", PollResult::Pending),       // the next edit
             ("new",  PollResult::Unchanged),    // taken back
@@ -97,8 +97,8 @@ mod tests {
         #[rustfmt::skip]
         let rows = [
             ("kind: Consumer", "kind: Gateway",         POLLS_TO_DISABLE_AUTH, "it may be half a file"),
-            ("kind: Consumer", "kind: Consumer # of b", 2,             "somebody is left"),
-            ("kind: Gateway",  "kind: Budget",          2,             "nobody was there"),
+            ("kind: Consumer", "kind: Consumer # of b", 2,             "a Consumer remains"),
+            ("kind: Gateway",  "kind: Budget",          2,             "there was no Consumer"),
         ];
         for (loaded, now, want, why) in rows {
             let mut settling = Debouncer::default();
@@ -115,6 +115,6 @@ mod tests {
             assert_eq!(settling.poll(&[], texts(&look.to_string())), PollResult::Pending, "look {look}");
         }
         assert_eq!(settling.poll(&[], texts("last")), PollResult::Stable(texts("last")));
-        assert_eq!(settling.poll(&[], texts("next")), PollResult::Pending, "and it begins anew");
+        assert_eq!(settling.poll(&[], texts("next")), PollResult::Pending, "the count restarts");
     }
 }

@@ -155,7 +155,7 @@ mod tests {
         loaded(file, text, key).iter().map(|one| (key_of(one), held(one))).collect()
     }
 
-    /// What a node offers that has this key of OpenAI's.
+    /// Returns the default resources of a node that has this OpenAI key.
     fn offered(key: &str) -> ResourceMap {
         let text = environment::default_manifests(&|name| (name == "OPENAI_API_KEY").then(|| key.to_owned()));
         holdings((ENVIRONMENT_FILE, &text, key), &Source::Environment)
@@ -180,10 +180,10 @@ mod tests {
         #[rustfmt::skip]
         let rows = [
             (ROUTE.to_owned(),                      [&OF_PROVIDER[..], &gateway].concat(),      "", "all of it"),
-            (format!("{ROUTE}{OWN}"),               gateway.to_vec(),                           "", "a backend of one's own"),
-            (format!("{ROUTE}{GATEWAYS}"),          [&OF_PROVIDER[..], &gateway[1..]].concat(), "spec.parentRefs", "a Gateway of one's own"),
+            (format!("{ROUTE}{OWN}"),               gateway.to_vec(),                           "", "an explicit backend"),
+            (format!("{ROUTE}{GATEWAYS}"),          [&OF_PROVIDER[..], &gateway[1..]].concat(), "spec.parentRefs", "an explicit Gateway"),
             (ROUTE.replace("openai", "anthropic"),  gateway.to_vec(),                           "spec.rules[0].backendRefs[0].name", "no key"),
-            ("kind: ConfigMap\nmetadata: {name: a}\n".to_owned(), Vec::new(),                   "", "nobody routes"),
+            ("kind: ConfigMap\nmetadata: {name: a}\n".to_owned(), Vec::new(),                   "", "no routes"),
         ];
         let offered = offered("k");
         for (text, lacks, problem, why) in rows {
@@ -197,7 +197,7 @@ mod tests {
         }
         let origin = Origin { uid: "u".to_owned(), resource_version: 1 };
         let of_api_server = holdings(("a", ROUTE, "k"), &Source::Kubernetes(origin));
-        assert!(with_defaults(&of_api_server, &offered).is_none(), "its objects name what is there");
+        assert!(with_defaults(&of_api_server, &offered).is_none(), "Kubernetes objects get no defaults");
     }
 
     #[test]
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(read(&mut there, ROUTE, &none), 0, "it reads the same file, and leaves the copy there");
         assert_eq!(read(&mut there, &format!("{ROUTE}---\nkind: ["), &none), 0, "half a file");
         assert_eq!(read(&mut there, ROUTE, &second), 1, "the Secret, from a node with another key");
-        assert_eq!(read(&mut there, &format!("{ROUTE}{OWN}"), &none), OF_PROVIDER.len(), "one of one's own");
+        assert_eq!(read(&mut there, &format!("{ROUTE}{OWN}"), &none), OF_PROVIDER.len(), "explicit backend");
         assert_eq!(kinds(there.keys()), ["AIGatewayRoute", "AIServiceBackend"].into());
     }
 
@@ -247,7 +247,7 @@ mod tests {
         };
         assert_eq!(applied(ROUTE, &first), 1 + OF_PROVIDER.len());
         assert_eq!(applied(ROUTE, &second), 1, "a new key");
-        assert_eq!(applied(OWN, &second), OF_PROVIDER.len(), "the copy makes room");
+        assert_eq!(applied(OWN, &second), OF_PROVIDER.len(), "the copy is replaced");
         let keys: Vec<ResourceKey> =
             there.keys().filter(|key| key.kind == "AIServiceBackend").cloned().collect();
         let changes = delete(&there, &keys, EditScope::ApiOnly).unwrap().changes;

@@ -310,7 +310,7 @@ mod tests {
         let problems = delete(&holdings, std::slice::from_ref(&key), EditScope::ApiOnly).unwrap_err();
         assert!(problems[0].to_string().contains("at its source, files (api:1)"), "{problems:?}");
 
-        // Nobody has the file any more.
+        // The file no longer exists on any node.
         let taken = ApplyRequest { scope: EditScope::ApiAndFiles, ..asked(&secret("k", "sk-1")) };
         let taken = apply(&holdings, taken).unwrap();
         assert_eq!(taken.actions["Secret default/k"], EditAction::Changed);

@@ -221,7 +221,7 @@ mod tests {
         #[rustfmt::skip]
         let rows = [
             (SECRET,         true),   // a Secret always is
-            (&from_variable, true),   // who knows what the variable held
+            (&from_variable, true),   // the variable may hold a secret
             (MAP,            false),
         ];
         let vault = vault();

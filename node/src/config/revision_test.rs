@@ -1,4 +1,4 @@
-//! Edits, good and bad, one after the other: who serves, and how many problems are told.
+//! Applies sequences of valid and invalid edits, and checks the served models and the reported problems.
 
 use tollgate_cluster::state::resources::Expected;
 
@@ -59,10 +59,10 @@ fn revise(holdings: &ResourceMap) -> Revision {
     super::revise(holdings, CompileContext::EMPTY)
 }
 
-/// A file's name, and its text or why it can't be read.
+/// A file's name, and its text or read error.
 type File = (&'static str, Result<String, String>);
 
-/// Puts what the files say where the store would have it. Said again, it asks for nothing.
+/// Applies the files to the resource map, and checks that a second application changes nothing.
 fn take(holdings: &mut ResourceMap, files: &[File]) -> Plan {
     let texts: Vec<FileText> =
         files.iter().map(|(name, text)| FileText { name: (*name).to_owned(), text: text.clone() }).collect();
@@ -80,11 +80,11 @@ fn take(holdings: &mut ResourceMap, files: &[File]) -> Plan {
             None => _ = holdings.remove(&key),
         }
     }
-    assert_eq!(plan(holdings, &files).changes, [], "said again");
+    assert_eq!(plan(holdings, &files).changes, [], "not idempotent");
     planned
 }
 
-/// Plays `steps` (files, models served after them, problems, resources kept back, why) in order.
+/// Runs `steps` in order. Each is (files, served models, problem count, resources on an older version, reason).
 fn check(steps: &[(Vec<File>, &str, usize, usize, &str)]) {
     let mut holdings = ResourceMap::new();
     for (files, models, problems, kept_back, why) in steps {
@@ -116,7 +116,7 @@ fn a_bad_edit_keeps_the_last_good_version_until_it_is_mended_or_taken_away() {
             "one",
             1,
             1,
-            "text that is no YAML hides the file's resources, not their service",
+            "after invalid YAML the file's resources keep serving",
         ),
         (
             file(unknown_field.clone() + &other),
@@ -125,8 +125,8 @@ fn a_bad_edit_keeps_the_last_good_version_until_it_is_mended_or_taken_away() {
             1,
             "an unknown field holds one resource back, its neighbour loads",
         ),
-        (file(dangling + &other), "one zed", 1, 1, "so does a reference to nobody"),
-        (file(a("two") + &other), "two zed", 0, 0, "mended"),
+        (file(dangling + &other), "one zed", 1, 1, "so does a dangling reference"),
+        (file(a("two") + &other), "two zed", 0, 0, "fixed"),
         (
             file(unknown_field),
             "two",
@@ -180,7 +180,7 @@ fn a_folder_that_can_not_be_read_takes_no_file_with_it() {
     check(&[
         (vec![gateway(), a("one"), other()], "one zed", 0, 0, "a good start"),
         (vec![gone(), other()], "one zed", 1, 4, "moved away"),
-        (vec![gone()], "one", 1, 4, "still away; what only begins with the same letters is gone"),
+        (vec![gone()], "one", 1, 4, "still missing; conf-2 only shares the prefix"),
         (vec![gateway(), a("two")], "two", 0, 0, "back, and changed"),
         (vec![gateway()], "", 0, 0, "a file that is taken out of a folder that is there is gone"),
     ]);
@@ -224,14 +224,14 @@ spec:
             "two",
             4,
             1,
-            "the key goes back; policy, backend and route are told, but the route is new",
+            "the key falls back; its dependents are reported, and the route is updated",
         ),
         (
             vec![base(), key(""), dangling()],
             "two",
             4,
             2,
-            "what was new then is what a bad route goes back to",
+            "a bad route falls back to the previous step's version",
         ),
     ]);
 }
@@ -258,7 +258,7 @@ fn what_somebody_else_put_there_stays() {
 fn of_two_with_one_name_the_first_counts() {
     let a = |file, model: &str| (file, Ok(route("a", model, "b", "")));
     check(&[
-        (vec![base(), a("a.yaml", "one"), a("b.yaml", "two")], "one", 1, 0, "told, and the first one serves"),
+        (vec![base(), a("a.yaml", "one"), a("b.yaml", "two")], "one", 1, 0, "reported, and the first one serves"),
         (vec![base(), a("b.yaml", "two")], "two", 0, 0, "the first one is gone"),
     ]);
 }
@@ -306,7 +306,7 @@ fn a_budget_that_was_counted_otherwise_stays_what_it_was() {
         let head = "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: acme}\nspec: ";
         vec![FileText { name: "a.yaml".to_owned(), text: Ok(format!("{head}{spec}\n")) }]
     };
-    // The ledger knows it as one of requests.
+    // The ledger has recorded this budget with the unit `requests`.
     let known = |kept: &CompiledBudget| {
         let is_known = kept.budget.unit == tollgate_ratelimit::unit::Unit::Requests;
         (!is_known).then(|| ("unit".to_owned(), "as it was".to_owned()))
@@ -349,7 +349,7 @@ fn a_budget_that_was_counted_otherwise_stays_what_it_was() {
             "{told:?}"
         );
     }
-    // Made anew under the same name, it has no version to go back to.
+    // A budget that is recreated under the same name has no fallback version.
     for held in holdings.values_mut() {
         *held = Arc::new(StoredResource::parse(2, Entry { good: None, ..held.entry.clone() }));
     }

@@ -1,4 +1,4 @@
-//! Tokens that are good, and each way in which one is not.
+//! Tests valid JWTs and each reason for rejecting one.
 
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair};
@@ -80,7 +80,7 @@ fn a_token_is_the_issuers_for_us_and_of_this_time() {
     let (ed, ec) = (json!({"alg": "EdDSA", "kid": "ed"}), json!({"alg": "ES256", "kid": "ec"}));
     #[rustfmt::skip]
     let rows = [
-        (signer.sign(&ed, &whole),                                          Ok(()),               "whole"),
+        (signer.sign(&ed, &whole),                                          Ok(()),               "valid"),
         (signer.sign(&ec, &whole),                                          Ok(()),               "by the other key"),
         (signer.sign(&json!({"alg": "EdDSA"}), &whole),                     Ok(()),               "by whichever key fits"),
         (other.sign(&ed, &whole),                                           Err(TokenError::InvalidSignature),   "by another's key"),
@@ -88,7 +88,7 @@ fn a_token_is_the_issuers_for_us_and_of_this_time() {
         (signer.sign(&json!({"alg": "HS256", "kid": "shared"}), &whole),    Err(TokenError::UnknownKey),    "a shared secret is no key"),
         (signer.sign(&json!({"alg": "none"}), &whole),                      Err(TokenError::UnknownKey),    "unsigned"),
         (signer.sign(&json!({"alg": "EdDSA", "kid": "new"}), &whole),       Err(TokenError::UnknownKey),    "a key that is not there yet"),
-        (signer.sign(&json!({"alg": "EdDSA", "crit": ["b64"]}), &whole),    Err(TokenError::CriticalHeader), "not to be understood"),
+        (signer.sign(&json!({"alg": "EdDSA", "crit": ["b64"]}), &whole),    Err(TokenError::CriticalHeader), "unknown critical header"),
         (signer.sign(&ed, &with("iss", json!("https://eve"))),              Err(TokenError::WrongIssuer),   "of another issuer"),
         (signer.sign(&ed, &with("aud", json!("us"))),                       Ok(()),               "one audience"),
         (signer.sign(&ed, &with("aud", json!("them"))),                     Err(TokenError::WrongAudience), "for others"),
@@ -120,7 +120,7 @@ fn a_token_is_the_issuers_for_us_and_of_this_time() {
     assert_eq!((token.subject(), token.issuer()), (Ok("alice"), "https://eve"));
 }
 
-/// RFC 7515, appendix A.2: a signature that others made.
+/// Uses the example signature from RFC 7515, appendix A.2.
 #[test]
 fn rsa_is_that_of_the_standard() {
     let set = json!({"keys": [{"kty": "RSA", "e": "AQAB", "n": "ofgWCuLjybRlzo0tZWJjNiuSfb4p4fAkd_wWJcyQoTbji9k0l8W26mPddxHmfHQp-Vaw-4qPCJrcS2mJPMEzP1Pt0Bm4d4QlL-yRT-SFd2lZS-pCgNMsD1W_YpRPEwOWvG6b32690r2jZ47soMZo9wGzjb_7OMg0LOL-bSf63kpaSHSXndS5z5rexMdbBYUsLA9e-KXBdQOS-UTo7WTBEMa2R2CapHg665xsmtdVMTBQY4uDZlxvb3qCo5ZwKh9kG4LT6_I5IhlJH7aGhyxXFvUK-DWNmoudF8NAco9_h9iaGNj8q2ethFkMLs91kzk2PAcDTW9gb54h4FRWyuXpoQ"}]});

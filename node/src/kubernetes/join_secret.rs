@@ -178,7 +178,7 @@ mod tests {
         let broken = BTreeMap::from([(KEY.to_owned(), ByteString(b"tollgate-join-v1.x".to_vec()))]);
         assert!(
             parse_token(Some(&broken)).unwrap_err().starts_with("token: expected a join token"),
-            "never taken for none"
+            "an invalid token is not treated as missing"
         );
     }
 }

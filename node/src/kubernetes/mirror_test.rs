@@ -1,4 +1,4 @@
-//! What is proposed for what an API server says: steps of one term after another, and what they change.
+//! Tests which store changes the mirror proposes for sequences of API server events and leadership terms.
 
 use serde_json::{Value, json};
 
@@ -11,17 +11,17 @@ const GATEWAY: &str = "gateway.networking.k8s.io/v1";
 const KINDS: [&str; 6] =
     ["GatewayClass", "Gateway", "AIGatewayRoute", "AIServiceBackend", "BackendSecurityPolicy", "Secret"];
 
-/// One thing that happens.
+/// One event in a test scenario.
 enum Step {
-    /// Another node leads, or the same one anew.
+    /// A new leadership term starts.
     Term,
     List(&'static str, Vec<Value>),
-    /// A list that has begun and is not over.
+    /// A list operation that has started but not finished.
     Begin(&'static str, Vec<Value>),
     Put(Value),
     Gone(Value),
     Is(&'static str, fn() -> Event),
-    /// Somebody else put it into the store.
+    /// Another source wrote the object to the store.
     Stored(Value, Source),
 }
 
@@ -44,7 +44,7 @@ fn read(value: &Value) -> Box<Object> {
 }
 
 impl World {
-    /// Whether it was said to be of concern to the store.
+    /// Runs the step and returns whether the mirror reported a change that affects the store.
     fn step(&mut self, step: Step) -> bool {
         match step {
             Term => self.mirror = mirror(),
@@ -76,7 +76,8 @@ impl World {
         true
     }
 
-    /// Does what is proposed, and tells it.
+    /// Applies the proposed changes and returns a summary: `+` created, `~` updated, `-` deleted, `!` has a fallback
+    /// version, `^` rolled back, `?` problem, `…` no plan yet.
     fn settle(&mut self) -> String {
         let Some(plan) = self.mirror.plan(&self.holdings, CompileContext::EMPTY) else {
             return "…".to_owned();
@@ -109,9 +110,9 @@ fn check(rows: Vec<(Vec<Step>, &str, &str)>) {
     let mut world = World { mirror: mirror(), holdings: ResourceMap::new(), revision: 1 };
     for (steps, want, why) in rows {
         let is_news = steps.into_iter().fold(false, |is_news, step| world.step(step) | is_news);
-        assert!(is_news || !want.contains(['+', '-', '~', '!']), "nobody would look: {why}");
+        assert!(is_news || !want.contains(['+', '-', '~', '!']), "change not signalled: {why}");
         assert_eq!(world.settle(), want, "{why}");
-        assert!(want == "…" || !world.settle().contains(['+', '-', '~', '!']), "it is done: {why}");
+        assert!(want == "…" || !world.settle().contains(['+', '-', '~', '!']), "not idempotent: {why}");
     }
 }
 
@@ -165,7 +166,7 @@ fn secret(name: &str, at: &str, key: &str) -> Value {
     object(("v1", "Secret"), (name, at), &json!({"stringData": {"apiKey": key}}))
 }
 
-/// A whole configuration, a list a kind.
+/// A complete configuration, with one list per kind.
 fn everything() -> Vec<Step> {
     vec![
         List("GatewayClass", vec![class("c", "1.1", CONTROLLER)]),
@@ -193,18 +194,18 @@ fn what_the_api_server_has_is_mirrored() {
     check(vec![
         (first(5), "…", "one kind is not known: it may hold what the others need"),
         (vec![Begin("Secret", vec![secret("s", "6.6", "sk-1")])], "…", "a list that is not over says nothing"),
-        (vec![last()], ALL, "all at once, what is referred to first; nobody takes Secret z"),
+        (vec![last()], ALL, "all at once, what is referred to first; Secret z is unreferenced"),
         (vec![Put(route("r", "3.9", ("g", "b")))], "", "a status was written, or nothing"),
-        (vec![Put(policy("p", "5.10", ("b", "z")))], "+z ~p -s", "another Secret is taken, and the old one by nobody"),
+        (vec![Put(policy("p", "5.10", ("b", "z")))], "+z ~p -s", "the policy references another Secret"),
         (vec![Put(secret("z", "7.11", "new"))], "~z", "a key was rotated"),
-        (vec![Put(secret("s", "6.12", "new"))], "", "nobody takes it any more"),
+        (vec![Put(secret("s", "6.12", "new"))], "", "no longer referenced"),
         (vec![Put(route("r", "3.13", ("g", "gone")))], "!r", "it was broken: the version before it is kept"),
-        (vec![Put(route("r", "3.14", ("g", "b")))], "~r", "it was mended"),
+        (vec![Put(route("r", "3.14", ("g", "b")))], "~r", "it was fixed"),
         (vec![Put(route("r", "3.9", ("g", "x")))], "", "an old event does not come back"),
         (vec![Gone(route("r", "3.15", ("g", "b")))], "-r", "deleted there, deleted here"),
         (vec![Put(route("r", "8.16", ("g", "b"))), Gone(route("r", "3.15", ("g", "b")))], "+r", "the one of that name is another one"),
-        (vec![Begin("AIServiceBackend", vec![])], "", "a new list has begun: what is known counts on"),
-        (vec![Is("AIServiceBackend", || Event::InitDone)], "-b", "it was deleted while nobody looked"),
+        (vec![Begin("AIServiceBackend", vec![])], "", "a new list has begun: known objects stay"),
+        (vec![Is("AIServiceBackend", || Event::InitDone)], "-b", "it was deleted between watches"),
     ]);
 }
 
@@ -216,7 +217,7 @@ fn a_new_leader_takes_nothing_away_before_it_knows_everything() {
         (first(6), ALL, "the leader before it"),
         (vec![Term, List("Gateway", vec![])], "…", "nothing is known of the others"),
         (vec![Term].into_iter().chain(again("Secret")).collect(), "…", "only the Secrets are not known"),
-        (vec![Is("Secret", || Event::Stalled)], "", "they can't be had: what was there stays"),
+        (vec![Is("Secret", || Event::Stalled)], "", "Secrets are unavailable: what was there stays"),
         (vec![List("AIServiceBackend", vec![backend("n", "8.8")])], "+n", "what is new comes, what is gone stays"),
         (vec![last()], "-b", "all is known"),
         (vec![Term, Is("Secret", || Event::Stalled)].into_iter().chain(again("Secret")).collect(), "+b", "it came back; n may be anywhere"),
@@ -243,7 +244,7 @@ fn kinds_that_are_not_there_are_no_error() {
     check(vec![
         (vec![Is("BackendSecurityPolicy", || Event::Missing)], "…", "the others are not known"),
         (first(4), "…", "the Secrets are not"),
-        (vec![last()], "+c +g +b +r", "without policies nobody takes a Secret"),
+        (vec![last()], "+c +g +b +r", "without policies no Secret is referenced"),
         (vec![List("BackendSecurityPolicy", vec![policy("p", "5.5", ("b", "s"))])], "+s +p", "it was installed"),
         (vec![Is("BackendSecurityPolicy", || Event::Missing)], "", "a server that starts does not know all kinds"),
         (vec![Is("BackendSecurityPolicy", || Event::Missing)], "-p -s", "it was taken away"),
@@ -259,7 +260,7 @@ fn what_belongs_to_others_is_left_alone() {
     let api = || Source::Api;
     check(vec![
         (vec![Stored(backend("b", "0.0"), api()), Stored(backend("a", "0.0"), api())], "…", "somebody was here before"),
-        (first(6), "+s +c +p +g +r ?AIServiceBackend d/b", "what is there stays, and who asked for its name is told"),
+        (first(6), "+s +c +p +g +r ?AIServiceBackend d/b", "the existing backend stays, and the conflict is reported"),
         (vec![Put(class("x", "8.8", "example.com/other")), Put(gateway("h", "9.9", "x")), Put(route("q", "10.10", ("h", "b")))],
             "?AIServiceBackend d/b", "another controller's"),
         (vec![Put(route("q", "10.11", ("nowhere", "b")))], "?AIServiceBackend d/b", "nobody's"),
@@ -294,7 +295,7 @@ fn what_is_of_no_concern_to_the_store_is_known() {
     let rows = [
         (Put(told.clone()),                            false), // its status was written
         (Put(route("r", "3.9", ("g", "b"))),           false), // the same event twice
-        (Put(secret("z", "7.9", "new")),                false), // nobody takes it
+        (Put(secret("z", "7.9", "new")),                false), // unreferenced
         (Gone(secret("z", "7.10", "new")),              false),
         (Put(secret("s", "6.9", "new")),                true),  // a policy does
         (Put(route("r", "3.10", ("g", "c"))),          true),  // it refers to another backend
@@ -305,7 +306,7 @@ fn what_is_of_no_concern_to_the_store_is_known() {
         assert_eq!(world.step(step), is_news, "row {at}");
         if at == 0 {
             let route = world.mirror.objects("AIGatewayRoute").next().unwrap();
-            assert_eq!(route.status, told["status"], "those who report have to know");
+            assert_eq!(route.status, told["status"], "status reporting needs the update");
         }
     }
 }

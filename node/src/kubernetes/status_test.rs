@@ -1,4 +1,4 @@
-//! What objects are told: from manifests and what compiling found to conditions.
+//! Tests the status conditions derived from manifests and compile problems.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ const NOW: &str = "2026-11-23T05:00:00Z";
 const GATEWAY: &str = "gateway.networking.k8s.io/v1";
 const AI: &str = "aigateway.envoyproxy.io/v1beta1";
 
-/// An API server, and a store that has what it said.
+/// A mirrored API server and the store built from it.
 struct World {
     mirror: Mirror,
     holdings: ResourceMap,
@@ -20,7 +20,7 @@ struct World {
     refused: Vec<Problem>,
 }
 
-/// An object: what it is, its name, its spec as YAML's flow style has it, which is JSON here.
+/// Builds an object from its API version, kind, name and content.
 fn object((api_version, kind): (&str, &str), name: &str, content: &Value) -> Value {
     let mut object = json!({
         "apiVersion": api_version, "kind": kind,
@@ -58,7 +58,7 @@ fn backend(name: &str) -> Value {
     )
 }
 
-/// A policy for a Backend whose authority is nowhere.
+/// A policy whose CA certificate reference does not resolve.
 fn tls_policy() -> Value {
     let spec = json!({"spec": {
         "targetRefs": [{"group": "gateway.envoyproxy.io", "kind": "Backend", "name": "x"}],
@@ -91,7 +91,7 @@ fn world(objects: &[Value]) -> World {
 }
 
 impl World {
-    /// Brings into the store what is there.
+    /// Applies the mirror's plan to the store.
     fn store(&mut self) {
         let Plan { changes, problems, .. } = self.mirror.plan(&self.holdings, CompileContext::EMPTY).unwrap();
         for change in changes {
@@ -125,7 +125,7 @@ impl World {
         })
     }
 
-    /// What an object of that kind and name is told, condition by condition: its place, type, status and reason.
+    /// Returns each condition of the object as location, type, status and reason.
     fn told(&self, kind: &str, name: &str) -> Vec<String> {
         let reports = self.reports();
         let report = reports.iter().find(|one| one.key.kind == kind && one.key.name == name);
@@ -192,7 +192,7 @@ fn what_is_bad_is_told_why() {
     world.put(&json!({"apiVersion": AI, "kind": "AIGatewayRoute", "metadata": {
         "name": "r", "namespace": "d", "uid": "r", "resourceVersion": "6", "generation": 3,
     }, "spec": {"parentRefs": [to_gateway()], "rules": [{"backendRefs": [{"name": "nobody"}]}]}}));
-    assert_eq!(world.told("AIGatewayRoute", "r"), [""; 0], "nobody knows yet");
+    assert_eq!(world.told("AIGatewayRoute", "r"), [""; 0], "not stored yet");
     world.store();
     assert_eq!(world.told("AIGatewayRoute", "r"), ["NotAccepted=False ReconciliationFailed"]);
     let message = world.status("AIGatewayRoute")["conditions"][0]["message"].as_str().unwrap().to_owned();
@@ -250,7 +250,7 @@ fn listeners_are_told_one_by_one() {
     );
     let listeners = world.status("Gateway")["listeners"].take();
     let attached: Vec<_> = listeners.as_array().unwrap().iter().map(|one| &one["attachedRoutes"]).collect();
-    assert_eq!(attached, [2, 1, 1, 1], "a route whose only listener is not served hangs nowhere");
+    assert_eq!(attached, [2, 1, 1, 1], "a route whose only listener is not served is not attached");
 }
 
 #[test]
@@ -277,7 +277,7 @@ fn what_is_said_already_is_not_said_again() {
     for report in world(&objects).reports() {
         let one = told.iter_mut().find(|one| one["kind"] == report.key.kind.as_str()).unwrap();
         one["status"] = report.status;
-        // Somebody else's, in a list where there is room for others.
+        // Adds a condition from another controller.
         if one["kind"] == "Gateway" {
             one["status"]["conditions"]
                 .as_array_mut()
@@ -308,8 +308,8 @@ fn what_is_said_already_is_not_said_again() {
 fn others_are_told_nothing() {
     let theirs = class("x", "gateway.envoyproxy.io/gatewayclass-controller");
     let mut objects = vec![theirs, gateway(&plain()), route("r", &to_gateway(), "b"), backend("b")];
-    assert_eq!(world(&objects).reports(), [], "Envoy Gateway tells of what may be its own");
+    assert_eq!(world(&objects).reports(), [], "Envoy Gateway reports on objects that it may own");
     objects.push(ours());
     let told: Vec<String> = world(&objects).reports().into_iter().map(|report| report.key.kind).collect();
-    assert_eq!(told, ["GatewayClass", "Gateway", "AIGatewayRoute"], "and we of what is ours");
+    assert_eq!(told, ["GatewayClass", "Gateway", "AIGatewayRoute"], "only our objects");
 }

@@ -112,7 +112,7 @@ mod tests {
         assert!(near.stall.is_none(), "the fast path has no timer");
         let started = Instant::now();
         let slow = async {
-            // A byte at a time, with pauses: longer than the limit in all, but never without a byte for so long.
+            // Reads one byte at a time. The total time exceeds the limit, but no single pause does.
             for _ in 0..8 {
                 tokio::time::sleep(limit / 5).await;
                 far.read_u8().await.unwrap();

@@ -157,7 +157,7 @@ spec:
         })
     }
 
-    /// A call: consumer, key, model, and the places of rule and candidate.
+    /// A request: consumer, key, model, rule index and candidate index.
     type Called<'a> = (Option<&'a Arc<Consumer>>, Option<&'a str>, &'a str, usize, usize);
 
     fn with<T>(
@@ -202,7 +202,7 @@ spec:
         #[rustfmt::skip]
         let rows: [(Called<'_>, bool, &str); 12] = [
             ((Some(&alice), Some("k"), "gpt", 0, 0),  true,  "the same"),
-            ((Some(&again), Some("k"), "gpt", 0, 0),  true,  "the same consumer, made anew"),
+            ((Some(&again), Some("k"), "gpt", 0, 0),  true,  "the same consumer, rebuilt"),
             ((Some(&moved), Some("k"), "gpt", 0, 0),  false, "of another team by now"),
             ((Some(&served), Some("k"), "gpt", 0, 0), false, "for an end user"),
             ((None, Some("k"), "gpt", 0, 0),          false, "nobody, with a key"),
@@ -225,7 +225,7 @@ spec:
             with(rules, (None, None, "gpt", 0, 0), |facts| calls.find(prices, facts, at(hour))).unwrap()
         };
         let (before, after) = (in_hour(1), in_hour(2));
-        assert_eq!((before.key.hour, after.key.hour), (1, 2), "an hour's requests are booked in it");
+        assert_eq!((before.key.hour, after.key.hour), (1, 2), "requests are recorded in their own hour");
         assert!(Arc::ptr_eq(&before.shares, &after.shares), "by the same budgets");
         for number in 0..MAX_ENTRIES {
             let model = number.to_string();

@@ -176,28 +176,28 @@ mod tests {
             // at    what         health after        why
             (     0, Fail(4),     Health::Closed),   // four in a row may be chance
             (     1, Succeed,     Health::Closed),
-            (     2, Fail(4),     Health::Closed),   // a success in between starts the count anew
+            (     2, Fail(4),     Health::Closed),   // a success in between resets the count
             (     3, Fail(1),     Health::Open),     // the fifth in a row
-            ( 2_002, Probe(false),Health::Open),     // still resting
+            ( 2_002, Probe(false),Health::Open),     // still cooling down
             ( 2_003, Probe(true), Health::Open),     // one probe, and nobody else while it runs
             ( 2_004, Probe(false),Health::Open),
-            ( 2_005, Fail(1),     Health::Open),     // a failed probe doubles the rest
+            ( 2_005, Fail(1),     Health::Open),     // a failed probe doubles the cooldown
             ( 6_004, Probe(false),Health::Open),
             ( 6_005, Probe(true), Health::Open),
             ( 6_006, Succeed,     Health::Closed),
-            ( 6_007, Fail(30),    Health::Open),     // the rest is short again after a success, however many fail at once
+            ( 6_007, Fail(30),    Health::Open),     // the cooldown is short again after a success, however many fail at once
             ( 8_006, Probe(false),Health::Open),
-            ( 8_007, Succeed,     Health::Closed),   // a late answer from before closes too
+            ( 8_007, Succeed,     Health::Closed),   // a late success closes too
             ( 8_008, Rest(500),   Health::Paused),
             ( 8_508, Rest(0),     Health::Closed),
-            ( 8_510, Doubt(9_000), Health::Suspect),  // others say so: it may be called
-            ( 8_511, Succeed,     Health::Closed),   // and answers
+            ( 8_510, Doubt(9_000), Health::Suspect),  // reported by peers, but still usable
+            ( 8_511, Succeed,     Health::Closed),   // a success clears it
             ( 8_512, Doubt(9_000), Health::Suspect),
             ( 8_513, Fail(1),     Health::Open),     // one failure confirms it
             (10_513, Probe(true), Health::Open),
             (10_514, Succeed,     Health::Closed),
             (10_515, Doubt(11_000), Health::Suspect),
-            (11_000, Fail(4),     Health::Closed),   // a hint that is over counts no more
+            (11_000, Fail(4),     Health::Closed),   // an expired report is ignored
         ];
         let breaker = Breaker::default();
         for (row, (at_ms, what, health)) in steps.into_iter().enumerate() {
@@ -217,7 +217,7 @@ mod tests {
         let breaker = Breaker::default();
         breaker.pause(0, u64::MAX / 2);
         assert_eq!(breaker.check(MAX_COOLDOWN_MS - 1), Health::Paused);
-        assert_eq!(breaker.check(MAX_COOLDOWN_MS), Health::Closed, "no upstream closes itself for ever");
+        assert_eq!(breaker.check(MAX_COOLDOWN_MS), Health::Closed, "an upstream cannot pause forever");
         for _ in 0..100 {
             breaker.record_failure(0);
         }

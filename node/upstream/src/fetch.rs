@@ -114,7 +114,7 @@ mod tests {
     fn only_what_is_an_error_is_told() {
         #[rustfmt::skip]
         let cases = [
-            // body                                                                       told
+            // body                                                                       expected
             (r#"{"error": "invalid_client", "error_description": "no\n such client"}"#,    ": invalid_client: no such client"),
             (r#"{"error": {"code": 403, "message": "Permission denied"}}"#,               ": Permission denied"),
             (r#"{"message": "Service unavailable", "echo": "s3cret"}"#,                   ": Service unavailable"),

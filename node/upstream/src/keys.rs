@@ -180,11 +180,11 @@ mod tests {
         drop(second);
         assert_eq!(choose(0).number(), 2, "it has less to do than the others");
         drop((first, third));
-        assert_eq!([choose(0), choose(0)].map(|key| key.number()), [1, 3], "then who served longest ago");
+        assert_eq!([choose(0), choose(0)].map(|key| key.number()), [1, 3], "then least recently used");
 
         choose(0).record_rejection(0, 500);
         assert_eq!((0..4).map(|_| choose(499).number()).collect::<Vec<_>>(), [1, 3, 1, 3]);
-        assert_eq!(choose(500).number(), 2, "its rest is over");
+        assert_eq!(choose(500).number(), 2, "its pause is over");
         assert!(!keys.all_paused("m", 500));
         for (number, pause_ms) in [(1, 300), (3, u64::MAX), (2, 200)] {
             let chosen = choose(1_000);
@@ -192,7 +192,7 @@ mod tests {
             chosen.record_rejection(1_000, pause_ms);
         }
         assert!(keys.all_paused("m", 1_000));
-        assert_eq!(choose(1_000).number(), 2, "all rest: the one that is back first");
+        assert_eq!(choose(1_000).number(), 2, "all paused: the earliest to resume");
         assert!(!keys.all_paused("m", 1_200));
         let of_third = keys.stats(1_000).nth(2).unwrap();
         assert_eq!((of_third.pause_ms, of_third.rejected, of_third.in_flight), (MAX_PAUSE_MS, 1, 0));

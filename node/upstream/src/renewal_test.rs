@@ -1,4 +1,4 @@
-//! What is lent is renewed by one at a time, serves until its end, and no longer.
+//! A credential is renewed by one request at a time and is used only until it expires.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,11 +24,11 @@ fn renewed_before_the_end_and_not_used_at_it() {
         assert!((after(span.until) - until).abs() < 1e-6, "{life}: {:?}", span.until - asked);
     }
     let slept = Validity { until_unix_ms: clock::unix_ms(), ..Validity::new(asked, Duration::from_hours(1)) };
-    assert!(!is_valid(Some(slept)), "the machine slept, and its clock with it");
+    assert!(!is_valid(Some(slept)), "the wall clock expired during a suspend");
     assert!(is_valid(None));
 }
 
-/// A lender that numbers what it gives, and says no while it is told to.
+/// A credential source that issues increasing numbers, and fails while `refuses` is set.
 #[derive(Default)]
 struct Lender {
     asked: AtomicU64,

@@ -150,7 +150,7 @@ mod tests {
     fn every_built_in_price_can_be_read() {
         let rows = read(TEXT).unwrap();
         assert!(rows.len() > 500, "{}", rows.len());
-        // Nobody publishes what TypeSafe's questions cost.
+        // TypeSafe publishes no prices.
         for schema in Schema::ALL.into_iter().filter(|schema| *schema != Schema::TypeSafe) {
             let is_for =
                 |row: &PriceRow| matches!(&row.scope, PriceScope::Providers(all) if all.contains(&schema));

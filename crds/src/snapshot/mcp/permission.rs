@@ -245,9 +245,9 @@ mod tests {
             (rule(&[], &[("web", "read")], ""),                                            false,  "another server's tool"),
             (rule(&[], &[], "request.mcp.tool == 'read'"),                                 true,   "an expression"),
             (rule(&[], &[], "'dev' in request.auth.jwt.claims.groups"),                    true,   "on claims"),
-            (rule(&[], &[], "request.mcp.params.arguments.path.startsWith('/etc')"),       false,  "on what is said"),
+            (rule(&[], &[], "request.mcp.params.arguments.path.startsWith('/etc')"),       false,  "on arguments"),
             (rule(&[], &[], "request.nobody.has.this"),                                    false,  "it fails"),
-            (rule(&[], &[], "'text'"),                                                     false,  "it is no answer"),
+            (rule(&[], &[], "'text'"),                                                     false,  "not a boolean"),
         ];
         for (rule, allows, why) in rows {
             let operation =

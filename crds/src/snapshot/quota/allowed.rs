@@ -62,10 +62,10 @@ mod tests {
         };
         #[rustfmt::skip]
         let rows = [
-            (&[][..],                  "gpt-5",      true,  "nothing is said"),
+            (&[][..],                  "gpt-5",      true,  "no restriction"),
             (&["gpt-*", "claude"][..], "gpt-5",      true,  "one of them"),
             (&["gpt-*", "claude"][..], "claude-opus", false, "neither"),
-            (&["gpt-*"][..],           "",           false, "who is limited to models asks for one"),
+            (&["gpt-*"][..],           "",           false, "an allowlist requires a model"),
         ];
         for (models, model, may, why) in rows {
             assert_eq!(only(models).allows_model(model), may, "{why}");

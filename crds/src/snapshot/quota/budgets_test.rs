@@ -1,4 +1,4 @@
-//! Which budgets cover which requests, with which keys, and how many are looked at to find them.
+//! Tests which budgets cover a request, their bucket keys, and how many budgets a lookup checks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -143,7 +143,7 @@ fn a_request_is_covered_by_what_matches_it() {
         (kept("b", &[], &[]),                                                  Some(""),             Some(""),      "everybody"),
         (kept("b", &[(Organization, &["acme"])], &[User]),                     Some("alice"),        None,          "a bucket a user"),
         (kept("b", &[(Organization, &["other", "a*", "*"])], &[]),             Some(""),             None,          "several of its patterns fit, and it is found once"),
-        (kept("b", &[(Model, &["gpt-*"])], &[Team]),                           Some(""),             Some(""),      "who has no team shares a bucket with the others who have none"),
+        (kept("b", &[(Model, &["gpt-*"])], &[Team]),                           Some(""),             Some(""),      "callers without a team share a bucket"),
         (kept("b", &[(Team, &["*"])], &[]),                                    None,                 None,          "no team is no match"),
         (kept("b", &[(Consumer, &["default/alice"])], &[Consumer]),            Some("default%2Falice"), None,       "by the resource"),
         (kept("b", &[(ApiKey, &["*/laptop"])], &[ApiKey]),                     Some("default%2Falice%2Flaptop"), None, "a key's name is its consumer's"),
@@ -180,9 +180,9 @@ fn end_users_are_told_apart_where_a_consumer_names_them() {
     let rows = [
         (Some(for_whom("u-1")),  vec!["each=u-1", "one="],          "two budgets"),
         (Some(for_whom("u-2")),  vec!["each=u-2"],                  "another one"),
-        (Some(alice()),          vec!["each=default%2Falice"],      "who names nobody counts as itself"),
-        (None,                   vec!["each="],                     "all who proved nothing together"),
-        (Some(for_whom(&long)),  vec!["each=too long"],             "never a part of a name"),
+        (Some(alice()),          vec!["each=default%2Falice"],      "defaults to the consumer"),
+        (None,                   vec!["each="],                     "anonymous callers share a bucket"),
+        (Some(for_whom(&long)),  vec!["each=too long"],             "names are never truncated"),
     ];
     let budgets =
         vec![kept("each", &[], &[Dimension::EndUser]), kept("one", &[(Dimension::EndUser, &["u-1"])], &[])];
@@ -200,7 +200,7 @@ fn budgets_that_look_at_requests_are_known() {
     let of = |condition: Condition| CompiledBudget { conditions: vec![condition], ..kept("b", &[], &[]) };
     #[rustfmt::skip]
     let rows = [
-        (kept("b", &[(Dimension::User, &["a*"])], &[Dimension::Model, Dimension::Backend]), false, "who calls for what"),
+        (kept("b", &[(Dimension::User, &["a*"])], &[Dimension::Model, Dimension::Backend]), false, "user, model and backend"),
         (kept("b", &[(Dimension::Source, &["10.*"])], &[]),      true,  "where it came from"),
         (kept("b", &[(header.clone(), &["s*"])], &[]),           true,  "a header is matched"),
         (kept("b", &[], &[Dimension::User, header]),             true,  "it is divided by one"),

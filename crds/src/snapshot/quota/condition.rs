@@ -137,7 +137,7 @@ mod tests {
         let rows = [
             ("10.0.0.0/8",      "10.1.2.3",        Some(true),  "inside"),
             ("10.0.0.0/8",      "11.1.2.3",        Some(false), "outside"),
-            ("10.0.0.0/8",      "::ffff:10.1.2.3", Some(true),  "as a socket of both kinds shows it"),
+            ("10.0.0.0/8",      "::ffff:10.1.2.3", Some(true),  "IPv4-mapped address"),
             ("10.1.2.3",        "10.1.2.3",        Some(true),  "one address"),
             ("0.0.0.0/0",       "8.8.8.8",         Some(true),  "all of IPv4"),
             ("0.0.0.0/0",       "::1",             Some(false), "and no IPv6"),
@@ -161,7 +161,7 @@ mod tests {
         let rows = [
             ("/",    "/v1/chat", true,  "everything"),
             ("/v1",  "/v1",      true,  "itself"),
-            ("/v1/", "/v1/chat", true,  "a slash at the end says nothing"),
+            ("/v1/", "/v1/chat", true,  "a trailing slash is ignored"),
             ("/v1",  "/v1beta",  false, "half a segment"),
             ("/v2",  "/v1",      false, "another"),
         ];

@@ -1,4 +1,4 @@
-//! Which of several prices counts.
+//! Tests price precedence.
 
 use tollgate_ratelimit::price::{Prices, Rates};
 
@@ -74,8 +74,8 @@ fn the_most_exact_price_in_force_counts() {
     let anthropic = backend("theirs", Schema::Anthropic);
     assert_eq!(table.find(&anthropic, "gpt-5", 0).map(|price| price.version.as_str()), Some("any"), "another provider");
     let priced = PriceTable::new(vec![row("one", "gpt-5", provider())], None);
-    assert_eq!(priced.find(&backend("a", Schema::OpenAi), "gpt-4", 0), None, "nobody knows");
-    assert_eq!(priced.find(&anthropic, "gpt-5", 0), None, "nobody knows there");
+    assert_eq!(priced.find(&backend("a", Schema::OpenAi), "gpt-4", 0), None, "unknown model");
+    assert_eq!(priced.find(&anthropic, "gpt-5", 0), None, "unknown for this provider");
 }
 
 #[test]
@@ -93,9 +93,9 @@ fn amazons_longer_names_have_the_price_of_the_model() {
         (Schema::AwsBedrock, "global.amazon.nova-pro-v1:0",    Some("global"), "the longer name first"),
         (Schema::AwsBedrock, "arn:aws:bedrock:eu-west-1:1:inference-profile/eu.amazon.nova-pro-v1:0", Some("nova"), "a profile's resource name"),
         (Schema::AwsBedrock, "amazon.nova-2-lite",             Some("own"),    "a price list's own patterns go first"),
-        (Schema::AwsBedrock, "eu.amazon.nova-2-lite",          Some("nova"),   "and fit what they say, no more"),
+        (Schema::AwsBedrock, "eu.amazon.nova-2-lite",          Some("nova"),   "but match only literally"),
         (Schema::AwsBedrock, "eu.meta.llama",                  None,           "no price"),
-        (Schema::OpenAi,     "eu.amazon.nova-pro-v1:0",        None,           "elsewhere a name is a name"),
+        (Schema::OpenAi,     "eu.amazon.nova-pro-v1:0",        None,           "other providers match literally"),
     ];
     for (schema, model, want, why) in rows {
         let backend = backend("a", schema);
@@ -154,13 +154,13 @@ fn an_answer_tells_what_a_deployment_is() {
     let table = PriceTable::new(vec![row("own", "ours", of())], Some(Arc::new(built_in)));
     #[rustfmt::skip]
     let rows = [
-        // schema              asked      answered              price           why
-        (Schema::AzureOpenAi, "chat",     "gpt-4o-2024-08-06",  Some("gpt-4o"), "its name says nothing"),
-        (Schema::AzureOpenAi, "gpt-4",    "gpt-4o-2024-08-06",  Some("gpt-4o"), "or something wrong"),
+        // schema              requested  reported              price           why
+        (Schema::AzureOpenAi, "chat",     "gpt-4o-2024-08-06",  Some("gpt-4o"), "arbitrary deployment name"),
+        (Schema::AzureOpenAi, "gpt-4",    "gpt-4o-2024-08-06",  Some("gpt-4o"), "misleading deployment name"),
         (Schema::AzureOpenAi, "ours",     "gpt-4o-2024-08-06",  Some("own"),    "a list says what it costs"),
-        (Schema::OpenAi,      "gpt-4",    "gpt-4o",             Some("gpt-4"),  "imitators answer anything"),
-        (Schema::OpenAi,      "our-name", "gpt-4o",             Some("gpt-4o"), "nobody knows the alias"),
-        (Schema::OpenAi,      "a",        "b",                  None,           "nobody knows either"),
+        (Schema::OpenAi,      "gpt-4",    "gpt-4o",             Some("gpt-4"),  "compatible servers may report any model"),
+        (Schema::OpenAi,      "our-name", "gpt-4o",             Some("gpt-4o"), "unknown alias"),
+        (Schema::OpenAi,      "a",        "b",                  None,           "both unknown"),
     ];
     for (schema, asked, answered, want, why) in rows {
         let backend = backend("a", schema);

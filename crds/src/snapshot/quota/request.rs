@@ -131,7 +131,7 @@ mod tests {
         #[rustfmt::skip]
         let rows = [
             (Some("10.0.0.1"),         Some("10.0.0.1"), "IPv4"),
-            (Some("::ffff:10.0.0.1"),  Some("10.0.0.1"), "the same by a socket of both kinds"),
+            (Some("::ffff:10.0.0.1"),  Some("10.0.0.1"), "IPv4-mapped address"),
             (Some("::1"),              Some("::1"),      "IPv6"),
             (Some(longest),            Some(longest),    "the longest"),
             (None,                     None,             "not known"),

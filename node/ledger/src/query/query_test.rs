@@ -1,4 +1,4 @@
-//! A table, its volume and the volume's summary give the same answers.
+//! A table, its volume and the volume's summary return the same query results.
 
 use tollgate_ratelimit::ledger::rows::{Change, Retention, Rows};
 use tollgate_ratelimit::{Row, RowKey, Usage};
@@ -12,7 +12,7 @@ fn filter(name: &str, pattern: &str) -> Filter {
     Filter { field: Field::parse(name).unwrap(), pattern: pattern.to_owned() }
 }
 
-/// Each figure is another one.
+/// Returns a row and a change in which every counter has a different value.
 fn figures() -> (Row, Change) {
     let usage = |from| Usage {
         input: from,

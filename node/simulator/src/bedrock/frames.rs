@@ -91,7 +91,7 @@ fn append_checksum(frame: &mut Vec<u8>) {
 mod tests {
     use super::*;
 
-    /// A frame of Amazon's documentation: no headers, no payload; and one that was made by Amazon's library for Python.
+    /// Checks an empty frame from Amazon's documentation and a frame produced by Amazon's Python library.
     #[test]
     fn frames_are_amazons() {
         let empty = [0, 0, 0, 0x10, 0, 0, 0, 0, 0x05, 0xc2, 0x48, 0xeb, 0x7d, 0x98, 0xc8, 0xff];

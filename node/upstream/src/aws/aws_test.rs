@@ -1,5 +1,4 @@
-//! What a request to Bedrock is signed with. The signatures are those that Amazon's own library for Python makes of the
-//! same requests.
+//! Tests Bedrock request signing. The expected signatures come from Amazon's Python library.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Uri, header};
@@ -43,7 +42,7 @@ fn as_amazons_own_library_signs() {
     ];
     for (uri, token, signature) in cases {
         let mut headers = HeaderMap::new();
-        // What is left of another's signature goes.
+        // Headers from an earlier signature are replaced.
         headers.insert("x-amz-security-token", HeaderValue::from_static("old"));
         headers.insert(header::AUTHORIZATION, HeaderValue::from_static("old"));
         signed(uri, &keys(token), &mut headers).unwrap();

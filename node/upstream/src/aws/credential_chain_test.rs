@@ -1,4 +1,4 @@
-//! Where keys are found, in which order, with local servers for Amazon's.
+//! Tests the order of the AWS credential chain, with local mocks of the AWS endpoints.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -12,12 +12,12 @@ use super::{AwsCredentials, CredentialChain};
 fn around(variables: &[(&str, &str)]) -> CredentialChain {
     let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     let mut variables: BTreeMap<_, _> = variables.iter().map(own).collect();
-    // Unless a test says otherwise, nobody is asked.
+    // Instance metadata is disabled unless a test enables it.
     variables.entry("AWS_EC2_METADATA_DISABLED".to_owned()).or_insert_with(|| "true".to_owned());
     CredentialChain::new("eu-west-1", move |name| variables.get(name).cloned())
 }
 
-/// Answers each request in turn, and gives back what was asked: the head's first line, one header, the body.
+/// Serves `responses` in order. The thread returns each request's first line, the value of `header` and the body.
 fn server(
     answers: Vec<(&'static str, String)>,
     header: &'static str,
@@ -77,7 +77,7 @@ fn write(folder: &Path, name: &str, text: &str) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// Variables, and the key that is found with them or a word of what is said.
+/// Environment variables, and the expected key ID or error fragment.
 type Case<'c> = (Vec<(&'c str, &'c str)>, Result<&'c str, &'c str>);
 
 #[tokio::test]
@@ -166,7 +166,7 @@ async fn a_containers_endpoint() {
     assert!(around.resolve().await.unwrap_err().contains("returned no keys"));
     assert_eq!(served.join().unwrap()[0], "GET /v1/credentials HTTP/1.1 [pod-token] ");
 
-    // The token would be read on the way.
+    // Plain HTTP to a remote host would expose the token.
     let far = self::around(&[
         ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://keys.example/x"),
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "t"),

@@ -127,8 +127,8 @@ mod tests {
         let environment = environment("proxy:3128", exceptions);
         #[rustfmt::skip]
         let cases = [
-            // host              straight  why
-            ("api.openai.com",   false,    "nobody says so"),
+            // host              direct    why
+            ("api.openai.com",   false,    "not listed"),
             ("example.com",      true,     "the name"),
             ("API.Example.com",  true,     "below it, in any case"),
             ("notexample.com",   false,    "labels, not letters"),

@@ -59,7 +59,7 @@ mod tests {
 
     use super::*;
 
-    /// Bound, and nobody accepts: once the kernel's queue is full, it lets further connections hang.
+    /// Returns a listener that never accepts. Its backlog is full, so further connections hang.
     async fn silent() -> (SocketAddr, Vec<TcpStream>, socket2::Socket) {
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();

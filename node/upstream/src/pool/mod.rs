@@ -264,7 +264,7 @@ mod tests {
         (0..20)
             .for_each(|at| assert_eq!(pooled.rank(&prompt(&at.to_string()), |_| Some(Distance::Far))[0], 1));
         pooled.loads[0].record_scrape(ServerMetrics { running: 4.0, ..ServerMetrics::default() });
-        assert!(pooled.loads[0].score_inputs(0.0).in_flight_delta.abs() < 0.1, "they are in what it tells");
+        assert!(pooled.loads[0].score_inputs(0.0).in_flight_delta.abs() < 0.1, "the scrape includes them");
         drop(seats);
         assert!(pooled.loads[0].score_inputs(0.0).in_flight_delta < -3.9, "and have ended since");
     }

@@ -89,9 +89,9 @@ mod tests {
             (&[idle, idle, idle],                           u32::MAX, &[2, 0, 1], "as chance has it"),
             (&[since(4.0, idle), idle],                            0, &[1, 0],    "what was sent there since counts"),
             (&[since(1.0, one(1.0, 4.0, 0.1)), one(1.5, 4.0, 0.1)], 0, &[1, 0],   "all the more where others wait"),
-            (&[idle, known(1.0, one(0.0, 4.0, 0.3))],              0, &[1, 0],    "who knows the prompt, though it has more to do"),
+            (&[idle, known(1.0, one(0.0, 4.0, 0.3))],              0, &[1, 0],    "a cached prompt outweighs some load"),
             (&[idle, known(1.0, one(4.0, 4.0, 0.3))],              0, &[0, 1],    "but not at the end of a long queue"),
-            (&[known(0.2, idle), known(0.9, idle)],                0, &[1, 0],    "who knows more of it"),
+            (&[known(0.2, idle), known(0.9, idle)],                0, &[1, 0],    "the longer cached prefix"),
             (&[idle, idle, one(9.0, 0.0, 0.0), idle, idle],        0, &[0, 1, 3], "three are tried, the worst not"),
         ];
         for (all, draw, want, why) in rows {

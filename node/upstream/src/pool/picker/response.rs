@@ -174,11 +174,11 @@ mod tests {
         ProcessingResponse { response: Some(Response::Immediate(refused)), dynamic_metadata: None }
     }
 
-    /// Whom it picked and the body, or why not.
+    /// Returns the picked addresses and the body, or the error.
     fn said(messages: Vec<ProcessingResponse>) -> Result<(Vec<String>, Option<Bytes>), PickError> {
         let mut answer = PickerResponse::new(8);
         for message in messages {
-            assert!(!answer.is_complete(), "nobody would read on");
+            assert!(!answer.is_complete(), "complete before the last message");
             answer.apply(message)?;
         }
         assert!(answer.is_complete());
