@@ -8,8 +8,7 @@ use crate::unit::Unit;
 use crate::window::{Fixed, Period, Window};
 
 impl Bench {
-    /// Reconciles to `wanted` once. Returns one character per command: `+` set, `-` retire, `x` delete, `>` extend the
-    /// calendar.
+    /// Reconciles once. Returns one character per command: `+` set, `-` retire, `x` delete, `>` extend calendar.
     fn want(&mut self, at_s: u64, wanted: &[Budget]) -> String {
         let commands = self.ledger.reconcile(wanted.to_vec(), Timestamp(at_s * 1000));
         for command in &commands {

@@ -138,8 +138,7 @@ pub(crate) fn deliver(ledger: &mut Ledger, batch: &Batch) -> BatchResponse {
     answers.into_iter().next().unwrap()
 }
 
-/// The points at which the in-flight batch can arrive: before the restart opens its session, or around one of its
-/// batches.
+/// Arrival points of the in-flight batch: before the restart opens its session, or around one of its batches.
 const MAX_MOMENTS: usize = 5;
 
 /// The state that a restart finds.

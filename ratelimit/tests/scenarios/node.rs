@@ -167,8 +167,7 @@ pub(crate) fn noted(held: &ReservedPart, request: &Request, spent: Spent) -> jou
     journal::Part { place, spent }
 }
 
-/// Splits the actual cost over the reserved pieces. Earlier pieces of a part pay first, and its last piece pays the
-/// rest.
+/// Splits the actual cost over the reserved pieces of each part in order. The last piece pays the rest.
 pub(crate) fn pays(held: &[ReservedPart], actual: &[Amount]) -> Vec<Spent> {
     let mut left = actual.to_vec();
     let pay = |(at, piece): (usize, &ReservedPart)| {

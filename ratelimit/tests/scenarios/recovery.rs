@@ -92,8 +92,7 @@ impl World {
         Ok(())
     }
 
-    /// Opens a session and its journal, and returns it with the unfinished earlier sessions. `None` if the ledger is
-    /// unreachable.
+    /// Opens a session and its journal, and lists unfinished earlier sessions. `None` if the ledger is unreachable.
     fn open_session(&mut self, name: &str) -> Result<Option<(SessionId, Vec<UnfinishedSession>)>, String> {
         let quorum = self.quorum;
         let one = self.node(name)?;
