@@ -99,7 +99,7 @@ pub(super) struct BucketDelta {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum BucketRequest {
     Nothing,
-    /// `want` restocks the group. `need` is the total shortfall of waiting requests, and `least` the smallest one.
+    /// `want` restocks the group. `need` is the total shortfall of waiting requests, and `min_need` the smallest.
     More {
         want: Amount,
         need: Amount,

@@ -46,7 +46,7 @@ impl TimePeriod {
         Self { first_hour, grain }
     }
 
-    /// The enclosing period of granularity `grain`, or `self` if it is already at least that long.
+    /// The enclosing period of the given `granularity`, or `self` if it is already at least that long.
     #[must_use]
     pub fn within(self, grain: Granularity) -> Self {
         if grain <= self.grain { self } else { Self::of(grain, self.first_hour) }

@@ -45,7 +45,7 @@ pub struct Borrower {
     is_behind: bool,
     /// One entry per open bucket.
     buckets: BTreeMap<u32, Borrowed>,
-    /// Buckets with changes that a request is waiting for. `news` has those with other changes.
+    /// Buckets with changes that a request is waiting for. `changed` has those with other changes.
     urgent: BTreeSet<u32>,
     news: BTreeSet<u32>,
     /// Rows not yet reported.
