@@ -186,7 +186,7 @@ mod tests {
     use super::{Count, Present, Text, TextBytes};
 
     #[test]
-    fn nothing_is_refused_and_little_is_copied() {
+    fn lenient_types_accept_any_json_value() {
         #[rustfmt::skip]
         let cases = [
             // json                                     text     count       present  bytes  why

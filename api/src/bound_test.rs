@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn texts_are_bounded_by_their_bytes_and_not_by_what_stands_around_them() {
+fn bound_counts_text_bytes_and_ignores_json_syntax() {
     use Endpoint::{
         ChatCompletions as Chat, CohereChat as Cohere, Completions, CountTokens, Embeddings,
         GenerateContent as Gemini, Messages, Responses,
@@ -43,17 +43,17 @@ fn texts_are_bounded_by_their_bytes_and_not_by_what_stands_around_them() {
         (Gemini, r#"{"generation_config":{"candidate_count":3}}"#, REQUEST_TOKENS + 21, 3, "several choices"),
         (Messages, "no JSON", REQUEST_TOKENS + 7, 1, "all of its bytes"),
     ];
-    for (endpoint, body, input, answers, why) in rows {
+    for (endpoint, body, input, choices, why) in rows {
         assert_eq!(
             bound(endpoint, body.as_bytes()),
-            Bound { choices: answers, ..Bound::from_input(input) },
+            Bound { choices: choices, ..Bound::from_input(input) },
             "{why}: {body}"
         );
     }
 }
 
 #[test]
-fn nothing_hides() {
+fn padding_and_escapes_do_not_hide_costly_fields() {
     let junk = r#""a":0,"#.repeat(20_000);
     let image = r#"{"type":"im\u0061ge_url","image_url":{"url":"https://a/b"}}"#;
     let picture = r#"{"inline\u0044ata":{"mimeType":"im\u0061ge/png","data":""}}"#;
@@ -71,13 +71,13 @@ fn nothing_hides() {
         (Endpoint::GenerateContent, format!(r#"{{"generationConfig":{{{junk}"candidateCount":100}}}}"#)),
     ];
     for (endpoint, body) in bodies {
-        let Bound { input, choices: answers, .. } = bound(endpoint, body.as_bytes());
-        assert!(answers == 100 || input >= 20_000 + IMAGE_TOKENS, "{body:.60}: {input}, {answers}");
+        let Bound { input, choices: choices, .. } = bound(endpoint, body.as_bytes());
+        assert!(choices == 100 || input >= 20_000 + IMAGE_TOKENS, "{body:.60}: {input}, {choices}");
     }
 }
 
 #[test]
-fn what_is_kept_elsewhere_is_told() {
+fn detects_references_to_external_content() {
     use Endpoint::{ChatCompletions as Chat, GenerateContent as Gemini, Messages, Responses};
     #[rustfmt::skip]
     let rows = [
@@ -100,7 +100,7 @@ fn what_is_kept_elsewhere_is_told() {
 }
 
 #[test]
-fn a_count_is_never_above_the_bound_and_near_the_truth() {
+fn token_count_is_accurate_and_below_the_bound() {
     let text = "The quick brown fox jumps over the lazy dog. ".repeat(200); // 10 tokens each, and 45 bytes.
     let escaped = text.replace("quick", r"qu\u0069ck");
     for text in [text, escaped] {
@@ -112,7 +112,7 @@ fn a_count_is_never_above_the_bound_and_near_the_truth() {
 }
 
 #[test]
-fn searches_are_bounded_by_what_the_client_says() {
+fn max_tool_calls_limits_searches() {
     #[rustfmt::skip]
     let rows = [
         (r#"{"input":"x","tools":[{"type":"web_search"}]}"#,                                      (10, 0), "the default limit"),
@@ -127,7 +127,7 @@ fn searches_are_bounded_by_what_the_client_says() {
 }
 
 #[test]
-fn an_earlier_answer_is_named() {
+fn reads_previous_response_id() {
     let rows = [
         (r#"{"input":"go on","previous_response_id":"resp_1"}"#, Some("resp_1")),
         (r#"{"input":"go on","previous_response_id":null}"#, None),

@@ -93,19 +93,19 @@ mod tests {
     use super::*;
 
     /// Records the keys and scalar values in document order.
-    fn met(cursor: &mut JsonCursor<'_>, out: &mut Vec<String>) {
+    fn walk(cursor: &mut JsonCursor<'_>, out: &mut Vec<String>) {
         match cursor.peek_byte() {
             Some(b'{') => cursor.members(|name, cursor| {
                 out.push(format!("{name}:"));
-                met(cursor, out);
+                walk(cursor, out);
             }),
-            Some(b'[') => cursor.elements(|cursor| met(cursor, out)),
+            Some(b'[') => cursor.elements(|cursor| walk(cursor, out)),
             _ => out.push(cursor.take_raw().to_owned()),
         }
     }
 
     #[test]
-    fn all_is_met_once() {
+    fn visits_each_value_once() {
         #[rustfmt::skip]
         let cases = [
             (" { \"a\" : 1 , \"b\\n\":[ \"x,]\" ,{\"c\":[2,3]},[],{}], \"a\":null} ", "a: 1 b\n: \"x,]\" c: 2 3 a: null"),
@@ -120,7 +120,7 @@ mod tests {
         ];
         for (json, expected) in cases {
             let mut out = Vec::new();
-            met(&mut JsonCursor::new(json), &mut out);
+            walk(&mut JsonCursor::new(json), &mut out);
             assert_eq!(out.join(" "), expected, "{json}");
         }
     }

@@ -73,7 +73,7 @@ fn a_new_field_comes_last() {
 }
 
 #[test]
-fn what_stays_is_not_copied() {
+fn unchanged_bytes_are_not_copied() {
     let body = Bytes::from_static(br#"{"model":"a","messages":[1,2,3],"x":1}"#);
     let untouched = Draft::read(body.clone()).finish().into_parts();
     assert_eq!(untouched.iter().map(|part| part.as_ptr()).collect::<Vec<_>>(), [body.as_ptr()]);
@@ -97,7 +97,7 @@ fn values_must_be_json() {
 }
 
 #[test]
-fn cut_texts_never_panic() {
+fn truncated_json_never_panics() {
     let body = br#" {"a\"b" : [{"x":"\\"},-1.5e3,true] , "c":{} , "d":null} "#;
     for end in 0..=body.len() {
         let mut draft = Draft::read(Bytes::copy_from_slice(&body[..end]));
@@ -111,9 +111,9 @@ fn cut_texts_never_panic() {
 }
 
 /// A small generator, so that a failing seed can be run again.
-struct Dice(u64);
+struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % bound
@@ -170,10 +170,10 @@ impl Dice {
 #[test]
 fn agrees_with_a_parsed_object() {
     for seed in 0..3_000 {
-        let mut dice = Dice(seed);
-        let body = dice.object(3);
-        let set: Vec<_> = (0..dice.below(3)).map(|_| (dice.name().to_owned(), dice.value(1))).collect();
-        let remove: Vec<_> = (0..dice.below(3)).map(|_| dice.name().to_owned()).collect();
+        let mut rng = SeededRng(seed);
+        let body = rng.object(3);
+        let set: Vec<_> = (0..rng.below(3)).map(|_| (rng.name().to_owned(), rng.value(1))).collect();
+        let remove: Vec<_> = (0..rng.below(3)).map(|_| rng.name().to_owned()).collect();
 
         let mut expected: Map<String, Value> = serde_json::from_str(&body).unwrap();
         for field in &remove {

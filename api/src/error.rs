@@ -318,7 +318,7 @@ mod tests {
     use super::{ApiError, Dialect};
 
     #[test]
-    fn errors_inside_streams_are_understood() {
+    fn parses_stream_error_events() {
         #[rustfmt::skip]
         let cases = [
             // event                                                                                     kind            message
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn each_dialect_has_its_words() {
+    fn renders_errors_in_each_dialect() {
         #[rustfmt::skip]
         let cases = [
             // kind            OpenAI's type            its usual code                 Anthropic's type         Google's status

@@ -30,7 +30,7 @@ content-disposition:form-data;name=empty
 "#;
 
 #[test]
-fn fields_are_found_wherever_they_stand() {
+fn fields_are_found_in_any_position() {
     let body = body(USUAL);
     for content_type in [TYPE, "Multipart/Form-Data;charset=utf-8; Boundary=\"b\""] {
         let form = Form::read(content_type, &body).unwrap();
@@ -45,7 +45,7 @@ fn fields_are_found_wherever_they_stand() {
 }
 
 #[test]
-fn a_form_that_is_cut_short_anywhere_is_refused() {
+fn truncated_forms_are_rejected() {
     let body = body(USUAL.trim_end());
     for end in 0..body.len() {
         let refused = Form::read(TYPE, &body[..end]).expect_err(&format!("{:?}", &body[..end]));
@@ -55,7 +55,7 @@ fn a_form_that_is_cut_short_anywhere_is_refused() {
 }
 
 #[test]
-fn what_can_be_read_in_two_ways_is_refused() {
+fn ambiguous_forms_are_rejected() {
     let field = |head: &str| format!("--b\n{head}\n\nm\n--b--");
     let disposition = |rest: &str| field(&format!("Content-Disposition: form-data{rest}"));
     #[rustfmt::skip]
@@ -99,7 +99,7 @@ fn what_can_be_read_in_two_ways_is_refused() {
 }
 
 #[test]
-fn a_field_that_routing_needs_is_there_once() {
+fn routing_field_must_be_a_single_text_field() {
     let field =
         |name: &str, text: &str| format!("--b\nContent-Disposition: form-data; name=\"{name}\"\n\n{text}\n");
     #[rustfmt::skip]
@@ -120,7 +120,7 @@ fn a_field_that_routing_needs_is_there_once() {
 type Set<'a> = &'a [(&'a str, &'a str)];
 
 #[test]
-fn only_what_changes_is_written_anew() {
+fn only_changed_fields_are_rewritten() {
     let body = body(USUAL);
     let form = Form::read(TYPE, &body).unwrap();
     let written = |set: &[(&str, &str)], remove: &[&str]| {

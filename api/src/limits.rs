@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_tell() {
+    fn output_limits_follow_from_model_names() {
         #[rustfmt::skip]
         let rows = [
             ("gpt-4",                                      8_192, "the oldest has no room for more"),

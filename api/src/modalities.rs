@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sound_and_images_are_told_by_each_provider_in_its_way() {
+    fn reads_audio_and_image_tokens_from_each_format() {
         #[rustfmt::skip]
         let rows = [
             // response                                                                                                   audio      images     why
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_told_stays_until_there_is_more() {
+    fn events_without_usage_keep_earlier_counts() {
         let mut stats = ResponseStats::default();
         let events = [
             r#"{"usageMetadata":{"promptTokensDetails":[{"modality":"AUDIO","tokenCount":20}]}}"#,

@@ -49,7 +49,7 @@ fn picks_what_routing_and_admission_need() {
 }
 
 #[test]
-fn refuses_with_the_place_and_the_field() {
+fn errors_report_position_and_field() {
     #[rustfmt::skip]
     let cases: [(Endpoint, &[u8], Option<&str>, &str); 20] = [
         // endpoint        body                                                    param                    the message contains
@@ -83,13 +83,13 @@ fn refuses_with_the_place_and_the_field() {
 }
 
 #[test]
-fn depth_costs_no_stack() {
+fn deep_nesting_does_not_overflow_the_stack() {
     let deep = format!("{{\"model\":\"m\",\"x\":{}{}}}", "[".repeat(200_000), "]".repeat(200_000));
     assert_eq!(peek(ChatCompletions, deep.as_bytes()), Ok(peeked(false, None, false)));
 }
 
 #[test]
-fn of_gemini_clients_the_path_says_the_rest() {
+fn gemini_model_and_stream_come_from_the_path() {
     let named = PathParams { model: "m".to_owned(), stream: true };
     let cap = |body: &str| peek_gemini(&named, body.as_bytes());
     #[rustfmt::skip]
@@ -126,7 +126,7 @@ fn of_gemini_clients_the_path_says_the_rest() {
 type Texts<'a> = &'a [(&'a str, &'a str)];
 
 #[test]
-fn of_forms_the_fields_are_read() {
+fn reads_multipart_form_fields() {
     const FORM: &str = "multipart/form-data; boundary=b";
     let body = |fields: &[(&str, &str)]| {
         let field = |(name, text): &(&str, &str)| {
@@ -162,7 +162,7 @@ fn of_forms_the_fields_are_read() {
 }
 
 #[test]
-fn terms_are_those_of_the_dialect() {
+fn reads_the_billing_terms_of_each_dialect() {
     #[rustfmt::skip]
     let rows = [
         (Endpoint::ChatCompletions, r#""service_tier":"priority""#,                    "priority", "",   "OpenAI's"),

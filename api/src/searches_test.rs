@@ -3,16 +3,16 @@
 use super::*;
 
 fn counted(wire: Wire, parts: &[&str]) -> (u64, u64) {
-    let mut seen = ResponseStats::default();
+    let mut stats = ResponseStats::default();
     for part in parts {
-        record(wire, part.as_bytes(), &mut seen);
+        record(wire, part.as_bytes(), &mut stats);
     }
-    let Searches { web, files } = seen.searches.billed;
+    let Searches { web, files } = stats.searches.billed;
     (web, files)
 }
 
 #[test]
-fn anthropic_says_how_many_there_were_so_far() {
+fn anthropic_reports_a_cumulative_count() {
     let usage = |count: &str| {
         format!(
             r#"{{"input_tokens":9,"output_tokens":4,"server_tool_use":{{"web_search_requests":{count}}}}}"#
@@ -22,16 +22,15 @@ fn anthropic_says_how_many_there_were_so_far() {
         r#"{{"type":"message_start","message":{{"model":"claude-opus-5-5","usage":{}}}}}"#,
         usage("0")
     );
-    let went_on =
-        |count: &str| format!(r#"{{"type":"message_delta","delta":{{}},"usage":{}}}"#, usage(count));
+    let delta = |count: &str| format!(r#"{{"type":"message_delta","delta":{{}},"usage":{}}}"#, usage(count));
     let whole = format!(r#"{{"type":"message","content":[],"usage":{}}}"#, usage("3"));
     let fetched = r#"{"usage":{"server_tool_use":{"web_fetch_requests":2}}}"#;
     #[rustfmt::skip]
     let rows: [(&[&str], u64, &str); 6] = [
         (&[&whole],                               3, "whole"),
-        (&[&begun, &went_on("1"), &went_on("2")], 2, "the last count, not the sum"),
+        (&[&begun, &delta("1"), &delta("2")], 2, "the last count, not the sum"),
         (&[&begun],                               0, "none yet"),
-        (&[&went_on("null")],                     0, "not reported"),
+        (&[&delta("null")],                     0, "not reported"),
         (&[fetched],                              0, "fetches are free"),
         (&[r#"{"type":"content_block_delta","delta":{"text":"{\"web_search_requests\":7}"}}"#], 0, "the keyword appears only in text"),
     ];
@@ -68,7 +67,7 @@ fn openai_lists_its_calls() {
 }
 
 #[test]
-fn google_is_paid_by_the_query_and_was_paid_by_the_request() {
+fn google_bills_per_query_or_per_request_by_model() {
     let chunk = |model: &str, queries: &str| {
         let grounding = format!(r#"{{"webSearchQueries":[{queries}],"groundingChunks":[]}}"#);
         format!(r#"{{"candidates":[{{"groundingMetadata":{grounding}}}],"modelVersion":"{model}"}}"#)
@@ -89,7 +88,7 @@ fn google_is_paid_by_the_query_and_was_paid_by_the_request() {
 }
 
 #[test]
-fn some_models_search_for_each_answer() {
+fn search_models_bill_one_search_per_response() {
     #[rustfmt::skip]
     let rows = [
         ("gpt-5-search-api",            1),
@@ -99,8 +98,8 @@ fn some_models_search_for_each_answer() {
         ("my-search-api",               0),
     ];
     for (model, web) in rows {
-        let mut seen = ResponseStats::default();
-        seen.record_model(model);
-        assert_eq!(seen.searches.billed, Searches { web, files: 0 }, "{model}");
+        let mut stats = ResponseStats::default();
+        stats.record_model(model);
+        assert_eq!(stats.searches.billed, Searches { web, files: 0 }, "{model}");
     }
 }

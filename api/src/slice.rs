@@ -439,18 +439,18 @@ mod tests {
     }
 
     /// Serializes the value from its slices. Returns `None` if it cannot be read.
-    fn again(value: Slice<'_>) -> Option<String> {
+    fn reserialize(value: Slice<'_>) -> Option<String> {
         match value.json.as_bytes().first() {
             Some(b'{') => {
                 let members = value.members()?;
                 let members: Option<Vec<_>> = members
                     .each()
-                    .map(|(name, value)| Some(format!("{}:{}", json!(name), again(value)?)))
+                    .map(|(name, value)| Some(format!("{}:{}", json!(name), reserialize(value)?)))
                     .collect();
                 Some(format!("{{{}}}", members?.join(",")))
             }
             Some(b'[') => {
-                let elements: Option<Vec<_>> = value.elements()?.map(again).collect();
+                let elements: Option<Vec<_>> = value.elements()?.map(reserialize).collect();
                 Some(format!("[{}]", elements?.join(",")))
             }
             _ => Some(value.json.to_owned()),
@@ -480,12 +480,12 @@ mod tests {
             ("",                                               None),
         ];
         for (json, expected) in cases {
-            assert!(Slice::of(json).and_then(again).as_deref() == expected, "{json:.99}");
+            assert!(Slice::of(json).and_then(reserialize).as_deref() == expected, "{json:.99}");
         }
     }
 
     #[test]
-    fn what_is_no_list_has_no_elements() {
+    fn elements_and_members_require_the_matching_type() {
         for json in ["{}", "7", r#""[]""#, "null"] {
             assert!(Slice::of(json).unwrap().elements().is_none(), "{json}");
         }

@@ -91,7 +91,7 @@ mod tests {
     use super::TermValue;
 
     #[test]
-    fn words_are_kept_in_place() {
+    fn parses_short_term_values() {
         #[rustfmt::skip]
         let rows = [
             (r#""priority""#,            "priority",  "a tier"),

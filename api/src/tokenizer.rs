@@ -42,7 +42,7 @@ mod tests {
     use super::{count, encode, is_openai_model};
 
     #[test]
-    fn texts_have_the_tokens_that_openai_gives_them() {
+    fn tokens_match_openai_encodings() {
         #[rustfmt::skip]
         let cases = [
             // model                   text             tokens                                    why
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn no_text_takes_its_square() {
+    fn counting_is_not_quadratic() {
         // Each would take minutes in quadratic time.
         for text in ["a", " ", "\n", "!", "9", "\u{e9}", "aB", " \n", "'s"] {
             let long = text.repeat(400_000 / text.len());

@@ -2,5 +2,5 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-mod face;
 mod hostile;
+mod public_api;

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn long_values_are_cut() {
+    fn long_values_are_truncated() {
         let value = excerpt(&"Ä".repeat(500));
         assert_eq!(value, format!("{}…", "Ä".repeat(MAX_VALUE_CHARS)));
     }

@@ -117,51 +117,54 @@ mod tests {
     use tollgate_cluster::gossip::health::HealthReport;
     use tollgate_upstream::breaker::{Breaker, Health};
 
-    fn bed() -> (Breakers, Arc<Breaker>) {
+    fn setup() -> (Breakers, Arc<Breaker>) {
         let (breakers, breaker) = (Breakers::default(), Arc::new(Breaker::default()));
         breakers.lock().unwrap().insert("b".to_owned(), Arc::clone(&breaker));
         (breakers, breaker)
     }
 
     #[test]
-    fn what_opens_is_said_once_and_taken_back() {
-        let (breakers, breaker) = bed();
-        let mut said = ReportedHealth::default();
+    fn an_open_breaker_is_reported_once_and_then_cleared() {
+        let (breakers, breaker) = setup();
+        let mut reported = ReportedHealth::default();
         let name = || "b".to_owned();
-        assert_eq!(said.updates(&breakers, 10), [], "all is well");
+        assert_eq!(reported.updates(&breakers, 10), [], "all is well");
         (0..5).for_each(|_| breaker.record_failure(10));
-        assert_eq!(said.updates(&breakers, 110), [HealthUpdate::Unhealthy { name: name(), for_ms: 1_900 }]);
-        assert_eq!(said.updates(&breakers, 210), [], "already reported");
+        assert_eq!(
+            reported.updates(&breakers, 110),
+            [HealthUpdate::Unhealthy { name: name(), for_ms: 1_900 }]
+        );
+        assert_eq!(reported.updates(&breakers, 210), [], "already reported");
         assert!(breaker.probe(2_010));
         breaker.record_failure(2_020);
         assert_eq!(
-            said.updates(&breakers, 2_020),
+            reported.updates(&breakers, 2_020),
             [HealthUpdate::Unhealthy { name: name(), for_ms: 4_000 }],
             "longer"
         );
         breaker.record_success();
-        assert_eq!(said.updates(&breakers, 2_100), [HealthUpdate::Healthy { name: name() }]);
+        assert_eq!(reported.updates(&breakers, 2_100), [HealthUpdate::Healthy { name: name() }]);
         (0..5).for_each(|_| breaker.record_failure(3_000));
-        assert_eq!(said.updates(&breakers, 3_000).len(), 1);
+        assert_eq!(reported.updates(&breakers, 3_000).len(), 1);
         breakers.lock().unwrap().clear();
         assert_eq!(
-            said.updates(&breakers, 3_100),
+            reported.updates(&breakers, 3_100),
             [HealthUpdate::Healthy { name: name() }],
             "the backend was removed"
         );
     }
 
     #[test]
-    fn what_others_say_is_heard_once() {
-        let (breakers, breaker) = bed();
-        let (others, mut heard) = watch::channel(HealthReports::default());
+    fn a_peer_report_is_applied_once() {
+        let (breakers, breaker) = setup();
+        let (others, mut receiver) = watch::channel(HealthReports::default());
         let until_ms = clock::unix_ms() + 60_000;
         let verdict = HealthReport { until_ms, reporters: [2].into() };
         others.send_replace([("b".to_owned(), verdict.clone()), ("other".to_owned(), verdict)].into());
-        apply_peer_reports(&mut heard, &breakers, 10);
+        apply_peer_reports(&mut receiver, &breakers, 10);
         assert_eq!(breaker.check(20), Health::Suspect);
         breaker.record_success();
-        apply_peer_reports(&mut heard, &breakers, 30);
+        apply_peer_reports(&mut receiver, &breakers, 30);
         assert_eq!(breaker.check(40), Health::Closed, "a local success overrides the report");
     }
 }

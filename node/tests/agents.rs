@@ -29,16 +29,16 @@ const MODELS: [&str; 6] = [
     "gpt-5.6",
 ];
 /// A model whose server reports once that the conversation is too long.
-const FULL: &str = "small-context";
+const SMALL_CONTEXT: &str = "small-context";
 
-struct Bed {
+struct Fixture {
     gateway: Gateway,
     _providers: [Simulator; 2],
     home: TempDir,
     packages: Packages,
 }
 
-impl Bed {
+impl Fixture {
     /// Returns `None` if the packages are unavailable.
     async fn new(test: &str, package: &str) -> Option<Self> {
         let packages = match Packages::prepare(test, &[package]) {
@@ -57,7 +57,7 @@ impl Bed {
             rule("claude-sonnet-5-5", "claude"),
             rule("gemini-3.5-flash", "gemini"),
             rule("us.anthropic.claude-sonnet-4-6", "converse"),
-            rule(FULL, "small"),
+            rule(SMALL_CONTEXT, "small"),
         ];
         let manifest = GATEWAY.to_owned()
             + &openai("chat", &address)
@@ -83,7 +83,7 @@ impl Bed {
 }
 
 /// Runs the agent and returns its standard output.
-fn said(command: &mut Command) -> String {
+fn stdout_of(command: &mut Command) -> String {
     let output = run_with_timeout(command, TURN).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(!text.is_empty(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -92,28 +92,28 @@ fn said(command: &mut Command) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn claude_code() {
-    let Some(bed) = Bed::new("claude_code", CLAUDE_CODE).await else { return };
+    let Some(fixture) = Fixture::new("claude_code", CLAUDE_CODE).await else { return };
     let mut session: Option<String> = None;
-    for model in MODELS.into_iter().chain([FULL]) {
-        let mut claude = bed.command("claude");
-        claude.env("ANTHROPIC_BASE_URL", bed.url()).env("ANTHROPIC_AUTH_TOKEN", "key");
+    for model in MODELS.into_iter().chain([SMALL_CONTEXT]) {
+        let mut claude = fixture.command("claude");
+        claude.env("ANTHROPIC_BASE_URL", fixture.url()).env("ANTHROPIC_AUTH_TOKEN", "key");
         claude.env("CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC", "1");
         claude.args(["-p", "Use Glob", "--tools", "Glob", "--output-format", "json", "--model", model]);
         claude.args(session.iter().flat_map(|id| ["--resume", id]));
-        let turn: Value = serde_json::from_str(&said(&mut claude)).unwrap();
-        let whole = (turn["is_error"].as_bool(), turn["stop_reason"].as_str());
-        assert_eq!(whole, (Some(false), Some("end_turn")), "{model}: {turn}");
+        let turn: Value = serde_json::from_str(&stdout_of(&mut claude)).unwrap();
+        let outcome = (turn["is_error"].as_bool(), turn["stop_reason"].as_str());
+        assert_eq!(outcome, (Some(false), Some("end_turn")), "{model}: {turn}");
         // The tool call, and the response to its result.
         assert!(turn["num_turns"].as_u64() >= Some(2), "{model}: {turn}");
         session = turn["session_id"].as_str().map(str::to_owned);
     }
     // The agent compacted the conversation.
-    let files = glob(&bed.home.path().join(".claude/projects"));
+    let files = read_nested_files(&fixture.home.path().join(".claude/projects"));
     assert!(files.iter().any(|file| file.contains("compact_boundary")), "{} files", files.len());
 }
 
 /// The contents of the files in the subfolders of `folder`.
-fn glob(folder: &std::path::Path) -> Vec<String> {
+fn read_nested_files(folder: &std::path::Path) -> Vec<String> {
     let inside = |folder: &std::path::Path| -> Vec<_> {
         std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect()
     };
@@ -123,26 +123,26 @@ fn glob(folder: &std::path::Path) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn codex() {
-    let Some(bed) = Bed::new("codex", CODEX).await else { return };
-    let home = bed.home.path().join("codex");
+    let Some(fixture) = Fixture::new("codex", CODEX).await else { return };
+    let home = fixture.home.path().join("codex");
     std::fs::create_dir(&home).unwrap();
     let config = format!(
         "model_provider = \"tollgate\"\n[model_providers.tollgate]\nname = \"tollgate\"\nbase_url = \"{}/v1\"\nenv_key = \"KEY\"\n\
          wire_api = \"responses\"\n",
-        bed.url()
+        fixture.url()
     );
     std::fs::write(home.join("config.toml"), config).unwrap();
     let mut thread: Option<String> = None;
-    for model in MODELS.into_iter().chain([FULL]) {
-        let mut codex = bed.command("codex");
+    for model in MODELS.into_iter().chain([SMALL_CONTEXT]) {
+        let mut codex = fixture.command("codex");
         codex.env("CODEX_HOME", &home).env("KEY", "key").arg("exec");
         codex.args(thread.iter().flat_map(|id| ["resume", id]));
         codex.args(["--json", "--skip-git-repo-check", "-m", model, "Use a tool please"]);
-        let text = said(&mut codex);
+        let text = stdout_of(&mut codex);
         let events: Vec<Value> = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
         let has =
             |kind: &str| events.iter().any(|event| event["type"] == kind || event["item"]["type"] == kind);
-        if model == FULL {
+        if model == SMALL_CONTEXT {
             // Codex reports the error instead of retrying.
             assert!(has("turn.failed") && text.contains("ran out of room"), "{text}");
         } else {

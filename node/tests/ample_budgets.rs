@@ -46,7 +46,7 @@ const SERVED: [(&str, &str, &str); 17] = [
     ("vertex_predict_query", "vertex",    "gemini-embedding-001"),
 ];
 /// Fewer successful responses than this mean that the test itself is broken.
-const FEWEST_ANSWERED: usize = 460;
+const MIN_SUCCESSES: usize = 460;
 
 fn manifest() -> String {
     let mut all = String::new();
@@ -90,18 +90,28 @@ fn routes() -> String {
 struct Exchange {
     received: Vec<Value>,
     status: u16,
-    answer: String,
+    response: String,
 }
 
-async fn put(simulator: &Simulator, gateway: &Gateway, ask: &TestRequest, consumer: &str) -> Exchange {
+async fn send_as(
+    simulator: &Simulator,
+    gateway: &Gateway,
+    request: &TestRequest,
+    consumer: &str,
+) -> Exchange {
     simulator.play("").await; // Forgets which prompts it has cached.
-    let answer = gateway.send(&ask.clone().header("authorization", &format!("Bearer sk-{consumer}"))).await;
-    assert!(!answer.truncated, "{consumer}: {ask:?}: {answer:?}");
+    let response =
+        gateway.send(&request.clone().header("authorization", &format!("Bearer sk-{consumer}"))).await;
+    assert!(!response.truncated, "{consumer}: {request:?}: {response:?}");
     let mut received = simulator.requests().await;
     for request in &mut received {
         without_ids(request);
     }
-    Exchange { received, status: answer.status, answer: without(&String::from_utf8_lossy(&answer.body)) }
+    Exchange {
+        received,
+        status: response.status,
+        response: strip_ids_and_times(&String::from_utf8_lossy(&response.body)),
+    }
 }
 
 /// Removes the values that differ for every request.
@@ -118,7 +128,7 @@ fn without_ids(request: &mut Value) {
 }
 
 /// The same text without ids and times.
-fn without(text: &str) -> String {
+fn strip_ids_and_times(text: &str) -> String {
     let mut text = text.to_owned();
     for (before, after) in [("id\":\"", '"'), ("Id\":\"", '"'), ("created\":", ','), ("_at\":", ',')] {
         let mut pieces = text.split(before);
@@ -133,35 +143,38 @@ fn without(text: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_budgets_can_pay_is_asked_and_answered_as_without_them() {
+async fn ample_budgets_do_not_change_requests_or_responses() {
     let recorded = recorded::all();
-    let TestBed { simulator, gateway, .. } = &bed_of_all().await;
-    let (mut answered, mut refused) = (0, Vec::new());
-    for (name, ask) in &recorded {
-        let free = put(simulator, gateway, ask, "free").await;
-        let covered = put(simulator, gateway, ask, "covered").await;
-        let case = format!("{name}: {} {:?}", ask.path, ask.headers);
+    let TestBed { simulator, gateway, .. } = &setup().await;
+    let (mut succeeded, mut refused) = (0, Vec::new());
+    for (name, request) in &recorded {
+        let free = send_as(simulator, gateway, request, "free").await;
+        let covered = send_as(simulator, gateway, request, "covered").await;
+        let case = format!("{name}: {} {:?}", request.path, request.headers);
         assert_eq!(covered, free, "{case}");
         match free.status {
-            200 => answered += 1,
-            status => refused.push(format!("{status} {case}: {}", free.answer)),
+            200 => succeeded += 1,
+            status => refused.push(format!("{status} {case}: {}", free.response)),
         }
     }
     // The simulator rejects signatures that it did not issue, and deliberately invalid golden files.
     let refused = refused.join("\n");
-    assert!(answered >= FEWEST_ANSWERED, "{answered} of {} were answered:\n{refused}", recorded.len());
+    assert!(succeeded >= MIN_SUCCESSES, "{succeeded} of {} were answered:\n{refused}", recorded.len());
 }
 
-async fn bed_of_all() -> TestBed {
+async fn setup() -> TestBed {
     let bed = bed(&[("unused", "openai")], &(manifest() + &routes())).await;
-    let ask = |consumer| {
+    let request = |consumer| {
         TestRequest::chat("m").header(TO, "openai").header("authorization", &format!("Bearer sk-{consumer}"))
     };
-    let told = async |consumer| {
-        let answer = bed.gateway.send(&ask(consumer)).await;
-        (answer.status == 200).then(|| answer.header("x-ratelimit-limit-tokens").is_some())
+    let has_limit_header = async |consumer| {
+        let response = bed.gateway.send(&request(consumer)).await;
+        (response.status == 200).then(|| response.header("x-ratelimit-limit-tokens").is_some())
     };
-    assert!(until("the budgets to be enforced", async || told("covered").await).await, "budgets apply to `covered`");
-    assert_eq!(told("free").await, Some(false), "no budget applies to `free`");
+    assert!(
+        until("the budgets to be enforced", async || has_limit_header("covered").await).await,
+        "budgets apply to `covered`"
+    );
+    assert_eq!(has_limit_header("free").await, Some(false), "no budget applies to `free`");
     bed
 }

@@ -15,7 +15,7 @@ use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 /// Entra's token endpoint for one tenant: gives out `token-1`, `token-2`, …, each for three seconds.
 struct Entra {
     url: String,
-    given: Arc<AtomicU64>,
+    issued: Arc<AtomicU64>,
     denies: Arc<AtomicBool>,
 }
 
@@ -29,7 +29,7 @@ impl Entra {
             loop {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let mut read = Vec::new();
-                while !ends(&read) && stream.read_buf(&mut read).await.unwrap_or(0) > 0 {}
+                while !is_complete(&read) && stream.read_buf(&mut read).await.unwrap_or(0) > 0 {}
                 let text = String::from_utf8(read).unwrap();
                 assert!(text.starts_with("POST /a-tenant/oauth2/v2.0/token "), "{text}");
                 for part in [
@@ -57,12 +57,12 @@ impl Entra {
                 let _it_may_be_gone = stream.write_all((head + &body).as_bytes()).await;
             }
         });
-        Self { url, given, denies }
+        Self { url, issued: given, denies }
     }
 }
 
 /// Whether a form request has been read completely.
-fn ends(read: &[u8]) -> bool {
+fn is_complete(read: &[u8]) -> bool {
     String::from_utf8_lossy(read)
         .split_once("\r\n\r\n")
         .is_some_and(|(_, form)| form.contains("scope=") && form.ends_with(".default"))
@@ -81,13 +81,13 @@ fn manifest(simulator: &Simulator) -> String {
 
 /// The operator names a deployment, so only the response identifies the model to price.
 #[tokio::test]
-async fn a_deployment_costs_what_its_model_does() {
-    let upstream = StubServer::start(|_asked| {
+async fn a_deployment_is_priced_by_its_model() {
+    let upstream = StubServer::start(|_request| {
         let usage = json!({"prompt_tokens": 1_000_000, "completion_tokens": 0, "total_tokens": 1_000_000});
         let message = json!({"role": "assistant", "content": "ok"});
         let choices = json!([{"index": 0, "message": message, "finish_reason": "stop"}]);
-        let answer = json!({"id": "a", "object": "chat.completion", "model": "gpt-4o-2024-08-06", "choices": choices, "usage": usage});
-        (200, answer.to_string())
+        let response = json!({"id": "a", "object": "chat.completion", "model": "gpt-4o-2024-08-06", "choices": choices, "usage": usage});
+        (200, response.to_string())
     })
     .await;
     let manifest = GATEWAY.to_owned()
@@ -112,7 +112,7 @@ async fn an_applications_secret_is_exchanged_for_tokens() {
     let used = simulator.last_request().await["headers"]["authorization"].clone();
     assert!(used.as_str().unwrap().starts_with("Bearer token-"), "{used}");
     // Renewal needs no requests.
-    until("a third token", async || (entra.given.load(Ordering::SeqCst) >= 3).then_some(())).await;
+    until("a third token", async || (entra.issued.load(Ordering::SeqCst) >= 3).then_some(())).await;
     gateway.send(&TestRequest::chat("gpt").header("x-aigw-azure-access-token", "theirs")).await.expect(200);
     let headers = simulator.last_request().await["headers"].take();
     assert_eq!(headers["authorization"], "Bearer theirs");
@@ -120,8 +120,8 @@ async fn an_applications_secret_is_exchanged_for_tokens() {
 
     entra.denies.store(true, Ordering::SeqCst);
     let refused = until("a request without a valid token", async || {
-        let answer = gateway.send(&TestRequest::chat("gpt")).await;
-        (answer.status != 200).then_some(answer)
+        let response = gateway.send(&TestRequest::chat("gpt")).await;
+        (response.status != 200).then_some(response)
     })
     .await;
     assert!(refused.status == 502 && refused.text().contains("access token"), "{refused:?}");

@@ -45,11 +45,11 @@ fn manifest(simulator: &Simulator, credentials: &str, fields: &str) -> String {
 const FROM_SECRET: &str = ", credentialsFile: {secretRef: {name: keys}}";
 
 /// The text and the reported output tokens of a response in any dialect.
-fn read(answer: &TestResponse) -> (String, u64) {
-    let pieces = if answer.header("content-type").unwrap().starts_with("application/json") {
-        vec![answer.json()]
+fn read(response: &TestResponse) -> (String, u64) {
+    let chunks = if response.header("content-type").unwrap().starts_with("application/json") {
+        vec![response.json()]
     } else {
-        answer.events().iter().map(tollgate_harness::client::Event::json).collect()
+        response.events().iter().map(tollgate_harness::client::Event::json).collect()
     };
     let texts = [
         "/choices/0/message/content",
@@ -68,10 +68,10 @@ fn read(answer: &TestResponse) -> (String, u64) {
     ];
     let mut text = String::new();
     let mut output = 0;
-    for piece in &pieces {
-        text.extend(texts.iter().filter_map(|pointer| piece.pointer(pointer)?.as_str()));
-        let said = counts.iter().filter_map(|pointer| piece.pointer(pointer)?.as_u64());
-        output = said.max().unwrap_or(output);
+    for chunk in &chunks {
+        text.extend(texts.iter().filter_map(|pointer| chunk.pointer(pointer)?.as_str()));
+        let reported = counts.iter().filter_map(|pointer| chunk.pointer(pointer)?.as_u64());
+        output = reported.max().unwrap_or(output);
     }
     (text, output)
 }
@@ -93,15 +93,15 @@ async fn every_client_is_served_and_every_request_is_signed() {
         for (stream, operation) in [false, true].into_iter().zip(operations) {
             let chat = TestRequest::chat(model).with("stream", stream).include_usage();
             let responses = TestRequest::responses(model).with("stream", stream);
-            for ask in [
+            for request in [
                 chat,
                 responses,
                 TestRequest::messages(model).with("stream", stream),
                 generate(model, stream),
             ] {
-                let answer = gateway.send(&ask).await.expect(200);
-                let (text, output) = read(&answer);
-                assert!(text.len() > 20 && output == 20, "{model} {}: {output} of {text}", ask.path);
+                let response = gateway.send(&request).await.expect(200);
+                let (text, output) = read(&response);
+                assert!(text.len() > 20 && output == 20, "{model} {}: {output} of {text}", request.path);
                 let request = simulator.last_request().await;
                 let path = request["path"].as_str().unwrap();
                 assert!(path.starts_with("/model/") && path.ends_with(&format!("/{operation}")), "{path}");
@@ -118,7 +118,7 @@ async fn every_client_is_served_and_every_request_is_signed() {
 }
 
 #[tokio::test]
-async fn failures_are_told_in_the_clients_words() {
+async fn errors_are_reported_in_the_client_dialect() {
     let simulator = Simulator::start(&["--aws-key", KEY]).await;
     let gateway = Gateway::start(&manifest(&simulator, FROM_SECRET, "")).await;
     for model in [NOVA, CLAUDE] {
@@ -127,12 +127,12 @@ async fn failures_are_told_in_the_clients_words() {
             ("400", 400, "", "invalid_request_error"),
             ("404", 404, "", "not_found_error"),
         ] {
-            let answer = gateway.send(&TestRequest::chat(model).simulate(script)).await.expect(status);
-            let error = answer.json()["error"].take();
+            let response = gateway.send(&TestRequest::chat(model).simulate(script)).await.expect(status);
+            let error = response.json()["error"].take();
             assert!(error["message"].as_str().unwrap().contains("simulated"), "{model}: {error}");
             assert!(chat.is_empty() || error["code"] == chat, "{model}: {error}");
-            let answer = gateway.send(&TestRequest::messages(model).simulate(script)).await.expect(status);
-            assert_eq!(answer.json()["error"]["type"], messages, "{model}");
+            let response = gateway.send(&TestRequest::messages(model).simulate(script)).await.expect(status);
+            assert_eq!(response.json()["error"]["type"], messages, "{model}");
         }
         // In a stream, an exception is reported, and a broken connection must not look like a normal end.
         let streamed =
@@ -142,8 +142,8 @@ async fn failures_are_told_in_the_clients_words() {
         for script in ["reset@3", "cut@3", "garbage@3"] {
             let broken = gateway.send(&TestRequest::chat(model).streamed().simulate(script)).await;
             let text = String::from_utf8_lossy(&broken.body).into_owned();
-            let whole = !broken.truncated && text.contains("[DONE]") && !text.contains("\"error\"");
-            assert!(!whole, "{model} {script}: {text}");
+            let is_complete = !broken.truncated && text.contains("[DONE]") && !text.contains("\"error\"");
+            assert!(!is_complete, "{model} {script}: {text}");
         }
     }
 }
@@ -155,9 +155,9 @@ async fn tools_are_called() {
     let schema = json!({"type": "object", "required": ["fish"], "properties": {"fish": {"type": "string"}}});
     let tool = json!({"type": "function", "function": {"name": "price", "parameters": schema}});
     for model in [NOVA, CLAUDE] {
-        let ask = TestRequest::chat(model).with("tools", json!([tool])).with("tool_choice", "required");
-        let answer = gateway.send(&ask).await.expect(200);
-        let message = answer.json()["choices"][0]["message"].clone();
+        let request = TestRequest::chat(model).with("tools", json!([tool])).with("tool_choice", "required");
+        let response = gateway.send(&request).await.expect(200);
+        let message = response.json()["choices"][0]["message"].clone();
         assert_eq!(message["tool_calls"][0]["function"]["arguments"], r#"{"fish":"example"}"#, "{message}");
         let id = message["tool_calls"][0]["id"].clone();
         let messages = json!([
@@ -165,8 +165,8 @@ async fn tools_are_called() {
             message,
             {"role": "tool", "tool_call_id": id, "content": "9.99"},
         ]);
-        let ask = TestRequest::chat(model).with("messages", messages).with("tools", json!([tool]));
-        let (text, _) = read(&gateway.send(&ask).await.expect(200));
+        let request = TestRequest::chat(model).with("messages", messages).with("tools", json!([tool]));
+        let (text, _) = read(&gateway.send(&request).await.expect(200));
         assert!(!text.is_empty());
     }
 }
@@ -176,10 +176,10 @@ async fn callers_may_bring_their_own_keys() {
     let simulator = Simulator::start(&["--aws-key", "AKIACALLER:theirs"]).await;
     let fields = "  credentialOverride: {fromRequestHeaders: {}}\n";
     let gateway = Gateway::start(&manifest(&simulator, FROM_SECRET, fields)).await;
-    let ask = TestRequest::chat(NOVA)
+    let request = TestRequest::chat(NOVA)
         .header("x-aigw-aws-access-key-id", "AKIACALLER")
         .header("x-aigw-aws-secret-access-key", "theirs");
-    gateway.send(&ask).await.expect(200);
+    gateway.send(&request).await.expect(200);
     let headers = simulator.last_request().await["headers"].take();
     let kept = headers.as_object().unwrap().keys().find(|name| name.starts_with("x-aigw-"));
     assert_eq!(kept, None, "{headers}");
@@ -191,7 +191,7 @@ async fn callers_may_bring_their_own_keys() {
 /// A mock container credentials endpoint. Each response has a new key with a limited lifetime.
 struct Keys {
     url: String,
-    given: Arc<AtomicU64>,
+    issued: Arc<AtomicU64>,
     denies: Arc<AtomicBool>,
 }
 
@@ -223,11 +223,11 @@ async fn keys(life_s: i64) -> Keys {
             let _it_may_be_gone = stream.write_all((head + &body).as_bytes()).await;
         }
     });
-    Keys { url, given, denies }
+    Keys { url, issued: given, denies }
 }
 
 #[tokio::test]
-async fn keys_that_the_node_finds_are_renewed_and_never_used_late() {
+async fn default_credentials_are_renewed_and_never_used_after_expiry() {
     let simulator = Simulator::start(&[]).await;
     // Keys are renewed after half of their lifetime.
     let keys = keys(6).await;
@@ -241,20 +241,20 @@ async fn keys_that_the_node_finds_are_renewed_and_never_used_late() {
     assert_eq!(headers["x-amz-security-token"], "t");
     keys.denies.store(true, Ordering::SeqCst);
     let refused = until("a request without keys that are good", async || {
-        let answer = gateway.send(&TestRequest::messages(CLAUDE)).await;
-        (answer.status != 200).then_some(answer)
+        let response = gateway.send(&TestRequest::messages(CLAUDE)).await;
+        (response.status != 200).then_some(response)
     })
     .await;
     assert_eq!(refused.status, 502, "{refused:?}");
     assert_eq!(refused.json()["type"], "error");
-    let asked = simulator.total().await["requests"].clone();
+    let requests_before = simulator.total().await["requests"].clone();
     gateway.send(&TestRequest::chat(NOVA)).await.expect(502);
-    assert_eq!(simulator.total().await["requests"], asked, "nothing was sent");
+    assert_eq!(simulator.total().await["requests"], requests_before, "nothing was sent");
     assert!(gateway.process.output().contains("no keys today"), "the log says why");
     keys.denies.store(false, Ordering::SeqCst);
     until("new keys", async || (gateway.send(&TestRequest::chat(NOVA)).await.status == 200).then_some(()))
         .await;
-    assert!(keys.given.load(Ordering::SeqCst) >= 2);
+    assert!(keys.issued.load(Ordering::SeqCst) >= 2);
 }
 
 #[tokio::test]
@@ -265,12 +265,12 @@ async fn openais_own_api_at_bedrock_is_signed_too() {
         "/v1/responses",
         json!({"model": GPT, "input": "How much is the fish?"}).to_string(),
     );
-    for (ask, path) in [
+    for (request, path) in [
         (TestRequest::chat(GPT), "/openai/v1/chat/completions"),
         (TestRequest::messages(GPT).streamed(), "/openai/v1/chat/completions"),
         (respond, "/openai/v1/responses"),
     ] {
-        gateway.send(&ask).await.expect(200);
+        gateway.send(&request).await.expect(200);
         assert_eq!(simulator.last_request().await["path"], path);
     }
     let embed = TestRequest::post("/v1/embeddings", json!({"model": GPT, "input": "x"}).to_string());

@@ -32,7 +32,7 @@ fn models(simulator: &Simulator) -> String {
         + &route("others", "", &by("[^c].*", "{name: openai}"))
 }
 
-async fn bed(budgets: &str) -> (Gateway, Simulator) {
+async fn setup(budgets: &str) -> (Gateway, Simulator) {
     let simulator = Simulator::start(&[]).await;
     let manifest = models(&simulator) + budgets;
     // A long wait keeps the results independent of the machine's speed.
@@ -42,10 +42,10 @@ async fn bed(budgets: &str) -> (Gateway, Simulator) {
 }
 
 /// Retries while the gateway returns 503, which it does until the cluster has loaded the budgets.
-async fn first(gateway: &Gateway, ask: &TestRequest) -> TestResponse {
+async fn send_when_ready(gateway: &Gateway, request: &TestRequest) -> TestResponse {
     until("budgets to be enforced", async || {
-        let answer = gateway.send(ask).await;
-        (answer.status != 503).then_some(answer)
+        let response = gateway.send(request).await;
+        (response.status != 503).then_some(response)
     })
     .await
 }
@@ -58,16 +58,16 @@ fn number(value: &Value) -> u64 {
 type Refusal<'a> = (u16, &'a str, &'a [(&'a str, &'a str)], &'a [&'a str]);
 
 #[track_caller]
-fn check(answer: &TestResponse, (status, code, there, not_there): Refusal<'_>, why: &str) {
-    assert_eq!(answer.status, status, "{why}: {answer:?}");
-    let error = &answer.json()["error"];
+fn check(response: &TestResponse, (status, code, present, absent): Refusal<'_>, why: &str) {
+    assert_eq!(response.status, status, "{why}: {response:?}");
+    let error = &response.json()["error"];
     let got = if error["code"].is_null() { &error["type"] } else { &error["code"] };
-    assert_eq!(got, code, "{why}: {answer:?}");
-    for (name, value) in there {
-        assert_eq!(answer.header(name), Some(*value), "{why}: {name}: {answer:?}");
+    assert_eq!(got, code, "{why}: {response:?}");
+    for (name, value) in present {
+        assert_eq!(response.header(name), Some(*value), "{why}: {name}: {response:?}");
     }
-    for name in not_there {
-        assert_eq!(answer.header(name), None, "{why}: {name}: {answer:?}");
+    for name in absent {
+        assert_eq!(response.header(name), None, "{why}: {name}: {response:?}");
     }
 }
 
@@ -80,8 +80,8 @@ async fn refusals_say_which_budget_and_what_to_do() {
         + &on("unpriced", "unit: cost, limit: \"1.00 USD\", window: {lifetime: true}")
         + &on("shadow", "unit: requests, limit: 1, window: {lifetime: true}, enforcement: shadow")
         + &on("minutely", "unit: requests, limit: 1, window: {every: minute}");
-    let (gateway, _simulator) = bed(&budgets).await;
-    first(&gateway, &TestRequest::chat("spent")).await.expect(200);
+    let (gateway, _simulator) = setup(&budgets).await;
+    send_when_ready(&gateway, &TestRequest::chat("spent")).await.expect(200);
     gateway.send(&TestRequest::messages("claude-spent").with("max_tokens", 20)).await.expect(200);
     #[rustfmt::skip]
     let rows: [(TestRequest, Refusal<'_>, &str, &str); 4] = [
@@ -90,18 +90,18 @@ async fn refusals_say_which_budget_and_what_to_do() {
         (TestRequest::chat("large"), (429, "insufficient_quota", &[("x-should-retry", "false")], &["retry-after"]), "Budget default/large", "exceeds the limit itself"),
         (TestRequest::chat("unpriced"), (403, "permission_error", &[("x-should-retry", "false")], &[]), "no price is known", "never free"),
     ];
-    for (ask, refusal, words, why) in rows {
-        let answer = gateway.send(&ask).await;
-        check(&answer, refusal, why);
-        assert!(answer.text().contains(words), "{why}: {answer:?}");
+    for (request, refusal, words, why) in rows {
+        let response = gateway.send(&request).await;
+        check(&response, refusal, why);
+        assert!(response.text().contains(words), "{why}: {response:?}");
     }
     for _ in 0..3 {
         gateway.send(&TestRequest::chat("shadow")).await.expect(200);
     }
     gateway.ledger_row("shadow", 3).await;
     let refused = until("the minute's request to be spent", async || {
-        let answer = gateway.send(&TestRequest::chat("minutely")).await;
-        (answer.status == 429).then_some(answer)
+        let response = gateway.send(&TestRequest::chat("minutely")).await;
+        (response.status == 429).then_some(response)
     })
     .await;
     check(&refused, (429, "rate_limit_exceeded", &[], &["x-should-retry"]), "retryable after a minute");
@@ -113,19 +113,19 @@ async fn refusals_say_which_budget_and_what_to_do() {
 #[tokio::test]
 async fn an_exhausted_budget_leads_to_the_next_priority() {
     let spec = "match: {backends: [\"default/openai\"]}, unit: requests, limit: 1, window: {lifetime: true}, onExhausted: NextPriority";
-    let (gateway, _simulator) = bed(&budget("dear", spec)).await;
+    let (gateway, _simulator) = setup(&budget("dear", spec)).await;
     for (backend, why) in
         [("default/openai", "while it lasts"), ("default/cheap", "then"), ("default/cheap", "again")]
     {
-        let answer = first(&gateway, &TestRequest::chat("cheaper")).await.expect(200);
-        assert_eq!(gateway.logged(&answer).await["backend"], backend, "{why}");
+        let response = send_when_ready(&gateway, &TestRequest::chat("cheaper")).await.expect(200);
+        assert_eq!(gateway.logged(&response).await["backend"], backend, "{why}");
     }
-    let answer = gateway.send(&TestRequest::chat("gpt")).await;
-    check(&answer, (429, "insufficient_quota", &[], &[]), "there is no other backend");
+    let response = gateway.send(&TestRequest::chat("gpt")).await;
+    check(&response, (429, "insufficient_quota", &[], &[]), "there is no other backend");
 }
 
 #[tokio::test]
-async fn cost_is_held_and_booked_by_the_price_list() {
+async fn cost_is_reserved_and_recorded_by_the_price_list() {
     let prices = "---
 apiVersion: tollgate.dev/v1alpha1
 kind: PriceList
@@ -134,13 +134,13 @@ spec: {prices: [{models: [priced], perMillionTokens: {input: \"1000\", output: \
 ";
     // 13 and 20 tokens are 0.053 USD; at most 35 and 20 are 0.075.
     let spec = "unit: cost, limit: \"0.13 USD\", window: {lifetime: true}";
-    let (gateway, _simulator) = bed(&(budget("money", spec) + prices)).await;
-    let ask = TestRequest::chat("priced").with("max_tokens", 20);
-    first(&gateway, &ask).await.expect(200);
-    gateway.send(&ask).await.expect(200);
-    let answer = gateway.send(&ask).await;
-    check(&answer, (429, "insufficient_quota", &[], &["x-ratelimit-limit-tokens"]), "0.024 USD are left");
-    assert!(answer.text().contains("0.13 USD"), "{answer:?}");
+    let (gateway, _simulator) = setup(&(budget("money", spec) + prices)).await;
+    let request = TestRequest::chat("priced").with("max_tokens", 20);
+    send_when_ready(&gateway, &request).await.expect(200);
+    gateway.send(&request).await.expect(200);
+    let response = gateway.send(&request).await;
+    check(&response, (429, "insufficient_quota", &[], &["x-ratelimit-limit-tokens"]), "0.024 USD are left");
+    assert!(response.text().contains("0.13 USD"), "{response:?}");
     let row = gateway.ledger_row("priced", 2).await;
     assert_eq!(row["cost_nano_usd"], 106_000_000, "{row}");
 }
@@ -156,7 +156,7 @@ async fn end_users_of_a_trusted_consumer_have_budgets_of_their_own() {
     };
     let each = budget("each", "per: [endUser], unit: requests, limit: 1, window: {lifetime: true}");
     let consumers = consumer("app", "trustedForEndUsers: true, ") + &consumer("other", "");
-    let (gateway, _simulator) = bed(&(each + &consumers)).await;
+    let (gateway, _simulator) = setup(&(each + &consumers)).await;
     let chat = |key: &str, user: &str| {
         TestRequest::chat("gpt").with("user", user).header("authorization", &format!("Bearer sk-{key}"))
     };
@@ -170,13 +170,13 @@ async fn end_users_of_a_trusted_consumer_have_budgets_of_their_own() {
         (chat("other", "u-3"),                       200, "an untrusted consumer is its own end user"),
         (chat("other", "u-4"),                       429, "whichever user it names"),
     ];
-    for (ask, status, why) in rows {
-        assert_eq!(first(&gateway, &ask).await.status, status, "{why}");
+    for (request, status, why) in rows {
+        assert_eq!(send_when_ready(&gateway, &request).await.status, status, "{why}");
     }
 }
 
 #[tokio::test]
-async fn a_tier_of_service_is_held_and_booked_at_its_price() {
+async fn a_service_tier_is_reserved_and_recorded_at_its_price() {
     let prices = "---
 apiVersion: tollgate.dev/v1alpha1
 kind: PriceList
@@ -188,20 +188,20 @@ spec:
     serviceTiers: [{name: priority, factor: \"2\"}]
 ";
     let spec = "match: {models: [priced]}, unit: cost, limit: \"0.13 USD\", window: {lifetime: true}";
-    let (gateway, _simulator) = bed(&(budget("money", spec) + prices)).await;
-    let ask =
+    let (gateway, _simulator) = setup(&(budget("money", spec) + prices)).await;
+    let request =
         |model: &str, tier: &str| TestRequest::chat(model).with("max_tokens", 20).with("service_tier", tier);
-    first(&gateway, &ask("priced", "default")).await.expect(200);
-    let answer = gateway.send(&ask("priced", "priority")).await;
-    check(&answer, (429, "insufficient_quota", &[], &[]), "0.15 USD exceeds the limit itself");
-    gateway.send(&ask("priced", "default")).await.expect(200);
-    gateway.send(&ask("open", "priority")).await.expect(200);
+    send_when_ready(&gateway, &request("priced", "default")).await.expect(200);
+    let response = gateway.send(&request("priced", "priority")).await;
+    check(&response, (429, "insufficient_quota", &[], &[]), "0.15 USD exceeds the limit itself");
+    gateway.send(&request("priced", "default")).await.expect(200);
+    gateway.send(&request("open", "priority")).await.expect(200);
     let row = gateway.ledger_row("open", 1).await;
     assert_eq!(row["cost_nano_usd"], 106_000_000, "twice 0.053 USD: {row}");
 }
 
 #[tokio::test]
-async fn each_user_has_a_bucket_and_hears_what_is_left() {
+async fn each_user_has_a_bucket_and_gets_rate_limit_headers() {
     let consumers = ["alice", "bob"].map(|name| {
         format!(
             "---
@@ -220,8 +220,8 @@ spec: {{user: {name}, apiKeys: [{{name: k, secretRef: {{name: {name}, key: k}}}}
     let spec = "per: [user], unit: requests, limit: 2, window: {lifetime: true}";
     let tokens = "unit: totalTokens, limit: 1000000, window: {lifetime: true}";
     let (gateway, _simulator) =
-        bed(&(consumers.concat() + &budget("each", spec) + &budget("all", tokens))).await;
-    let ask = |name: &str| TestRequest::chat("gpt").header("authorization", &format!("Bearer sk-{name}"));
+        setup(&(consumers.concat() + &budget("each", spec) + &budget("all", tokens))).await;
+    let request = |name: &str| TestRequest::chat("gpt").header("authorization", &format!("Bearer sk-{name}"));
     #[rustfmt::skip]
     let rows = [
         ("alice", 200, Some("1"), "the first of two"),
@@ -230,33 +230,33 @@ spec: {{user: {name}, apiKeys: [{{name: k, secretRef: {{name: {name}, key: k}}}}
         ("bob",   200, Some("1"), "has a bucket of his own"),
     ];
     for (name, status, left, why) in rows {
-        let answer = first(&gateway, &ask(name)).await;
-        assert_eq!(answer.status, status, "{why}: {answer:?}");
-        assert_eq!(answer.header("x-ratelimit-limit-requests"), Some("2"), "{why}: {answer:?}");
-        assert_eq!(answer.header("x-ratelimit-remaining-requests"), left, "{why}: {answer:?}");
+        let response = send_when_ready(&gateway, &request(name)).await;
+        assert_eq!(response.status, status, "{why}: {response:?}");
+        assert_eq!(response.header("x-ratelimit-limit-requests"), Some("2"), "{why}: {response:?}");
+        assert_eq!(response.header("x-ratelimit-remaining-requests"), left, "{why}: {response:?}");
         if status == 200 {
-            assert_eq!(answer.header("x-ratelimit-limit-tokens"), Some("1000000"), "{why}: {answer:?}");
+            assert_eq!(response.header("x-ratelimit-limit-tokens"), Some("1000000"), "{why}: {response:?}");
         }
     }
 }
 
 #[tokio::test]
-async fn what_is_left_is_never_more_than_was_not_spent() {
+async fn remaining_tokens_are_never_overstated() {
     const LIMIT: u64 = 1_000;
     let spec = format!("unit: totalTokens, limit: {LIMIT}, window: {{lifetime: true}}");
-    let (gateway, _simulator) = bed(&budget("all", &spec)).await;
+    let (gateway, _simulator) = setup(&budget("all", &spec)).await;
     let mut spent = 0;
     for call in 0..12 {
-        let answer = first(&gateway, &TestRequest::chat("gpt").with("max_tokens", 9)).await;
-        let left: u64 = answer.header("x-ratelimit-remaining-tokens").unwrap().parse().unwrap();
+        let response = send_when_ready(&gateway, &TestRequest::chat("gpt").with("max_tokens", 9)).await;
+        let left: u64 = response.header("x-ratelimit-remaining-tokens").unwrap().parse().unwrap();
         assert!(left <= LIMIT - spent, "call {call}: {spent} were spent, and {left} are left");
-        spent += number(&answer.json()["usage"]["total_tokens"]);
+        spent += number(&response.json()["usage"]["total_tokens"]);
     }
     assert!(spent > LIMIT / 10, "{spent}");
 }
 
 #[tokio::test]
-async fn an_answer_that_passes_its_cap_is_landed() {
+async fn a_response_that_exceeds_its_cap_is_truncated() {
     let chunk = r#"data: {"id":"c","object":"chat.completion.chunk","created":1,"model":"gpt","choices":[{"index":0,"delta":{"content":" word"},"finish_reason":null}]}"#;
     let body = format!("{chunk}\n\n").repeat(1_000);
     let head = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n";
@@ -266,28 +266,29 @@ async fn an_answer_that_passes_its_cap_is_landed() {
         + &route("all", "", &rule("gpt", "{name: openai}", ""))
         + &budget("all", "unit: outputTokens, limit: 100, window: {lifetime: true}");
     let gateway = Gateway::start(&manifest).await;
-    let answer = first(&gateway, &TestRequest::chat("gpt").streamed().include_usage()).await.expect(200);
-    let events = answer.events();
-    assert_eq!(events.last().unwrap().data, "[DONE]", "{answer:?}");
+    let response =
+        send_when_ready(&gateway, &TestRequest::chat("gpt").streamed().include_usage()).await.expect(200);
+    let events = response.events();
+    assert_eq!(events.last().unwrap().data, "[DONE]", "{response:?}");
     let reasons = events.iter().map(|event| event.json()["choices"][0]["finish_reason"].clone());
-    assert_eq!(reasons.filter(Value::is_string).collect::<Vec<_>>(), ["length"], "{answer:?}");
-    assert_eq!(gateway.logged(&answer).await["end"], "landed");
+    assert_eq!(reasons.filter(Value::is_string).collect::<Vec<_>>(), ["length"], "{response:?}");
+    assert_eq!(gateway.logged(&response).await["end"], "landed");
     let passed = events.iter().filter(|event| event.data.contains(" word")).count() as u64;
     let row = gateway.ledger_row("gpt", 1).await;
-    let booked = number(&row["usage"]["output"]);
+    let recorded = number(&row["usage"]["output"]);
     // Chunks that arrive together are not split. Without a count from the provider, tokens are estimated on the high
     // side.
-    assert!((50..=200).contains(&passed) && (passed..=250).contains(&booked), "{passed} passed: {row}");
+    assert!((50..=200).contains(&passed) && (passed..=250).contains(&recorded), "{passed} passed: {row}");
 }
 
 /// The provider reports no usage after a disconnect, so the input and the output until then are estimated.
 #[tokio::test]
-async fn a_client_that_leaves_before_its_answer_pays_for_what_was_written_meanwhile() {
+async fn a_client_that_disconnects_early_pays_for_estimated_usage() {
     let (gateway, simulator) =
-        bed(&budget("all", "unit: outputTokens, limit: 10000, window: {lifetime: true}")).await;
-    let ask = TestRequest::chat("gpt").with("max_tokens", 9_000).simulate("latency=60s");
+        setup(&budget("all", "unit: outputTokens, limit: 10000, window: {lifetime: true}")).await;
+    let request = TestRequest::chat("gpt").with("max_tokens", 9_000).simulate("latency=60s");
     let client = gateway.client;
-    let waiting = tokio::spawn(async move { client.send(&ask).await });
+    let waiting = tokio::spawn(async move { client.send(&request).await });
     until("the provider to have it", async || (simulator.request_count("gpt").await == 1).then_some(()))
         .await;
     waiting.abort();
@@ -299,7 +300,7 @@ async fn a_client_that_leaves_before_its_answer_pays_for_what_was_written_meanwh
 
 /// Spending is tied to the budget's name and window. Only operators can grant more.
 #[tokio::test]
-async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
+async fn a_recreated_budget_keeps_its_spending_and_accepts_grants() {
     let of = |limit: u64| {
         budget(
             "day",
@@ -308,10 +309,10 @@ async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
             ),
         )
     };
-    let (gateway, simulator) = bed(&of(1)).await;
-    let ask = TestRequest::chat("daily");
-    first(&gateway, &ask).await.expect(200);
-    gateway.send(&ask).await.expect(429);
+    let (gateway, simulator) = setup(&of(1)).await;
+    let request = TestRequest::chat("daily");
+    send_when_ready(&gateway, &request).await.expect(200);
+    gateway.send(&request).await.expect(429);
     let in_force = async |budgets: &str, count: usize| {
         std::fs::write(gateway.file(), models(&simulator) + budgets).unwrap();
         until("the manifest to be in force", async || {
@@ -321,9 +322,9 @@ async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
         .await;
     };
     in_force("", 0).await;
-    gateway.send(&ask).await.expect(200); // Nobody limits it now.
+    gateway.send(&request).await.expect(200); // Nobody limits it now.
     in_force(&of(1), 1).await;
-    gateway.send(&ask).await.expect(429);
+    gateway.send(&request).await.expect(429);
 
     let post = |path: &str, body: &str| {
         TestRequest::post(path, body.to_owned()).header("content-type", "application/json")
@@ -336,8 +337,9 @@ async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
         let entry = gateway.admin.send(&give).await.expect(200).json();
         assert_eq!((&entry["by"], &entry["changes"][0]["amount"]), (&"ops".into(), &1.into()), "{why}");
     }
-    until("what was given to be had", async || (gateway.send(&ask).await.status == 200).then_some(())).await;
-    gateway.send(&ask).await.expect(429);
+    until("what was given to be had", async || (gateway.send(&request).await.status == 200).then_some(()))
+        .await;
+    gateway.send(&request).await.expect(429);
     assert_eq!(gateway.admin_json("/v1/budgets/log").await["entries"].as_array().unwrap().len(), 1);
     gateway.admin.send(&post("/v1/budgets/give", r#"{"budget": "day", "amount": "1"}"#)).await.expect(400);
     let refused = gateway.admin_json("/v1/refusals").await;
@@ -346,20 +348,24 @@ async fn a_budget_that_was_missing_goes_on_and_operators_give_more() {
 
 /// An invalid budget fails closed: the requests that it matches are refused until it is fixed. Others are served.
 #[tokio::test]
-async fn a_budget_with_a_mistake_lets_nobody_through_that_it_covers() {
+async fn an_invalid_budget_refuses_the_requests_it_matches() {
     let wrong = |name: &str, spec: &str| budget(name, &format!("match: {{models: [{name}]}}, {spec}"));
     let of_day = "unit: requests, window: {every: day}";
     let budgets = wrong("text", &format!("{of_day}, limit: 2 requests"))
         + &wrong("zone", "unit: requests, limit: 2, window: {every: day, timeZone: Europe/Bern}")
         + &wrong("seen", &format!("{of_day}, limit: 2 requests, enforcement: shadow"));
-    let (gateway, simulator) = bed(&budgets).await;
+    let (gateway, simulator) = setup(&budgets).await;
     for (model, status) in [("text", 500), ("zone", 500), ("seen", 200), ("other", 200)] {
-        let answer = gateway.send(&TestRequest::chat(model)).await;
-        assert_eq!(answer.status, status, "{model}: {answer:?}");
-        assert_eq!(answer.text().contains(&format!("Budget default/{model}")), status == 500, "{answer:?}");
+        let response = gateway.send(&TestRequest::chat(model)).await;
+        assert_eq!(response.status, status, "{model}: {response:?}");
+        assert_eq!(
+            response.text().contains(&format!("Budget default/{model}")),
+            status == 500,
+            "{response:?}"
+        );
     }
-    let mended = models(&simulator) + &wrong("text", &format!("{of_day}, limit: 2"));
-    std::fs::write(gateway.file(), mended).unwrap();
+    let repaired = models(&simulator) + &wrong("text", &format!("{of_day}, limit: 2"));
+    std::fs::write(gateway.file(), repaired).unwrap();
     until("the limit to count", async || {
         (gateway.send(&TestRequest::chat("text")).await.status == 429).then_some(())
     })

@@ -8,7 +8,7 @@ use tollgate_harness::{Gateway, TestRequest};
 
 const EVENTS: usize = 200;
 
-async fn before(upstream: &Canned) -> Gateway {
+async fn gateway_for(upstream: &Canned) -> Gateway {
     let manifest = GATEWAY.to_owned()
         + &openai("one", &upstream.address)
         + &route("all", "", &rule("gpt", "{name: one}", ""));
@@ -17,36 +17,36 @@ async fn before(upstream: &Canned) -> Gateway {
 
 /// An unterminated stream of `count` events, one per HTTP chunk.
 fn events(count: usize) -> String {
-    let mut answer =
+    let mut response =
         "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n".to_owned();
     for number in 0..count {
         let event = format!(
             "data: {{\"object\":\"chat.completion.chunk\",\"choices\":[{{\"index\":0,\"delta\":{{\"content\":\"<{number}>\"}}}}]}}\n\n"
         );
-        write!(answer, "{:x}\r\n{event}\r\n", event.len()).unwrap();
+        write!(response, "{:x}\r\n{event}\r\n", event.len()).unwrap();
     }
-    answer
+    response
 }
 
 #[tokio::test]
 async fn a_burst_takes_few_writes() {
-    let answer = events(EVENTS) + "e\r\ndata: [DONE]\n\n\r\n0\r\n\r\n";
-    let upstream = Canned::start(answer.leak(), Then::Close).await;
-    let gateway = before(&upstream).await;
+    let response = events(EVENTS) + "e\r\ndata: [DONE]\n\n\r\n0\r\n\r\n";
+    let upstream = Canned::start(response.leak(), Then::Close).await;
+    let gateway = gateway_for(&upstream).await;
     let id = gateway.process.id();
     let writes_before = writes(id);
-    let answer = gateway.send(&TestRequest::chat("gpt").streamed()).await.expect(200);
+    let response = gateway.send(&TestRequest::chat("gpt").streamed()).await.expect(200);
     let taken = writes(id) - writes_before;
-    let line = gateway.logged(&answer).await;
+    let line = gateway.logged(&response).await;
 
-    let got = answer.events();
+    let got = response.events();
     let contents =
         got[..EVENTS].iter().map(|event| event.json()["choices"][0]["delta"]["content"].to_string());
-    assert!(contents.eq((0..EVENTS).map(|number| format!("\"<{number}>\""))), "{answer:?}");
-    assert_eq!((got.len(), got[EVENTS].data.as_str()), (EVENTS + 1, "[DONE]"), "{answer:?}");
+    assert!(contents.eq((0..EVENTS).map(|number| format!("\"<{number}>\""))), "{response:?}");
+    assert_eq!((got.len(), got[EVENTS].data.as_str()), (EVENTS + 1, "[DONE]"), "{response:?}");
     assert_eq!(
         (&line["end"], line["reply_bytes"].as_u64().unwrap()),
-        (&"whole".into(), answer.body.len() as u64)
+        (&"whole".into(), response.body.len() as u64)
     );
     assert!(taken < EVENTS as u64 / 4, "{taken} writes for {EVENTS} events");
 }
@@ -55,14 +55,14 @@ async fn a_burst_takes_few_writes() {
 async fn a_stream_that_pauses_is_not_held_back() {
     for count in [1, 2, 5] {
         let upstream = Canned::start(events(count).leak(), Then::Stall).await;
-        let gateway = before(&upstream).await;
-        let mut flowing = gateway.client.open(&TestRequest::chat("gpt").streamed()).await;
+        let gateway = gateway_for(&upstream).await;
+        let mut stream = gateway.client.open(&TestRequest::chat("gpt").streamed()).await;
         let mut seen = String::new();
         let last = format!("<{}>", count - 1);
         while !seen.contains(&last) {
-            seen += std::str::from_utf8(&flowing.next_chunk().await.unwrap().unwrap()).unwrap();
+            seen += std::str::from_utf8(&stream.next_chunk().await.unwrap().unwrap()).unwrap();
         }
-        drop(flowing);
+        drop(stream);
         // The bytes sent to the client are accounted for.
         let line = gateway.logged_where(|line| line["end"] == "client_gone").await;
         assert_eq!(line["reply_bytes"].as_u64().unwrap(), seen.len() as u64, "{line}");

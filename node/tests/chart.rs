@@ -22,7 +22,7 @@ use tollgate_harness::skip::{PYTHON, skip};
 use tollgate_harness::{Gateway, Process, until};
 
 /// The error for a kind that a bare API server lacks: an operator installs it, or its API group is disabled.
-const NOT_THERE: &str = "no matches for kind";
+const UNKNOWN_KIND: &str = "no matches for kind";
 
 fn chart() -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/chart"))
@@ -39,7 +39,7 @@ fn rendered(values: &str) -> Result<Vec<Value>, String> {
 }
 
 #[tokio::test]
-async fn its_definitions_are_those_that_are_printed() {
+async fn chart_crds_match_the_crds_command() {
     let (code, printed) = Process::run(&["crds"], &[]).await;
     assert_eq!(code, 0, "{printed}");
     let kept = std::fs::read_to_string(chart().join("crds/tollgate.yaml")).unwrap();
@@ -61,20 +61,20 @@ async fn what_it_renders_is_taken_by_an_api_server() {
             Ok(all) => all,
             Err(reason) => return skip(TEST, &reason, PYTHON),
         };
-        let mut taken = BTreeSet::new();
+        let mut accepted = BTreeSet::new();
         for one in all {
             let kind = one["kind"].as_str().unwrap().to_owned();
             match kubernetes.try_kubectl(&["apply", "--dry-run=server", "-f", "-"], &one.to_string()) {
-                Ok(said) => {
-                    assert!(said.contains("(server dry run)") && !said.contains("Warning"), "{said}");
-                    taken.insert(kind);
+                Ok(output) => {
+                    assert!(output.contains("(server dry run)") && !output.contains("Warning"), "{output}");
+                    accepted.insert(kind);
                 }
-                Err(said) => assert!(said.contains(NOT_THERE), "{values}: {said}\n{one}"),
+                Err(output) => assert!(output.contains(UNKNOWN_KIND), "{values}: {output}\n{one}"),
             }
         }
-        println!("{values}: {taken:?}");
+        println!("{values}: {accepted:?}");
         for kind in ["Secret", "Service", "GatewayClass", "StatefulSet", "ClusterRole"] {
-            assert!(taken.contains(kind), "{kind} was not tried: {taken:?}");
+            assert!(accepted.contains(kind), "{kind} was not tried: {accepted:?}");
         }
     }
 }
@@ -118,7 +118,7 @@ fn read<T: DeserializeOwned + Serialize>(object: &Value) -> Value {
 }
 
 #[test]
-fn its_role_is_for_the_kinds_that_are_followed_and_no_others() {
+fn the_role_covers_exactly_the_watched_kinds() {
     let all = match rendered("default") {
         Ok(all) => all,
         Err(reason) => return skip("chart::its_role", &reason, PYTHON),
@@ -134,7 +134,7 @@ fn its_role_is_for_the_kinds_that_are_followed_and_no_others() {
     let kinds = tollgate_crds::kinds();
     let mut wanted: BTreeSet<(String, String)> =
         kinds.iter().map(|kind| (kind.group.to_owned(), plural(kind.kind))).collect();
-    let told = |kind: &&tollgate_crds::Kind| {
+    let with_status = |kind: &&tollgate_crds::Kind| {
         ![
             "Secret",
             "ConfigMap",
@@ -147,26 +147,26 @@ fn its_role_is_for_the_kinds_that_are_followed_and_no_others() {
         ]
         .contains(&kind.kind)
     };
-    let told = kinds.iter().filter(told);
-    wanted.extend(told.map(|kind| (kind.group.to_owned(), format!("{}/status", plural(kind.kind)))));
+    let with_status = kinds.iter().filter(with_status);
+    wanted.extend(with_status.map(|kind| (kind.group.to_owned(), format!("{}/status", plural(kind.kind)))));
     let role = all.iter().find(|one| one["kind"] == "ClusterRole").unwrap();
-    let mut asked = BTreeSet::new();
+    let mut granted = BTreeSet::new();
     for rule in role["rules"].as_array().unwrap() {
         for resource in rule["resources"].as_array().unwrap() {
             let resource = resource.as_str().unwrap();
             let verbs =
                 if resource.ends_with("/status") { json!(["patch"]) } else { json!(["list", "watch"]) };
             assert_eq!(rule["verbs"], verbs, "{resource}");
-            asked.insert((rule["apiGroups"][0].as_str().unwrap().to_owned(), resource.to_owned()));
+            granted.insert((rule["apiGroups"][0].as_str().unwrap().to_owned(), resource.to_owned()));
         }
     }
-    assert_eq!(asked, wanted);
+    assert_eq!(granted, wanted);
 }
 
 /// A node as the chart starts it.
 async fn pod(kubernetes: &Kubernetes, (name, data): (&str, &str), ports: &[u16]) -> Gateway {
-    let place = usize::from(name.as_bytes()[name.len() - 1] - b'0');
-    let cluster = format!("127.0.0.1:{}", ports[place]);
+    let index = usize::from(name.as_bytes()[name.len() - 1] - b'0');
+    let cluster = format!("127.0.0.1:{}", ports[index]);
     let peers: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let mut arguments = vec!["--cluster", &cluster, "--data", data, "--node", name, "--founder", "pod-0"];
     arguments.extend(["--join-secret", "tg-join", "--kubernetes=off", "--voters", "3", "--join"]);

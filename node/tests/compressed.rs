@@ -12,7 +12,7 @@ use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Gateway, TestRequest};
 
-const WHOLE: &str = r#"{"id":"c","object":"chat.completion","created":1,"model":"m","choices":[{"index":0,"message":{"role":"assistant","content":"two words"},"finish_reason":"stop"}],"usage":{"prompt_tokens":11,"completion_tokens":2,"total_tokens":13}}"#;
+const BODY: &str = r#"{"id":"c","object":"chat.completion","created":1,"model":"m","choices":[{"index":0,"message":{"role":"assistant","content":"two words"},"finish_reason":"stop"}],"usage":{"prompt_tokens":11,"completion_tokens":2,"total_tokens":13}}"#;
 /// Each is flushed before the next begins.
 const EVENTS: [&str; 4] = [
     r#"{"id":"c","object":"chat.completion.chunk","created":1,"model":"m","choices":[{"index":0,"delta":{"role":"assistant","content":"two"},"finish_reason":null}]}"#,
@@ -22,16 +22,16 @@ const EVENTS: [&str; 4] = [
 ];
 
 /// The same bodies, compressed by the reference Brotli encoder.
-const BROTLI_WHOLE: &str = "G+UAQIzDdKM9f4RyjCYZQXNL/fIHpy2KDNGgYWzoxLDUYenTubVMKI0RoBASDN2c7TM5TdkY1ItRSOq/G5LiN9wnDkEt8lx7fwmhJAykUOVEkW0F6wBsMYX0g4Gqji40GXPQ/3qsmA5z6pnUAOuXt/Bl29tTS+u59fSSksE0Q86BI1WxZywP";
+const BROTLI_BODY: &str = "G+UAQIzDdKM9f4RyjCYZQXNL/fIHpy2KDNGgYWzoxLDUYenTubVMKI0RoBASDN2c7TM5TdkY1ItRSOq/G5LiN9wnDkEt8lx7fwmhJAykUOVEkW0F6wBsMYX0g4Gqji40GXPQ/3qsmA5z6pnUAOuXt/Bl29tTS+u59fSSksE0Q86BI1WxZywP";
 const BROTLI_EVENTS: &str = "C1IAgIzCtr1RvkUIZ7XJCJpbquPoY6umKiIyw0TUMjE8tg6LQl+dHLCfT81rCztnRZ5B4CYLiWhThgfjn1I4djRxDp2+jczFzq2/9ykLRM29jkt6K+ZgUZQUJAmRBb7hgvtkfI+HVK6xGiDWv3wzALAEgF5CBBxy4HB7Km0JU+CQw+8KRYF20dNpbsnS7cEA4AQAw3Fgx4J/0E0JRg4GG3CeYLz8/fUGR6e72uT6uMGBBogVvEBg6yAL425wCUYFcTL/7xDiMq7t0uZ6ObRnukUW/yhmmD8YaACAX1JhqysJUUST4qQlqEV+DAM=";
 /// The length of the first event in `BROTLI_EVENTS`.
 const FIRST_OF_BROTLI: usize = 112;
 
-fn gzip(pieces: &[String]) -> (Vec<u8>, usize) {
+fn gzip(chunks: &[String]) -> (Vec<u8>, usize) {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     let mut first = 0;
-    for piece in pieces {
-        encoder.write_all(piece.as_bytes()).unwrap();
+    for chunk in chunks {
+        encoder.write_all(chunk.as_bytes()).unwrap();
         encoder.flush().unwrap();
         first = if first == 0 { encoder.get_ref().len() } else { first };
     }
@@ -61,26 +61,26 @@ async fn upstream(
 }
 
 #[tokio::test]
-async fn what_is_compressed_is_read_as_if_it_were_not() {
+async fn compressed_responses_are_decompressed_and_metered() {
     let brotli = |text: &str| STANDARD.decode(text).unwrap();
     let (whole, streamed) = ("application/json", "text/event-stream");
     #[rustfmt::skip]
     let cases = [
-        ("gzip", whole,    gzip(&[WHOLE.to_owned()]).0),
-        ("br",   whole,    brotli(BROTLI_WHOLE)),
+        ("gzip", whole,    gzip(&[BODY.to_owned()]).0),
+        ("br",   whole,    brotli(BROTLI_BODY)),
         ("GZIP", streamed, gzip(&events()).0),
         ("br",   streamed, brotli(BROTLI_EVENTS)),
     ];
     for (encoding, kind, body) in cases {
         let (_running, gateway) = upstream(("200 OK", encoding, kind), &body, Then::Close).await;
         let ask = |ask: TestRequest| if kind == streamed { ask.streamed().include_usage() } else { ask };
-        let answer = gateway
+        let response = gateway
             .send(&ask(TestRequest::chat("m")).header("accept-encoding", "gzip, br"))
             .await
             .expect(200);
-        assert_eq!(answer.header("content-encoding"), None, "{encoding} {kind}");
-        let expected = if kind == streamed { events().concat() } else { WHOLE.to_owned() };
-        assert_eq!(answer.text(), expected, "{encoding} {kind}");
+        assert_eq!(response.header("content-encoding"), None, "{encoding} {kind}");
+        let expected = if kind == streamed { events().concat() } else { BODY.to_owned() };
+        assert_eq!(response.text(), expected, "{encoding} {kind}");
         let translated = TestRequest::messages("m");
         let translated = if kind == streamed { translated.streamed() } else { translated };
         let translated = gateway.send(&translated).await.expect(200);
@@ -96,21 +96,21 @@ async fn what_is_compressed_is_read_as_if_it_were_not() {
 }
 
 #[tokio::test]
-async fn an_event_leaves_when_it_is_there() {
+async fn a_compressed_event_is_forwarded_immediately() {
     let (gzipped, first) = gzip(&events());
     let brotli = STANDARD.decode(BROTLI_EVENTS).unwrap();
     for (encoding, body) in [("gzip", &gzipped[..first]), ("br", &brotli[..FIRST_OF_BROTLI])] {
         let head = ("200 OK", encoding, "text/event-stream");
         let (_running, gateway) = upstream(head, body, Then::Stall).await;
-        let mut flowing = gateway.client.open(&TestRequest::chat("m").streamed()).await;
-        let piece = flowing.next_chunk().await.unwrap().unwrap();
-        assert_eq!(piece, events()[0].as_bytes(), "{encoding}");
+        let mut stream = gateway.client.open(&TestRequest::chat("m").streamed()).await;
+        let chunk = stream.next_chunk().await.unwrap().unwrap();
+        assert_eq!(chunk, events()[0].as_bytes(), "{encoding}");
     }
 }
 
 #[tokio::test]
-async fn what_can_not_be_decompressed_is_the_upstreams_fault() {
-    let (gzipped, _) = gzip(&[WHOLE.to_owned()]);
+async fn a_decompression_failure_is_an_upstream_error() {
+    let (gzipped, _) = gzip(&[BODY.to_owned()]);
     let error = gzip(&[r#"{"error":{"message":"too long","type":"invalid_request_error"}}"#.to_owned()]).0;
     // The compression ratio is about 1,000 to 1.
     let bomb = gzip(&vec!["\0".repeat(1 << 20); 80]).0;
@@ -124,11 +124,12 @@ async fn what_can_not_be_decompressed_is_the_upstreams_fault() {
         ("200 OK",             "br",     &gzipped[..],                    502,    "packer"),
         ("200 OK",             "gzip",   &bomb[..],                       502,    "packer"),
     ];
-    for (said, encoding, body, status, word) in cases {
-        let (_running, gateway) = upstream((said, encoding, "application/json"), body, Then::Close).await;
+    for (status_line, encoding, body, status, word) in cases {
+        let (_running, gateway) =
+            upstream((status_line, encoding, "application/json"), body, Then::Close).await;
         // A translated response is read completely before the gateway responds.
-        let answer = gateway.send(&TestRequest::messages("m")).await.expect(status).json();
-        let message = answer["error"]["message"].as_str().unwrap();
-        assert!(message.contains(word), "{said} {encoding}: {message}");
+        let response = gateway.send(&TestRequest::messages("m")).await.expect(status).json();
+        let message = response["error"]["message"].as_str().unwrap();
+        assert!(message.contains(word), "{status_line} {encoding}: {message}");
     }
 }

@@ -44,12 +44,12 @@ async fn problems(gateway: &Gateway) -> Vec<Value> {
 }
 
 /// Waits until the problems gauge satisfies `predicate`.
-async fn problems_counted(gateway: &Gateway, is_it: impl Fn(u64) -> bool) {
+async fn problems_counted(gateway: &Gateway, predicate: impl Fn(u64) -> bool) {
     until("the gauge of problems", async || {
         let metrics = gateway.metrics().await;
         let line = metrics.lines().find(|line| line.starts_with("tollgate_config_problems "));
         let count = line?.rsplit(' ').next()?.parse().ok()?;
-        is_it(count).then_some(())
+        predicate(count).then_some(())
     })
     .await;
 }
@@ -140,7 +140,7 @@ async fn crds_are_printed() {
 }
 
 #[tokio::test]
-async fn starts_that_are_refused_say_why() {
+async fn startup_errors_name_their_cause() {
     let folder = tempfile::tempdir().unwrap();
     let broken = folder.path().join("broken.yaml");
     fs::write(&broken, "kind: {").unwrap();
@@ -194,7 +194,7 @@ async fn the_admin_api_asks_for_its_token_wherever_one_is_set() {
 }
 
 #[tokio::test]
-async fn the_admin_api_says_what_it_has() {
+async fn the_admin_api_lists_its_endpoints() {
     let gateway = Gateway::start(GATEWAY).await;
     for path in ["/healthz", "/readyz", "/metrics", "/v1/status", "/v1/ledger", "/openapi.json"] {
         gateway.admin.send(&TestRequest::get(path)).await.expect(200);
@@ -221,8 +221,8 @@ async fn edits_take_effect_while_requests_go_on() {
         let (going_on, served, client) = (Arc::clone(&going_on), Arc::clone(&served), gateway.client);
         tokio::spawn(async move {
             while going_on.load(Ordering::Relaxed) {
-                let answer = client.send(&TestRequest::chat("model").with("stream", streamed)).await;
-                assert!(answer.status == 200 && !answer.truncated, "{answer:?}");
+                let response = client.send(&TestRequest::chat("model").with("stream", streamed)).await;
+                assert!(response.status == 200 && !response.truncated, "{response:?}");
                 served.fetch_add(1, Ordering::Relaxed);
             }
         })
@@ -246,7 +246,7 @@ async fn edits_take_effect_while_requests_go_on() {
 /// A file that is written in parts takes effect only once complete, although each intermediate state is valid and other
 /// files in the folder keep changing.
 #[tokio::test]
-async fn a_file_is_not_taken_half_written() {
+async fn a_half_written_file_is_not_loaded() {
     let first = GATEWAY.to_owned() + &openai("one", "127.0.0.1:1");
     let gateway = Gateway::start(&first).await;
     let revision = async || gateway.admin_json("/v1/status").await["config"]["revision"].as_u64().unwrap();
@@ -328,20 +328,20 @@ async fn a_watched_folder_may_be_moved_and_replaced() {
 
 /// A request keeps the configuration that it began with.
 #[tokio::test]
-async fn an_edit_does_not_touch_running_answers() {
+async fn an_edit_does_not_affect_in_flight_responses() {
     let simulator = Simulator::start(&[]).await;
     let gateway = Gateway::start(&manifest(&simulator, "before")).await;
     let slow = TestRequest::chat("model").streamed().simulate("tokens=200,slow=10ms");
-    let mut flowing = gateway.client.open(&slow).await;
-    flowing.next_chunk().await.unwrap().unwrap();
+    let mut stream = gateway.client.open(&slow).await;
+    stream.next_chunk().await.unwrap().unwrap();
     fs::write(gateway.file(), GATEWAY).unwrap(); // Route, backend and key: all gone.
     until("the route to be gone", async || {
         (gateway.send(&TestRequest::chat("model")).await.status == 404).then_some(())
     })
     .await;
     assert_eq!(simulator.model("before").await["open_streams"], 1, "it still runs");
-    let answer = flowing.rest().await;
-    assert!(!answer.truncated && answer.text().ends_with("data: [DONE]\n\n"), "{answer:?}");
+    let response = stream.rest().await;
+    assert!(!response.truncated && response.text().ends_with("data: [DONE]\n\n"), "{response:?}");
     let produced = simulator.model("before").await;
     let row = gateway.ledger_row("model", produced["requests"].as_u64().unwrap()).await;
     assert_eq!(row["usage"]["output"], produced["output_tokens"], "{row}");
@@ -349,7 +349,7 @@ async fn an_edit_does_not_touch_running_answers() {
 }
 
 #[tokio::test]
-async fn what_is_broken_by_an_edit_keeps_serving_as_it_was() {
+async fn an_invalid_edit_keeps_the_last_good_version() {
     let simulator = Simulator::start(&[]).await;
     let good = |called: &str| manifest(&simulator, called);
     let gateway = Gateway::start(&good("good-0")).await;
@@ -383,11 +383,11 @@ async fn what_is_broken_by_an_edit_keeps_serving_as_it_was() {
         for _ in 0..5 {
             gateway.send(&TestRequest::chat("model")).await.expect(200);
             let body = simulator.last_request().await["body"].take();
-            let said = format!("{why}: {body}");
+            let context = format!("{why}: {body}");
             if why == "an unknown schema" || why == "a missing Secret" {
                 continue; // The route itself is good, and new.
             }
-            assert!(body.as_str().unwrap().contains(&now), "{said}");
+            assert!(body.as_str().unwrap().contains(&now), "{context}");
         }
         fs::write(gateway.file(), good(&format!("good-{}", index + 1))).unwrap();
         arrives_as(&gateway, &simulator, &format!("good-{}", index + 1)).await;
@@ -411,16 +411,16 @@ async fn files_come_and_go_in_a_watched_folder() {
     let found = problems(&gateway).await;
     assert!(found.len() == 1 && found[0].to_string().contains("broken.yaml"), "{found:?}");
 
-    let answers = async |model: &str, status: u16| {
+    let wait_for_status = async |model: &str, status: u16| {
         until(&format!("{model} to be {status}"), async || {
             (gateway.send(&TestRequest::chat(model)).await.status == status).then_some(())
         })
         .await;
     };
     write("c.yaml", &route("c", "", &rule("model-c", "{name: one}", "")));
-    answers("model-c", 200).await;
+    wait_for_status("model-c", 200).await;
     fs::remove_file(folder.path().join("b.yaml")).unwrap();
-    answers("model-b", 404).await;
+    wait_for_status("model-b", 404).await;
     gateway.send(&TestRequest::chat("model-c")).await.expect(200);
     fs::remove_file(folder.path().join("broken.yaml")).unwrap();
     problems_counted(&gateway, |count| count == 0).await;

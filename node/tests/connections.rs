@@ -18,20 +18,20 @@ use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, WAIT_TIMEOUT, until};
 
 /// A gateway with this client timeout, in seconds.
-async fn bed(patience: &str) -> (Gateway, Simulator) {
+async fn setup(client_timeout: &str) -> (Gateway, Simulator) {
     let simulator = Simulator::start(&[]).await;
     let manifest = GATEWAY.to_owned()
         + &openai("one", &simulator.address())
         + &anthropic("two", &simulator.address())
         + &route("all", "", &(rule("gpt", "{name: one}", "") + &rule("claude", "{name: two}", "")));
-    let arguments = &["--client-timeout", patience];
+    let arguments = &["--client-timeout", client_timeout];
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
     (gateway, simulator)
 }
 
 #[tokio::test]
-async fn connections_that_ask_nothing_are_closed() {
-    let (gateway, _simulator) = bed("1").await;
+async fn idle_connections_are_closed() {
+    let (gateway, _simulator) = setup("1").await;
     let answered = "GET /v1/models HTTP/1.1\r\nhost: gateway.test\r\n\r\n";
     #[rustfmt::skip]
     let cases = [
@@ -53,7 +53,7 @@ async fn connections_that_ask_nothing_are_closed() {
 /// An in-flight request keeps the connection open, unless the peer stops responding to pings.
 #[tokio::test]
 async fn vanished_http_2_clients_are_noticed() {
-    let (gateway, simulator) = bed("3").await;
+    let (gateway, simulator) = setup("3").await;
     let (near, mut far) = tokio::io::duplex(64 * 1024);
     let mut socket = TcpStream::connect(gateway.client.address).await.unwrap();
     let (freeze, frozen) = oneshot::channel::<()>();
@@ -66,10 +66,10 @@ async fn vanished_http_2_clients_are_noticed() {
     });
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(near)).await.unwrap();
     let mut connection = tokio::spawn(connection);
-    let ask = Request::post("http://gateway.test/v1/chat/completions").header("x-simulate", "stall@3");
-    let ask = ask.body(Full::<Bytes>::new(TestRequest::chat("gpt").streamed().body)).unwrap();
-    let answer = sender.send_request(ask).await.unwrap();
-    assert_eq!(answer.status(), 200);
+    let request = Request::post("http://gateway.test/v1/chat/completions").header("x-simulate", "stall@3");
+    let request = request.body(Full::<Bytes>::new(TestRequest::chat("gpt").streamed().body)).unwrap();
+    let response = sender.send_request(request).await.unwrap();
+    assert_eq!(response.status(), 200);
 
     // Longer than the client timeout, with only pings.
     let closed = tokio::time::timeout(Duration::from_secs(4), &mut connection).await;
@@ -85,8 +85,8 @@ async fn vanished_http_2_clients_are_noticed() {
 
 /// Many clients read their socket only when they want more data, and do not respond to pings until then.
 #[tokio::test]
-async fn http_2_clients_that_pause_keep_their_answer() {
-    let (gateway, _simulator) = bed("20").await;
+async fn paused_http_2_clients_keep_their_response() {
+    let (gateway, _simulator) = setup("20").await;
     let (near, mut far) = tokio::io::duplex(64 * 1024);
     let mut socket = TcpStream::connect(gateway.client.address).await.unwrap();
     let (pause, paused) = oneshot::channel::<()>();
@@ -100,20 +100,20 @@ async fn http_2_clients_that_pause_keep_their_answer() {
     });
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(near)).await.unwrap();
     let connection = tokio::spawn(connection);
-    let ask =
+    let request =
         Request::post("http://gateway.test/v1/chat/completions").header("x-simulate", "tokens=40,slow=600ms");
-    let ask = ask.body(Full::<Bytes>::new(TestRequest::chat("gpt").streamed().body)).unwrap();
-    let answer = sender.send_request(ask).await.unwrap();
+    let request = request.body(Full::<Bytes>::new(TestRequest::chat("gpt").streamed().body)).unwrap();
+    let response = sender.send_request(request).await.unwrap();
     pause.send(()).unwrap();
-    let whole = answer.into_body().collect().await.expect("it is not cut").to_bytes();
-    assert!(whole.ends_with(b"data: [DONE]\n\n"), "{whole:?}");
+    let body = response.into_body().collect().await.expect("it is not cut").to_bytes();
+    assert!(body.ends_with(b"data: [DONE]\n\n"), "{body:?}");
     connection.abort();
     relay.abort();
 }
 
 /// Progress is measured by what the client reads, not by free space in the kernel's buffers.
 #[tokio::test]
-async fn clients_that_take_little_at_a_time_keep_their_answer() {
+async fn slow_readers_keep_their_response() {
     let (upstream, flooding) = flood().await;
     let manifest =
         GATEWAY.to_owned() + &openai("one", &upstream) + &route("all", "", &rule("gpt", "{name: one}", ""));
@@ -126,9 +126,9 @@ async fn clients_that_take_little_at_a_time_keep_their_answer() {
     stream.write_all(&[head.as_bytes(), &body].concat()).await.unwrap();
 
     let started = Instant::now();
-    let mut piece = vec![0; 16 * 1024];
+    let mut chunk = vec![0; 16 * 1024];
     while started.elapsed() < Duration::from_secs(20) {
-        stream.read_exact(&mut piece).await.unwrap();
+        stream.read_exact(&mut chunk).await.unwrap();
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     for mebibyte in 0..64 {
@@ -140,32 +140,32 @@ async fn clients_that_take_little_at_a_time_keep_their_answer() {
 }
 
 #[tokio::test]
-async fn clients_that_take_nothing_of_their_answer_lose_it() {
-    let (gateway, simulator) = bed("1").await;
+async fn clients_that_never_read_are_disconnected() {
+    let (gateway, simulator) = setup("1").await;
     for model in ["gpt", "claude"] {
-        let ask = TestRequest::chat(model).with("max_completion_tokens", 90_000);
-        let untaken = gateway.client.open(&ask.streamed().simulate("tokens=90000")).await;
+        let request = TestRequest::chat(model).with("max_completion_tokens", 90_000);
+        let unread = gateway.client.open(&request.streamed().simulate("tokens=90000")).await;
         until("the upstream call to be cancelled", async || {
             (simulator.model(model).await["cancelled"] == 1).then_some(())
         })
         .await;
         let line = gateway.logged_where(|line| line["original_model"] == model).await;
         assert_eq!(line["end"], "client_gone", "{line}");
-        drop(untaken);
+        drop(unread);
     }
 }
 
 /// The rule's request timeout also applies while the client lags behind the upstream.
 #[tokio::test]
-async fn a_flood_ends_when_its_time_is_over() {
+async fn an_endless_response_ends_at_the_request_timeout() {
     let (upstream, flooding) = flood().await;
     let manifest = GATEWAY.to_owned()
         + &openai("one", &upstream)
         + &route("all", "", &rule("gpt", "{name: one}", "timeouts: {request: 1s}"));
     let gateway = Gateway::start(&manifest).await;
     let started = Instant::now();
-    let mut answer = gateway.client.open(&TestRequest::chat("gpt")).await;
-    while let Some(Ok(_)) = answer.next_chunk().await {
+    let mut response = gateway.client.open(&TestRequest::chat("gpt")).await;
+    while let Some(Ok(_)) = response.next_chunk().await {
         assert!(started.elapsed() < WAIT_TIMEOUT, "it never ends");
     }
     let line = gateway.logged_where(|line| line["original_model"] == "gpt").await;

@@ -74,13 +74,13 @@ fn models(simulator: &Simulator) -> String {
         + &route("guarded", "", &rule("guarded", "{name: openai}", ""))
 }
 
-fn code(answer: &TestResponse) -> Value {
-    let error = &answer.json()["error"];
+fn code(response: &TestResponse) -> Value {
+    let error = &response.json()["error"];
     if error["code"].is_null() { error["type"].clone() } else { error["code"].clone() }
 }
 
 #[tokio::test]
-async fn a_consumer_with_a_mistake_lets_nobody_in() {
+async fn an_invalid_consumer_still_requires_authentication() {
     let simulator = Simulator::start(&[]).await;
     let consumer = |spec: &str| {
         format!(
@@ -103,7 +103,7 @@ async fn a_consumer_with_a_mistake_lets_nobody_in() {
 }
 
 #[tokio::test]
-async fn consumers_alone_guard_what_the_environment_makes() {
+async fn consumers_protect_routes_from_the_environment() {
     let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(24);
     let hash = "sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     let consumer = format!(
@@ -111,9 +111,9 @@ async fn consumers_alone_guard_what_the_environment_makes() {
          spec: {{apiKeys: [{{name: b, hash: '{hash}', notAfter: '{soon}'}}]}}\n"
     );
     let gateway = Gateway::start(&consumer).await;
-    let ask = TestRequest::chat("tollgate-demo");
-    gateway.send(&ask).await.expect(401);
-    gateway.send(&ask.header("authorization", "Bearer abc")).await.expect(200);
+    let request = TestRequest::chat("tollgate-demo");
+    gateway.send(&request).await.expect(401);
+    gateway.send(&request.header("authorization", "Bearer abc")).await.expect(200);
 
     let ready = gateway.admin.send(&TestRequest::get("/readyz")).await.expect(200).text().to_owned();
     assert!(ready.starts_with("ready\n") && ready.contains("1 expired or expiring soon"), "{ready}");
@@ -122,7 +122,7 @@ async fn consumers_alone_guard_what_the_environment_makes() {
 }
 
 #[tokio::test]
-async fn the_last_consumer_leaves_the_gateway_closed_until_somebody_opens_it() {
+async fn deleting_the_last_consumer_keeps_authentication_on() {
     let simulator = Simulator::start(&[]).await;
     let open = models(&simulator);
     let consumer = "---\napiVersion: tollgate.dev/v1alpha1\nkind: Consumer\nmetadata: {name: a}\nspec: {}\n";
@@ -142,7 +142,7 @@ async fn the_last_consumer_leaves_the_gateway_closed_until_somebody_opens_it() {
 }
 
 #[tokio::test]
-async fn callers_prove_who_they_are() {
+async fn api_keys_authenticate_consumers() {
     let simulator = Simulator::start(&[]).await;
     let gateway = Gateway::start(&(models(&simulator) + CONSUMERS)).await;
     let chat = |name: &str, value: &str| TestRequest::chat("gpt").header(name, value);
@@ -162,20 +162,20 @@ async fn callers_prove_who_they_are() {
         (TestRequest::chat("unserved"),                              Err("invalid_api_key"),          "models can't be tried out without a key"),
         (TestRequest::get("/v1/models"),                             Err("invalid_api_key"),          "nor read"),
     ];
-    for (ask, whose, why) in cases {
-        let answer = gateway.send(&ask).await;
+    for (request, whose, why) in cases {
+        let response = gateway.send(&request).await;
         match whose {
             Ok(name) => {
-                let answer = answer.expect(200);
-                assert_eq!(gateway.logged(&answer).await["consumer"], name, "{why}");
+                let response = response.expect(200);
+                assert_eq!(gateway.logged(&response).await["consumer"], name, "{why}");
                 let seen = simulator.last_request().await.to_string();
                 assert!(seen.contains("key-of-the-backend"), "{why}: {seen}");
                 assert!(!seen.contains("sk-alice") && !seen.contains("\"abc\""), "{why}: {seen}");
             }
             Err(expected) => {
-                let answer = answer.expect(401);
-                assert_eq!(code(&answer), expected, "{why}");
-                assert_eq!(answer.header("x-should-retry"), Some("false"), "{why}");
+                let response = response.expect(401);
+                assert_eq!(code(&response), expected, "{why}");
+                assert_eq!(response.header("x-should-retry"), Some("false"), "{why}");
             }
         }
     }
@@ -209,11 +209,11 @@ async fn a_policy_has_clients_of_its_own() {
         (guarded().header("x-client-key", "sk-alice-1"),               401, "wherever the key stands"),
         (TestRequest::chat("other").header("x-client-key", "sk-carol"),      401, "nor is its client a Consumer elsewhere"),
     ];
-    for (ask, status, why) in cases {
-        let answer = gateway.send(&ask.header("x-client", "eve")).await;
-        assert_eq!(answer.status, status, "{why}: {answer:?}");
+    for (request, status, why) in cases {
+        let response = gateway.send(&request.header("x-client", "eve")).await;
+        assert_eq!(response.status, status, "{why}: {response:?}");
         if status == 200 {
-            assert_eq!(gateway.logged(&answer).await["consumer"], "default/keys/carol", "{why}");
+            assert_eq!(gateway.logged(&response).await["consumer"], "default/keys/carol", "{why}");
             let seen = simulator.last_request().await.to_string();
             assert!(seen.contains("\"carol\"") && !seen.contains("eve"), "its name goes on: {why}: {seen}");
             assert!(!seen.contains("sk-carol"), "its key does not: {why}: {seen}");
@@ -222,16 +222,16 @@ async fn a_policy_has_clients_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_key_that_is_taken_away_is_refused() {
+async fn a_removed_key_is_refused() {
     let simulator = Simulator::start(&[]).await;
     let manifest = models(&simulator) + CONSUMERS;
     let gateway = Gateway::start(&manifest).await;
-    let ask = TestRequest::chat("gpt").header("authorization", "Bearer sk-alice-1");
-    gateway.send(&ask).await.expect(200);
+    let request = TestRequest::chat("gpt").header("authorization", "Bearer sk-alice-1");
+    gateway.send(&request).await.expect(200);
     let without = manifest.replace("  - {name: laptop, secretRef: {name: alice, key: k1}}\n", "");
     assert_ne!(without, manifest);
     fs::write(gateway.file(), without).unwrap();
-    until("the key to be refused", async || (gateway.send(&ask).await.status == 401).then_some(())).await;
+    until("the key to be refused", async || (gateway.send(&request).await.status == 401).then_some(())).await;
     gateway.send(&TestRequest::chat("gpt").header("authorization", "Bearer sk-alice-2")).await.expect(200);
 }
 
@@ -268,8 +268,8 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
     let claims = |subject: &str| json!({"iss": "https://id.test", "aud": "gateway", "sub": subject, "exp": 4_000_000_000_u64, "org": {"team": "search"}});
     let mut for_others = claims("a1");
     for_others["aud"] = json!("others");
-    let mut over = claims("a1");
-    over["exp"] = json!(1);
+    let mut expired = claims("a1");
+    expired["exp"] = json!(1);
     #[rustfmt::skip]
     let rows = [
         ("guarded", token(&pair, "1", &claims("a1")),         Ok("default/alice"),           "a Consumer by its subject"),
@@ -280,26 +280,26 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
         ("guarded", token(&pair, "2", &claims("a1")),         Err("key"),                    "an unknown key"),
         ("guarded", token(&pair, "3", &claims("a1")),         Err("key"),                    "another one"),
         ("guarded", token(&pair, "1", &for_others),           Err("audience"),               "for others"),
-        ("guarded", token(&pair, "1", &over),                 Err("expired"),                "expired"),
+        ("guarded", token(&pair, "1", &expired),                 Err("expired"),                "expired"),
         ("guarded", "sk-1".to_owned(),                        Err("JSON Web Token"),         "a key is no token"),
     ];
     for (model, token, whose, why) in rows {
-        let ask = TestRequest::chat(model)
+        let request = TestRequest::chat(model)
             .header("authorization", &format!("Bearer {token}"))
             .header("x-team", "eve");
-        let answer = gateway.send(&ask).await;
+        let response = gateway.send(&request).await;
         match whose {
             Ok(name) => {
-                let answer = answer.expect(200);
-                assert_eq!(gateway.logged(&answer).await["consumer"], name, "{why}");
+                let response = response.expect(200);
+                assert_eq!(gateway.logged(&response).await["consumer"], name, "{why}");
                 let seen = simulator.last_request().await.to_string();
                 assert!(!seen.contains(&token), "it goes no further: {why}: {seen}");
                 assert_eq!(seen.contains("\"search\""), model == "guarded", "its claim does: {why}: {seen}");
             }
             Err(words) => {
-                let answer = answer.expect(401);
-                assert_eq!(code(&answer), "invalid_api_key", "{why}");
-                assert!(answer.text().contains(words), "{why}: {answer:?}");
+                let response = response.expect(401);
+                assert_eq!(code(&response), "invalid_api_key", "{why}");
+                assert!(response.text().contains(words), "{why}: {response:?}");
             }
         }
     }
@@ -310,7 +310,7 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
 /// Keys created by `tollgate key` are valid on every node until they are replaced, expire or are deleted. The ledger
 /// and the access log identify each key.
 #[tokio::test]
-async fn keys_are_made_replaced_and_ended_on_all_nodes() {
+async fn keys_are_created_replaced_and_deleted_on_all_nodes() {
     let simulator = Simulator::start(&[]).await;
     let cluster = Cluster::start(3, &models(&simulator)).await;
     let nodes: Vec<_> = cluster.running().collect();
@@ -320,25 +320,25 @@ async fn keys_are_made_replaced_and_ended_on_all_nodes() {
         assert_eq!(ended, code, "{words:?}: {output}");
         output.lines().find(|line| line.starts_with("sk-")).unwrap_or(&output).to_owned()
     };
-    let is = async |key: &str, status: u16| {
+    let wait_for_status = async |key: &str, status: u16| {
         for node in &nodes {
-            let ask = TestRequest::chat("gpt").header("authorization", &format!("Bearer {key}"));
+            let request = TestRequest::chat("gpt").header("authorization", &format!("Bearer {key}"));
             until(&format!("{status} for {key}"), async || {
-                (node.send(&ask).await.status == status).then_some(())
+                (node.send(&request).await.status == status).then_some(())
             })
             .await;
         }
     };
-    is("anything", 200).await;
+    wait_for_status("anything", 200).await;
     let first = key(&["create", "alice"], 0).await;
-    is("anything", 401).await;
-    is(&first, 200).await;
+    wait_for_status("anything", 401).await;
+    wait_for_status(&first, 200).await;
     let second = key(&["replace", "alice/key-1", "--until", "1h"], 0).await;
-    is(&second, 200).await;
-    is(&first, 200).await; // Both are valid for an hour.
+    wait_for_status(&second, 200).await;
+    wait_for_status(&first, 200).await; // Both are valid for an hour.
     key(&["delete", "alice/key-1"], 0).await;
-    is(&first, 401).await;
-    is(&second, 200).await;
+    wait_for_status(&first, 401).await;
+    wait_for_status(&second, 200).await;
     for wrong in
         [&["delete", "alice/key-1"][..], &["replace", "bob/key-1"], &["create", "alice", "--name", "key-2"]]
     {
@@ -360,7 +360,7 @@ async fn keys_are_made_replaced_and_ended_on_all_nodes() {
 }
 
 #[tokio::test]
-async fn consumers_and_keys_are_limited_to_what_they_are_for() {
+async fn limited_to_restricts_consumers_and_keys() {
     let simulator = Simulator::start(&[]).await;
     let consumer = |name: &str, spec: &str, of_key: &str| {
         format!(
@@ -388,24 +388,25 @@ async fn consumers_and_keys_are_limited_to_what_they_are_for() {
     for (name, want, why) in rows {
         let key = format!("Bearer sk-{name}");
         for (model, status) in ["gpt", "other", "guarded"].into_iter().zip(want) {
-            let answer = gateway.send(&TestRequest::chat(model).header("authorization", &key)).await;
-            assert_eq!(answer.status, status, "{name} {model}: {why}: {answer:?}");
+            let response = gateway.send(&TestRequest::chat(model).header("authorization", &key)).await;
+            assert_eq!(response.status, status, "{name} {model}: {why}: {response:?}");
         }
         let listed = gateway.send(&TestRequest::get("/v1/models").header("authorization", &key)).await.json();
         let listed = listed["data"].as_array().unwrap().len();
         let by_name = want.iter().filter(|status| **status == 200).count();
         assert!(["here", "away"].contains(&name) || listed == by_name, "{name} sees {listed} models");
     }
-    let ask = |pace: &str| TestRequest::chat("gpt").simulate(pace).header("authorization", "Bearer sk-slow");
+    let request =
+        |pace: &str| TestRequest::chat("gpt").simulate(pace).header("authorization", "Bearer sk-slow");
     let mut running = JoinSet::new();
     for _ in 0..6 {
-        let (client, ask) = (gateway.client, ask("latency=3s"));
-        running.spawn(async move { client.send(&ask).await.status });
+        let (client, request) = (gateway.client, request("latency=3s"));
+        running.spawn(async move { client.send(&request).await.status });
     }
     let mut ended = running.join_all().await;
     ended.sort_unstable();
     assert_eq!(ended, [200, 200, 429, 429, 429, 429], "two at once");
     for _ in 0..5 {
-        gateway.send(&ask("")).await.expect(200); // One after the other, as many as are wanted.
+        gateway.send(&request("")).await.expect(200); // One after the other, as many as are wanted.
     }
 }

@@ -10,7 +10,7 @@ const QUESTION: &str = "How much is the fish?";
 /// The question's own tokens, by the simulator's count and, as it happens, by OpenAI's.
 const TOKENS: u64 = 6;
 /// An upper bound for the formatting tokens around one message.
-const AROUND: u64 = 16;
+const MAX_OVERHEAD: u64 = 16;
 
 const CLAUDE: &str = "us.anthropic.claude-sonnet-4-5-20250929-v1:0";
 
@@ -32,8 +32,8 @@ fn clients(model: &str) -> [(&'static str, TestRequest); 4] {
     ]
 }
 
-fn is_estimated(answer: &TestResponse) -> bool {
-    answer.header("x-tollgate-estimated") == Some("true")
+fn is_estimated(response: &TestResponse) -> bool {
+    response.header("x-tollgate-estimated") == Some("true")
 }
 
 #[tokio::test]
@@ -58,17 +58,22 @@ async fn every_client_can_count_at_every_backend() {
     let all = bed(&served, "").await;
     let TestBed { simulator, gateway, .. } = &all;
     for (model, backend, path) in &models {
-        for (field, ask) in clients(model) {
-            let answer = gateway.send(&ask).await.expect(200);
-            let count = answer.json()[field].as_u64().unwrap();
-            assert!((TOKENS..TOKENS + AROUND).contains(&count), "{model} {}: {}", ask.path, answer.text());
-            assert_eq!(is_estimated(&answer), path.is_empty(), "{model} {}", ask.path);
+        for (field, request) in clients(model) {
+            let response = gateway.send(&request).await.expect(200);
+            let count = response.json()[field].as_u64().unwrap();
+            assert!(
+                (TOKENS..TOKENS + MAX_OVERHEAD).contains(&count),
+                "{model} {}: {}",
+                request.path,
+                response.text()
+            );
+            assert_eq!(is_estimated(&response), path.is_empty(), "{model} {}", request.path);
             // Requests in OpenAI's and vLLM's formats pass through unchanged.
             let passes =
-                *backend == "openai" && ["/tokenize", "/v1/responses/input_tokens"].contains(&&*ask.path);
+                *backend == "openai" && ["/tokenize", "/v1/responses/input_tokens"].contains(&&*request.path);
             if !path.is_empty() {
-                let path = if passes { &ask.path } else { path };
-                assert_eq!(simulator.last_request().await["path"], path.as_str(), "{model} {}", ask.path);
+                let path = if passes { &request.path } else { path };
+                assert_eq!(simulator.last_request().await["path"], path.as_str(), "{model} {}", request.path);
             }
         }
     }
@@ -78,31 +83,31 @@ async fn every_client_can_count_at_every_backend() {
 }
 
 #[tokio::test]
-async fn a_server_without_the_call_is_no_obstacle() {
+async fn the_count_is_estimated_if_the_server_lacks_the_endpoint() {
     let all = bed(&[("llama", "openai"), ("sonnet", "anthropic")], "").await;
     let gateway = &all.gateway;
     for model in ["llama", "sonnet"] {
-        for (field, ask) in clients(model) {
+        for (field, request) in clients(model) {
             for (script, status) in [("404", 200), ("405", 200), ("429", 429), ("400", 400)] {
-                let answer = gateway.send(&ask.clone().simulate(script)).await.expect(status);
-                assert_eq!(is_estimated(&answer), status == 200, "{model} {} {script}", ask.path);
-                assert_eq!(answer.json()[field].is_u64(), status == 200, "{}", answer.text());
+                let response = gateway.send(&request.clone().simulate(script)).await.expect(status);
+                assert_eq!(is_estimated(&response), status == 200, "{model} {} {script}", request.path);
+                assert_eq!(response.json()[field].is_u64(), status == 200, "{}", response.text());
             }
         }
     }
     // It shows the tokens of a bare text, too.
     let prompt = json!({"model": "llama", "prompt": "hello world"}).to_string();
-    let answer = gateway.send(&TestRequest::post("/tokenize", prompt).simulate("404")).await.expect(200);
-    assert_eq!(answer.json(), json!({"count": 2, "max_model_len": 0, "tokens": [24912, 2375]}));
+    let response = gateway.send(&TestRequest::post("/tokenize", prompt).simulate("404")).await.expect(200);
+    assert_eq!(response.json(), json!({"count": 2, "max_model_len": 0, "tokens": [24912, 2375]}));
 }
 
 #[tokio::test]
-async fn what_cannot_be_carried_is_refused_by_its_path() {
+async fn an_untranslatable_field_is_refused_by_name() {
     let all = bed(&[("gemini-flash", "gemini"), ("gpt-4o", "azure")], "").await;
     let gateway = &all.gateway;
     for model in ["gemini-flash", "gpt-4o"] {
-        let [(_, ask), ..] = clients(model);
-        let refused = gateway.send(&ask.with("container", "c")).await.expect(422).json();
+        let [(_, request), ..] = clients(model);
+        let refused = gateway.send(&request.with("container", "c")).await.expect(422).json();
         assert!(refused["error"]["message"].as_str().unwrap().contains("`container`"), "{refused}");
     }
 }

@@ -17,9 +17,9 @@ fn embed(model: &str, input: impl Into<Value>) -> TestRequest {
 }
 
 /// The vectors of a response, in either encoding.
-fn vectors(answer: &TestResponse) -> Vec<Vec<f32>> {
-    let answer = answer.json();
-    let data = answer["data"].as_array().unwrap();
+fn vectors(response: &TestResponse) -> Vec<Vec<f32>> {
+    let response = response.json();
+    let data = response["data"].as_array().unwrap();
     let vector = |(index, one): (usize, &Value)| -> Vec<f32> {
         assert_eq!((&one["object"], one["index"].as_u64()), (&json!("embedding"), Some(index as u64)));
         match one["embedding"].as_str() {
@@ -34,7 +34,7 @@ fn vectors(answer: &TestResponse) -> Vec<Vec<f32>> {
 }
 
 #[tokio::test]
-async fn every_provider_makes_them() {
+async fn every_provider_returns_embeddings() {
     #[rustfmt::skip]
     let models = [
         // model                          backend    the path at the provider
@@ -51,18 +51,18 @@ async fn every_provider_makes_them() {
     let all = bed(&served, "").await;
     let TestBed { simulator, gateway, .. } = &all;
     for (model, _, path) in models {
-        let ask = embed(model, TEXTS[0]).with("dimensions", 256);
-        let plain = gateway.send(&ask).await.expect(200);
+        let request = embed(model, TEXTS[0]).with("dimensions", 256);
+        let plain = gateway.send(&request).await.expect(200);
         assert_eq!(simulator.last_request().await["path"], path);
-        let packed = gateway.send(&ask.with("encoding_format", "base64")).await.expect(200);
+        let packed = gateway.send(&request.with("encoding_format", "base64")).await.expect(200);
         let (plain_vectors, packed_vectors) = (vectors(&plain), vectors(&packed));
         assert!(packed.json()["data"][0]["embedding"].is_string(), "{model}");
         assert_eq!(plain_vectors.iter().map(Vec::len).collect::<Vec<_>>(), [256], "{model}");
         assert_eq!(plain_vectors, packed_vectors, "{model}");
-        for answer in [&plain, &packed] {
+        for response in [&plain, &packed] {
             let usage = json!({"prompt_tokens": TOKENS[0], "total_tokens": TOKENS[0]});
             assert_eq!(
-                (&answer.json()["usage"], &answer.json()["object"]),
+                (&response.json()["usage"], &response.json()["object"]),
                 (&usage, &json!("list")),
                 "{model}"
             );
@@ -74,7 +74,7 @@ async fn every_provider_makes_them() {
 }
 
 #[tokio::test]
-async fn a_no_is_told_in_openais_words() {
+async fn errors_use_the_openai_format() {
     let served = [
         ("text-embedding-005", "vertex"),
         ("amazon.titan-embed-text-v2:0", "bedrock"),
@@ -107,7 +107,7 @@ fn many(count: usize) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_batch_goes_in_as_many_parts_as_the_provider_wants() {
+async fn a_batch_is_split_to_the_provider_limit() {
     #[rustfmt::skip]
     let models = [
         // model                 backend    texts  calls
@@ -123,12 +123,12 @@ async fn a_batch_goes_in_as_many_parts_as_the_provider_wants() {
     let TestBed { simulator, gateway, .. } = &all;
     for (model, _, count, calls) in models {
         let texts = many(count);
-        let ask = embed(model, texts.clone()).with("dimensions", 256).with("encoding_format", "base64");
-        let answer = gateway.send(&ask).await.expect(200);
+        let request = embed(model, texts.clone()).with("dimensions", 256).with("encoding_format", "base64");
+        let response = gateway.send(&request).await.expect(200);
         assert_eq!(simulator.request_count(model).await, calls, "{model}");
-        let together = vectors(&answer);
+        let together = vectors(&response);
         assert_eq!(
-            (together.len(), &answer.json()["usage"]["total_tokens"]),
+            (together.len(), &response.json()["usage"]["total_tokens"]),
             (count, &json!(count)),
             "{model}"
         );
@@ -144,12 +144,12 @@ async fn a_batch_goes_in_as_many_parts_as_the_provider_wants() {
 }
 
 #[tokio::test]
-async fn where_a_part_fails_the_batch_goes_elsewhere_and_what_was_spent_is_booked() {
+async fn a_partly_failed_batch_fails_over_and_records_all_usage() {
     let all = bed(&[(TITAN, "bedrock vertex"), ("alone", "vertex")], "").await;
     let TestBed { simulator, gateway, .. } = &all;
     simulator.play("ok*9,503,ok").await;
-    let answer = gateway.send(&embed(TITAN, many(30))).await.expect(200);
-    assert_eq!(vectors(&answer).len(), 30);
+    let response = gateway.send(&embed(TITAN, many(30))).await.expect(200);
+    assert_eq!(vectors(&response).len(), 30);
     assert!(simulator.last_request().await["path"].as_str().unwrap().ends_with(":predict"));
     let counted = simulator.model(TITAN).await["input_tokens"].as_u64();
     assert!(counted > Some(30), "the first backend was asked, too");
@@ -174,7 +174,7 @@ async fn a_strict_budget_covers_the_whole_batch() {
     .await;
     let before = simulator.request_count(TITAN).await;
     let large = embed(TITAN, many(400));
-    let decided = async || Some(gateway.send(&large).await).filter(|answer| answer.status != 503);
+    let decided = async || Some(gateway.send(&large).await).filter(|response| response.status != 503);
     tollgate_harness::until("the cluster's decision", decided).await.expect(429);
     assert_eq!(simulator.request_count(TITAN).await, before, "not one part was sent");
 }

@@ -15,12 +15,12 @@ use tollgate_harness::{Gateway, Process, Simulator, TestRequest, TestResponse, u
 
 const MAX_BODY: usize = 4_096;
 
-struct Bed {
+struct Fixture {
     simulator: Simulator,
     gateway: Gateway,
 }
 
-async fn bed(arguments: &[&str]) -> Bed {
+async fn setup(arguments: &[&str]) -> Fixture {
     let simulator = Simulator::start(&[]).await;
     let rules = [
         rule("gpt", "{name: openai}", ""),
@@ -35,18 +35,18 @@ async fn bed(arguments: &[&str]) -> Bed {
         + &openai("nowhere", "127.0.0.1:1")
         + &route("all", "", &rules.concat());
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
-    Bed { simulator, gateway }
+    Fixture { simulator, gateway }
 }
 
 /// Checks that a response is a refusal in the client's dialect, and returns its message.
 #[track_caller]
-fn refusal(answer: &TestResponse, anthropic: bool) -> String {
-    assert!(!answer.truncated, "{answer:?}");
-    let id = answer.header("x-tollgate-request-id").expect("our id");
+fn refusal(response: &TestResponse, anthropic: bool) -> String {
+    assert!(!response.truncated, "{response:?}");
+    let id = response.header("x-tollgate-request-id").expect("our id");
     let own = if anthropic { "request-id" } else { "x-request-id" };
-    assert_eq!(answer.header(own), Some(id), "{answer:?}");
-    assert_eq!(answer.header("content-type"), Some("application/json"));
-    let body = answer.json();
+    assert_eq!(response.header(own), Some(id), "{response:?}");
+    assert_eq!(response.header("content-type"), Some("application/json"));
+    let body = response.json();
     let error = &body["error"];
     let has = |name: &str| error.as_object().unwrap().contains_key(name);
     assert!(error["type"].is_string(), "{body}");
@@ -62,8 +62,8 @@ fn refusal(answer: &TestResponse, anthropic: bool) -> String {
 
 /// Many clients send the whole body before they read, and must still receive the error.
 #[tokio::test]
-async fn an_upload_that_was_not_read_is_answered() {
-    let Bed { gateway, simulator: _running } = bed(&["--max-body", &MAX_BODY.to_string()]).await;
+async fn an_unread_upload_still_gets_its_error() {
+    let Fixture { gateway, simulator: _running } = setup(&["--max-body", &MAX_BODY.to_string()]).await;
     let body = vec![b' '; 8 << 20]; // More than the kernel's buffers hold.
     let length = format!("content-length: {}", body.len());
     let coded = format!("{length}\r\ncontent-encoding: zstd");
@@ -81,22 +81,22 @@ async fn an_upload_that_was_not_read_is_answered() {
         let mut stream = TcpStream::connect(gateway.client.address).await.unwrap();
         stream.write_all(head.as_bytes()).await.unwrap();
         stream.write_all(body).await.unwrap_or_else(|error| panic!("{path}, {headers}: {error}"));
-        let mut answer = String::new();
-        let read = stream.read_to_string(&mut answer).await;
+        let mut response = String::new();
+        let read = stream.read_to_string(&mut response).await;
         assert!(read.is_ok(), "{path}, {headers}: {read:?}");
-        assert!(answer.starts_with(expected) && answer.contains("\"error\""), "{path}: {answer}");
+        assert!(response.starts_with(expected) && response.contains("\"error\""), "{path}: {response}");
     }
 }
 
 #[tokio::test]
-async fn requests_that_make_no_sense() {
-    let Bed { gateway, simulator: _running } = bed(&["--max-body", &MAX_BODY.to_string()]).await;
+async fn invalid_requests_are_refused() {
+    let Fixture { gateway, simulator: _running } = setup(&["--max-body", &MAX_BODY.to_string()]).await;
     let large = " ".repeat(MAX_BODY + 1);
     let chat = |body: &str| TestRequest::post("/v1/chat/completions", body.to_owned());
     let message = |body: &str| {
         TestRequest::post("/v1/messages", body.to_owned()).header("anthropic-version", "2023-06-01")
     };
-    let method = |method: Method, ask: TestRequest| TestRequest { method, ..ask };
+    let method = |method: Method, request: TestRequest| TestRequest { method, ..request };
     #[rustfmt::skip]
     let cases = [
         // request                                                      status words of the message        why
@@ -131,21 +131,21 @@ async fn requests_that_make_no_sense() {
         (TestRequest::chat("claude").with("made_up", true),                     422, vec!["made_up"],             "unknown field"),
         (TestRequest::messages("gpt").with("made_up", true),                    422, vec!["made_up"],             "unknown field"),
     ];
-    for (ask, status, words, why) in cases {
-        let answer = gateway.send(&ask).await;
-        let anthropic = ask.headers.iter().any(|(name, _)| name == "anthropic-version");
-        assert_eq!(answer.status, status, "{why}: {ask:?} {answer:?}");
-        let message = refusal(&answer, anthropic);
+    for (request, status, words, why) in cases {
+        let response = gateway.send(&request).await;
+        let anthropic = request.headers.iter().any(|(name, _)| name == "anthropic-version");
+        assert_eq!(response.status, status, "{why}: {request:?} {response:?}");
+        let message = refusal(&response, anthropic);
         for word in words {
             assert!(message.contains(word), "{why}: {word} in {message}");
         }
-        assert_eq!(answer.header("x-should-retry"), Some("false"), "{why}");
+        assert_eq!(response.header("x-should-retry"), Some("false"), "{why}");
     }
 }
 
 #[tokio::test]
 async fn fields_at_fault_are_named() {
-    let Bed { gateway, simulator: _running } = bed(&[]).await;
+    let Fixture { gateway, simulator: _running } = setup(&[]).await;
     #[rustfmt::skip]
     let cases = [
         (TestRequest::chat("unheard-of"),                  "model",    Value::from("model_not_found")),
@@ -153,8 +153,8 @@ async fn fields_at_fault_are_named() {
         (TestRequest::chat("gpt").with("stream", "yes"),   "stream",   Value::Null),
         (TestRequest::chat("claude").with("made_up", 1),   "made_up",  Value::Null),
     ];
-    for (ask, param, code) in cases {
-        let error = gateway.send(&ask).await.json()["error"].take();
+    for (request, param, code) in cases {
+        let error = gateway.send(&request).await.json()["error"].take();
         assert_eq!(error["param"], param, "{error}");
         if !code.is_null() {
             assert_eq!(error["code"], code, "{error}");
@@ -164,46 +164,46 @@ async fn fields_at_fault_are_named() {
         (TestRequest::messages("unheard-of"), "not_found_error"),
         (TestRequest::messages("gpt").with("made_up", 1), "invalid_request_error"),
     ];
-    for (ask, name) in types {
-        assert_eq!(gateway.send(&ask).await.json()["error"]["type"], name);
+    for (request, name) in types {
+        assert_eq!(gateway.send(&request).await.json()["error"]["type"], name);
     }
 }
 
 /// The limit also applies to a body without a `Content-Length`.
 #[tokio::test]
 async fn a_chunked_body_over_the_limit() {
-    let Bed { gateway, simulator: _running } = bed(&["--max-body", &MAX_BODY.to_string()]).await;
+    let Fixture { gateway, simulator: _running } = setup(&["--max-body", &MAX_BODY.to_string()]).await;
     let mut bytes =
         b"POST /v1/chat/completions HTTP/1.1\r\nhost: gateway.test\r\ntransfer-encoding: chunked\r\n\r\n"
             .to_vec();
     for _ in 0..8 {
         bytes.extend(format!("3e8\r\n{}\r\n", " ".repeat(1_000)).bytes());
     }
-    let answer = gateway.client.raw(&bytes, |read| read.contains("bytes\"")).await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
-    assert!(answer.contains("4096"), "{answer}");
+    let response = gateway.client.raw(&bytes, |read| read.contains("bytes\"")).await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
+    assert!(response.contains("4096"), "{response}");
 }
 
 /// A provider's error keeps its status and is translated into the client's dialect.
 #[tokio::test]
-async fn an_upstreams_own_no() {
-    let Bed { gateway, simulator } = bed(&[]).await;
+async fn upstream_errors_keep_their_status() {
+    let Fixture { gateway, simulator } = setup(&[]).await;
     for anthropic in [false, true] {
-        let ask = if anthropic { TestRequest::messages } else { TestRequest::chat };
+        let request = if anthropic { TestRequest::messages } else { TestRequest::chat };
         for model in ["gpt", "claude"] {
             for status in [400, 403, 404, 413, 422] {
-                let answer = gateway.send(&ask(model).simulate(&status.to_string())).await;
-                assert_eq!(answer.status, status, "{model}: {answer:?}");
-                let message = refusal(&answer, anthropic);
+                let response = gateway.send(&request(model).simulate(&status.to_string())).await;
+                assert_eq!(response.status, status, "{model}: {response:?}");
+                let message = refusal(&response, anthropic);
                 assert!(message.starts_with("simulated failure: "), "{message}");
             }
             let before = simulator.request_count(model).await;
             assert_eq!(before % 5, 0, "none of these is tried twice");
 
             // An intermediate proxy's HTML error page is not in any dialect.
-            let answer = gateway.send(&ask(model).simulate("html502")).await;
-            assert_eq!(answer.status, 502, "{answer:?}");
-            let message = refusal(&answer, anthropic);
+            let response = gateway.send(&request(model).simulate("html502")).await;
+            assert_eq!(response.status, 502, "{response:?}");
+            let message = refusal(&response, anthropic);
             assert!(message.contains("502"), "{message}");
             assert_eq!(simulator.request_count(model).await, before + 2, "a 502 is retried");
             simulator.play("").await;
@@ -213,23 +213,23 @@ async fn an_upstreams_own_no() {
 
 #[tokio::test]
 async fn unreachable_upstreams() {
-    let Bed { gateway, simulator: _running } = bed(&[]).await;
-    for (ask, anthropic) in [
+    let Fixture { gateway, simulator: _running } = setup(&[]).await;
+    for (request, anthropic) in [
         (TestRequest::chat("gpt-nowhere"), false),
         (TestRequest::messages("gpt-nowhere"), true),
         (TestRequest::chat("gpt").simulate("drop"), false),
         (TestRequest::messages("claude").simulate("drop"), true),
     ] {
-        let answer = gateway.send(&ask).await;
-        assert_eq!(answer.status, 502, "{answer:?}");
-        let message = refusal(&answer, anthropic);
+        let response = gateway.send(&request).await;
+        assert_eq!(response.status, 502, "{response:?}");
+        let message = refusal(&response, anthropic);
         assert!(!message.contains("127.0.0.1"), "upstream addresses must not leak: {message}");
     }
 }
 
 /// Clients follow redirects by themselves: one that is passed on would lead them around the gateway.
 #[tokio::test]
-async fn redirects_end_here() {
+async fn redirects_are_not_forwarded() {
     const FOUND: &str = "HTTP/1.1 302 Found\r\nlocation: http://internal.test/\r\ncontent-length: 0\r\n\r\n";
     let upstream = Canned::start(FOUND, Then::Close).await;
     let manifest = GATEWAY.to_owned()
@@ -238,10 +238,11 @@ async fn redirects_end_here() {
         + &route("all", "", &(rule("gpt", "{name: openai}", "") + &rule("claude", "{name: anthropic}", "")));
     let gateway = Gateway::start(&manifest).await;
     for model in ["gpt", "claude"] {
-        for (ask, anthropic) in [(TestRequest::chat(model), false), (TestRequest::messages(model), true)] {
-            let answer = gateway.send(&ask).await;
-            assert_eq!((answer.status, answer.header("location")), (502, None), "{answer:?}");
-            let message = refusal(&answer, anthropic);
+        for (request, anthropic) in [(TestRequest::chat(model), false), (TestRequest::messages(model), true)]
+        {
+            let response = gateway.send(&request).await;
+            assert_eq!((response.status, response.header("location")), (502, None), "{response:?}");
+            let message = refusal(&response, anthropic);
             assert!(message.contains("302") && !message.contains("internal.test"), "{message}");
         }
     }
@@ -249,18 +250,18 @@ async fn redirects_end_here() {
 
 #[tokio::test]
 async fn upstreams_that_never_answer() {
-    let Bed { gateway, simulator } = bed(&[]).await;
-    for (ask, anthropic) in [
+    let Fixture { gateway, simulator } = setup(&[]).await;
+    for (request, anthropic) in [
         (TestRequest::chat("gpt-hurried"), false),
         (TestRequest::chat("claude-hurried"), false),
         (TestRequest::messages("claude-hurried").streamed(), true),
         (TestRequest::messages("gpt-hurried"), true),
     ] {
         let started = Instant::now();
-        let answer = gateway.send(&ask.simulate("hang")).await;
+        let response = gateway.send(&request.simulate("hang")).await;
         let took = started.elapsed();
-        assert_eq!(answer.status, 504, "{answer:?}");
-        refusal(&answer, anthropic);
+        assert_eq!(response.status, 504, "{response:?}");
+        refusal(&response, anthropic);
         assert!(took >= Duration::from_millis(990), "{took:?}");
     }
     for model in ["gpt-hurried", "claude-hurried"] {
@@ -271,17 +272,17 @@ async fn upstreams_that_never_answer() {
 }
 
 #[tokio::test]
-async fn a_full_house() {
-    let Bed { gateway, simulator } = bed(&["--max-running", "1"]).await;
+async fn requests_beyond_max_running_get_503() {
+    let Fixture { gateway, simulator } = setup(&["--max-running", "1"]).await;
     let address = gateway.client;
     let hanging = tokio::spawn(async move { address.send(&TestRequest::chat("gpt").simulate("hang")).await });
     until("the first to hang", async || (simulator.request_count("gpt").await == 1).then_some(())).await;
-    for (ask, anthropic) in [(TestRequest::chat("gpt"), false), (TestRequest::messages("claude"), true)] {
-        let answer = gateway.send(&ask).await;
-        assert_eq!(answer.status, 503, "{answer:?}");
-        assert_eq!(answer.header("retry-after"), Some("1"));
-        assert_eq!(answer.header("x-should-retry"), None);
-        refusal(&answer, anthropic);
+    for (request, anthropic) in [(TestRequest::chat("gpt"), false), (TestRequest::messages("claude"), true)] {
+        let response = gateway.send(&request).await;
+        assert_eq!(response.status, 503, "{response:?}");
+        assert_eq!(response.header("retry-after"), Some("1"));
+        assert_eq!(response.header("x-should-retry"), None);
+        refusal(&response, anthropic);
     }
     let ready = gateway.admin.send(&TestRequest::get("/readyz")).await;
     assert_eq!(ready.status, 503, "{ready:?}");
@@ -290,8 +291,8 @@ async fn a_full_house() {
     hanging.abort(); // The client disconnects, which frees its permit for later requests.
     for streamed in [false, true, false] {
         until("the permit to be free", async || {
-            let answer = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await;
-            (answer.status == 200).then_some(())
+            let response = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await;
+            (response.status == 200).then_some(())
         })
         .await;
     }
@@ -327,31 +328,31 @@ async fn a_policy_says_how_large_a_body_may_be() {
         (1_000, "small.test", 200, "", "less than the listener's"),
         (3_000, "small.test", 413, "2048", "more than the listener's"),
     ];
-    for (bytes, host, status, said, why) in rows {
-        let answer = gateway.send(&of(bytes, host)).await;
-        assert_eq!(answer.status, status, "{why}: {answer:?}");
-        assert!(status == 200 || refusal(&answer, false).contains(said), "{why}: {answer:?}");
+    for (bytes, host, status, limit, why) in rows {
+        let response = gateway.send(&of(bytes, host)).await;
+        assert_eq!(response.status, status, "{why}: {response:?}");
+        assert!(status == 200 || refusal(&response, false).contains(limit), "{why}: {response:?}");
     }
 }
 
 /// Incomplete bodies and bodies kept for retries share one memory limit.
 #[tokio::test]
-async fn bodies_find_no_room() {
+async fn bodies_beyond_the_memory_limit_get_503() {
     let arguments = ["--max-body", "4096", "--body-memory", "4096"];
-    let Bed { gateway, simulator } = bed(&arguments).await;
-    let large = |ask: TestRequest| ask.with("user", "x".repeat(3_000));
+    let Fixture { gateway, simulator } = setup(&arguments).await;
+    let large = |request: TestRequest| request.with("user", "x".repeat(3_000));
     let address = gateway.client;
     let hang = large(TestRequest::chat("gpt")).simulate("hang");
     let hanging = tokio::spawn(async move { address.send(&hang).await });
     until("the first to hang", async || (simulator.request_count("gpt").await == 1).then_some(())).await;
-    for (ask, anthropic) in [(TestRequest::chat("gpt"), false), (TestRequest::messages("claude"), true)] {
-        let answer = gateway.send(&large(ask.clone())).await;
-        assert_eq!(answer.status, 503, "{answer:?}");
-        assert_eq!(answer.header("retry-after"), Some("1"));
-        let message = refusal(&answer, anthropic);
+    for (request, anthropic) in [(TestRequest::chat("gpt"), false), (TestRequest::messages("claude"), true)] {
+        let response = gateway.send(&large(request.clone())).await;
+        assert_eq!(response.status, 503, "{response:?}");
+        assert_eq!(response.header("retry-after"), Some("1"));
+        let message = refusal(&response, anthropic);
         assert!(message.contains("4096"), "{message}");
-        assert_eq!(gateway.logged(&answer).await["end"], "no_room");
-        gateway.send(&ask).await.expect(200); // A small one still fits.
+        assert_eq!(gateway.logged(&response).await["end"], "no_room");
+        gateway.send(&request).await.expect(200); // A small one still fits.
     }
 
     hanging.abort();
@@ -360,17 +361,17 @@ async fn bodies_find_no_room() {
     })
     .await;
     // A request's body is released once its response starts.
-    let ask = large(TestRequest::chat("gpt")).streamed().simulate("stall@3");
-    let mut flowing = gateway.client.open(&ask).await;
-    flowing.next_chunk().await.unwrap().unwrap();
+    let request = large(TestRequest::chat("gpt")).streamed().simulate("stall@3");
+    let mut stream = gateway.client.open(&request).await;
+    stream.next_chunk().await.unwrap().unwrap();
     gateway.send(&large(TestRequest::chat("gpt"))).await.expect(200);
 }
 
 /// An incomplete body counts with the bytes received so far.
 #[tokio::test]
-async fn half_a_body_takes_room_too() {
+async fn a_partial_body_counts_towards_the_memory_limit() {
     let arguments = ["--max-body", "4096", "--body-memory", "4096"];
-    let Bed { gateway, simulator: _running } = bed(&arguments).await;
+    let Fixture { gateway, simulator: _running } = setup(&arguments).await;
     let mut half = TcpStream::connect(gateway.client.address).await.unwrap();
     let head = "POST /v1/chat/completions HTTP/1.1\r\nhost: gateway.test\r\ncontent-length: 4000\r\n\r\n";
     half.write_all(head.as_bytes()).await.unwrap();
@@ -384,7 +385,7 @@ async fn half_a_body_takes_room_too() {
 }
 
 #[tokio::test]
-async fn room_for_no_body_at_all_is_a_mistake() {
+async fn body_memory_below_max_body_is_a_startup_error() {
     let arguments = ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--body-memory", "4096"];
     let (code, output) = Process::run(&arguments, &[]).await;
     assert_eq!(code, 1, "{output}");

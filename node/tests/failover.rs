@@ -8,26 +8,26 @@ use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key_with,
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// A gateway in front of two providers.
-struct Bed {
+struct Fixture {
     primary: Simulator,
     secondary: Simulator,
     gateway: Gateway,
 }
 
-impl Bed {
+impl Fixture {
     /// The number of requests for `model` at each provider.
-    async fn asked(&self, model: &str) -> (u64, u64) {
+    async fn request_counts(&self, model: &str) -> (u64, u64) {
         (self.primary.request_count(model).await, self.secondary.request_count(model).await)
     }
 
-    async fn forget(&self) {
+    async fn reset(&self) {
         self.primary.play("").await;
         self.secondary.play("").await;
     }
 }
 
 /// Creates one pair of backends per kind of failure, because each backend has its own circuit breaker.
-async fn bed(pairs: &[&str]) -> Bed {
+async fn setup(pairs: &[&str]) -> Fixture {
     let primary = Simulator::start(&[]).await;
     let secondary = Simulator::start(&[]).await;
     let mut manifest = GATEWAY.to_owned();
@@ -41,24 +41,24 @@ async fn bed(pairs: &[&str]) -> Bed {
         manifest += &route(&format!("pair-{index}"), "", &(both + &only));
     }
     let gateway = Gateway::start(&manifest).await;
-    Bed { primary, secondary, gateway }
+    Fixture { primary, secondary, gateway }
 }
 
 #[tokio::test]
-async fn the_next_priority_serves_what_the_first_does_not() {
+async fn failures_go_to_the_next_priority() {
     let failures = ["500", "502", "503", "504", "529", "429", "408", "html502", "drop", "hang"];
     for streamed in [false, true] {
-        let bed = bed(&failures).await; // A new gateway, because some failures are remembered.
+        let fixture = setup(&failures).await; // A new gateway, because some failures are remembered.
         for failure in failures {
-            bed.forget().await;
-            bed.primary.play(failure).await;
-            let ask = TestRequest::chat(failure).with("stream", streamed);
-            let answer = bed.gateway.send(&ask).await.expect(200);
-            assert_eq!(answer.text().contains("[DONE]"), streamed, "{failure}");
-            assert_eq!(bed.asked(failure).await, (1, 1), "{failure}: once each");
+            fixture.reset().await;
+            fixture.primary.play(failure).await;
+            let request = TestRequest::chat(failure).with("stream", streamed);
+            let response = fixture.gateway.send(&request).await.expect(200);
+            assert_eq!(response.text().contains("[DONE]"), streamed, "{failure}");
+            assert_eq!(fixture.request_counts(failure).await, (1, 1), "{failure}: once each");
         }
         let rows = until("all requests in the ledger", async || {
-            let rows = bed.gateway.admin_json("/v1/ledger?group_by=backend").await["rows"].take();
+            let rows = fixture.gateway.admin_json("/v1/ledger?group_by=backend").await["rows"].take();
             let rows = rows.as_array()?.clone();
             let requests: u64 = rows.iter().filter_map(|row| row["requests"].as_u64()).sum();
             (requests == failures.len() as u64).then_some(rows)
@@ -67,7 +67,11 @@ async fn the_next_priority_serves_what_the_first_does_not() {
         for row in rows {
             let backend = row["backend"].as_str().expect("it was asked for");
             let answered = backend.starts_with("default/second-");
-            assert_eq!(row["requests"], u64::from(answered), "recorded for the backend that responded: {row}");
+            assert_eq!(
+                row["requests"],
+                u64::from(answered),
+                "recorded for the backend that responded: {row}"
+            );
             // A backend that received the request and never responded may have processed it.
             let worked = row["estimated_usage"]["total"] != 0;
             let is_open = ["default/first-8", "default/first-9"].contains(&backend);
@@ -78,7 +82,7 @@ async fn the_next_priority_serves_what_the_first_does_not() {
 
 /// Until the first event arrives, failover is possible and invisible to the client.
 #[tokio::test]
-async fn a_stream_is_passed_on_only_once_it_has_begun_well() {
+async fn a_stream_fails_over_until_its_first_valid_event() {
     const HEAD: &str = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\nconnection: close\r\n\r\n";
     const OPENAI_ERROR: &str = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\nconnection: close\r\n\r\n\
         data: {\"error\":{\"message\":\"overloaded\",\"type\":\"server_error\",\"param\":null,\"code\":null}}\n\n";
@@ -97,8 +101,8 @@ async fn a_stream_is_passed_on_only_once_it_has_begun_well() {
     let second = Simulator::start(&[]).await;
     let mut firsts = Vec::new();
     let mut manifest = GATEWAY.to_owned() + &openai("second", &second.address());
-    for (name, schema, answer, then) in cases {
-        let first = Canned::start(answer, then).await;
+    for (name, schema, response, then) in cases {
+        let first = Canned::start(response, then).await;
         manifest += &backend(name, &format!("{{name: {schema}}}"), &first.address);
         firsts.push(first);
         let backends = format!("{{name: {name}}}, {{name: second, priority: 1}}");
@@ -106,56 +110,56 @@ async fn a_stream_is_passed_on_only_once_it_has_begun_well() {
     }
     let gateway = Gateway::start(&manifest).await;
     for ((name, ..), first) in cases.iter().zip(&firsts) {
-        let answer = gateway.send(&TestRequest::chat(name).streamed()).await.expect(200);
-        assert_eq!(answer.events().last().unwrap().data, "[DONE]", "{name}: {answer:?}");
-        let answer = gateway.send(&TestRequest::messages(name).streamed()).await.expect(200);
-        assert_eq!(answer.events().last().unwrap().name, "message_stop", "{name}: {answer:?}");
+        let response = gateway.send(&TestRequest::chat(name).streamed()).await.expect(200);
+        assert_eq!(response.events().last().unwrap().data, "[DONE]", "{name}: {response:?}");
+        let response = gateway.send(&TestRequest::messages(name).streamed()).await.expect(200);
+        assert_eq!(response.events().last().unwrap().name, "message_stop", "{name}: {response:?}");
         assert_eq!((first.served(), second.request_count(name).await), (2, 2), "{name}");
     }
 }
 
 #[tokio::test]
-async fn one_backend_alone() {
-    let bed = bed(&["busy", "once", "twice", "wrong"]).await;
+async fn a_single_backend_is_retried_once() {
+    let fixture = setup(&["busy", "once", "twice", "wrong"]).await;
     // One retry after a short delay.
-    bed.primary.play("503*1,ok").await;
-    bed.gateway.send(&TestRequest::chat("once-only")).await.expect(200);
-    assert_eq!(bed.primary.request_count("once-only").await, 2);
+    fixture.primary.play("503*1,ok").await;
+    fixture.gateway.send(&TestRequest::chat("once-only")).await.expect(200);
+    assert_eq!(fixture.primary.request_count("once-only").await, 2);
 
-    bed.primary.play("503*2,ok").await;
-    bed.gateway.send(&TestRequest::chat("twice-only")).await.expect(503);
-    assert_eq!(bed.primary.request_count("twice-only").await, 2);
+    fixture.primary.play("503*2,ok").await;
+    fixture.gateway.send(&TestRequest::chat("twice-only")).await.expect(503);
+    assert_eq!(fixture.primary.request_count("twice-only").await, 2);
 
     // No retry if the backend sent `Retry-After`.
-    bed.primary.play("429:retry-after=7,ok").await;
-    let answer = bed.gateway.send(&TestRequest::chat("busy-only")).await.expect(429);
-    assert_eq!(answer.header("retry-after"), Some("7"));
-    assert_eq!(bed.primary.request_count("busy-only").await, 1);
+    fixture.primary.play("429:retry-after=7,ok").await;
+    let response = fixture.gateway.send(&TestRequest::chat("busy-only")).await.expect(429);
+    assert_eq!(response.header("retry-after"), Some("7"));
+    assert_eq!(fixture.primary.request_count("busy-only").await, 1);
 
     // An invalid request is neither retried nor failed over.
-    bed.primary.play("400").await;
+    fixture.primary.play("400").await;
     for model in ["wrong", "wrong-only"] {
-        bed.gateway.send(&TestRequest::chat(model)).await.expect(400);
-        assert_eq!(bed.asked(model).await, (1, 0), "{model}");
+        fixture.gateway.send(&TestRequest::chat(model)).await.expect(400);
+        assert_eq!(fixture.request_counts(model).await, (1, 0), "{model}");
     }
 }
 
 /// The fallback keeps serving however long the primary fails, even without `Retry-After`.
 #[tokio::test]
-async fn fail_over_does_not_run_dry() {
-    let bed = bed(&["busy", "shaky"]).await;
+async fn failover_is_not_limited_by_the_retry_budget() {
+    let fixture = setup(&["busy", "shaky"]).await;
     for (model, script) in [("busy", "429"), ("shaky", "503@0.5")] {
-        bed.primary.play(script).await;
+        fixture.primary.play(script).await;
         for number in 0..200 {
-            let answer = bed.gateway.send(&TestRequest::chat(model)).await;
-            assert_eq!(answer.status, 200, "{model} {number}: {answer:?}");
+            let response = fixture.gateway.send(&TestRequest::chat(model)).await;
+            assert_eq!(response.status, 200, "{model} {number}: {response:?}");
         }
     }
 }
 
 /// A retry budget protects a single failing backend: a fifth of the requests, plus 50 initially.
 #[tokio::test]
-async fn second_tries_are_a_share_of_the_requests() {
+async fn retries_are_limited_to_a_share_of_the_requests() {
     let simulator = Simulator::start(&["--fail", "503"]).await;
     let manifest = GATEWAY.to_owned()
         + &openai("one", &simulator.address())
@@ -174,35 +178,35 @@ async fn second_tries_are_a_share_of_the_requests() {
     for client in clients {
         client.await.unwrap();
     }
-    let asked = simulator.request_count("gpt").await;
-    assert!((240..=290).contains(&asked), "{asked} for 200 requests");
+    let attempts = simulator.request_count("gpt").await;
+    assert!((240..=290).contains(&attempts), "{attempts} for 200 requests");
 }
 
 #[tokio::test]
 async fn retry_after_is_honoured_while_another_serves() {
-    let bed = bed(&["busy"]).await;
-    bed.primary.play("429:retry-after=2,ok").await;
-    let asked_at = Instant::now();
-    bed.gateway.send(&TestRequest::chat("busy")).await.expect(200);
+    let fixture = setup(&["busy"]).await;
+    fixture.primary.play("429:retry-after=2,ok").await;
+    let started = Instant::now();
+    fixture.gateway.send(&TestRequest::chat("busy")).await.expect(200);
     until("the first to be asked again", async || {
-        bed.gateway.send(&TestRequest::chat("busy")).await.expect(200);
-        (bed.asked("busy").await.0 > 1).then_some(())
+        fixture.gateway.send(&TestRequest::chat("busy")).await.expect(200);
+        (fixture.request_counts("busy").await.0 > 1).then_some(())
     })
     .await;
-    assert!(asked_at.elapsed() >= Duration::from_millis(1_950));
+    assert!(started.elapsed() >= Duration::from_millis(1_950));
 }
 
 #[tokio::test]
 async fn the_breaker_opens_probes_and_closes() {
-    let bed = bed(&["broken"]).await;
-    bed.primary.play("500").await;
+    let fixture = setup(&["broken"]).await;
+    fixture.primary.play("500").await;
     let mut opened = Instant::now();
     for _ in 0..5 {
         opened = Instant::now(); // Before the last failure, so the cooldown ends at least 2 s after this.
-        bed.gateway.send(&TestRequest::chat("broken")).await.expect(200);
+        fixture.gateway.send(&TestRequest::chat("broken")).await.expect(200);
     }
-    assert_eq!(bed.asked("broken").await, (5, 5));
-    let status = bed.gateway.admin_json("/v1/status").await;
+    assert_eq!(fixture.request_counts("broken").await, (5, 5));
+    let status = fixture.gateway.admin_json("/v1/status").await;
     let backends = status["backends"].as_array().unwrap();
     let named = |name: &str| backends.iter().find(|one| one["name"] == name).unwrap();
     assert_eq!(named("default/first-0")["usable"], false, "{status}");
@@ -212,24 +216,24 @@ async fn the_breaker_opens_probes_and_closes() {
     let mut probed = Instant::now();
     until("a probe", async || {
         probed = Instant::now();
-        bed.gateway.send(&TestRequest::chat("broken")).await.expect(200);
-        (bed.primary.request_count("broken").await == 6).then_some(())
+        fixture.gateway.send(&TestRequest::chat("broken")).await.expect(200);
+        (fixture.primary.request_count("broken").await == 6).then_some(())
     })
     .await;
     assert!(opened.elapsed() >= Duration::from_millis(1_900));
     // It has recovered, but nobody knows until the next probe.
-    bed.primary.play("").await;
+    fixture.primary.play("").await;
     until("a probe that succeeds", async || {
-        bed.gateway.send(&TestRequest::chat("broken")).await.expect(200);
-        (bed.primary.request_count("broken").await == 1).then_some(())
+        fixture.gateway.send(&TestRequest::chat("broken")).await.expect(200);
+        (fixture.primary.request_count("broken").await == 1).then_some(())
     })
     .await;
     assert!(probed.elapsed() >= Duration::from_millis(3_900), "twice the cooldown");
-    let (_, others) = bed.asked("broken").await;
+    let (_, others) = fixture.request_counts("broken").await;
     for _ in 0..10 {
-        bed.gateway.send(&TestRequest::chat("broken")).await.expect(200);
+        fixture.gateway.send(&TestRequest::chat("broken")).await.expect(200);
     }
-    assert_eq!(bed.asked("broken").await, (11, others), "all is well again");
+    assert_eq!(fixture.request_counts("broken").await, (11, others), "all is well again");
 }
 
 #[tokio::test]
@@ -274,7 +278,7 @@ async fn each_candidate_gets_its_own_translation_and_model() {
         );
     let gateway = Gateway::start(&manifest).await;
     for streamed in [false, true] {
-        let answer = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await.expect(200);
+        let response = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await.expect(200);
         assert_eq!(first.last_request().await["path"], "/v1/chat/completions");
         let request = second.last_request().await;
         assert_eq!(request["path"], "/v1/messages");
@@ -282,14 +286,14 @@ async fn each_candidate_gets_its_own_translation_and_model() {
         assert_eq!(request["headers"]["authorization"], serde_json::Value::Null);
         assert!(request["body"].as_str().unwrap().contains("claude-second"));
         if streamed {
-            let events = answer.events();
+            let events = response.events();
             assert_eq!(events.last().unwrap().data, "[DONE]");
             assert_eq!(events[0].json()["object"], "chat.completion.chunk");
         } else {
-            assert_eq!(answer.json()["object"], "chat.completion");
+            assert_eq!(response.json()["object"], "chat.completion");
         }
 
-        let answer =
+        let response =
             gateway.send(&TestRequest::messages("claude").with("stream", streamed)).await.expect(200);
         let request = second.last_request().await;
         assert_eq!(request["path"], "/v1/chat/completions");
@@ -297,11 +301,11 @@ async fn each_candidate_gets_its_own_translation_and_model() {
         assert_eq!(request["headers"]["x-api-key"], serde_json::Value::Null);
         assert_eq!(request["headers"]["anthropic-version"], serde_json::Value::Null);
         if streamed {
-            let events = answer.events();
+            let events = response.events();
             assert_eq!(events[0].name, "message_start");
             assert_eq!(events.last().unwrap().name, "message_stop");
         } else {
-            assert_eq!(answer.json()["type"], "message");
+            assert_eq!(response.json()["type"], "message");
         }
     }
     assert_eq!(first.request_count("gpt-first").await, 2);
@@ -329,7 +333,7 @@ async fn a_clients_own_key_reaches_its_backend_only() {
         + &openai("plain", &second.address())
         + &route("all", "", &rule("gpt", backends, ""));
     let gateway = Gateway::start(&manifest).await;
-    let ask = TestRequest::chat("gpt").header("x-own-first", "mine-1").header("x-own-second", "mine-2");
+    let request = TestRequest::chat("gpt").header("x-own-first", "mine-1").header("x-own-second", "mine-2");
     #[rustfmt::skip]
     let cases = [
         // the first  the second  asked last  its key
@@ -340,7 +344,7 @@ async fn a_clients_own_key_reaches_its_backend_only() {
     for (play_first, play_second, last, key) in cases {
         first.play(play_first).await;
         second.play(play_second).await;
-        gateway.send(&ask).await.expect(200);
+        gateway.send(&request).await.expect(200);
         let headers = last.last_request().await["headers"].take();
         assert_eq!(headers["authorization"], key);
         let others = headers.to_string().replace(key, "");
@@ -351,14 +355,14 @@ async fn a_clients_own_key_reaches_its_backend_only() {
 #[tokio::test]
 async fn nothing_is_retried_after_the_first_byte() {
     let breaks = ["reset@3", "cut@3", "error@3"];
-    let bed = bed(&breaks).await;
+    let fixture = setup(&breaks).await;
     for broken in breaks {
-        bed.primary.play(broken).await;
-        let ask = TestRequest::chat(broken).streamed();
-        let answer = bed.gateway.send(&ask).await;
-        assert_eq!(answer.status, 200, "{broken}");
-        assert!(!answer.text().contains("[DONE]"), "{broken}");
-        assert_eq!(bed.asked(broken).await, (1, 0), "{broken}");
+        fixture.primary.play(broken).await;
+        let request = TestRequest::chat(broken).streamed();
+        let response = fixture.gateway.send(&request).await;
+        assert_eq!(response.status, 200, "{broken}");
+        assert!(!response.text().contains("[DONE]"), "{broken}");
+        assert_eq!(fixture.request_counts(broken).await, (1, 0), "{broken}");
     }
 }
 

@@ -20,7 +20,7 @@ fn manifest(simulator: &Simulator, unit: &str, limit: u64) -> String {
 }
 
 #[tokio::test]
-async fn no_limit_is_passed() {
+async fn the_limit_is_never_exceeded() {
     const LIMIT: u64 = 1_000;
     #[rustfmt::skip]
     let rows = [
@@ -31,24 +31,26 @@ async fn no_limit_is_passed() {
         ("1000", false, None,              "estimated usage also stays within the limit"),
         ("50",   false, Some(LIMIT + 100), "the provider is cancelled at the limit"),
     ];
-    let mut passed = Vec::new();
+    let mut exceeded = Vec::new();
     for (rate, streamed, max_written, why) in rows {
         let simulator = Simulator::start(&["--rate", rate, "--tokens", "20000"]).await;
         let gateway = Gateway::start(&manifest(&simulator, "outputTokens", LIMIT)).await;
-        let ask = TestRequest::chat(MODEL).with("stream", streamed);
-        until("the budget to be used up", async || (gateway.send(&ask).await.status == 429).then_some(()))
-            .await;
+        let request = TestRequest::chat(MODEL).with("stream", streamed);
+        until("the budget to be used up", async || {
+            (gateway.send(&request).await.status == 429).then_some(())
+        })
+        .await;
         let written = simulator.total().await["output_tokens"].as_u64().unwrap();
-        let booked = gateway.ledger_row(MODEL, 1).await["usage"]["output"].as_u64().unwrap();
-        if max_written.is_some_and(|max| written > max) || booked > LIMIT {
-            passed.push(format!("{why}: {written} written, {booked} booked"));
+        let recorded = gateway.ledger_row(MODEL, 1).await["usage"]["output"].as_u64().unwrap();
+        if max_written.is_some_and(|max| written > max) || recorded > LIMIT {
+            exceeded.push(format!("{why}: {written} written, {recorded} booked"));
         }
     }
-    assert!(passed.is_empty(), "of {LIMIT}: {passed:#?}");
+    assert!(exceeded.is_empty(), "of {LIMIT}: {exceeded:#?}");
 }
 
 #[tokio::test]
-async fn no_answer_is_cut_while_more_is_asked_for() {
+async fn no_response_is_truncated_during_lease_renewal() {
     // Together they take less than a third of the budget.
     const REQUESTS: usize = 30;
     let simulator = Simulator::start(&["--rate", "1000", "--chunk-tokens", "4", "--tokens", "600"]).await;
@@ -63,13 +65,13 @@ async fn no_answer_is_cut_while_more_is_asked_for() {
         let client = clients[number % clients.len()];
         sent.spawn(async move { client.send(&TestRequest::chat(MODEL).streamed()).await.expect(200) });
     }
-    let answers = sent.join_all().await;
-    let reason = |answer: &tollgate_harness::TestResponse| {
-        let events = answer.events();
+    let responses = sent.join_all().await;
+    let reason = |response: &tollgate_harness::TestResponse| {
+        let events = response.events();
         let chunks =
             events.iter().filter(|event| event.data != "[DONE]").map(tollgate_harness::client::Event::json);
         chunks.map(|chunk| chunk["choices"][0]["finish_reason"].clone()).find(Value::is_string)
     };
-    let cut = answers.iter().filter(|answer| reason(answer) != Some("stop".into())).count();
+    let cut = responses.iter().filter(|response| reason(response) != Some("stop".into())).count();
     assert_eq!(cut, 0, "of {REQUESTS}");
 }

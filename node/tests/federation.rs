@@ -59,14 +59,14 @@ fn manifest(clouds: &CloudMocks, address: &str) -> String {
 }
 
 async fn gateway(manifest: &str, clouds: &CloudMocks, more: &[(&str, &str)]) -> Gateway {
-    let said = clouds.variables();
-    let variables = said.iter().map(|(name, value)| (*name, value.as_str()));
+    let cloud_variables = clouds.variables();
+    let variables = cloud_variables.iter().map(|(name, value)| (*name, value.as_str()));
     let variables: Vec<_> = variables.chain(more.iter().copied()).collect();
     Gateway::with(Settings { manifest, arguments: &[], variables: &variables }).await
 }
 
 #[tokio::test]
-async fn every_cloud_takes_a_providers_token() {
+async fn every_cloud_accepts_an_oidc_token() {
     let simulator = Simulator::start(&[]).await;
     let clouds = CloudMocks::start(HOUR).await;
     let gateway = gateway(&manifest(&clouds, &simulator.address()), &clouds, &[]).await;
@@ -114,12 +114,12 @@ async fn credentials_change_under_load_and_no_request_fails() {
 
 /// After an invalid token response, the old credential is used until it expires. Then requests fail with the reason.
 #[tokio::test]
-async fn wrong_answers_are_told_and_nothing_is_used_after_its_end() {
+async fn invalid_token_responses_are_logged_and_expired_tokens_are_not_used() {
     let clouds = CloudMocks::start(Duration::from_secs(2)).await;
     let upstream = clouds.upstream().await;
     let gateway = gateway(&manifest(&clouds, &upstream.address.to_string()), &clouds, &[]).await;
     #[rustfmt::skip]
-    let slips = [
+    let failures = [
         // status, body                                     what the log says
         (503, "",                                           "returned 503"),
         (401, r#"{"error": "invalid_client"}"#,             "invalid_client"),
@@ -127,16 +127,16 @@ async fn wrong_answers_are_told_and_nothing_is_used_after_its_end() {
         (200, r#"{"issuer": "https://evil.test", "token_endpoint": "https://evil.test"}"#, "different issuer"),
         (302, "",                                           "returned 302"),
     ];
-    for (status, body, told) in slips {
+    for (status, body, logged) in failures {
         gateway.send(&TestRequest::chat("azure")).await.expect(200);
         clouds.force_response(Some((status, body)));
         let refused = until("a request without a valid token", async || {
-            let answer = gateway.send(&TestRequest::chat("azure")).await;
-            (answer.status != 200).then_some(answer)
+            let response = gateway.send(&TestRequest::chat("azure")).await;
+            (response.status != 200).then_some(response)
         })
         .await;
         assert!(refused.status == 502 && refused.text().contains("access token"), "{refused:?}");
-        until(told, async || gateway.process.output().contains(told).then_some(())).await;
+        until(logged, async || gateway.process.output().contains(logged).then_some(())).await;
         clouds.force_response(None);
         until("a new token", async || {
             (gateway.send(&TestRequest::chat("azure")).await.status == 200).then_some(())
@@ -148,7 +148,7 @@ async fn wrong_answers_are_told_and_nothing_is_used_after_its_end() {
 
 /// The credential files that Google's libraries accept, other than service account keys.
 #[tokio::test]
-async fn googles_default_may_be_a_user_or_known_to_another_provider() {
+async fn google_default_credentials_support_users_and_external_accounts() {
     let simulator = Simulator::start(&[]).await;
     let clouds = CloudMocks::start(HOUR).await;
     let folder = tempfile::tempdir().unwrap();

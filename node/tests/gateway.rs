@@ -37,11 +37,11 @@ async fn rules_match_models_and_headers() {
         ("bare",     Some(("x-ai-eg-model", "exact")), "bare",    "the provider gets the body's model too"),
     ];
     for (model, header, expected, why) in cases {
-        let mut ask = TestRequest::chat(model);
+        let mut request_to_send = TestRequest::chat(model);
         if let Some((name, value)) = header {
-            ask = ask.header(name, value);
+            request_to_send = request_to_send.header(name, value);
         }
-        gateway.send(&ask).await.expect(200);
+        gateway.send(&request_to_send).await.expect(200);
         let request = simulator.last_request().await;
         assert_eq!(body(&request)["model"], expected, "{why}");
         assert_eq!(request["headers"]["x-ai-eg-model"], expected, "{why}");
@@ -70,9 +70,9 @@ async fn routes_and_lists_are_scoped_by_host() {
     ];
     for (host, expected) in cases {
         for model in ["exact", "wild", "open"] {
-            let answer = gateway.send(&TestRequest::chat(model).header("host", host)).await;
+            let reply = gateway.send(&TestRequest::chat(model).header("host", host)).await;
             let status = if expected.contains(&model) { 200 } else { 404 };
-            assert_eq!(answer.status, status, "{model} at {host}");
+            assert_eq!(reply.status, status, "{model} at {host}");
         }
         let list = gateway.send(&TestRequest::get("/v1/models").header("host", host)).await;
         let mut listed = ids(&list.expect(200).json());
@@ -82,7 +82,7 @@ async fn routes_and_lists_are_scoped_by_host() {
 }
 
 #[tokio::test]
-async fn headers_and_bodies_are_changed_as_told() {
+async fn header_and_body_mutations_are_applied() {
     let simulator = Simulator::start(&[]).await;
     let of_backend = "  \
   headerMutation: {set: [{name: x-team, value: backend}, {name: x-kept, value: backend}], remove: [x-private]}
@@ -95,7 +95,7 @@ async fn headers_and_bodies_are_changed_as_told() {
         + &key("one", KeyKind::OpenAi, "k")
         + &route("all", "", &(rule("both", of_route, "") + &rule("backend", "{name: one}", "")));
     let gateway = Gateway::start(&manifest).await;
-    let ask = |model: &str| {
+    let request_to_send = |model: &str| {
         TestRequest::chat(model)
             .header("x-team", "client")
             .header("x-private", "client")
@@ -119,7 +119,7 @@ async fn headers_and_bodies_are_changed_as_told() {
         ("backend",   "x-private",   Value::Null,            "top_p",       json!(0.25)),
     ];
     for (model, header, value, field, expected) in cases {
-        gateway.send(&ask(model)).await.expect(200);
+        gateway.send(&request_to_send(model)).await.expect(200);
         let request = simulator.last_request().await;
         assert_eq!(request["headers"][header], value, "{model} {header}");
         assert_eq!(body(&request)[field], expected, "{model} {field}");
@@ -166,9 +166,11 @@ async fn every_backend_gets_its_own_key_and_no_other() {
         ("anthropic", "x-api-key",     "k-anthropic",     "/v1/messages"),
     ];
     for (model, header, value, path) in cases {
-        for ask in [TestRequest::chat(model), TestRequest::messages(model)] {
-            let ask = of_client.iter().fold(ask, |ask, (name, value)| ask.header(name, value));
-            gateway.send(&ask).await.expect(200);
+        for request_to_send in [TestRequest::chat(model), TestRequest::messages(model)] {
+            let request_to_send = of_client
+                .iter()
+                .fold(request_to_send, |request_to_send, (name, value)| request_to_send.header(name, value));
+            gateway.send(&request_to_send).await.expect(200);
             let request = simulator.last_request().await;
             assert_eq!(request["path"], path);
             assert_eq!(request["headers"][header], value);
@@ -214,18 +216,18 @@ async fn a_client_may_bring_its_own_key_where_allowed() {
     assert_eq!(simulator.request_count("strict").await, 1, "nothing goes out without a key");
 
     for (sent, expected) in [(Some("mine"), "mine"), (None, "k-lenient")] {
-        let mut ask = TestRequest::messages("lenient");
+        let mut request_to_send = TestRequest::messages("lenient");
         if let Some(own) = sent {
-            ask = ask.header("x-own-key", own);
+            request_to_send = request_to_send.header("x-own-key", own);
         }
-        gateway.send(&ask).await.expect(200);
+        gateway.send(&request_to_send).await.expect(200);
         let request = simulator.last_request().await;
         assert_eq!(request["headers"]["x-api-key"], expected);
     }
 }
 
 #[tokio::test]
-async fn headers_end_where_they_should() {
+async fn request_headers_are_filtered() {
     let simulator = Simulator::start(&[]).await;
     let address = simulator.address();
     let manifest = GATEWAY.to_owned()
@@ -233,8 +235,9 @@ async fn headers_end_where_they_should() {
         + &anthropic("anthropic", &address)
         + &route("all", "", &(rule("gpt", "{name: openai}", "") + &rule("claude", "{name: anthropic}", "")));
     let gateway = Gateway::start(&manifest).await;
-    let of_one_hop = |ask: TestRequest| {
-        ask.header("accept-encoding", "gzip, br")
+    let of_one_hop = |request_to_send: TestRequest| {
+        request_to_send
+            .header("accept-encoding", "gzip, br")
             .header("connection", "keep-alive, x-named")
             .header("x-named", "client")
             .header("te", "trailers")
@@ -256,8 +259,8 @@ async fn headers_end_where_they_should() {
         (chat("claude"),    "openai-beta",       Value::Null,         "means nothing there"),
         (chat("claude"),    "anthropic-version", json!("2023-06-01"), "Anthropic asks for one"),
     ];
-    for (ask, header, value, why) in cases {
-        gateway.send(&ask).await.expect(200);
+    for (request_to_send, header, value, why) in cases {
+        gateway.send(&request_to_send).await.expect(200);
         let headers = simulator.last_request().await["headers"].take();
         assert_eq!(headers[header], value, "{why}: {header}");
         for name in ["te", "keep-alive", "proxy-connection", "x-named", "transfer-encoding"] {
@@ -272,7 +275,7 @@ async fn headers_end_where_they_should() {
 
 /// Provider-internal and hop-by-hop headers are not forwarded to clients.
 #[tokio::test]
-async fn headers_of_answers_end_where_they_should() {
+async fn response_headers_are_filtered() {
     const ANSWER: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 2\r\nset-cookie: a=b\r\n\
         server: provider\r\nalt-svc: h3=\":443\"\r\nopenai-organization: ours\r\nopenai-project: ours\r\n\
         x-should-retry: true\r\nconnection: x-hop , close\r\nx-hop: theirs\r\nproxy-connection: close\r\n\
@@ -283,21 +286,21 @@ async fn headers_of_answers_end_where_they_should() {
         + &openai("one", &upstream.address)
         + &route("all", "", &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
-    let answer = gateway.send(&TestRequest::chat("gpt")).await.expect(200);
+    let reply = gateway.send(&TestRequest::chat("gpt")).await.expect(200);
     #[rustfmt::skip]
     let withheld = [
         "set-cookie", "server", "alt-svc", "openai-organization", "openai-project", "x-should-retry",
         "keep-alive", "proxy-connection", "x-hop",
     ];
     for name in withheld {
-        assert_eq!(answer.header(name), None, "{name}");
+        assert_eq!(reply.header(name), None, "{name}");
     }
-    assert_eq!(answer.header("x-ratelimit-remaining-requests"), Some("5"));
-    assert_eq!(answer.header("x-custom"), Some("kept"));
-    assert_eq!(answer.headers.get_all("date").iter().count(), 1);
-    let id = answer.header("x-tollgate-request-id").unwrap();
-    assert_eq!(answer.header("x-request-id"), Some(id), "one id, ours");
-    assert_eq!(gateway.logged(&answer).await["upstream_request_id"], "theirs");
+    assert_eq!(reply.header("x-ratelimit-remaining-requests"), Some("5"));
+    assert_eq!(reply.header("x-custom"), Some("kept"));
+    assert_eq!(reply.headers.get_all("date").iter().count(), 1);
+    let id = reply.header("x-tollgate-request-id").unwrap();
+    assert_eq!(reply.header("x-request-id"), Some(id), "one id, ours");
+    assert_eq!(gateway.logged(&reply).await["upstream_request_id"], "theirs");
 }
 
 #[tokio::test]
@@ -316,9 +319,9 @@ async fn base_urls_work_with_and_without_a_version() {
         "/v1/messages?beta=true",
     ];
     for path in paths {
-        let ask =
+        let request_to_send =
             if path.contains("chat") { TestRequest::chat("gpt") } else { TestRequest::messages("claude") };
-        gateway.send(&TestRequest { path: path.to_owned(), ..ask }).await.expect(200);
+        gateway.send(&TestRequest { path: path.to_owned(), ..request_to_send }).await.expect(200);
         let arrived = simulator.last_request().await["path"].take();
         let expected = if path.contains("chat") { "/v1/chat/completions" } else { "/v1/messages" };
         assert_eq!(arrived, expected, "{path}");
@@ -374,7 +377,7 @@ async fn models_are_listed_in_either_dialect() {
 
 /// Where both sides speak one dialect the gateway adds nothing and takes nothing away.
 #[tokio::test]
-async fn answers_of_the_same_dialect_pass_byte_for_byte() {
+async fn same_dialect_responses_pass_byte_for_byte() {
     // Responses are numbered, so two simulators return the same bytes for the same sequence of requests.
     let simulator = Simulator::start(&["--chunk-tokens", "3"]).await;
     let twin = Simulator::start(&["--chunk-tokens", "3"]).await;
@@ -406,11 +409,11 @@ async fn answers_of_the_same_dialect_pass_byte_for_byte() {
         (TestRequest::messages("claude").streamed().simulate("comments,crlf,bytes=7"), "a stream in odd pieces"),
         (TestRequest::chat("gpt").streamed().include_usage().simulate("bytes=1"),     "a stream in odd pieces"),
     ];
-    for (ask, what) in cases {
-        let key = TestRequest::header(ask.clone(), "authorization", "Bearer k");
+    for (request_to_send, what) in cases {
+        let key = TestRequest::header(request_to_send.clone(), "authorization", "Bearer k");
         let direct = twin.client.send(&key).await.expect(200);
-        let passed = gateway.send(&ask).await.expect(200);
-        assert_eq!(undated(&passed), undated(&direct), "{what}: {ask:?}");
+        let passed = gateway.send(&request_to_send).await.expect(200);
+        assert_eq!(undated(&passed), undated(&direct), "{what}: {request_to_send:?}");
         assert_eq!(passed.header("content-type"), direct.header("content-type"), "{what}");
         assert_eq!(passed.header("content-length"), direct.header("content-length"), "{what}");
     }
@@ -423,10 +426,10 @@ async fn connections_speak_http_1_and_2() {
         + &openai("openai", &simulator.address())
         + &route("all", "", &rule("gpt", "{name: openai}", ""));
     let gateway = Gateway::start(&manifest).await;
-    let answer = gateway.client.send_h2(&TestRequest::chat("gpt")).await.expect(200);
-    assert_eq!(answer.json()["object"], "chat.completion");
-    let answer = gateway.client.send_h2(&TestRequest::chat("gpt").streamed()).await.expect(200);
-    assert_eq!(answer.events().last().unwrap().data, "[DONE]");
+    let reply = gateway.client.send_h2(&TestRequest::chat("gpt")).await.expect(200);
+    assert_eq!(reply.json()["object"], "chat.completion");
+    let reply = gateway.client.send_h2(&TestRequest::chat("gpt").streamed()).await.expect(200);
+    assert_eq!(reply.events().last().unwrap().data, "[DONE]");
 
     // Two requests at once on one connection: answered in order.
     let request = |user: &str| {
@@ -453,8 +456,8 @@ fn ids(list: &Value) -> Vec<String> {
 }
 
 /// The response text without its creation timestamps.
-fn undated(answer: &TestResponse) -> String {
-    let mut text = answer.text().to_owned();
+fn undated(reply: &TestResponse) -> String {
+    let mut text = reply.text().to_owned();
     for field in ["\"created\":", "\"created_at\":"] {
         let parts: Vec<&str> = text.split(field).collect();
         let rest = parts[1..]
@@ -466,7 +469,7 @@ fn undated(answer: &TestResponse) -> String {
 }
 
 /// Starts backends with endpoints other than chat.
-async fn beside() -> (Simulator, Gateway) {
+async fn non_chat_setup() -> (Simulator, Gateway) {
     let simulator = Simulator::start(&[]).await;
     let address = simulator.address();
     let rules = ["image", "image-azure", "count", "count-azure", "claude", "rerank"].map(|model| {
@@ -492,8 +495,8 @@ async fn beside() -> (Simulator, Gateway) {
 
 /// Image generation is recorded as usage. Token counting is forwarded and is free.
 #[tokio::test]
-async fn endpoints_beside_chat_pass_to_those_who_have_them() {
-    let (simulator, gateway) = beside().await;
+async fn non_chat_endpoints_reach_backends_that_support_them() {
+    let (simulator, gateway) = non_chat_setup().await;
     let messages = json!([{"role": "user", "content": "How much is the fish?"}]);
     let (image, asked) = (json!({"prompt": "a fish", "n": 2}), json!({"input": "How much is the fish?"}));
     let counted = json!({"messages": messages});
@@ -511,9 +514,9 @@ async fn endpoints_beside_chat_pass_to_those_who_have_them() {
         ("/anthropic/v1/messages/count_tokens", "claude", &counted, "/v1/messages/count_tokens",                        "/input_tokens"),
     ];
     for (path, model, body, at_provider, pointer) in cases {
-        let ask = TestRequest::post(path, body.to_string()).with("model", model);
-        let answer = gateway.send(&ask).await.expect(200).json();
-        assert!(answer.pointer(pointer).is_some_and(|value| !value.is_null()), "{path} {model}: {answer}");
+        let request_to_send = TestRequest::post(path, body.to_string()).with("model", model);
+        let reply = gateway.send(&request_to_send).await.expect(200).json();
+        assert!(reply.pointer(pointer).is_some_and(|value| !value.is_null()), "{path} {model}: {reply}");
         assert_eq!(simulator.last_request().await["path"], at_provider, "{path} {model}");
     }
     for (model, requests) in
@@ -535,41 +538,41 @@ async fn endpoints_beside_chat_pass_to_those_who_have_them() {
         ("/v1/audio/speech",           "claude", counted.clone(),                           422,    "Anthropic"),
     ];
     for (path, model, body, status, word) in refused {
-        let answer = gateway
+        let reply = gateway
             .send(&TestRequest::post(path, body.to_string()).with("model", model))
             .await
             .expect(status);
-        let said = answer.json()["error"]["message"].as_str().unwrap().to_owned();
-        assert!(said.contains(word), "{path} {model}: {said}");
+        let message = reply.json()["error"]["message"].as_str().unwrap().to_owned();
+        assert!(message.contains(word), "{path} {model}: {message}");
     }
 }
 
 #[tokio::test]
-async fn coheres_clients_are_refused_in_its_words() {
-    let (_running, gateway) = beside().await;
+async fn cohere_clients_get_errors_in_cohere_format() {
+    let (_running, gateway) = non_chat_setup().await;
     let ranked = json!({"query": "fish", "documents": ["a bird", "a fish"]});
-    let ask = TestRequest::post("/cohere/v2/rerank", ranked.to_string());
-    for (ask, status, word) in [
-        (ask.clone().with("model", "count"), 422, "OpenAI"),
-        (ask.clone().with("model", "nobody"), 404, "nobody"),
-        (ask.with("model", "rerank").simulate("429"), 429, "simulated"),
+    let request_to_send = TestRequest::post("/cohere/v2/rerank", ranked.to_string());
+    for (request_to_send, status, word) in [
+        (request_to_send.clone().with("model", "count"), 422, "OpenAI"),
+        (request_to_send.clone().with("model", "nobody"), 404, "nobody"),
+        (request_to_send.with("model", "rerank").simulate("429"), 429, "simulated"),
     ] {
-        let answer = gateway.send(&ask).await.expect(status).json();
-        assert!(answer["message"].as_str().is_some_and(|said| said.contains(word)), "{status}: {answer}");
+        let reply = gateway.send(&request_to_send).await.expect(status).json();
+        assert!(reply["message"].as_str().is_some_and(|message| message.contains(word)), "{status}: {reply}");
     }
 }
 
 /// Every API path that the dashboard uses must respond, and refusals are listed as the client received them.
 #[tokio::test]
-async fn the_dashboard_has_its_answers() {
+async fn the_dashboard_api_calls_succeed() {
     let manifest = GATEWAY.to_owned()
         + &openai("one", "127.0.0.1:1")
         + &route("all", "", &rule("known", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     for model in ["first", "second"] {
-        let answer = gateway.send(&TestRequest::chat(model)).await.expect(404);
-        heard.push(json!([model, answer.json()["error"]["message"].take(), 404]));
+        let reply = gateway.send(&TestRequest::chat(model)).await.expect(404);
+        received.push(json!([model, reply.json()["error"]["message"].take(), 404]));
     }
     let page = gateway.admin.send(&TestRequest::get("/").header("accept", "text/html,*/*")).await.expect(200);
     assert_eq!(page.header("content-type"), Some("text/html; charset=utf-8"));
@@ -577,11 +580,11 @@ async fn the_dashboard_has_its_answers() {
     assert!(asked.len() > 4, "{asked:?}");
     for path in asked {
         let since = if path.contains('?') { "&since=2026-01-01" } else { "" };
-        let answer = gateway.admin_json(&format!("{path}{since}")).await;
-        assert!(answer.is_object() || answer.is_array(), "{path}: {answer}");
+        let reply = gateway.admin_json(&format!("{path}{since}")).await;
+        assert!(reply.is_object() || reply.is_array(), "{path}: {reply}");
     }
     let last = gateway.admin_json("/v1/refusals").await["refusals"].take();
-    let told = last.as_array().unwrap().iter().rev();
-    let told: Vec<Value> = told.map(|one| json!([one["model"], one["message"], one["status"]])).collect();
-    assert_eq!(told, heard, "the newest comes first");
+    let listed = last.as_array().unwrap().iter().rev();
+    let listed: Vec<Value> = listed.map(|one| json!([one["model"], one["message"], one["status"]])).collect();
+    assert_eq!(listed, received, "the newest comes first");
 }

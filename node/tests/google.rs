@@ -15,16 +15,16 @@ const GEMINI: &str = "gemini-3-pro-preview";
 const CLAUDE: &str = "claude-sonnet-4-5@20250929";
 const HOUR: u64 = 3_600;
 /// Longer than a response takes, shorter than the wait for a token.
-const HURRY: Duration = Duration::from_millis(300);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 
-struct Bed {
+struct Fixture {
     simulator: Simulator,
     tokens: TokenEndpoint,
     gateway: Gateway,
 }
 
 /// `fields` extends the policy and `rules` extends the route.
-async fn bed(expires_in: u64, fields: &str, rules: &str) -> Bed {
+async fn setup(expires_in: u64, fields: &str, rules: &str) -> Fixture {
     let simulator = Simulator::start(&[]).await;
     let tokens = TokenEndpoint::start(expires_in).await;
     let address = simulator.address();
@@ -37,7 +37,7 @@ async fn bed(expires_in: u64, fields: &str, rules: &str) -> Bed {
         + &anthropic("anthropic", &address)
         + &route("all", "", &(of_google + &of_others + rules));
     let gateway = Gateway::start(&manifest).await;
-    Bed { simulator, tokens, gateway }
+    Fixture { simulator, tokens, gateway }
 }
 
 /// A Gemini client's request.
@@ -48,16 +48,16 @@ fn generate(model: &str, stream: bool) -> TestRequest {
 }
 
 /// The text and the reported output tokens of a response in any dialect.
-fn read(answer: &TestResponse) -> (String, u64) {
-    let whole = answer.header("content-type").unwrap().starts_with("application/json");
-    let pieces = if whole {
-        vec![answer.json()]
+fn read(response: &TestResponse) -> (String, u64) {
+    let unary = response.header("content-type").unwrap().starts_with("application/json");
+    let chunks = if unary {
+        vec![response.json()]
     } else {
-        answer.events().iter().map(tollgate_harness::client::Event::json).collect()
+        response.events().iter().map(tollgate_harness::client::Event::json).collect()
     };
     let mut text = String::new();
     let mut output = 0;
-    for piece in &pieces {
+    for chunk in &chunks {
         let pointers = [
             "/choices/0/message/content",
             "/choices/0/delta/content",
@@ -67,7 +67,7 @@ fn read(answer: &TestResponse) -> (String, u64) {
             "/output/0/content/0/text",
             "/delta",
         ];
-        text.extend(pointers.iter().filter_map(|pointer| piece.pointer(pointer)?.as_str()));
+        text.extend(pointers.iter().filter_map(|pointer| chunk.pointer(pointer)?.as_str()));
         let pointers = [
             "/usage/completion_tokens",
             "/usage/output_tokens",
@@ -75,14 +75,14 @@ fn read(answer: &TestResponse) -> (String, u64) {
             "/usageMetadata/candidatesTokenCount",
         ];
         output =
-            pointers.iter().filter_map(|pointer| piece.pointer(pointer)?.as_u64()).max().unwrap_or(output);
+            pointers.iter().filter_map(|pointer| chunk.pointer(pointer)?.as_u64()).max().unwrap_or(output);
     }
     (text, output)
 }
 
 #[tokio::test]
 async fn every_client_is_served_by_every_backend() {
-    let Bed { simulator, tokens, gateway } = bed(HOUR, "", "").await;
+    let Fixture { simulator, tokens, gateway } = setup(HOUR, "", "").await;
     let google = "/v1/projects/a-project/locations/us-central1/publishers";
     #[rustfmt::skip]
     let models = [
@@ -92,7 +92,7 @@ async fn every_client_is_served_by_every_backend() {
         ("gpt",    "/v1/chat/completions".to_owned(),                          "/v1/chat/completions".to_owned()),
         ("sonnet", "/v1/messages".to_owned(),                                  "/v1/messages".to_owned()),
     ];
-    for (model, whole, streamed) in models {
+    for (model, unary, streamed) in models {
         let mut sent = 0;
         for stream in [false, true] {
             let chat = TestRequest::chat(model).with("stream", stream).include_usage();
@@ -101,12 +101,21 @@ async fn every_client_is_served_by_every_backend() {
             if model != "gpt" {
                 clients.push(TestRequest::responses(model).with("stream", stream)); // OpenAI supports this API natively.
             }
-            for ask in clients {
-                let answer = gateway.send(&ask).await.expect(200);
-                let (text, output) = read(&answer);
-                assert!(text.len() > 20 && output == 20, "{model} {}: {output} of {text}", ask.path);
+            for client_request in clients {
+                let response = gateway.send(&client_request).await.expect(200);
+                let (text, output) = read(&response);
+                assert!(
+                    text.len() > 20 && output == 20,
+                    "{model} {}: {output} of {text}",
+                    client_request.path
+                );
                 let request = simulator.last_request().await;
-                assert_eq!(request["path"], if stream { &*streamed } else { &*whole }, "{}", ask.path);
+                assert_eq!(
+                    request["path"],
+                    if stream { &*streamed } else { &*unary },
+                    "{}",
+                    client_request.path
+                );
                 if [GEMINI, CLAUDE].contains(&model) {
                     assert_eq!(request["headers"]["authorization"], "Bearer token-1");
                 }
@@ -123,45 +132,48 @@ async fn every_client_is_served_by_every_backend() {
         "/v1/messages/count_tokens",
         json!({"messages": [{"role": "user", "content": "x"}]}).to_string(),
     );
-    let answer = gateway.send(&count.with("model", CLAUDE)).await.expect(200).json();
-    assert!(answer["input_tokens"].as_u64() > Some(0), "{answer}");
+    let response = gateway.send(&count.with("model", CLAUDE)).await.expect(200).json();
+    assert!(response["input_tokens"].as_u64() > Some(0), "{response}");
     let request = simulator.last_request().await;
     assert_eq!(request["path"], format!("{google}/anthropic/models/count-tokens:rawPredict"));
     assert_eq!(tokens.issued(), 1);
 }
 
 #[tokio::test]
-async fn tools_are_called_with_and_without_what_was_signed() {
-    let Bed { simulator: _running, tokens: _given, gateway } = bed(HOUR, "", "").await;
+async fn tool_calls_work_with_and_without_thought_signatures() {
+    let Fixture { simulator: _running, tokens: _given, gateway } = setup(HOUR, "", "").await;
     let schema = json!({"type": "object", "required": ["fish"], "properties": {"fish": {"type": "string"}}});
     let tool = json!({"type": "function", "function": {"name": "price", "parameters": schema}});
     for stream in [false, true] {
-        let ask = TestRequest::chat(GEMINI).with("tools", json!([tool])).with("tool_choice", "required");
-        let answer = gateway.send(&ask.with("stream", stream)).await.expect(200);
-        let message = if stream { joined(&answer) } else { answer.json()["choices"][0]["message"].clone() };
+        let client_request =
+            TestRequest::chat(GEMINI).with("tools", json!([tool])).with("tool_choice", "required");
+        let response = gateway.send(&client_request.with("stream", stream)).await.expect(200);
+        let message =
+            if stream { joined(&response) } else { response.json()["choices"][0]["message"].clone() };
         assert_eq!(message["tool_calls"][0]["function"]["arguments"], r#"{"fish":"example"}"#, "{message}");
         assert!(message["thinking_blocks"][0]["signature"].as_str().unwrap().starts_with("google:"));
-        let mut forgetful = message.clone();
-        forgetful.as_object_mut().unwrap().remove("thinking_blocks");
+        let mut unsigned = message.clone();
+        unsigned.as_object_mut().unwrap().remove("thinking_blocks");
         // The simulator refuses calls that come back with another's signature, or none.
-        for said in [message, forgetful] {
-            let id = said["tool_calls"][0]["id"].clone();
+        for assistant_message in [message, unsigned] {
+            let id = assistant_message["tool_calls"][0]["id"].clone();
             let messages = json!([
                 {"role": "user", "content": "How much is the fish?"},
-                said,
+                assistant_message,
                 {"role": "tool", "tool_call_id": id, "content": "9.99"},
             ]);
-            let ask = TestRequest::chat(GEMINI).with("messages", messages).with("tools", json!([tool]));
-            let (text, _) = read(&gateway.send(&ask).await.expect(200));
+            let client_request =
+                TestRequest::chat(GEMINI).with("messages", messages).with("tools", json!([tool]));
+            let (text, _) = read(&gateway.send(&client_request).await.expect(200));
             assert!(!text.is_empty());
         }
     }
 }
 
 /// The message that an OpenAI client assembles from a stream.
-fn joined(answer: &TestResponse) -> Value {
+fn joined(response: &TestResponse) -> Value {
     let mut message = json!({"role": "assistant", "content": null});
-    for event in answer.events() {
+    for event in response.events() {
         let delta = event.json()["choices"][0]["delta"].clone();
         if delta["thinking_blocks"].is_array() {
             message["thinking_blocks"] = delta["thinking_blocks"].clone();
@@ -179,8 +191,8 @@ fn joined(answer: &TestResponse) -> Value {
 }
 
 #[tokio::test]
-async fn gemini_clients_are_refused_in_googles_words() {
-    let Bed { simulator: _running, tokens: _given, gateway } = bed(HOUR, "", "").await;
+async fn gemini_clients_get_errors_in_google_format() {
+    let Fixture { simulator: _running, tokens: _given, gateway } = setup(HOUR, "", "").await;
     let broken = TestRequest::post(&format!("/v1beta/models/{GEMINI}:generateContent"), "{");
     let untranslatable = generate("gpt", false).with("cachedContent", "c");
     #[rustfmt::skip]
@@ -193,14 +205,14 @@ async fn gemini_clients_are_refused_in_googles_words() {
         (generate("gpt", false).simulate("429"),            429, "RESOURCE_EXHAUSTED", "simulated"),
         (TestRequest::get("/v1beta/models/nobody"),                 404, "NOT_FOUND",         "nobody"),
     ];
-    for (ask, code, status, word) in cases {
-        let answer = gateway.send(&ask).await.expect(code);
-        let error = answer.json()["error"].take();
+    for (client_request, code, status, word) in cases {
+        let response = gateway.send(&client_request).await.expect(code);
+        let error = response.json()["error"].take();
         assert_eq!(
             (&error["code"], &error["status"]),
             (&json!(code), &json!(status)),
             "{}: {error}",
-            ask.path
+            client_request.path
         );
         assert!(error["message"].as_str().unwrap().contains(word), "{error}");
     }
@@ -215,16 +227,16 @@ async fn gemini_clients_are_refused_in_googles_words() {
 /// Without `alt=sse` a stream is one long list, whatever the upstream speaks.
 #[tokio::test]
 async fn gemini_clients_may_have_their_stream_as_a_list() {
-    let Bed { simulator: _running, tokens: _given, gateway } = bed(HOUR, "", "").await;
+    let Fixture { simulator: _running, tokens: _given, gateway } = setup(HOUR, "", "").await;
     for model in [GEMINI, "gpt", "sonnet"] {
         let path = format!("/v1beta/models/{model}:streamGenerateContent");
         let listed =
             gateway.send(&TestRequest { path: path.clone(), ..generate(model, true) }).await.expect(200);
         assert_eq!(listed.header("content-type"), Some("application/json"), "{model}");
         let events = gateway.send(&generate(model, true)).await.expect(200).events();
-        let pieces = listed.json().as_array().unwrap().clone();
-        assert!(pieces.len() > 3 && pieces.len() == events.len(), "{model}: {pieces:?}");
-        assert_eq!(pieces.last().unwrap()["usageMetadata"], events.last().unwrap().json()["usageMetadata"]);
+        let chunks = listed.json().as_array().unwrap().clone();
+        assert!(chunks.len() > 3 && chunks.len() == events.len(), "{model}: {chunks:?}");
+        assert_eq!(chunks.last().unwrap()["usageMetadata"], events.last().unwrap().json()["usageMetadata"]);
 
         let broken = TestRequest { path, ..generate(model, true) }.simulate("cut@2");
         let broken = gateway.send(&broken).await.expect(200).json();
@@ -234,7 +246,7 @@ async fn gemini_clients_may_have_their_stream_as_a_list() {
 
 #[tokio::test]
 async fn tokens_are_renewed_in_the_background_one_at_a_time() {
-    let Bed { simulator, tokens, gateway } = bed(2, "", "").await;
+    let Fixture { simulator, tokens, gateway } = setup(2, "", "").await;
     // Renewal needs no requests.
     until("a third token", async || (tokens.issued() >= 3).then_some(())).await;
     tokens.hold(true);
@@ -242,8 +254,8 @@ async fn tokens_are_renewed_in_the_background_one_at_a_time() {
     let before = tokens.issued();
     // The current token expires meanwhile. All requests then wait, and none starts a second exchange.
     until("requests that find no valid token", async || {
-        let ask = TestRequest::chat(GEMINI);
-        let hurried = || tokio::time::timeout(HURRY, gateway.send(&ask));
+        let client_request = TestRequest::chat(GEMINI);
+        let hurried = || tokio::time::timeout(SHORT_TIMEOUT, gateway.send(&client_request));
         let waits = futures_util::future::join_all((0..5).map(|_| hurried())).await;
         waits.iter().all(Result::is_err).then_some(())
     })
@@ -259,18 +271,18 @@ async fn tokens_are_renewed_in_the_background_one_at_a_time() {
 #[tokio::test]
 async fn an_expired_token_is_never_used() {
     let elsewhere = rule("anywhere", "{name: gemini, priority: 0}, {name: openai, priority: 1}", "");
-    let Bed { simulator, tokens, gateway } = bed(2, "", &elsewhere).await;
+    let Fixture { simulator, tokens, gateway } = setup(2, "", &elsewhere).await;
     gateway.send(&TestRequest::chat(GEMINI)).await.expect(200);
     tokens.deny(true);
     let refused = until("a request without a valid token", async || {
-        let answer = gateway.send(&TestRequest::chat(GEMINI)).await;
-        (answer.status != 200).then_some(answer)
+        let response = gateway.send(&TestRequest::chat(GEMINI)).await;
+        (response.status != 200).then_some(response)
     })
     .await;
     assert!(refused.status == 502 && refused.text().contains("access token"), "{refused:?}");
-    let asked = simulator.request_count(GEMINI).await;
+    let requests_before = simulator.request_count(GEMINI).await;
     gateway.send(&TestRequest::chat(GEMINI)).await.expect(502);
-    assert_eq!(simulator.request_count(GEMINI).await, asked, "nothing was sent");
+    assert_eq!(simulator.request_count(GEMINI).await, requests_before, "nothing was sent");
     gateway.send(&TestRequest::chat("anywhere")).await.expect(200);
     assert_eq!(simulator.last_request().await["path"], "/v1/chat/completions", "another backend took it");
     assert!(gateway.process.output().contains("Invalid JWT Signature"), "the log says why");
@@ -284,7 +296,7 @@ async fn an_expired_token_is_never_used() {
 #[tokio::test]
 async fn callers_may_bring_their_own_token() {
     let fields = "  credentialOverride: {fromRequestHeaders: {}}\n";
-    let Bed { simulator, tokens: _given, gateway } = bed(HOUR, fields, "").await;
+    let Fixture { simulator, tokens: _given, gateway } = setup(HOUR, fields, "").await;
     for model in [GEMINI, CLAUDE] {
         gateway.send(&TestRequest::chat(model).header("x-aigw-gcp-access-token", "theirs")).await.expect(200);
         let headers = simulator.last_request().await["headers"].take();
@@ -312,15 +324,15 @@ async fn metadata() -> String {
             assert!(text.contains("metadata-flavor: google"), "{text}");
             let body = r#"{"access_token":"of-the-machine","expires_in":3599,"token_type":"Bearer"}"#;
             let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close\r\n";
-            let answer = format!("{head}content-length: {}\r\n\r\n{body}", body.len());
-            let _it_may_be_gone = stream.write_all(answer.as_bytes()).await;
+            let response = format!("{head}content-length: {}\r\n\r\n{body}", body.len());
+            let _it_may_be_gone = stream.write_all(response.as_bytes()).await;
         }
     });
     host
 }
 
 #[tokio::test]
-async fn default_credentials_are_what_the_node_finds() {
+async fn default_credentials_come_from_a_key_file_or_the_metadata_server() {
     let simulator = Simulator::start(&[]).await;
     let manifest = GATEWAY.to_owned()
         + &backends(&simulator.address())

@@ -9,7 +9,7 @@ use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest};
 
 /// An HTTPRoute to an address. `spec` is the inside of its one rule in YAML's flow style.
-fn passed(name: &str, host: &str, (port, spec): (u16, &str)) -> String {
+fn http_route(name: &str, host: &str, (port, spec): (u16, &str)) -> String {
     format!(
         "---
 apiVersion: gateway.envoyproxy.io/v1alpha1
@@ -29,7 +29,7 @@ spec:
 }
 
 #[tokio::test]
-async fn what_is_no_models_passes_as_it_is() {
+async fn non_model_requests_are_forwarded_unchanged() {
     let simulator = Simulator::start(&["--no-auth"]).await;
     let filters = ", matches: [{path: {value: /inner}}], filters: [
         {type: URLRewrite, urlRewrite: {path: {type: ReplacePrefixMatch, replacePrefixMatch: /simulate}}},
@@ -39,12 +39,12 @@ async fn what_is_no_models_passes_as_it_is() {
     let manifest = GATEWAY.to_owned()
         + &backend("models", "{name: OpenAI}", &simulator.address())
         + &route("models", "  hostnames: [\"*.test\"]\n", &rule("m", "{name: models}", ""))
-        + &passed("app", "\"*.test\"", (simulator.port(), ""))
-        + &passed("near", "near.test", (simulator.port(), ""))
-        + &passed("inner", "inner.test", (simulator.port(), filters))
-        + &passed("old", "old.test", (simulator.port(), elsewhere));
+        + &http_route("app", "\"*.test\"", (simulator.port(), ""))
+        + &http_route("near", "near.test", (simulator.port(), ""))
+        + &http_route("inner", "inner.test", (simulator.port(), filters))
+        + &http_route("old", "old.test", (simulator.port(), elsewhere));
     let gateway = Gateway::start(&manifest).await;
-    let to = |host: &str, ask: TestRequest| ask.header("host", host);
+    let to = |host: &str, request: TestRequest| request.header("host", host);
 
     let stats = gateway.send(&to("app.test", TestRequest::get("/simulate/stats?x=1"))).await.expect(200);
     assert!(stats.json()["total"].is_object(), "{stats:?}");
@@ -86,18 +86,19 @@ spec: {match: {organization: acme}, unit: cost, limit: \"1.00 USD\", window: {li
 ";
 
 #[tokio::test]
-async fn callers_prove_who_they_are_and_their_requests_count() {
+async fn requests_are_authenticated_and_count_towards_budgets() {
     let simulator = Simulator::start(&["--no-auth"]).await;
-    let manifest = GATEWAY.to_owned() + &passed("app", "app.test", (simulator.port(), "")) + CONSUMER;
+    let manifest = GATEWAY.to_owned() + &http_route("app", "app.test", (simulator.port(), "")) + CONSUMER;
     let gateway = Gateway::start(&manifest).await;
-    let ask = TestRequest::get("/simulate/requests").header("host", "app.test");
+    let request = TestRequest::get("/simulate/requests").header("host", "app.test");
     // Some clients send the key in every supported header.
-    let known = ask.clone().header("authorization", "Bearer alices-key").header("x-api-key", "alices-key");
-    gateway.send(&ask).await.expect(401);
-    gateway.send(&ask.header("authorization", "Bearer another")).await.expect(401);
+    let known =
+        request.clone().header("authorization", "Bearer alices-key").header("x-api-key", "alices-key");
+    gateway.send(&request).await.expect(401);
+    gateway.send(&request.header("authorization", "Bearer another")).await.expect(401);
     for _ in 0..2 {
-        let answer = gateway.send(&known).await.expect(200);
-        assert!(!answer.text().contains("alices-key"), "the key must not be forwarded");
+        let response = gateway.send(&known).await.expect(200);
+        assert!(!response.text().contains("alices-key"), "the key must not be forwarded");
     }
     gateway.send(&known).await.expect(429);
 }
@@ -118,12 +119,12 @@ stringData: {one: key-of-one}
 
 /// Most upstreams read all of these as `/simulate/stats`.
 #[tokio::test]
-async fn no_other_way_to_write_a_path_leads_around_its_guard() {
+async fn alternative_path_spellings_do_not_bypass_authentication() {
     let simulator = Simulator::start(&["--no-auth"]).await;
     let guarded = ", matches: [{path: {value: /simulate}}]";
     let manifest = GATEWAY.to_owned()
-        + &passed("app", "app.test", (simulator.port(), ""))
-        + &passed("admin", "app.test", (simulator.port(), guarded))
+        + &http_route("app", "app.test", (simulator.port(), ""))
+        + &http_route("admin", "app.test", (simulator.port(), guarded))
         + GUARD;
     let gateway = Gateway::start(&manifest).await;
     let to = |path: &str| TestRequest::get(path).header("host", "app.test");
@@ -147,7 +148,7 @@ async fn no_other_way_to_write_a_path_leads_around_its_guard() {
 
 /// A WebSocket upgrade: after the handshake, the gateway relays bytes in both directions.
 #[tokio::test]
-async fn connections_go_over_to_other_protocols() {
+async fn protocol_upgrades_are_proxied() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let upstream = tokio::spawn(async move {
@@ -164,10 +165,10 @@ async fn connections_go_over_to_other_protocols() {
         stream.write_all(&word).await.unwrap();
         String::from_utf8(head).unwrap().to_lowercase()
     });
-    let gateway = Gateway::start(&(GATEWAY.to_owned() + &passed("app", "app.test", (port, "")))).await;
+    let gateway = Gateway::start(&(GATEWAY.to_owned() + &http_route("app", "app.test", (port, "")))).await;
     let mut client = TcpStream::connect(gateway.client.address).await.unwrap();
-    let asked = b"GET /chat HTTP/1.1\r\nhost: app.test\r\nconnection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-key: k\r\n\r\n";
-    client.write_all(asked).await.unwrap();
+    let handshake = b"GET /chat HTTP/1.1\r\nhost: app.test\r\nconnection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-key: k\r\n\r\n";
+    client.write_all(handshake).await.unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(client.read_u8().await.unwrap());

@@ -14,7 +14,7 @@ const LIMIT: u64 = 20_000_000;
 /// How often a node is killed.
 const KILLS: u64 = 6;
 /// The number of responses between two kills.
-const SOME: u64 = 60;
+const RESPONSES_PER_KILL: u64 = 60;
 const CLIENTS: u64 = 16;
 
 fn manifest(simulator: &Simulator) -> String {
@@ -33,24 +33,31 @@ fn number(value: &Value) -> u64 {
 
 /// Totals of the complete responses that clients received.
 #[derive(Default)]
-struct Got {
-    answers: AtomicU64,
+struct Received {
+    responses: AtomicU64,
     tokens: AtomicU64,
 }
 
 /// Sends requests to the running nodes until the task is aborted.
-async fn client(nodes: Arc<std::sync::Mutex<Vec<tollgate_harness::Client>>>, first: u64, got: Arc<Got>) {
+async fn client(
+    nodes: Arc<std::sync::Mutex<Vec<tollgate_harness::Client>>>,
+    first: u64,
+    received: Arc<Received>,
+) {
     for turn in first.. {
         let node = {
             let nodes = nodes.lock().expect("nobody panics with it");
             nodes[usize::try_from(turn).expect("few") % nodes.len()]
         };
         let tokens = 20 + turn * 7_919 % 180;
-        let ask = TestRequest::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
-        match node.try_send(&ask).await {
-            Some(answer) if answer.status == 200 && !answer.truncated => {
-                got.tokens.fetch_add(number(&answer.json()["usage"]["total_tokens"]), Ordering::Relaxed);
-                got.answers.fetch_add(1, Ordering::Relaxed);
+        let request =
+            TestRequest::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
+        match node.try_send(&request).await {
+            Some(response) if response.status == 200 && !response.truncated => {
+                received
+                    .tokens
+                    .fetch_add(number(&response.json()["usage"]["total_tokens"]), Ordering::Relaxed);
+                received.responses.fetch_add(1, Ordering::Relaxed);
             }
             Some(_) | None => tokio::time::sleep(std::time::Duration::from_millis(20)).await,
         }
@@ -58,7 +65,7 @@ async fn client(nodes: Arc<std::sync::Mutex<Vec<tollgate_harness::Client>>>, fir
 }
 
 #[tokio::test]
-async fn nodes_that_are_killed_again_and_again_tell_everything() {
+async fn repeatedly_killed_nodes_report_all_usage() {
     let simulator = Simulator::start(&["--rate", "2000"]).await;
     let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
     for node in cluster.running() {
@@ -69,25 +76,25 @@ async fn nodes_that_are_killed_again_and_again_tell_everything() {
     }
     let clients_of = |cluster: &Cluster| cluster.running().map(|node| node.client).collect::<Vec<_>>();
     let nodes = Arc::new(std::sync::Mutex::new(clients_of(&cluster)));
-    let got = Arc::new(Got::default());
+    let received = Arc::new(Received::default());
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {
-        clients.spawn(client(Arc::clone(&nodes), number, Arc::clone(&got)));
+        clients.spawn(client(Arc::clone(&nodes), number, Arc::clone(&received)));
     }
     for kill in 0..KILLS {
-        let enough = got.answers.load(Ordering::Relaxed) + SOME;
-        until("answers", async || (got.answers.load(Ordering::Relaxed) >= enough).then_some(())).await;
-        let place = usize::try_from(kill).expect("few") % 3;
-        cluster.kill(place);
+        let enough = received.responses.load(Ordering::Relaxed) + RESPONSES_PER_KILL;
+        until("answers", async || (received.responses.load(Ordering::Relaxed) >= enough).then_some(())).await;
+        let index = usize::try_from(kill).expect("few") % 3;
+        cluster.kill(index);
         *nodes.lock().expect("nobody panics with it") = clients_of(&cluster);
-        cluster.restart(place).await;
+        cluster.restart(index).await;
         *nodes.lock().expect("nobody panics with it") = clients_of(&cluster);
     }
     clients.shutdown().await;
 
     let produced = simulator.total().await;
     let produced = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
-    let answered = got.tokens.load(Ordering::Relaxed);
+    let answered = received.tokens.load(Ordering::Relaxed);
     let any = cluster.running().next().expect("all run");
     // Requests in flight on a killed node are charged in full, so the total alone does not prove completeness.
     let (total, unknown) = until("the ledger to have all", async || {
@@ -105,8 +112,8 @@ async fn nodes_that_are_killed_again_and_again_tell_everything() {
 
 /// The status and body of `/readyz`.
 async fn ready(node: &Gateway) -> (u16, String) {
-    let answer = node.admin.send(&TestRequest::get("/readyz")).await;
-    (answer.status, answer.text().to_owned())
+    let response = node.admin.send(&TestRequest::get("/readyz")).await;
+    (response.status, response.text().to_owned())
 }
 
 #[tokio::test]
@@ -124,14 +131,14 @@ async fn a_node_whose_disk_is_full_admits_nothing_and_others_go_on() {
         let node = cluster.nodes[full].as_ref().expect("it runs");
         node.process.limit_file_size("1");
         let refused = until("it to notice", async || {
-            let answer = node.send(&TestRequest::chat("sim")).await;
-            (answer.status != 200).then_some(answer)
+            let response = node.send(&TestRequest::chat("sim")).await;
+            (response.status != 200).then_some(response)
         })
         .await;
         assert_eq!(refused.status, 503, "{refused:?}");
         let (status, why) = ready(node).await;
         assert!(status == 503 && why.contains("the journal failed"), "{status} {why}");
-        for other in cluster.nodes.iter().enumerate().filter(|(place, _)| *place != full) {
+        for other in cluster.nodes.iter().enumerate().filter(|(index, _)| *index != full) {
             let other = other.1.as_ref().expect("it runs");
             for _ in 0..5 {
                 other.send(&TestRequest::chat("sim")).await.expect(200);

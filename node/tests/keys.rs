@@ -11,19 +11,20 @@ use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// A provider that tells its callers apart by their keys.
 struct Provider {
-    desk: StubServer,
+    server: StubServer,
     /// The error status to return for each key.
-    says: Arc<Mutex<BTreeMap<&'static str, u16>>>,
+    statuses: Arc<Mutex<BTreeMap<&'static str, u16>>>,
     /// Which keys were used, in order.
     used: Arc<Mutex<Vec<String>>>,
 }
 
 impl Provider {
     async fn open() -> Self {
-        let (says, used) = (Arc::<Mutex<BTreeMap<_, _>>>::default(), Arc::<Mutex<Vec<String>>>::default());
-        let (of_all, seen) = (Arc::clone(&says), Arc::clone(&used));
-        let desk = StubServer::start(move |asked| {
-            let key = asked.header("authorization").unwrap().trim_start_matches("Bearer ").to_owned();
+        let (statuses, used) =
+            (Arc::<Mutex<BTreeMap<_, _>>>::default(), Arc::<Mutex<Vec<String>>>::default());
+        let (of_all, seen) = (Arc::clone(&statuses), Arc::clone(&used));
+        let server = StubServer::start(move |request| {
+            let key = request.header("authorization").unwrap().trim_start_matches("Bearer ").to_owned();
             let status = of_all.lock().unwrap().get(key.as_str()).copied();
             seen.lock().unwrap().push(key);
             match status {
@@ -32,11 +33,11 @@ impl Provider {
             }
         })
         .await;
-        Self { desk, says, used }
+        Self { server, statuses, used }
     }
 
-    fn say(&self, said: &[(&'static str, u16)]) {
-        *self.says.lock().unwrap() = said.iter().copied().collect();
+    fn set_statuses(&self, expected: &[(&'static str, u16)]) {
+        *self.statuses.lock().unwrap() = expected.iter().copied().collect();
     }
 
     /// The keys used since the last call.
@@ -48,7 +49,7 @@ impl Provider {
 /// A backend with these keys in its Secret, and a fallback backend.
 fn manifest(provider: &Provider, simulator: &Simulator, keys: &str) -> String {
     GATEWAY.to_owned()
-        + &backend("many", "{name: OpenAI}", &provider.desk.address.to_string())
+        + &backend("many", "{name: OpenAI}", &provider.server.address.to_string())
         + &format!(
             "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: many}}\nstringData: {{{keys}}}\n---\n\
              apiVersion: aigateway.envoyproxy.io/v1beta1\nkind: BackendSecurityPolicy\nmetadata: {{name: many}}\nspec:\n  \
@@ -59,7 +60,7 @@ fn manifest(provider: &Provider, simulator: &Simulator, keys: &str) -> String {
         + &route("all", "", &rule("gpt", "{name: many}, {name: other, priority: 1}", ""))
 }
 
-async fn standings(gateway: &Gateway) -> Vec<Value> {
+async fn key_statuses(gateway: &Gateway) -> Vec<Value> {
     let status = gateway.admin_json("/v1/status").await;
     let backends = status["backends"].as_array().unwrap();
     let many = backends.iter().find(|backend| backend["name"] == "default/many").unwrap();
@@ -67,39 +68,39 @@ async fn standings(gateway: &Gateway) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn keys_take_turns_and_rest_when_they_are_turned_away() {
+async fn keys_rotate_and_cool_down_when_rejected() {
     let (provider, simulator) = (Provider::open().await, Simulator::start(&[]).await);
     let three = "apiKey: k1, apiKey-2: k2, apiKey-3: k3";
     let gateway = Gateway::start(&manifest(&provider, &simulator, three)).await;
-    let ask = TestRequest::chat("gpt");
+    let request = TestRequest::chat("gpt");
     for _ in 0..6 {
-        gateway.send(&ask).await.expect(200);
+        gateway.send(&request).await.expect(200);
     }
     assert_eq!(provider.used(), ["k1", "k2", "k3", "k1", "k2", "k3"]);
 
     // One key is rate limited and one is revoked, so the same request is served with the third.
-    provider.say(&[("k1", 429), ("k2", 401)]);
-    gateway.send(&ask).await.expect(200);
+    provider.set_statuses(&[("k1", 429), ("k2", 401)]);
+    gateway.send(&request).await.expect(200);
     assert_eq!(provider.used(), ["k1", "k2", "k3"]);
-    gateway.send(&ask).await.expect(200);
+    gateway.send(&request).await.expect(200);
     assert_eq!(provider.used(), ["k3"], "the others rest");
-    let of_keys = standings(&gateway).await;
-    let figures = |name: &str| of_keys.iter().map(|key| key[name].as_u64().unwrap()).collect::<Vec<_>>();
+    let of_keys = key_statuses(&gateway).await;
+    let metric = |name: &str| of_keys.iter().map(|key| key[name].as_u64().unwrap()).collect::<Vec<_>>();
     assert_eq!(
-        (figures("key"), figures("requests"), figures("turned_away")),
+        (metric("key"), metric("requests"), metric("turned_away")),
         (vec![1, 2, 3], vec![3, 3, 4], vec![1, 1, 0])
     );
-    assert!(figures("rests_ms")[1] > 1_000 && figures("running") == [0, 0, 0], "{of_keys:?}");
+    assert!(metric("rests_ms")[1] > 1_000 && metric("running") == [0, 0, 0], "{of_keys:?}");
 
     // None is left: another backend takes over, and is the first choice until one is back.
-    provider.say(&[("k1", 429), ("k2", 401), ("k3", 429)]);
-    gateway.send(&ask).await.expect(200);
+    provider.set_statuses(&[("k1", 429), ("k2", 401), ("k3", 429)]);
+    gateway.send(&request).await.expect(200);
     assert!(provider.used().contains(&"k3".to_owned()));
     assert_eq!(simulator.request_count("gpt").await, 1);
 
-    provider.say(&[]);
+    provider.set_statuses(&[]);
     until("a key that is back", async || {
-        gateway.send(&ask).await.expect(200);
+        gateway.send(&request).await.expect(200);
         (!provider.used().is_empty()).then_some(())
     })
     .await;
@@ -108,23 +109,23 @@ async fn keys_take_turns_and_rest_when_they_are_turned_away() {
 }
 
 #[tokio::test]
-async fn a_callers_own_key_is_the_callers_matter() {
+async fn a_rejected_client_key_does_not_affect_the_gateway_keys() {
     let (provider, simulator) = (Provider::open().await, Simulator::start(&[]).await);
     let gateway = Gateway::start(&manifest(&provider, &simulator, "apiKey: k1, apiKey-2: k2")).await;
-    provider.say(&[("theirs", 401)]);
+    provider.set_statuses(&[("theirs", 401)]);
     let theirs = TestRequest::chat("gpt").header("x-aigw-api-key", "theirs");
     gateway.send(&theirs).await.expect(401);
     assert_eq!(provider.used(), ["theirs"]);
-    let untouched = standings(&gateway).await.iter().all(|key| key["requests"] == 0);
+    let untouched = key_statuses(&gateway).await.iter().all(|key| key["requests"] == 0);
     assert!(untouched, "the gateway's own were not used");
 }
 
 /// A client sees neither the gateway's key nor a 401 that the key caused.
 #[tokio::test]
-async fn what_is_said_of_the_gateways_own_key_stays_here() {
-    let quoting = StubServer::start(|asked| {
-        let key = asked.header("authorization").unwrap().trim_start_matches("Bearer ");
-        let status = if asked.body.contains("unknown") { 401 } else { 403 };
+async fn upstream_errors_do_not_leak_the_gateway_key() {
+    let quoting = StubServer::start(|request| {
+        let key = request.header("authorization").unwrap().trim_start_matches("Bearer ");
+        let status = if request.body.contains("unknown") { 401 } else { 403 };
         (status, json!({"error": {"message": format!("{key} may not do this")}}).to_string())
     })
     .await;
@@ -132,11 +133,14 @@ async fn what_is_said_of_the_gateways_own_key_stays_here() {
     let manifest =
         GATEWAY.to_owned() + &openai("one", &quoting.address.to_string()) + &route("all", "", &rules);
     let gateway = Gateway::start(&manifest).await;
-    for (model, status, said) in
+    for (model, status, expected) in
         [("unknown", 502, "rejected the gateway's credential"), ("barred", 403, "REDACTED may not do this")]
     {
-        let answer = gateway.send(&TestRequest::chat(model)).await.expect(status);
-        assert!(answer.text().contains(said) && !answer.text().contains("key-of-the-backend"), "{answer:?}");
+        let response = gateway.send(&TestRequest::chat(model)).await.expect(status);
+        assert!(
+            response.text().contains(expected) && !response.text().contains("key-of-the-backend"),
+            "{response:?}"
+        );
     }
     assert!(!gateway.process.output().contains("key-of-the-backend"));
 }

@@ -45,17 +45,17 @@ fn route(name: &str, (gateway, model, backend): (&str, &str, &str)) -> String {
 }
 
 /// A configuration for one model.
-fn everything(simulator: &Simulator) -> String {
+fn base_manifest(simulator: &Simulator) -> String {
     GATEWAY.to_owned()
         + &openai("provider", &simulator.address())
         + &route("all", ("tollgate", "sim", "provider"))
 }
 
 /// Waits until a request for `model` returns `status`.
-async fn answered(client: &Client, model: &str, status: u16) {
+async fn wait_for_status(client: &Client, model: &str, status: u16) {
     until(&format!("{status} for {model}"), async || {
-        let answer = client.try_send(&TestRequest::chat(model)).await?;
-        (answer.status == status).then_some(())
+        let response = client.try_send(&TestRequest::chat(model)).await?;
+        (response.status == status).then_some(())
     })
     .await;
 }
@@ -92,10 +92,13 @@ async fn windows_are_refused_when_they_are_applied() {
             "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: tried}}\n\
              spec: {{unit: requests, limit: 5, window: {window}}}\n"
         );
-        let said = kubernetes.try_kubectl(&["apply", "--dry-run=server", "-f", "-"], &budget);
+        let reported = kubernetes.try_kubectl(&["apply", "--dry-run=server", "-f", "-"], &budget);
         match refused {
-            None => assert!(said.is_ok(), "{window}: {said:?}"),
-            Some(why) => assert!(said.as_ref().is_err_and(|said| said.contains(why)), "{window}: {said:?}"),
+            None => assert!(reported.is_ok(), "{window}: {reported:?}"),
+            Some(why) => assert!(
+                reported.as_ref().is_err_and(|reported| reported.contains(why)),
+                "{window}: {reported:?}"
+            ),
         }
     }
 }
@@ -106,7 +109,7 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
         return;
     };
     let (simulator, gateway) = (Simulator::start(&[]).await, gateway(&kubernetes).await);
-    kubernetes.apply(&everything(&simulator));
+    kubernetes.apply(&base_manifest(&simulator));
     let theirs = "apiVersion: gateway.networking.k8s.io/v1\nkind: GatewayClass\nmetadata: {name: other}\n\
                   spec: {controllerName: example.com/other}\n---\napiVersion: v1\nkind: Secret\nmetadata: {name: theirs}\n\
                   stringData: {apiKey: secret}\n---\napiVersion: gateway.networking.k8s.io/v1\nkind: Gateway\n\
@@ -121,7 +124,7 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
     kubernetes.apply("apiVersion: v1\nkind: Service\nmetadata: {name: tools}\nspec: {ports: [{port: 80}]}\n");
     let route_of_theirs = route("theirs", ("other", "other", "provider"));
     kubernetes.apply(&(theirs.to_owned() + &route_of_theirs + &tools("other") + &tools("tollgate")));
-    answered(&gateway.client, "sim", 200).await;
+    wait_for_status(&gateway.client, "sim", 200).await;
     assert_eq!(gateway.send(&TestRequest::chat("other")).await.status, 404, "another controller's");
 
     // Every object that we own gets a status.
@@ -141,18 +144,18 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
 
     // An edit, and one that breaks.
     kubernetes.apply(&route("all", ("tollgate", "edited", "provider")));
-    answered(&gateway.client, "edited", 200).await;
-    answered(&gateway.client, "sim", 404).await;
+    wait_for_status(&gateway.client, "edited", 200).await;
+    wait_for_status(&gateway.client, "sim", 404).await;
     kubernetes.apply(&route("all", ("tollgate", "broken", "nobody")));
-    let said = kubernetes.condition(("aigatewayroute", "all"), ("NotAccepted", "False")).await;
-    let message = said["message"].as_str().unwrap();
+    let reported = kubernetes.condition(("aigatewayroute", "all"), ("NotAccepted", "False")).await;
+    let message = reported["message"].as_str().unwrap();
     assert!(
         message.contains("nobody") && message.contains("the last good version keeps serving"),
         "{message}"
     );
     assert_eq!(gateway.send(&TestRequest::chat("edited")).await.status, 200, "the last good version serves");
     kubernetes.apply(&route("all", ("tollgate", "mended", "provider")));
-    answered(&gateway.client, "mended", 200).await;
+    wait_for_status(&gateway.client, "mended", 200).await;
     kubernetes.condition(("aigatewayroute", "all"), ("Accepted", "True")).await;
 
     // Another controller's objects are not loaded and get no status.
@@ -170,7 +173,7 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
         assert_eq!(kubernetes.object(kind, name)["status"], Value::Null, "{kind} {name}");
     }
     kubernetes.kubectl(&["delete", "aigatewayroute", "all"], "");
-    answered(&gateway.client, "mended", 404).await;
+    wait_for_status(&gateway.client, "mended", 404).await;
     assert_eq!(count(&gateway, "tollgate_kubernetes_status_writes_total{outcome=\"failed\"}").await, 0);
 }
 
@@ -180,19 +183,19 @@ async fn a_key_is_rotated_under_load_without_a_failed_request() {
         return;
     };
     let (simulator, gateway) = (Simulator::start(&[]).await, gateway(&kubernetes).await);
-    kubernetes.apply(&everything(&simulator));
-    answered(&gateway.client, "sim", 200).await;
+    kubernetes.apply(&base_manifest(&simulator));
+    wait_for_status(&gateway.client, "sim", 200).await;
 
-    let (over, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let mut clients = JoinSet::new();
     for _ in 0..4 {
-        let (client, over, served) = (
+        let (client, stop, served) = (
             Client::new(&format!("http://{}", gateway.client.address)),
-            Arc::clone(&over),
+            Arc::clone(&stop),
             Arc::clone(&served),
         );
         clients.spawn(async move {
-            while !over.load(Ordering::Relaxed) {
+            while !stop.load(Ordering::Relaxed) {
                 client.send(&TestRequest::chat("sim")).await.expect(200);
                 served.fetch_add(1, Ordering::Relaxed);
             }
@@ -210,7 +213,7 @@ async fn a_key_is_rotated_under_load_without_a_failed_request() {
         })
         .await;
     }
-    over.store(true, Ordering::Relaxed);
+    stop.store(true, Ordering::Relaxed);
     while let Some(client) = clients.join_next().await {
         client.unwrap();
     }
@@ -222,16 +225,16 @@ async fn an_api_server_that_is_away_changes_nothing_and_what_was_missed_is_made_
     let Some(mut kubernetes) = started("an_api_server_that_is_away_changes_nothing").await else { return };
     let (simulator, gateway) = (Simulator::start(&[]).await, gateway(&kubernetes).await);
     let second = route("second", ("tollgate", "second", "provider"));
-    kubernetes.apply(&(everything(&simulator) + &second));
-    answered(&gateway.client, "sim", 200).await;
-    answered(&gateway.client, "second", 200).await;
+    kubernetes.apply(&(base_manifest(&simulator) + &second));
+    wait_for_status(&gateway.client, "sim", 200).await;
+    wait_for_status(&gateway.client, "second", 200).await;
 
     kubernetes.pause();
     until("errors to be counted", async || {
         (count(&gateway, "tollgate_kubernetes_errors_total").await > 0).then_some(())
     })
     .await;
-    answered(&gateway.client, "sim", 200).await;
+    wait_for_status(&gateway.client, "sim", 200).await;
     gateway.admin.send(&TestRequest::get("/readyz")).await.expect(200);
 
     // No watch sees this deletion, because compaction removes the revision that the watch started from.
@@ -239,21 +242,21 @@ async fn an_api_server_that_is_away_changes_nothing_and_what_was_missed_is_made_
     kubernetes.resume().await;
     let expired = "tollgate_kubernetes_expired_total";
     until("a watch to be refused", async || (count(&gateway, expired).await > 0).then_some(())).await;
-    answered(&gateway.client, "second", 404).await;
-    answered(&gateway.client, "sim", 200).await;
+    wait_for_status(&gateway.client, "second", 404).await;
+    wait_for_status(&gateway.client, "sim", 200).await;
     kubernetes.apply(&route("third", ("tollgate", "third", "provider")));
-    answered(&gateway.client, "third", 200).await;
+    wait_for_status(&gateway.client, "third", 200).await;
 }
 
 #[tokio::test]
 async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
     let Some(kubernetes) = started("the_next_leader_follows_on").await else { return };
     let simulator = Simulator::start(&[]).await;
-    kubernetes.apply(&(everything(&simulator) + &route("second", ("tollgate", "second", "provider"))));
+    kubernetes.apply(&(base_manifest(&simulator) + &route("second", ("tollgate", "second", "provider"))));
     let mut cluster = Cluster::with_kubernetes(&kubernetes.kubeconfig()).await;
     for node in cluster.running() {
-        answered(&node.client, "sim", 200).await;
-        answered(&node.client, "second", 200).await;
+        wait_for_status(&node.client, "sim", 200).await;
+        wait_for_status(&node.client, "second", 200).await;
     }
     cluster.kill(cluster.leader().await);
     // These changes happen while there is no leader.
@@ -280,10 +283,10 @@ async fn two_thousand_routes_are_served() {
     const AT_ONCE: usize = 2_000;
     let Some(kubernetes) = started("two_thousand_routes_are_served").await else { return };
     let simulator = Simulator::start(&[]).await;
-    kubernetes.apply(&everything(&simulator));
+    kubernetes.apply(&base_manifest(&simulator));
     let cluster = Cluster::with_kubernetes(&kubernetes.kubeconfig()).await;
     for node in cluster.running() {
-        answered(&node.client, "sim", 200).await;
+        wait_for_status(&node.client, "sim", 200).await;
     }
     let client = kubernetes.client().await;
     let path = "/apis/aigateway.envoyproxy.io/v1beta1/namespaces/default/aigatewayroutes";
@@ -299,7 +302,7 @@ async fn two_thousand_routes_are_served() {
         let begin = Instant::now();
         create(&client, path, &object(&name)).await.unwrap();
         for node in cluster.running() {
-            answered(&node.client, &name, 200).await;
+            wait_for_status(&node.client, &name, 200).await;
         }
         one.push(begin.elapsed());
     }
@@ -313,7 +316,7 @@ async fn two_thousand_routes_are_served() {
         async move { create(&client, path, &one).await }
     });
     let created: Vec<_> = created.buffer_unordered(32).collect().await;
-    let told = begin.elapsed();
+    let created_after = begin.elapsed();
     assert!(created.iter().all(Result::is_ok), "{:?}", created.iter().find(|one| one.is_err()));
     for node in cluster.running() {
         until("all to be served", async || {
@@ -324,11 +327,11 @@ async fn two_thousand_routes_are_served() {
         .await;
     }
     println!(
-        "{AT_ONCE} routes at once: the API server had them after {told:?}, every node after {:?}",
+        "{AT_ONCE} routes at once: the API server had them after {created_after:?}, every node after {:?}",
         begin.elapsed()
     );
     for number in [0, 777, AT_ONCE - 1] {
-        answered(&cluster.running().next().unwrap().client, &format!("many-{number}"), 200).await;
+        wait_for_status(&cluster.running().next().unwrap().client, &format!("many-{number}"), 200).await;
     }
 }
 
@@ -338,12 +341,13 @@ async fn what_must_not_be_seen_does_not_stop_the_rest() {
     let simulator = Simulator::start(&["--no-auth"]).await;
     let gateway = gateway_with(&kubernetes.kubeconfig_without_secrets()).await;
     let open = backend("open", "{name: OpenAI}", &simulator.address());
-    kubernetes.apply(&(everything(&simulator) + &open + &route("open", ("tollgate", "open", "open"))));
-    answered(&gateway.client, "open", 200).await;
-    let said = kubernetes.condition(("backendsecuritypolicy", "provider"), ("NotAccepted", "False")).await;
-    assert!(said["message"].as_str().unwrap().contains("a Secret that exists"), "{said}");
+    kubernetes.apply(&(base_manifest(&simulator) + &open + &route("open", ("tollgate", "open", "open"))));
+    wait_for_status(&gateway.client, "open", 200).await;
+    let reported =
+        kubernetes.condition(("backendsecuritypolicy", "provider"), ("NotAccepted", "False")).await;
+    assert!(reported["message"].as_str().unwrap().contains("a Secret that exists"), "{reported}");
     kubernetes.kubectl(&["delete", "aigatewayroute", "open"], "");
-    answered(&gateway.client, "open", 404).await;
+    wait_for_status(&gateway.client, "open", 404).await;
 }
 
 #[tokio::test]

@@ -56,11 +56,12 @@ fn script(page: &str, folder: &Path) -> String {
         match info {
             "yaml" => {
                 let name = text.lines().next().and_then(|line| line.strip_prefix("# "));
-                let name = name.unwrap_or_else(|| panic!("a YAML block must start with its file name:\n{text}"));
+                let name =
+                    name.unwrap_or_else(|| panic!("a YAML block must start with its file name:\n{text}"));
                 std::fs::write(folder.join(name), text).unwrap();
             }
             "sh" => script.push_str(&commands(text)),
-            "sh elsewhere" => options_exist(text),
+            "sh elsewhere" => assert_options_exist(text),
             other => panic!("unknown block type: {other}"),
         }
     }
@@ -68,7 +69,7 @@ fn script(page: &str, folder: &Path) -> String {
 }
 
 /// Checks that `--help` lists the options of commands that cannot run here.
-fn options_exist(block: &str) {
+fn assert_options_exist(block: &str) {
     for line in block.lines().filter(|line| line.starts_with("tollgate ")) {
         let words: Vec<&str> = line.split(['#', '|']).next().unwrap().split_whitespace().collect();
         let command = words[1..].iter().take_while(|word| !word.starts_with('-'));
@@ -84,7 +85,7 @@ fn options_exist(block: &str) {
 }
 
 /// Runs a page's commands in a temporary directory.
-fn session(page: &str) -> (tempfile::TempDir, Output) {
+fn run_page(page: &str) -> (tempfile::TempDir, Output) {
     let folder = tempfile::tempdir().unwrap();
     let (work, programs) = (folder.path().join("work"), folder.path().join("programs"));
     std::fs::create_dir_all(&work).unwrap();
@@ -92,7 +93,7 @@ fn session(page: &str) -> (tempfile::TempDir, Output) {
     std::os::unix::fs::symlink(PROGRAM, programs.join("tollgate-program")).unwrap();
     std::os::unix::fs::symlink(root().join("deploy"), work.join("deploy")).unwrap();
     let paths = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
-    let told = Command::new("bash")
+    let output = Command::new("bash")
         .args(["-c", &script(page, &work), "manual"])
         .arg(&work)
         .env_clear()
@@ -100,51 +101,51 @@ fn session(page: &str) -> (tempfile::TempDir, Output) {
         .envs([("PATH", paths.as_str()), ("HOME", folder.path().to_str().unwrap())])
         .output()
         .unwrap();
-    (folder, told)
+    (folder, output)
 }
 
 /// Pages run sequentially, because they all use the ports given in the manual.
 #[test]
 fn every_command_and_every_yaml_works_as_printed() {
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for (path, page) in pages() {
-        let (folder, told) = session(&page);
-        if !told.status.success() {
-            let said = [told.stdout, told.stderr].map(|said| String::from_utf8_lossy(&said).into_owned());
-            wrong.push(format!("{}: {}\n{}", path.display(), told.status, said.concat()));
+        let (folder, output) = run_page(&page);
+        if !output.status.success() {
+            let text = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
+            failures.push(format!("{}: {}\n{}", path.display(), output.status, text.concat()));
         }
-        wrong.extend(invalid(&folder.path().join("work"), &path));
+        failures.extend(validation_errors(&folder.path().join("work"), &path));
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 
     let page = std::fs::read_to_string(root().join("deploy/docs/metrics.md")).unwrap();
-    let (_folder, told) = session("\n```sh\ntollgate run\ncurl http://127.0.0.1:1064/metrics\n```\n");
-    let metrics = String::from_utf8(told.stdout).unwrap();
+    let (_folder, output) = run_page("\n```sh\ntollgate run\ncurl http://127.0.0.1:1064/metrics\n```\n");
+    let metrics = String::from_utf8(output.stdout).unwrap();
     let names = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let missing: Vec<&str> = names.filter(|name| !page.contains(&format!("`{name}`"))).collect();
     assert!(metrics.contains("# TYPE tollgate_raft_leads") && missing.is_empty(), "{missing:?}");
 }
 
 /// Returns the errors that `tollgate validate` reports for a page's files.
-fn invalid(work: &Path, page: &Path) -> Vec<String> {
+fn validation_errors(work: &Path, page: &Path) -> Vec<String> {
     let files = std::fs::read_dir(work).unwrap().map(|entry| entry.unwrap().path());
-    let files = files.filter(|path| path.extension().is_some_and(|ending| ending == "yaml"));
+    let files = files.filter(|path| path.extension().is_some_and(|extension| extension == "yaml"));
     let checked = files.map(|file| {
         let providers = ["OPENAI_API_KEY", "ANTHROPIC_API_KEY"].map(|name| (name, name));
         let mut validate = Command::new(PROGRAM);
         validate.arg("validate").arg("-f").arg(&file).envs(KEYS.map(|name| (name, name))).envs(providers);
         (file, validate.output().unwrap())
     });
-    let wrong = checked.filter(|(_, told)| !told.status.success());
-    wrong
-        .map(|(file, told)| {
-            format!("{}, {}: {}", page.display(), file.display(), String::from_utf8_lossy(&told.stdout))
+    let failures = checked.filter(|(_, output)| !output.status.success());
+    failures
+        .map(|(file, output)| {
+            format!("{}, {}: {}", page.display(), file.display(), String::from_utf8_lossy(&output.stdout))
         })
         .collect()
 }
 
 #[test]
-fn every_link_leads_somewhere() {
+fn every_link_resolves() {
     for (path, page) in pages() {
         for link in page.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             if link.contains("://") {

@@ -16,7 +16,7 @@ const SESSIONS: (&str, usize) = ("2025-11-25", 33);
 const STATELESS: (&str, usize) = ("2026-07-28", 49);
 
 /// The client scenarios for each revision, excluding OAuth.
-const OF_CLIENTS: [(&str, &[&str]); 2] = [
+const CLIENT_SCENARIOS: [(&str, &[&str]); 2] = [
     (
         SESSIONS.0,
         &[
@@ -71,7 +71,7 @@ spec:
 ";
 
 /// Returns `None` and skips the test if a dependency is unavailable.
-fn prepared(test: &str) -> Option<(Suite, Venv)> {
+fn prepare(test: &str) -> Option<(Suite, Venv)> {
     let missing = |reason: &str, needs| skip(&format!("mcp_conformance::{test}"), reason, needs);
     let suite = Suite::prepare().map_err(|reason| missing(&reason, NPM)).ok()?;
     let venv = Venv::prepare("mcp").map_err(|reason| missing(&reason, PYTHON)).ok()?;
@@ -85,7 +85,7 @@ fn report(suite: &Suite, venv: &Venv, revision: &str, flags: &[&str]) -> Report 
 }
 
 /// Prints the failed checks.
-fn print(revision: &str, name: &str, scenario: &Scenario) {
+fn print_failures(revision: &str, name: &str, scenario: &Scenario) {
     for (check, reason) in &scenario.failed {
         println!("{revision} {name}: {check}: {reason}");
     }
@@ -93,11 +93,11 @@ fn print(revision: &str, name: &str, scenario: &Scenario) {
 
 #[test]
 fn server() {
-    let Some((suite, venv)) = prepared("server") else { return };
+    let Some((suite, venv)) = prepare("server") else { return };
     for (revision, expected) in [SESSIONS, STATELESS] {
         let report = report(&suite, &venv, revision, &[]);
         for (name, scenario) in &report {
-            print(revision, name, scenario);
+            print_failures(revision, name, scenario);
         }
         let passing = report.values().filter(|scenario| scenario.passes()).count();
         assert_eq!(passing, expected, "{revision}");
@@ -108,7 +108,7 @@ fn server() {
 /// must report exactly those scenarios.
 #[test]
 fn comparison() {
-    let Some((suite, venv)) = prepared("comparison") else { return };
+    let Some((suite, venv)) = prepare("comparison") else { return };
     let direct = report(&suite, &venv, SESSIONS.0, &[]);
     assert_eq!(regressions(&direct, &direct), [""; 0]);
     let lost = regressions(&direct, &report(&suite, &venv, SESSIONS.0, &["--json"]));
@@ -128,7 +128,7 @@ fn comparison() {
 }
 
 /// Builds a manifest with `route` and a backend on these local ports.
-fn to(ports: &[u16], route: &str) -> String {
+fn manifest_for(ports: &[u16], route: &str) -> String {
     let endpoints: Vec<_> =
         ports.iter().map(|port| format!("{{ip: {{address: 127.0.0.1, port: {port}}}}}")).collect();
     let endpoints = endpoints.join(", ");
@@ -142,7 +142,7 @@ metadata: {name: tools}
 spec: {parentRefs: [{name: tollgate}], prefixMode: Never, backendRefs: [{group: gateway.envoyproxy.io, kind: Backend, name: there}]}
 ";
 /// A round-robin route.
-const IN_TURN: &str = "apiVersion: gateway.networking.k8s.io/v1
+const ROUND_ROBIN: &str = "apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: balancer}
 spec:
@@ -152,14 +152,14 @@ spec:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn through_one_node_and_through_three() {
-    let Some((suite, venv)) = prepared("through_one_node_and_through_three") else { return };
+    let Some((suite, venv)) = prepare("through_one_node_and_through_three") else { return };
     let server = Server::start(&mut venv.command("mcp_server.py"), &["listening on "]);
     let port = |url: &str| url.rsplit(':').next().unwrap().parse().unwrap();
-    let manifest = to(&[port(server.url(0))], TOOLS);
+    let manifest = manifest_for(&[port(server.url(0))], TOOLS);
     let one = Gateway::start(&manifest).await;
     let three = Cluster::start(3, &manifest).await;
     let nodes: Vec<u16> = three.running().map(|node| node.client.address.port()).collect();
-    let balancer = Gateway::start(&to(&nodes, IN_TURN)).await;
+    let balancer = Gateway::start(&manifest_for(&nodes, ROUND_ROBIN)).await;
     for revision in [SESSIONS.0, STATELESS.0] {
         let run =
             |url: &str| tokio::task::block_in_place(|| suite.test_server(revision, &format!("{url}/mcp")));
@@ -173,17 +173,17 @@ async fn through_one_node_and_through_three() {
 
 #[test]
 fn client() {
-    let Some((suite, venv)) = prepared("client") else { return };
+    let Some((suite, venv)) = prepare("client") else { return };
     let folder = tempfile::tempdir().unwrap();
     let manifest = folder.path().join("route.yaml");
     std::fs::write(&manifest, ROUTE).unwrap();
     let mut drive = venv.command("mcp_drive.py");
     drive.arg("--gateway").arg(env!("CARGO_BIN_EXE_tollgate")).arg(&manifest);
     let mut failing = Vec::new();
-    for (revision, scenarios) in OF_CLIENTS {
+    for (revision, scenarios) in CLIENT_SCENARIOS {
         for name in scenarios {
             let scenario = suite.test_client(revision, name, &drive);
-            print(revision, name, &scenario);
+            print_failures(revision, name, &scenario);
             if !scenario.passes() {
                 failing.push((revision, name));
             }

@@ -10,9 +10,9 @@ use tollgate_harness::{Gateway, Simulator, TestRequest};
 
 const PNG: &[u8] = b"\x89PNG\r\n\x1a\n and whatever follows";
 /// One second of compressed speech.
-const SOUND: [u8; 4_000] = [7; 4_000];
+const AUDIO: [u8; 4_000] = [7; 4_000];
 
-async fn bed(budget: &str) -> (Simulator, Gateway) {
+async fn setup(budget: &str) -> (Simulator, Gateway) {
     let simulator = Simulator::start(&[]).await;
     let address = simulator.address();
     let mutation = "  bodyMutation: {set: [{path: language, value: '\"de\"'}], remove: [user]}\n";
@@ -43,24 +43,25 @@ async fn bed(budget: &str) -> (Simulator, Gateway) {
 }
 
 #[tokio::test]
-async fn forms_arrive_as_they_were_but_for_what_must_change() {
-    let (simulator, gateway) = bed("").await;
-    let hear = |model| form("/v1/audio/transcriptions", &[("model", model), ("user", "u")], ("file", &SOUND));
+async fn forms_are_forwarded_with_only_the_required_changes() {
+    let (simulator, gateway) = setup("").await;
+    let transcribe =
+        |model| form("/v1/audio/transcriptions", &[("model", model), ("user", "u")], ("file", &AUDIO));
     let edit = |model| form("/v1/images/edits", &[("model", model), ("prompt", "red")], ("image", PNG));
     #[rustfmt::skip]
     let cases = [
         // request             path at the provider                                   in the body                    not in it
-        (hear("media"),        "/v1/audio/transcriptions",                            "\r\n\r\nmedia\r\n",           "language"),
-        (hear("renamed"),      "/v1/audio/transcriptions",                            "\r\n\r\nwhisper-1\r\n",       "renamed"),
-        (hear("edited"),       "/v1/audio/transcriptions",                            "\"language\"\r\n\r\nde\r\n",  "\"user\""),
-        (hear("azure"),        "/openai/deployments/azure/audio/transcriptions",      "azure",                       "language"),
+        (transcribe("media"),        "/v1/audio/transcriptions",                            "\r\n\r\nmedia\r\n",           "language"),
+        (transcribe("renamed"),      "/v1/audio/transcriptions",                            "\r\n\r\nwhisper-1\r\n",       "renamed"),
+        (transcribe("edited"),       "/v1/audio/transcriptions",                            "\"language\"\r\n\r\nde\r\n",  "\"user\""),
+        (transcribe("azure"),        "/openai/deployments/azure/audio/transcriptions",      "azure",                       "language"),
         (edit("media"),        "/v1/images/edits",                                    "media",                       "language"),
         (edit("azure"),        "/openai/deployments/azure/images/edits",              "azure",                       "language"),
         (form("/v1/images/variations", &[("model", "media")], ("image", PNG)), "/v1/images/variations", "media", "language"),
-        (form("/v1/audio/translations", &[("model", "media")], ("file", &SOUND)), "/v1/audio/translations", "media", "language"),
+        (form("/v1/audio/translations", &[("model", "media")], ("file", &AUDIO)), "/v1/audio/translations", "media", "language"),
     ];
-    for (ask, path, has, lacks) in cases {
-        gateway.send(&ask).await.expect(200);
+    for (client_request, path, has, lacks) in cases {
+        gateway.send(&client_request).await.expect(200);
         let request = simulator.last_request().await;
         let body = request["body"].as_str().unwrap();
         assert_eq!(request["path"].as_str().unwrap(), path);
@@ -77,26 +78,26 @@ async fn forms_arrive_as_they_were_but_for_what_must_change() {
 }
 
 #[tokio::test]
-async fn forms_that_make_no_sense_are_refused() {
-    let (simulator, gateway) = bed("").await;
+async fn invalid_forms_are_refused() {
+    let (simulator, gateway) = setup("").await;
     let path = "/v1/audio/transcriptions";
-    let whole = form(path, &[("model", "media")], ("file", &SOUND));
-    let cut = TestRequest { body: whole.body.slice(..whole.body.len() - 20), ..whole.clone() };
+    let complete = form(path, &[("model", "media")], ("file", &AUDIO));
+    let truncated = TestRequest { body: complete.body.slice(..complete.body.len() - 20), ..complete.clone() };
     let long = "m".repeat(300);
     #[rustfmt::skip]
     let cases = [
         // request                                                                        status  param    word
-        (whole.clone().header("content-type", "multipart/form-data"),                     400, None,          "boundary"),
-        (whole.clone().header("content-type", "application/json"),                        400, None,          "multipart/form-data"),
-        (cut,                                                                             400, None,          "truncated"),
-        (form(path, &[("model", "media"), ("model", "claude")], ("file", &SOUND)),        400, Some("model"), "twice"),
-        (form(path, &[("model", &long)], ("file", &SOUND)),                               400, Some("model"), "the limit is 256"),
-        (form(path, &[("prompt", "x")], ("file", &SOUND)),                                400, Some("model"), "required"),
-        (form(path, &[("model", "claude")], ("file", &SOUND)),                            422, None,          "Anthropic"),
+        (complete.clone().header("content-type", "multipart/form-data"),                     400, None,          "boundary"),
+        (complete.clone().header("content-type", "application/json"),                        400, None,          "multipart/form-data"),
+        (truncated,                                                                             400, None,          "truncated"),
+        (form(path, &[("model", "media"), ("model", "claude")], ("file", &AUDIO)),        400, Some("model"), "twice"),
+        (form(path, &[("model", &long)], ("file", &AUDIO)),                               400, Some("model"), "the limit is 256"),
+        (form(path, &[("prompt", "x")], ("file", &AUDIO)),                                400, Some("model"), "required"),
+        (form(path, &[("model", "claude")], ("file", &AUDIO)),                            422, None,          "Anthropic"),
         (form("/v1/images/variations", &[("model", "azure")], ("image", PNG)),            422, None,          "AzureOpenAI"),
     ];
-    for (ask, status, param, word) in cases {
-        let error = gateway.send(&ask).await.expect(status).json()["error"].take();
+    for (client_request, status, param, word) in cases {
+        let error = gateway.send(&client_request).await.expect(status).json()["error"].take();
         assert!(error["message"].as_str().unwrap().contains(word), "{word}: {error}");
         assert_eq!(error["param"].as_str(), param, "{error}");
     }
@@ -105,8 +106,8 @@ async fn forms_that_make_no_sense_are_refused() {
 
 /// Covers streamed images and questions for TypeSafe models.
 #[tokio::test]
-async fn what_has_figures_is_booked_to_the_token() {
-    let (simulator, gateway) = bed("").await;
+async fn reported_usage_is_recorded_exactly() {
+    let (simulator, gateway) = setup("").await;
     let images = TestRequest::post(
         "/v1/images/generations",
         json!({"model": "media", "prompt": "red", "n": 2}).to_string(),
@@ -116,9 +117,9 @@ async fn what_has_figures_is_booked_to_the_token() {
     let question =
         json!({"type": "choice", "instructions": "What is it?", "criteria": {"fish": null, "bird": null}});
     let questions = json!({"model": "jev", "state": "It swims.", "questions": {"what": question}});
-    let ask = TestRequest::post("/typesafe/v1/systemone", questions.to_string());
-    let answer = gateway.send(&ask).await.expect(200).json();
-    assert!(answer["answers"]["what"]["choice"].is_string(), "{answer}");
+    let client_request = TestRequest::post("/typesafe/v1/systemone", questions.to_string());
+    let response = gateway.send(&client_request).await.expect(200).json();
+    assert!(response["answers"]["what"]["choice"].is_string(), "{response}");
     assert_eq!(simulator.last_request().await["path"], "/v1/systemone");
     for model in ["media", "jev"] {
         let (row, produced) = (gateway.ledger_row(model, 1).await, simulator.model(model).await);
@@ -127,23 +128,23 @@ async fn what_has_figures_is_booked_to_the_token() {
         }
         assert_eq!(row["estimated_requests"], 0, "{model}: {row}");
     }
-    let refused = gateway.send(&ask.with("model", "media")).await.expect(422).json();
+    let refused = gateway.send(&client_request.with("model", "media")).await.expect(422).json();
     assert!(refused["error"]["message"].as_str().unwrap().contains("OpenAI"), "{refused}");
 }
 
 /// The reservation for an audio file is based on its longest possible duration. Its bytes are not counted as text.
 #[tokio::test]
-async fn budgets_hold_sound_by_what_it_can_be() {
+async fn budgets_reserve_for_audio_by_maximum_duration() {
     let budget = "---
 apiVersion: tollgate.dev/v1alpha1
 kind: Budget
 metadata: {name: tokens}
 spec: {unit: totalTokens, limit: 30k, window: {every: day}, enforcement: strict}
 ";
-    let (simulator, gateway) = bed(budget).await;
-    let sound = vec![7; 1_000_000]; // Four minutes, or sixteen at the lowest bit rate.
-    let hear = form("/v1/audio/transcriptions", &[("model", "media")], ("file", &sound));
-    gateway.send(&hear).await.expect(200);
+    let (simulator, gateway) = setup(budget).await;
+    let audio = vec![7; 1_000_000]; // Four minutes, or sixteen at the lowest bit rate.
+    let transcribe = form("/v1/audio/transcriptions", &[("model", "media")], ("file", &audio));
+    gateway.send(&transcribe).await.expect(200);
     let spent = |row: &Value| row["usage"]["total"].as_u64().unwrap();
     let total = spent(&gateway.ledger_row("media", 1).await);
     let produced = simulator.model("media").await;

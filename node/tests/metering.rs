@@ -10,7 +10,7 @@ use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, open
 use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 /// Routes `gpt-…` to an OpenAI backend and `claude-…` to an Anthropic backend.
-async fn bed() -> (Gateway, Simulator) {
+async fn setup() -> (Gateway, Simulator) {
     let simulator = Simulator::start(&[]).await;
     let rules = ["gpt", "claude"].map(|family| {
         let backend = if family == "gpt" { "openai" } else { "anthropic" };
@@ -25,7 +25,7 @@ async fn bed() -> (Gateway, Simulator) {
 
 /// Checks a ledger row against what the simulator counted for the same model.
 #[track_caller]
-fn agree(row: &Value, produced: &Value, what: &str) {
+fn assert_usage_matches(row: &Value, produced: &Value, what: &str) {
     let pairs = [
         ("input", "input_tokens"),
         ("output", "output_tokens"),
@@ -33,8 +33,8 @@ fn agree(row: &Value, produced: &Value, what: &str) {
         ("cache_creation_input", "cache_written_tokens"),
         ("reasoning", "reasoning_tokens"),
     ];
-    for (booked, counted) in pairs {
-        assert_eq!(row["usage"][booked], produced[counted], "{what} {booked}: {row} {produced}");
+    for (recorded, counted) in pairs {
+        assert_eq!(row["usage"][recorded], produced[counted], "{what} {recorded}: {row} {produced}");
     }
     let number = |name: &str| produced[name].as_u64().unwrap();
     assert_eq!(row["usage"]["total"], number("input_tokens") + number("output_tokens"), "{what}");
@@ -43,8 +43,8 @@ fn agree(row: &Value, produced: &Value, what: &str) {
 }
 
 #[tokio::test]
-async fn the_ledger_is_told_apart_by_hour() {
-    let (gateway, _simulator) = bed().await;
+async fn the_ledger_can_be_grouped_by_hour() {
+    let (gateway, _simulator) = setup().await;
     let before = jiff::Timestamp::now();
     gateway.send(&TestRequest::chat("gpt-5")).await.expect(200);
     gateway.ledger_row("gpt-5", 1).await;
@@ -66,8 +66,8 @@ async fn the_ledger_is_told_apart_by_hour() {
 }
 
 #[tokio::test]
-async fn an_unknown_price_is_not_a_price_of_nothing() {
-    let (gateway, _simulator) = bed().await;
+async fn unpriced_requests_are_distinguished_from_free_ones() {
+    let (gateway, _simulator) = setup().await;
     for (model, unpriced) in [("gpt-nobody-knows", 1), ("gpt-5", 0)] {
         gateway.send(&TestRequest::chat(model)).await.expect(200);
         let row = gateway.ledger_row(model, 1).await;
@@ -82,26 +82,26 @@ async fn an_unknown_price_is_not_a_price_of_nothing() {
 
 /// In OpenAI's Responses API, a stored prompt selects the model, and a background response reports no usage.
 #[tokio::test]
-async fn what_openai_keeps_is_booked_as_far_as_it_is_known() {
-    let answered = r#""model":"gpt-5.5-2026-04-23","status":"completed","output":[],"usage":{"input_tokens":1000,"output_tokens":100,"total_tokens":1100}"#;
+async fn stored_prompts_and_background_responses_are_recorded() {
+    let completed = r#""model":"gpt-5.5-2026-04-23","status":"completed","output":[],"usage":{"input_tokens":1000,"output_tokens":100,"total_tokens":1100}"#;
     let queued = r#""model":"gpt-5.5-2026-04-23","status":"queued","output":[],"usage":null"#;
     #[rustfmt::skip]
     let rows = [
         // request                                               response  recorded as unknown, USD     why
-        (r#"{"prompt":{"id":"pmpt_1"},"input":"Hi"}"#,           answered, "pmpt_1",  0, 8_000_000,    "the response's model sets the price"),
+        (r#"{"prompt":{"id":"pmpt_1"},"input":"Hi"}"#,           completed, "pmpt_1",  0, 8_000_000,    "the response's model sets the price"),
         (r#"{"model":"gpt-5.5","input":"Hi","background":true,"max_output_tokens":1000}"#, queued, "gpt-5.5", 1, 30_000_000, "the maximum output is charged"),
     ];
-    for (asked, answer, model, unknown, at_least, why) in rows {
-        let body = format!(r#"{{"id":"resp_1","object":"response",{answer}}}"#);
+    for (request_body, response, model, unknown, at_least, why) in rows {
+        let body = format!(r#"{{"id":"resp_1","object":"response",{response}}}"#);
         let head =
             "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close\r\ncontent-length:";
-        let answer = format!("{head} {}\r\n\r\n{body}", body.len());
-        let upstream = Canned::start(answer.leak(), Then::Close).await;
+        let response = format!("{head} {}\r\n\r\n{body}", body.len());
+        let upstream = Canned::start(response.leak(), Then::Close).await;
         let manifest = GATEWAY.to_owned()
             + &openai("openai", &upstream.address)
             + &route("all", "", "  - {backendRefs: [{name: openai}]}\n");
         let gateway = Gateway::start(&manifest).await;
-        gateway.send(&TestRequest::post("/v1/responses", asked)).await.expect(200);
+        gateway.send(&TestRequest::post("/v1/responses", request_body)).await.expect(200);
         let row = gateway.ledger_row(model, 1).await;
         assert_eq!(row["unknown_requests"], unknown, "{why}: {row}");
         let cost = row["cost_nano_usd"].as_u64().unwrap();
@@ -111,7 +111,7 @@ async fn what_openai_keeps_is_booked_as_far_as_it_is_known() {
 
 #[tokio::test]
 async fn the_ledger_agrees_with_the_provider_to_the_token() {
-    let (gateway, simulator) = bed().await;
+    let (gateway, simulator) = setup().await;
     let long = "All work and no play makes a dull gateway. ".repeat(20);
     let cached = json!([{"role": "user", "content": [
         {"type": "text", "text": long, "cache_control": {"type": "ephemeral"}}, {"type": "text", "text": "Why?"},
@@ -134,57 +134,61 @@ async fn the_ledger_agrees_with_the_provider_to_the_token() {
         (post("/v1/completions", json!({"model": "gpt-completes", "prompt": "Once"})), "output_tokens"),
         (post("/v1/responses", json!({"model": "gpt-responds", "input": "Once"})),    "output_tokens"),
     ];
-    for (ask, kind) in cases {
-        let body: Value = serde_json::from_slice(&ask.body).unwrap();
+    for (request, kind) in cases {
+        let body: Value = serde_json::from_slice(&request.body).unwrap();
         let model = body["model"].as_str().unwrap();
         for streamed in [false, true, false, true] {
-            gateway.send(&ask.clone().with("stream", streamed)).await.expect(200);
+            gateway.send(&request.clone().with("stream", streamed)).await.expect(200);
         }
         let row = gateway.ledger_row(model, 4).await;
         let produced = simulator.model(model).await;
-        agree(&row, &produced, model);
+        assert_usage_matches(&row, &produced, model);
         assert_ne!(produced[kind], 0, "{model}: {produced}");
     }
     let embedding = post("/v1/embeddings", json!({"model": "gpt-embeds", "input": "Once"}));
     gateway.send(&embedding).await.expect(200);
-    agree(&gateway.ledger_row("gpt-embeds", 1).await, &simulator.model("gpt-embeds").await, "embeddings");
+    assert_usage_matches(
+        &gateway.ledger_row("gpt-embeds", 1).await,
+        &simulator.model("gpt-embeds").await,
+        "embeddings",
+    );
 }
 
 /// The gateway always requests usage from the provider, but forwards it only to clients that requested it.
 #[tokio::test]
-async fn usage_is_shown_to_those_who_asked() {
-    let (gateway, _simulator) = bed().await;
-    let with_usage = |answer: &TestResponse| {
-        let events = answer.events();
+async fn streams_include_usage_only_on_request() {
+    let (gateway, _simulator) = setup().await;
+    let with_usage = |response: &TestResponse| {
+        let events = response.events();
         let chunks = events[..events.len() - 1].iter().map(Event::json);
         chunks.filter(|chunk| chunk["usage"].is_object()).count()
     };
-    let without_choices = |answer: &TestResponse| answer.text().matches("\"choices\":[]").count();
+    let without_choices = |response: &TestResponse| response.text().matches("\"choices\":[]").count();
     for model in ["gpt-a", "claude-a"] {
-        let ask = TestRequest::chat(model).streamed();
-        let hidden = gateway.send(&ask).await.expect(200);
+        let request = TestRequest::chat(model).streamed();
+        let hidden = gateway.send(&request).await.expect(200);
         assert_eq!((with_usage(&hidden), without_choices(&hidden)), (0, 0), "{hidden:?}");
-        let shown = gateway.send(&ask.include_usage()).await.expect(200);
+        let shown = gateway.send(&request.include_usage()).await.expect(200);
         assert_eq!((with_usage(&shown), without_choices(&shown)), (1, 1), "{shown:?}");
     }
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_pays_for_what_passed() {
-    let (gateway, simulator) = bed().await;
-    for (ask, model) in [
+async fn a_disconnected_client_is_charged_for_partial_output() {
+    let (gateway, simulator) = setup().await;
+    for (request, model) in [
         (TestRequest::chat("gpt-left"), "gpt-left"),
         (TestRequest::messages("claude-left").with("max_tokens", 1_000), "claude-left"),
         (TestRequest::chat("claude-left-too"), "claude-left-too"),
     ] {
-        let ask = ask.streamed().simulate("tokens=1000,slow=5ms");
-        let mut flowing = gateway.client.open(&ask).await;
+        let request = request.streamed().simulate("tokens=1000,slow=5ms");
+        let mut stream = gateway.client.open(&request).await;
         let mut seen = String::new();
         while seen.matches("data:").count() < 10 {
-            let piece = flowing.next_chunk().await.unwrap().unwrap();
-            seen += std::str::from_utf8(&piece).unwrap();
+            let chunk = stream.next_chunk().await.unwrap().unwrap();
+            seen += std::str::from_utf8(&chunk).unwrap();
         }
-        drop(flowing);
+        drop(stream);
         let produced = until("the upstream call to be cancelled", async || {
             let counts = simulator.model(model).await;
             (counts["cancelled"] == 1).then_some(counts)
@@ -196,8 +200,8 @@ async fn a_client_that_leaves_pays_for_what_passed() {
         assert_eq!(row["estimated_requests"], 1, "{row}");
         let output = row["usage"]["output"].as_u64().unwrap();
         // At least what the client received. At most twice what was produced, because the estimate also counts bytes.
-        let most = 2 * produced["output_tokens"].as_u64().unwrap();
-        assert!((7..=most).contains(&output), "{row} {produced}");
+        let max = 2 * produced["output_tokens"].as_u64().unwrap();
+        assert!((7..=max).contains(&output), "{row} {produced}");
         let line = gateway.logged_where(|line| line["original_model"] == model).await;
         assert_eq!((&line["end"], &line["usage"]), (&json!("client_gone"), &json!("estimated")), "{line}");
     }
@@ -205,8 +209,8 @@ async fn a_client_that_leaves_pays_for_what_passed() {
 
 #[tokio::test]
 async fn every_request_has_one_line_in_the_access_log() {
-    let (gateway, simulator) = bed().await;
-    let answered =
+    let (gateway, simulator) = setup().await;
+    let completed =
         gateway.send(&TestRequest::chat("gpt-x").header("x-stainless-retry-count", "2")).await.expect(200);
     let streamed = gateway.send(&TestRequest::messages("claude-x").streamed()).await.expect(200);
     let refused = gateway.send(&TestRequest::chat("nobody")).await.expect(404);
@@ -224,7 +228,7 @@ async fn every_request_has_one_line_in_the_access_log() {
     #[rustfmt::skip]
     let expected = [
         // response  expected log fields
-        (&answered, json!({"status": 200, "end": "whole", "streamed": false, "backend": "default/openai", "route": "default/all",
+        (&completed, json!({"status": 200, "end": "whole", "streamed": false, "backend": "default/openai", "route": "default/all",
                            "operation": "chat", "original_model": "gpt-x", "request_model": "gpt-x", "response_model": "gpt-x", "attempts": 1,
                            "usage": "reported", "client_retry": "2", "method": "POST", "path": "/v1/chat/completions"})),
         (&streamed, json!({"status": 200, "end": "whole", "streamed": true, "backend": "default/anthropic", "usage": "reported"})),
@@ -233,12 +237,12 @@ async fn every_request_has_one_line_in_the_access_log() {
         (&broken,   json!({"status": 200, "end": "upstream_cut", "streamed": true, "usage": "estimated"})),
         (&listed,   json!({"status": 200, "end": "whole", "method": "GET", "path": "/v1/models", "backend": null})),
     ];
-    for (answer, fields) in expected {
-        let line = gateway.logged(answer).await;
+    for (response, fields) in expected {
+        let line = gateway.logged(response).await;
         for (name, value) in fields.as_object().unwrap() {
             assert_eq!(line[name], *value, "{name}: {line}");
         }
-        assert_eq!(line["reply_bytes"].as_u64().unwrap(), answer.body.len() as u64, "{line}");
+        assert_eq!(line["reply_bytes"].as_u64().unwrap(), response.body.len() as u64, "{line}");
         assert!(line["duration_ms"].as_f64().unwrap() > 0.0, "{line}");
     }
     let gone = gateway.logged_where(|line| line["original_model"] == "gpt-gone").await;
@@ -250,16 +254,16 @@ async fn every_request_has_one_line_in_the_access_log() {
 
 /// A response can end with its headers. That is not a client disconnect.
 #[tokio::test]
-async fn an_answer_of_no_bytes_is_whole() {
+async fn an_empty_response_is_logged_as_complete() {
     const EMPTY: &str = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 0\r\n\r\n";
     let upstream = Canned::start(EMPTY, Then::Stall).await;
     let manifest = GATEWAY.to_owned()
         + &openai("one", &upstream.address)
         + &route("all", "", &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
-    let answer = gateway.send(&TestRequest::chat("gpt")).await.expect(200);
-    assert_eq!(answer.text(), "");
-    assert_eq!(gateway.logged(&answer).await["end"], "whole");
+    let response = gateway.send(&TestRequest::chat("gpt")).await.expect(200);
+    assert_eq!(response.text(), "");
+    assert_eq!(gateway.logged(&response).await["end"], "whole");
 }
 
 #[tokio::test]
@@ -277,8 +281,8 @@ async fn costs_are_in_the_access_log() {
         + &route("all", costs, &rule("gpt", "{name: one}", ""));
     let gateway = Gateway::start(&manifest).await;
     for streamed in [false, true] {
-        let answer = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await.expect(200);
-        let line = gateway.logged(&answer).await;
+        let response = gateway.send(&TestRequest::chat("gpt").with("stream", streamed)).await.expect(200);
+        let line = gateway.logged(&response).await;
         let (input, output) =
             (line["input_tokens"].as_u64().unwrap(), line["output_tokens"].as_u64().unwrap());
         assert_eq!(output, 20, "{line}");
@@ -294,7 +298,7 @@ async fn costs_are_in_the_access_log() {
 
 #[tokio::test]
 async fn metrics_have_the_names_that_dashboards_look_for() {
-    let (gateway, _simulator) = bed().await;
+    let (gateway, _simulator) = setup().await;
     gateway.send(&TestRequest::chat("gpt-m").streamed()).await.expect(200);
     gateway.send(&TestRequest::messages("claude-m")).await.expect(200);
     gateway.send(&TestRequest::chat("gpt-bad").simulate("400")).await.expect(400);
@@ -330,14 +334,14 @@ async fn metrics_have_the_names_that_dashboards_look_for() {
     for line in lines {
         until(&line, async || gateway.metrics().await.contains(&line).then_some(())).await;
     }
-    let of_whole_answer = format!("gen_ai_server_time_to_first_token_count{{{claude}}} ");
+    let unstreamed_metric = format!("gen_ai_server_time_to_first_token_count{{{claude}}} ");
     let metrics = gateway.metrics().await;
-    let counted = metrics.lines().find_map(|line| line.strip_prefix(&of_whole_answer));
+    let counted = metrics.lines().find_map(|line| line.strip_prefix(&unstreamed_metric));
     assert!(counted.is_none_or(|count| count == "0"), "only streams have one: {counted:?}");
 }
 
 #[tokio::test]
-async fn secrets_are_shown_nowhere() {
+async fn secrets_never_appear_in_output() {
     let simulator = Simulator::start(&["--fail", "ok,401,500,drop,ok"]).await;
     let manifest = GATEWAY.to_owned()
         + &backend("one", "{name: OpenAI}", &simulator.address())
@@ -358,16 +362,19 @@ async fn secrets_are_shown_nowhere() {
     })
     .await;
     for _ in 0..3 {
-        for ask in [TestRequest::chat("gpt"), TestRequest::messages("claude"), TestRequest::chat("nobody")] {
-            let ask = ask.header("authorization", "Bearer hush-client").header("x-api-key", "hush-client");
-            let answer = gateway.send(&ask).await;
-            assert!(!answer.text().contains("hush"), "{answer:?}");
+        for request in
+            [TestRequest::chat("gpt"), TestRequest::messages("claude"), TestRequest::chat("nobody")]
+        {
+            let request =
+                request.header("authorization", "Bearer hush-client").header("x-api-key", "hush-client");
+            let response = gateway.send(&request).await;
+            assert!(!response.text().contains("hush"), "{response:?}");
         }
     }
     let mut shown = String::new();
     for path in ["/metrics", "/v1/status", "/v1/ledger", "/openapi.json"] {
-        let ask = TestRequest::get(path).header("authorization", "Bearer hush-admin");
-        shown += gateway.admin.send(&ask).await.expect(200).text();
+        let request = TestRequest::get(path).header("authorization", "Bearer hush-admin");
+        shown += gateway.admin.send(&request).await.expect(200).text();
     }
     gateway.process.terminate();
     gateway.process.exited().await;
@@ -378,7 +385,7 @@ async fn secrets_are_shown_nowhere() {
 
 /// Otherwise any client with a key could use up the label values and displace real models.
 #[tokio::test]
-async fn models_that_nobody_has_do_not_fill_the_metrics() {
+async fn unknown_models_do_not_exhaust_metric_labels() {
     let simulator = Simulator::start(&["--model", "gpt-5"]).await;
     let any = "  - {matches: [{headers: [{name: x-ai-eg-model, type: RegularExpression, value: \"gpt-.*\"}]}], backendRefs: [{name: openai}]}\n";
     let manifest = GATEWAY.to_owned() + &openai("openai", &simulator.address()) + &route("all", "", any);
@@ -387,12 +394,13 @@ async fn models_that_nobody_has_do_not_fill_the_metrics() {
         gateway.send(&TestRequest::chat(&format!("gpt-none-{number}"))).await.expect(404);
     }
     gateway.send(&TestRequest::chat("gpt-5")).await.expect(200);
-    let told = |metrics: &str, model: &str| metrics.contains(&format!("gen_ai_original_model=\"{model}\""));
+    let has_model =
+        |metrics: &str, model: &str| metrics.contains(&format!("gen_ai_original_model=\"{model}\""));
     let metrics = until("the last request is counted", async || {
         let metrics = gateway.metrics().await;
-        told(&metrics, "gpt-5").then_some(metrics)
+        has_model(&metrics, "gpt-5").then_some(metrics)
     })
     .await;
-    let named = (0..120).filter(|number| told(&metrics, &format!("gpt-none-{number}"))).count();
-    assert!(told(&metrics, "_other") && named == 100, "{named}");
+    let named = (0..120).filter(|number| has_model(&metrics, &format!("gpt-none-{number}"))).count();
+    assert!(has_model(&metrics, "_other") && named == 100, "{named}");
 }

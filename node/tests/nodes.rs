@@ -27,26 +27,28 @@ async fn id(node: &Gateway) -> u64 {
     node.admin_json("/v1/status").await["cluster"]["node"].as_u64().expect("it has one")
 }
 
-async fn served(node: &Gateway) {
-    until("a successful response", async || (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
-        .await;
+async fn wait_until_serving(node: &Gateway) {
+    until("a successful response", async || {
+        (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(())
+    })
+    .await;
 }
 
 /// Returns the value of an unlabelled metric, or -1 if it is missing.
-async fn measured(node: &Gateway, name: &str) -> f64 {
+async fn metric_value(node: &Gateway, name: &str) -> f64 {
     let metrics = node.metrics().await;
     let mut lines = metrics.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     lines.find_map(|number| number.parse().ok()).unwrap_or(-1.0)
 }
 
 #[tokio::test]
-async fn metrics_tell_of_the_cluster() {
+async fn metrics_report_cluster_state() {
     let simulator = Simulator::start(&[]).await;
     let cluster = Cluster::start(3, &manifest(&simulator)).await;
     let leader = cluster.leader().await;
-    for (place, node) in cluster.nodes.iter().flatten().enumerate() {
-        served(node).await;
-        let leads = f64::from(u8::from(place == leader));
+    for (index, node) in cluster.nodes.iter().flatten().enumerate() {
+        wait_until_serving(node).await;
+        let leads = f64::from(u8::from(index == leader));
         let rows = [
             ("tollgate_raft_leads", leads..=leads),
             ("tollgate_raft_voters", 3.0..=3.0),
@@ -66,20 +68,20 @@ async fn metrics_tell_of_the_cluster() {
             ("tollgate_journal_fails", 0.0..=0.0),
         ];
         for (name, range) in rows {
-            let got = measured(node, name).await;
-            assert!(range.contains(&got), "{name} of node {place}: {got}");
+            let got = metric_value(node, name).await;
+            assert!(range.contains(&got), "{name} of node {index}: {got}");
         }
     }
-    let of_leader = cluster.nodes[leader].as_ref().expect("it runs");
-    assert!(measured(of_leader, "tollgate_raft_commit_seconds_count").await >= 1.0);
-    let metrics = of_leader.metrics().await;
+    let leader_node = cluster.nodes[leader].as_ref().expect("it runs");
+    assert!(metric_value(leader_node, "tollgate_raft_commit_seconds_count").await >= 1.0);
+    let metrics = leader_node.metrics().await;
     let followers = metrics.lines().filter(|line| line.starts_with("tollgate_raft_follower_lag_entries{"));
     assert!(followers.count() >= 2, "{metrics}");
 }
 
 /// The outsiders know the cluster's address and name, but not its key.
 #[tokio::test]
-async fn strangers_change_nothing() {
+async fn unauthenticated_peers_cannot_change_the_cluster() {
     let simulator = Simulator::start(&[]).await;
     let cluster = Cluster::start(3, &manifest(&simulator)).await;
     let node = cluster.nodes[0].as_ref().expect("it runs");
@@ -90,8 +92,8 @@ async fn strangers_change_nothing() {
 
     // Requests from a web page in a browser on this machine.
     for (name, value) in [("origin", "https://evil.example"), ("host", "evil.example")] {
-        let ask = TestRequest::post("/v1/nodes/leave", String::new()).header(name, value);
-        assert_eq!(node.admin.send(&ask).await.status, 403, "{name}");
+        let request = TestRequest::post("/v1/nodes/leave", String::new()).header(name, value);
+        assert_eq!(node.admin.send(&request).await.status, 403, "{name}");
     }
 
     // A node tries to join with no token, an invalid token and another cluster's token.
@@ -102,9 +104,9 @@ async fn strangers_change_nothing() {
     let join =
         ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0", "--join"];
     let join: Vec<&str> = join.into_iter().chain([cluster.join_address()]).collect();
-    for (token, says) in [("", "token"), ("made-up", "token"), (foreign.trim(), "cluster")] {
+    for (token, expected) in [("", "token"), ("made-up", "token"), (foreign.trim(), "cluster")] {
         let (code, output) = Process::run(&join, &[("TOLLGATE_JOIN_TOKEN", token)]).await;
-        assert!(code != 0 && output.contains(says), "{token}: {output}");
+        assert!(code != 0 && output.contains(expected), "{token}: {output}");
     }
 
     // A node of another cluster is given this cluster's join address.
@@ -117,19 +119,20 @@ async fn strangers_change_nothing() {
     })
     .await;
     // Garbage is sent over UDP and TCP.
-    let (udp, door) = (std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket"), cluster.join_address());
+    let (udp, address) =
+        (std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket"), cluster.join_address());
     for length in [0, 1, 100, 1_400] {
-        udp.send_to(&vec![0x5a; length], door).expect("sent");
-        let mut tcp = std::net::TcpStream::connect(door).expect("the listener accepts connections");
+        udp.send_to(&vec![0x5a; length], address).expect("sent");
+        let mut tcp = std::net::TcpStream::connect(address).expect("the listener accepts connections");
         let _it_may_be_closed_already = std::io::Write::write_all(&mut tcp, &vec![0x5a; length]);
     }
     until("the datagrams to be dropped", async || {
         let metrics = node.metrics().await;
-        let thrown = |reason: &str| {
+        let dropped = |reason: &str| {
             let line = format!("tollgate_gossip_datagrams_dropped_total{{reason=\"{reason}\"}}");
             metrics.contains(&line)
         };
-        (thrown("unknown_key") && thrown("garbage")).then_some(())
+        (dropped("unknown_key") && dropped("garbage")).then_some(())
     })
     .await;
     assert_eq!(ids(&node.admin_json("/v1/nodes").await), ids(&before), "no node joined");
@@ -141,7 +144,7 @@ async fn strangers_change_nothing() {
     );
     rogue.process.terminate();
     assert!(rogue.process.exited().await.success());
-    served(node).await;
+    wait_until_serving(node).await;
 }
 
 fn text(path: &std::path::Path) -> &str {
@@ -150,7 +153,7 @@ fn text(path: &std::path::Path) -> &str {
 
 /// Nodes share backend failures, so each node does not have to detect them itself.
 #[tokio::test]
-async fn a_backend_that_fails_on_one_node_is_passed_over_on_others() {
+async fn a_backend_that_fails_on_one_node_is_skipped_on_others() {
     let (good, bad) = (Simulator::start(&[]).await, Simulator::start(&[]).await);
     let manifest = GATEWAY.to_owned()
         + &openai("good", &good.address())
@@ -158,7 +161,7 @@ async fn a_backend_that_fails_on_one_node_is_passed_over_on_others() {
         + &route("all", "", &rule("sim", "{name: bad}, {name: good}", ""));
     let cluster = Cluster::start(2, &manifest).await;
     let nodes: Vec<&Gateway> = cluster.running().collect();
-    served(nodes[1]).await;
+    wait_until_serving(nodes[1]).await;
     bad.play("500").await;
     let doubted = async || {
         let status = nodes[1].admin_json("/v1/status").await;
@@ -195,7 +198,7 @@ async fn a_node_that_is_promoted_votes() {
     let voters = cluster.voter_ids().await;
     let mut learner = None;
     for node in cluster.running() {
-        served(node).await;
+        wait_until_serving(node).await;
         let id = id(node).await;
         learner = learner.or((!voters.contains(&id)).then_some(id));
     }
@@ -216,7 +219,7 @@ async fn a_node_that_is_promoted_votes() {
     assert!(code != 0 && output.contains("4711"), "{output}");
     let (code, output) = tollgate(any, &["snapshot"]).await;
     assert!(code == 0 && output.contains("\"entry\""), "{output}");
-    let applied = measured(any, "tollgate_raft_snapshot_entry").await;
+    let applied = metric_value(any, "tollgate_raft_snapshot_entry").await;
     assert!(applied >= 1.0, "the command must create the cluster's first snapshot: {applied}");
 
     let stopped = id(cluster.nodes[3].as_ref().expect("it runs")).await;
@@ -244,7 +247,7 @@ async fn a_node_that_stays_a_learner_never_votes() {
     cluster.add_learner().await;
     cluster.add().await;
     let learner = cluster.nodes[1].as_ref().expect("it runs");
-    served(learner).await;
+    wait_until_serving(learner).await;
     let learner = id(learner).await;
 
     let any = cluster.nodes[0].as_ref().expect("it runs");
@@ -255,25 +258,28 @@ async fn a_node_that_stays_a_learner_never_votes() {
 
     cluster.add().await;
     cluster.voters(3).await;
-    assert!(!cluster.voter_ids().await.contains(&learner), "the learner does not vote although it joined earlier");
+    assert!(
+        !cluster.voter_ids().await.contains(&learner),
+        "the learner does not vote although it joined earlier"
+    );
     let (code, output) = Process::run(&["run", "--learner"], &[]).await;
     assert!(code == 2 && output.contains("--join"), "a cluster needs a voter: {output}");
 }
 
 #[tokio::test]
-async fn the_cluster_s_secrets_are_replaced_while_it_runs() {
+async fn cluster_secrets_rotate_without_a_restart() {
     let simulator = Simulator::start(&[]).await;
     let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
     let folder = cluster.data(0).to_owned();
-    let kept = || std::fs::read_to_string(folder.join("join-token")).unwrap_or_default();
-    let first = kept();
+    let stored_token = || std::fs::read_to_string(folder.join("join-token")).unwrap_or_default();
+    let first = stored_token();
     // One node is down during all rotations.
     cluster.kill(2);
     let other = cluster.nodes[1].as_ref().expect("it runs");
 
     let (code, output) = tollgate(other, &["rotate", "join-token", "--valid-hours", "1"]).await;
     assert!(code == 0 && output.contains("tollgate-join-v1."), "{output}");
-    until("the old token to be gone", async || kept().is_empty().then_some(())).await;
+    until("the old token to be gone", async || stored_token().is_empty().then_some(())).await;
     let join =
         ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0", "--join"];
     let join: Vec<&str> = join.into_iter().chain([cluster.join_address()]).collect();
@@ -282,7 +288,7 @@ async fn the_cluster_s_secrets_are_replaced_while_it_runs() {
 
     let any = cluster.nodes[0].as_ref().expect("it runs");
     let (code, output) = tollgate(any, &["rotate", "join-token"]).await;
-    assert!(code == 0 && output.contains(kept().trim()) && !kept().is_empty(), "{output}");
+    assert!(code == 0 && output.contains(stored_token().trim()) && !stored_token().is_empty(), "{output}");
     let (code, output) = tollgate(any, &["rotate", "gossip-key"]).await;
     assert!(code == 0 && output.contains("away"), "{output}");
 
@@ -296,19 +302,19 @@ async fn the_cluster_s_secrets_are_replaced_while_it_runs() {
             (seen == 4).then_some(())
         })
         .await;
-        served(node).await;
+        wait_until_serving(node).await;
     }
-    let ask = TestRequest::post("/v1/cluster/join-token?hours=1", String::new());
-    let answer = cluster.running().next().expect("one runs").admin.send(&ask).await;
-    assert!(answer.status == 400 && answer.text().contains("valid_hours"), "{answer:?}");
+    let request = TestRequest::post("/v1/cluster/join-token?hours=1", String::new());
+    let response = cluster.running().next().expect("one runs").admin.send(&request).await;
+    assert!(response.status == 400 && response.text().contains("valid_hours"), "{response:?}");
 }
 
 #[tokio::test]
-async fn five_that_vote_outlive_two() {
+async fn five_voters_survive_two_failures() {
     let simulator = Simulator::start(&[]).await;
     let mut cluster = Cluster::with_voters(5, 5, &manifest(&simulator)).await;
     for node in cluster.running() {
-        served(node).await;
+        wait_until_serving(node).await;
     }
     let leader = cluster.leader().await;
     let other = (leader + 1) % 5;
@@ -316,7 +322,7 @@ async fn five_that_vote_outlive_two() {
     cluster.kill(leader);
     cluster.kill(other);
     for node in cluster.running() {
-        served(node).await;
+        wait_until_serving(node).await;
     }
     assert_ne!(cluster.leader().await, leader);
 
@@ -335,7 +341,7 @@ async fn five_that_vote_outlive_two() {
     .await;
     cluster.voters(5).await;
     for node in cluster.running() {
-        served(node).await;
+        wait_until_serving(node).await;
     }
     // The lost node's leases count as spent, and nothing else is missing.
     let row = any.ledger_row("sim", 1).await;
@@ -344,55 +350,55 @@ async fn five_that_vote_outlive_two() {
 }
 
 #[tokio::test]
-async fn a_node_without_a_majority_says_so_until_there_is_one() {
+async fn a_node_is_unready_while_it_has_no_majority() {
     let simulator = Simulator::start(&[]).await;
     let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
     cluster.kill(1);
     cluster.kill(2);
-    let left = cluster.nodes[0].as_ref().expect("it runs");
+    let survivor = cluster.nodes[0].as_ref().expect("it runs");
     let ready = TestRequest::get("/readyz");
-    let told = until("the node to become unready", async || {
-        let answer = left.admin.send(&ready).await;
-        (answer.status == 503).then_some(answer)
+    let unready = until("the node to become unready", async || {
+        let response = survivor.admin.send(&ready).await;
+        (response.status == 503).then_some(response)
     })
     .await;
-    assert!(told.text().contains("1 of 3 voters"), "{told:?}");
-    let (code, output) = tollgate(left, &["status"]).await;
+    assert!(unready.text().contains("1 of 3 voters"), "{unready:?}");
+    let (code, output) = tollgate(survivor, &["status"]).await;
     assert!(code == 1 && output.contains("no majority"), "{code}: {output}");
     assert_eq!(
-        left.admin.send(&TestRequest::get("/healthz")).await.status,
+        survivor.admin.send(&TestRequest::get("/healthz")).await.status,
         200,
         "a restart would not help"
     );
     cluster.restart(1).await;
-    let left = cluster.nodes[0].as_ref().expect("it runs");
-    until("its readiness", async || (left.admin.send(&ready).await.status == 200).then_some(())).await;
-    served(left).await;
+    let survivor = cluster.nodes[0].as_ref().expect("it runs");
+    until("its readiness", async || (survivor.admin.send(&ready).await.status == 200).then_some(())).await;
+    wait_until_serving(survivor).await;
 }
 
 #[tokio::test]
-async fn a_copy_of_a_node_that_runs_does_not_start() {
+async fn a_copy_of_a_running_node_does_not_start() {
     let simulator = Simulator::start(&[]).await;
     let cluster = Cluster::start(2, &manifest(&simulator)).await;
     let node = cluster.nodes[1].as_ref().expect("it runs");
-    served(node).await;
+    wait_until_serving(node).await;
     let copies = tempfile::tempdir().expect("a folder");
     let copy = copies.path().join("copy");
-    copied(cluster.data(1), &copy);
+    copy_dir(cluster.data(1), &copy);
     let any = "127.0.0.1:0";
     let arguments = ["run", "--cluster", any, "--data", text(&copy), "--listen", any, "--admin", any];
     let start = Process::run(&arguments, &[]);
     let (code, output) = tokio::time::timeout(Duration::from_secs(30), start).await.expect("it ends");
     assert!(code != 0 && output.contains("this data folder belongs to node"), "{output}");
-    served(node).await;
+    wait_until_serving(node).await;
 }
 
-fn copied(from: &std::path::Path, to: &std::path::Path) {
+fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
     std::fs::create_dir_all(to).expect("a folder");
     for entry in std::fs::read_dir(from).expect("a folder").map(|entry| entry.expect("an entry")) {
         let (path, copy) = (entry.path(), to.join(entry.file_name()));
         if path.is_dir() {
-            copied(&path, &copy);
+            copy_dir(&path, &copy);
         } else {
             std::fs::copy(&path, &copy).expect("a copy");
         }

@@ -12,23 +12,23 @@ const REQUEST: &str = r#"{"model": "tollgate-demo", "messages": [{"role": "user"
 
 fn run(command: &mut Command) -> String {
     let done = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let said = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success(), "{command:?}: {}\n{said}", done.status);
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success(), "{command:?}: {}\n{stderr}", done.status);
     String::from_utf8_lossy(&done.stdout).into_owned()
 }
 
-fn is_there(program: &str) -> bool {
+fn is_installed(program: &str) -> bool {
     Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
 }
 
 /// Builds a package from the test binary, with debug symbols stripped.
-fn packages(kind: &str, to: &Path) -> PathBuf {
+fn build_package(kind: &str, to: &Path) -> PathBuf {
     let program = to.join("tollgate");
     run(Command::new("objcopy").arg("--strip-debug").arg(env!("CARGO_BIN_EXE_tollgate")).arg(&program));
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package");
-    let made = run(Command::new(script).arg(kind).arg("--program").arg(&program).arg("--to").arg(to));
+    let artifact = run(Command::new(script).arg(kind).arg("--program").arg(&program).arg("--to").arg(to));
     std::fs::remove_file(program).unwrap();
-    PathBuf::from(made.trim_end())
+    PathBuf::from(artifact.trim_end())
 }
 
 /// Kills the child process on drop.
@@ -42,41 +42,46 @@ impl Drop for Running {
 }
 
 /// Starts a node with `command` and checks that it serves a chat request.
-fn answers(command: &mut Command, data: &str) {
+fn assert_serves(command: &mut Command, data: &str) {
     let free = || SocketAddr::from(([127, 0, 0, 1], tollgate_harness::ports::reserve()));
-    let doors: [SocketAddr; 3] = [free(), free(), free()];
-    let named = ["--listen", "--admin", "--cluster"].into_iter().zip(doors.map(|door| door.to_string()));
+    let addresses: [SocketAddr; 3] = [free(), free(), free()];
+    let named =
+        ["--listen", "--admin", "--cluster"].into_iter().zip(addresses.map(|address| address.to_string()));
     command.arg("run").args(["--data", data]).env_clear().env("PATH", "/usr/bin:/bin");
-    named.for_each(|(flag, door)| _ = command.arg(flag).arg(door));
+    named.for_each(|(flag, address)| _ = command.arg(flag).arg(address));
     let _running = Running(command.stdout(Stdio::null()).spawn().unwrap());
-    let asked = format!(
+    let request = format!(
         "POST /v1/chat/completions HTTP/1.0\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{REQUEST}",
         REQUEST.len()
     );
     let deadline = Instant::now() + Duration::from_mins(1);
     loop {
-        let mut answer = String::new();
-        let exchanged = TcpStream::connect(doors[0]).and_then(|mut stream| {
-            stream.write_all(asked.as_bytes())?;
-            stream.read_to_string(&mut answer)
+        let mut response = String::new();
+        let exchanged = TcpStream::connect(addresses[0]).and_then(|mut stream| {
+            stream.write_all(request.as_bytes())?;
+            stream.read_to_string(&mut response)
         });
-        if exchanged.is_ok() && answer.contains(" 200 ") {
-            assert!(answer.contains("chat.completion"), "{answer}");
+        if exchanged.is_ok() && response.contains(" 200 ") {
+            assert!(response.contains("chat.completion"), "{response}");
             return;
         }
-        assert!(Instant::now() < deadline, "{command:?} does not answer: {exchanged:?} {answer}");
+        assert!(Instant::now() < deadline, "{command:?} does not answer: {exchanged:?} {response}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
 #[test]
-fn a_tar_file_has_all_that_goes_below_a_prefix() {
+fn the_tarball_installs_under_a_prefix() {
     let folder = tempfile::tempdir().unwrap();
-    let made = packages("tar", folder.path());
-    run(Command::new("tar").arg("-xf").arg(made).args(["--strip-components", "1", "-C"]).arg(folder.path()));
+    let artifact = build_package("tar", folder.path());
+    run(Command::new("tar")
+        .arg("-xf")
+        .arg(artifact)
+        .args(["--strip-components", "1", "-C"])
+        .arg(folder.path()));
     let page = folder.path().join("share/man/man1/tollgate-budget-give.1.gz");
     assert!(page.is_file(), "each command has a man page");
-    answers(
+    assert_serves(
         &mut Command::new(folder.path().join("bin/tollgate")),
         folder.path().join("data").to_str().unwrap(),
     );
@@ -84,45 +89,48 @@ fn a_tar_file_has_all_that_goes_below_a_prefix() {
 
 #[test]
 fn a_debian_package_has_the_service() {
-    if !is_there("dpkg-deb") {
+    if !is_installed("dpkg-deb") {
         return skip::skip("packages::deb", "there is no dpkg-deb", "Debian's dpkg");
     }
     let folder = tempfile::tempdir().unwrap();
-    let made = packages("deb", folder.path());
-    let control = run(Command::new("dpkg-deb").arg("--info").arg(&made));
+    let artifact = build_package("deb", folder.path());
+    let control = run(Command::new("dpkg-deb").arg("--info").arg(&artifact));
     assert!(control.contains("Depends: libc6 (>= 2."), "{control}");
     let root = folder.path().join("root");
-    run(Command::new("dpkg-deb").arg("--extract").arg(&made).arg(&root));
+    run(Command::new("dpkg-deb").arg("--extract").arg(&artifact).arg(&root));
     let unit = std::fs::read_to_string(root.join("usr/lib/systemd/system/tollgate.service")).unwrap();
     assert!(unit.contains("ExecStart=/usr/bin/tollgate run "), "{unit}");
-    answers(&mut Command::new(root.join("usr/bin/tollgate")), folder.path().join("data").to_str().unwrap());
+    assert_serves(
+        &mut Command::new(root.join("usr/bin/tollgate")),
+        folder.path().join("data").to_str().unwrap(),
+    );
 }
 
 #[test]
 fn pip_installs_the_wheel() {
-    if !is_there("python3") {
+    if !is_installed("python3") {
         return skip::skip("packages::wheel", "there is no python3", skip::PYTHON);
     }
     let folder = tempfile::tempdir().unwrap();
-    let made = packages("wheel", folder.path());
+    let artifact = build_package("wheel", folder.path());
     let environment = folder.path().join("venv");
     run(Command::new("python3").args(["-m", "venv"]).arg(&environment));
-    run(Command::new(environment.join("bin/pip")).args(["install", "--no-index", "--quiet"]).arg(made));
-    answers(
+    run(Command::new(environment.join("bin/pip")).args(["install", "--no-index", "--quiet"]).arg(artifact));
+    assert_serves(
         &mut Command::new(environment.join("bin/tollgate")),
         folder.path().join("data").to_str().unwrap(),
     );
 }
 
 #[test]
-fn an_image_has_all_that_the_program_needs() {
+fn the_image_is_self_contained() {
     let folder = tempfile::tempdir().unwrap();
-    let made = packages("image", folder.path());
+    let artifact = build_package("image", folder.path());
     let root = folder.path().join("root");
     std::fs::create_dir(&root).unwrap();
-    run(Command::new("tar").args(["--no-same-owner", "-xf"]).arg(made).arg("-C").arg(&root));
+    run(Command::new("tar").args(["--no-same-owner", "-xf"]).arg(artifact).arg("-C").arg(&root));
     // A user namespace provides the root privileges needed to change the root directory.
     let mut inside = Command::new("unshare");
     inside.args(["--map-root-user", "--root"]).arg(&root).arg("/usr/local/bin/tollgate");
-    answers(&mut inside, "/data");
+    assert_serves(&mut inside, "/data");
 }

@@ -12,8 +12,8 @@ use tollgate_harness::manifest::{GATEWAY, openai, route};
 use tollgate_harness::{Simulator, TestRequest, until};
 
 /// Input plus output tokens of one `TestRequest::chat` at the simulator.
-const WHOLE: u64 = 13 + 20;
-const LIMIT: u64 = 20 * WHOLE;
+const TOKENS_PER_REQUEST: u64 = 13 + 20;
+const LIMIT: u64 = 20 * TOKENS_PER_REQUEST;
 
 /// The model, `max_tokens`, whether to stream, and the simulated provider delay.
 type Case = (&'static str, Option<u64>, bool, &'static str);
@@ -63,38 +63,39 @@ async fn bursts(nodes: usize) {
 }
 
 async fn burst(cluster: &Cluster, simulator: &Simulator, case: Case) {
-    let (model, max_tokens, streamed, pace) = case;
+    let (model, max_tokens, streamed, delay) = case;
     let nodes: Vec<_> = cluster.running().collect();
     // This input exceeds the budget, so once the budget has propagated it is refused at no cost.
     let large = TestRequest::chat(model).with("user_said", "word ".repeat(1_000));
     for node in &nodes {
-        until("the budget to be enforced", async || (node.send(&large).await.status == 429).then_some(())).await;
+        until("the budget to be enforced", async || (node.send(&large).await.status == 429).then_some(()))
+            .await;
     }
-    let mut ask = TestRequest::chat(model).with("stream", streamed).simulate(pace);
+    let mut request = TestRequest::chat(model).with("stream", streamed).simulate(delay);
     if let Some(max_tokens) = max_tokens {
-        ask = ask.with("max_tokens", max_tokens);
+        request = request.with("max_tokens", max_tokens);
     }
-    let mut asked = JoinSet::new();
+    let mut tasks = JoinSet::new();
     for number in 0..100 {
-        let (client, ask) = (nodes[number % nodes.len()].client, ask.clone());
-        asked.spawn(async move { client.send_with_retries(&ask).await });
+        let (client, request) = (nodes[number % nodes.len()].client, request.clone());
+        tasks.spawn(async move { client.send_with_retries(&request).await });
     }
-    let answers = asked.join_all().await;
-    let mut ended: BTreeMap<u16, u64> = BTreeMap::new();
+    let responses = tasks.join_all().await;
+    let mut statuses: BTreeMap<u16, u64> = BTreeMap::new();
     let mut refused: BTreeMap<String, u64> = BTreeMap::new();
-    for answer in &answers {
-        assert!([200, 429].contains(&answer.status), "{case:?}: {answer:?}");
-        *ended.entry(answer.status).or_default() += 1;
-        if answer.status == 429 {
-            *refused.entry(answer.text().to_owned()).or_default() += 1;
+    for response in &responses {
+        assert!([200, 429].contains(&response.status), "{case:?}: {response:?}");
+        *statuses.entry(response.status).or_default() += 1;
+        if response.status == 429 {
+            *refused.entry(response.text().to_owned()).or_default() += 1;
         }
     }
-    let served = ended.get(&200).copied().unwrap_or(0);
+    let served = statuses.get(&200).copied().unwrap_or(0);
     let produced = simulator.model(model).await;
     let spent = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
     assert!(spent <= LIMIT, "{case:?}: {spent} of {LIMIT}");
-    assert!(served >= 19, "{case:?}: {served} served for {spent} of {LIMIT}: {ended:?}, {refused:#?}");
-    assert_eq!(spent, served * WHOLE, "{case:?}: responses are complete");
+    assert!(served >= 19, "{case:?}: {served} served for {spent} of {LIMIT}: {statuses:?}, {refused:#?}");
+    assert_eq!(spent, served * TOKENS_PER_REQUEST, "{case:?}: responses are complete");
     // Any node reports the whole cluster's usage.
     let row = nodes[nodes.len() - 1].ledger_row(model, served).await;
     assert_eq!(

@@ -28,7 +28,7 @@ fn policy(kind: &str, name: &str, target: &str, spec: &str) -> String {
 
 /// As in Envoy AI Gateway's `examples/token_ratelimit`, a request may exceed the limit, and the next one is refused.
 #[tokio::test]
-async fn limits_by_header_count_when_the_answer_is_whole() {
+async fn header_rate_limits_are_charged_after_the_response() {
     let simulator = Simulator::start(&[]).await;
     let limit = |requests: u32, key: &str| {
         format!(
@@ -46,10 +46,10 @@ async fn limits_by_header_count_when_the_answer_is_whole() {
         + &policy("BackendTrafficPolicy", "tenants", "Gateway tollgate", &limits);
     let gateway = Gateway::start(&manifest).await;
     for tenant in ["a", "b"] {
-        let ask = TestRequest::chat("gpt").header("x-tenant-id", tenant);
-        gateway.send(&ask).await.expect(200); // 13 of 10.
+        let request = TestRequest::chat("gpt").header("x-tenant-id", tenant);
+        gateway.send(&request).await.expect(200); // 13 of 10.
         until("the limit to be known as used up", async || {
-            (gateway.send(&ask).await.status == 429).then_some(())
+            (gateway.send(&request).await.status == 429).then_some(())
         })
         .await;
     }
@@ -58,7 +58,7 @@ async fn limits_by_header_count_when_the_answer_is_whole() {
 }
 
 #[tokio::test]
-async fn backends_are_tried_as_long_and_as_often_as_a_policy_says() {
+async fn policies_control_retries_timeouts_and_circuit_breaking() {
     let (first, second) = (Simulator::start(&[]).await, Simulator::start(&[]).await);
     let backends = "{name: first}, {name: second, priority: 1}";
     let route_of = |name: &str| route(name, "", &rule(name, backends, ""));
@@ -106,7 +106,7 @@ async fn backends_are_tried_as_long_and_as_often_as_a_policy_says() {
 }
 
 #[tokio::test]
-async fn pages_of_other_sites_may_call_where_a_policy_says_so() {
+async fn cross_origin_requests_follow_the_cors_policy() {
     let simulator = Simulator::start(&[]).await;
     let cors = "  cors: {allowOrigins: [\"https://*.example.com\"], allowMethods: [POST, GET], allowHeaders: [authorization, \
                 content-type], exposeHeaders: [x-request-id], maxAge: 10m, allowCredentials: true}\n";
@@ -115,23 +115,31 @@ async fn pages_of_other_sites_may_call_where_a_policy_says_so() {
         + &route("all", "", &rule("gpt", "{name: openai}", ""))
         + &policy("SecurityPolicy", "pages", "Gateway tollgate", cors);
     let gateway = Gateway::start(&manifest).await;
-    let allowed = |answer: &TestResponse| answer.header("access-control-allow-origin").map(str::to_owned);
+    let allowed = |response: &TestResponse| response.header("access-control-allow-origin").map(str::to_owned);
     gateway.send(&TestRequest::chat("gpt")).await.expect(200); // The policy requires no authentication.
-    for (origin, may) in [("https://app.example.com", true), ("https://example.org", false)] {
-        let question = TestRequest { method: Method::OPTIONS, ..TestRequest::get("/v1/chat/completions") };
-        let question = question.header("origin", origin).header("access-control-request-method", "POST");
-        let told = gateway.send(&question).await;
-        assert_eq!((told.status == 204, allowed(&told).as_deref()), (may, may.then_some(origin)), "{told:?}");
-        assert_eq!(told.header("access-control-max-age"), may.then_some("600"));
-        let answer = gateway.send(&TestRequest::chat("gpt").header("origin", origin)).await.expect(200);
-        assert_eq!(allowed(&answer).as_deref(), may.then_some(origin), "{answer:?}");
+    for (origin, is_allowed) in [("https://app.example.com", true), ("https://example.org", false)] {
+        let preflight = TestRequest { method: Method::OPTIONS, ..TestRequest::get("/v1/chat/completions") };
+        let preflight = preflight.header("origin", origin).header("access-control-request-method", "POST");
+        let preflight_response = gateway.send(&preflight).await;
+        assert_eq!(
+            (preflight_response.status == 204, allowed(&preflight_response).as_deref()),
+            (is_allowed, is_allowed.then_some(origin)),
+            "{preflight_response:?}"
+        );
+        assert_eq!(preflight_response.header("access-control-max-age"), is_allowed.then_some("600"));
+        let response = gateway.send(&TestRequest::chat("gpt").header("origin", origin)).await.expect(200);
+        assert_eq!(allowed(&response).as_deref(), is_allowed.then_some(origin), "{response:?}");
         let refused = gateway.send(&TestRequest::chat("other").header("origin", origin)).await.expect(404);
-        assert_eq!(allowed(&refused).as_deref(), may.then_some(origin), "refusals also have CORS headers");
+        assert_eq!(
+            allowed(&refused).as_deref(),
+            is_allowed.then_some(origin),
+            "refusals also have CORS headers"
+        );
     }
 }
 
 #[tokio::test]
-async fn what_a_program_was_to_look_at_is_not_served_without_it() {
+async fn routes_that_require_an_unsupported_extension_are_not_served() {
     let simulator = Simulator::start(&[]).await;
     let open = GATEWAY.to_owned()
         + &openai("openai", &simulator.address())
@@ -149,10 +157,10 @@ async fn what_a_program_was_to_look_at_is_not_served_without_it() {
         ("ai-eg-eep-tollgate", "Gateway tollgate", 200, "Envoy AI Gateway's extension, which is built in"),
     ] {
         fs::write(gateway.file(), open.clone() + &extension(name, target)).unwrap();
-        let is_told = !name.starts_with("ai-");
+        let is_reported = !name.starts_with("ai-");
         until(why, async || {
-            let told = gateway.admin_json("/v1/status").await["config"]["problems"].to_string();
-            let is_in_force = told.contains("no extensions") == is_told;
+            let problems = gateway.admin_json("/v1/status").await["config"]["problems"].to_string();
+            let is_in_force = problems.contains("no extensions") == is_reported;
             (is_in_force && gateway.send(&TestRequest::chat("checked")).await.status == checked).then_some(())
         })
         .await;

@@ -8,7 +8,7 @@ mod picker;
 mod server;
 
 use messages::{Kind, ProcessingRequest, Request};
-use picker::{Picker, Says};
+use picker::{Decision, Picker};
 use server::Server;
 use tollgate_harness::manifest::{GATEWAY, route};
 use tollgate_harness::{Gateway, TestRequest, until};
@@ -58,12 +58,12 @@ endpoints: [{{addresses: [127.0.0.1]}}]
 }
 
 #[tokio::test]
-async fn the_server_with_the_least_to_do_gets_the_request() {
+async fn the_least_loaded_server_gets_the_request() {
     let (one, other) = (Server::start().await, Server::start().await);
     let gateway = Gateway::start(&(GATEWAY.to_owned() + &pool(&[one.port, other.port], ""))).await;
     for (busy, idle) in [(&one, &other), (&other, &one)] {
-        busy.is_busy(20);
-        idle.is_busy(0);
+        busy.set_queue_length(20);
+        idle.set_queue_length(0);
         // The gateway learns the servers' metrics shortly after the first request.
         until("the metrics", async || {
             for _ in 0..8 {
@@ -72,17 +72,17 @@ async fn the_server_with_the_least_to_do_gets_the_request() {
             (busy.chats().is_empty() && idle.chats().len() == 8).then_some(())
         })
         .await;
-        for ask in
+        for request in
             [TestRequest::chat("m"), TestRequest::messages("m"), TestRequest::chat("n").with("user", "x")]
         {
-            gateway.send(&ask).await.expect(200);
+            gateway.send(&request).await.expect(200);
         }
         assert_eq!((busy.chats().len(), idle.chats().len()), (0, 3));
     }
     // A stopped server causes no request to fail.
     let port = one.port;
     drop(one);
-    other.is_busy(20);
+    other.set_queue_length(20);
     for _ in 0..5 {
         gateway.send(&TestRequest::chat("m")).await.expect(200);
     }
@@ -98,37 +98,38 @@ fn text(message: &ProcessingRequest, namespace: &str, name: &str) -> Option<Stri
 }
 
 #[tokio::test]
-async fn an_endpoint_picker_says_who_gets_the_request() {
+async fn the_endpoint_picker_selects_the_server() {
     let (picker, one, other) = (Picker::start().await, Server::start().await, Server::start().await);
     // The second server is not in the pool, but the picker's choice takes precedence.
     let manifest = GATEWAY.to_owned() + &pool(&[one.port], &picked_by(picker.port, ""));
     let gateway = Gateway::start(&manifest).await;
     let (first, second) = (format!("127.0.0.1:{}", one.port), format!("127.0.0.1:{}", other.port));
-    let nobody = "127.0.0.1:1";
+    let unreachable = "127.0.0.1:1";
     for (picked, served, by) in [
         (first.clone(), &first, &one),
         (second.clone(), &second, &other),
-        (format!("{nobody},{second}"), &second, &other),
+        (format!("{unreachable},{second}"), &second, &other),
     ] {
-        picker.says(Says::Pick(picked.clone()));
-        let answer = gateway.send(&TestRequest::messages("m").header("x-gone", "1")).await.expect(200);
-        assert_eq!(answer.json()["content"][0]["text"], "It is a cod.", "in the client's dialect");
+        picker.set_decision(Decision::Pick(picked.clone()));
+        let response = gateway.send(&TestRequest::messages("m").header("x-gone", "1")).await.expect(200);
+        assert_eq!(response.json()["content"][0]["text"], "It is a cod.", "in the client's dialect");
         let (headers, body) = by.chats().pop().unwrap_or_else(|| panic!("{picked}: no request arrived"));
         assert_eq!(body["messages"][0]["content"], "How much is the fish?", "as the server reads it");
         assert_eq!(
             (headers.get("x-picked").unwrap(), headers.get("x-gone")),
             (&"yes".parse().unwrap(), None)
         );
-        let is_told = |message: &ProcessingRequest| {
+        let reports_endpoint = |message: &ProcessingRequest| {
             let name = "x-gateway-destination-endpoint-served";
             matches!(message.request, Some(Request::ResponseHeaders(_)))
                 && text(message, "envoy.lb", name).as_ref() == Some(served)
         };
-        until("the served endpoint's report", async || picker.has_heard(is_told).then_some(())).await;
-        picker.heard();
+        until("the served endpoint's report", async || picker.has_received(reports_endpoint).then_some(()))
+            .await;
+        picker.take_received();
     }
     for status in [429, 503] {
-        picker.says(Says::Refuse(status));
+        picker.set_decision(Decision::Refuse(status));
         let refused = gateway.send(&TestRequest::messages("m")).await.expect(u16::try_from(status).unwrap());
         assert_eq!(refused.json()["type"], "error", "in the client's dialect");
     }
@@ -136,7 +137,7 @@ async fn an_endpoint_picker_says_who_gets_the_request() {
 }
 
 #[tokio::test]
-async fn without_its_picker_a_pool_is_closed_or_open_as_it_says() {
+async fn failure_mode_applies_when_the_picker_is_down() {
     let server = Server::start().await;
     for (more, status, served) in [("", 502, 0), (", failureMode: FailOpen", 200, 1)] {
         let picker = picked_by(1, more); // Nothing listens on this port.

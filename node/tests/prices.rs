@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 const CLIENTS: usize = 8;
 
 /// Returns the output of a script in `python/`, or `None` if Python is unavailable.
-fn printed(test: &str, script: &str, arguments: &[(&str, &str)]) -> Option<String> {
+fn run_script(test: &str, script: &str, arguments: &[(&str, &str)]) -> Option<String> {
     match Venv::prepare("prices") {
         Ok(venv) => {
             let script = Script { name: script, environment: arguments, timeout: TIMEOUT };
@@ -49,34 +49,39 @@ fn printed(test: &str, script: &str, arguments: &[(&str, &str)]) -> Option<Strin
 #[test]
 fn the_built_in_prices_are_those_of_the_package() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crds/src/compile/quota/built_in.txt");
-    let kept = std::fs::read_to_string(&file).unwrap();
-    let renewed = std::env::var("UPDATE_GOLDEN").is_ok();
-    let day = kept.lines().find_map(|line| line.strip_prefix("source ")?.rsplit_once(' ')).unwrap().1;
-    let day = if renewed { "" } else { day };
-    let Some(made) = printed("the_built_in_prices", "price_table.py", &[("PRICES_OF", day)]) else { return };
-    if renewed {
-        std::fs::write(&file, made).unwrap();
+    let committed = std::fs::read_to_string(&file).unwrap();
+    let updating = std::env::var("UPDATE_GOLDEN").is_ok();
+    let day = committed.lines().find_map(|line| line.strip_prefix("source ")?.rsplit_once(' ')).unwrap().1;
+    let day = if updating { "" } else { day };
+    let Some(generated) = run_script("the_built_in_prices", "price_table.py", &[("PRICES_OF", day)]) else {
+        return;
+    };
+    if updating {
+        std::fs::write(&file, generated).unwrap();
     } else {
-        assert!(made == kept, "built_in.txt is not what the pinned package says: see the top of this file");
+        assert!(
+            generated == committed,
+            "built_in.txt is not what the pinned package says: see the top of this file"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_ledger_books_what_the_package_makes_of_the_same_answers() {
-    let Some(cases) = printed("the_ledger_books", "price_cases.py", &[]) else { return };
+async fn ledger_costs_match_the_package() {
+    let Some(cases) = run_script("the_ledger_books", "price_cases.py", &[]) else { return };
     let cases: Vec<Value> = cases.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(cases.len() > 1_000, "{}", cases.len());
     let google = TokenEndpoint::start(3_600).await;
     let gateway = Gateway::start(&manifest(&upstream().await, &google)).await;
 
-    let mut waiting = cases.iter().map(asked);
+    let mut waiting = cases.iter().map(request_for);
     let mut running = JoinSet::new();
     loop {
         while running.len() < CLIENTS
-            && let Some(ask) = waiting.next()
+            && let Some(request) = waiting.next()
         {
             let client = gateway.client;
-            running.spawn(async move { client.send(&ask).await.expect(200).status });
+            running.spawn(async move { client.send(&request).await.expect(200).status });
         }
         let Some(done) = running.join_next().await else { break };
         done.unwrap();
@@ -94,23 +99,23 @@ async fn the_ledger_books_what_the_package_makes_of_the_same_answers() {
         (requests == cases.len() as u64).then_some(rows)
     })
     .await;
-    let booked = rows.as_array().unwrap().iter().map(|row| {
+    let recorded = rows.as_array().unwrap().iter().map(|row| {
         let text = |field: &str| row[field].as_str().unwrap().to_owned();
         ((text("backend"), text("model")), row["cost_nano_usd"].as_u64().unwrap())
     });
-    let booked: BTreeMap<_, _> = booked.collect();
+    let recorded: BTreeMap<_, _> = recorded.collect();
     let differ: Vec<String> = expected
         .iter()
-        .filter(|(key, cost)| booked.get(key) != Some(cost))
-        .map(|(key, cost)| format!("{key:?}: {cost} by the package, {:?} in the ledger", booked.get(key)))
+        .filter(|(key, cost)| recorded.get(key) != Some(cost))
+        .map(|(key, cost)| format!("{key:?}: {cost} by the package, {:?} in the ledger", recorded.get(key)))
         .collect();
     assert!(differ.is_empty(), "{} of {} differ:\n{}", differ.len(), expected.len(), differ.join("\n"));
 }
 
 /// Builds the client request for a case.
-fn asked(case: &Value) -> TestRequest {
+fn request_for(case: &Value) -> TestRequest {
     let model = case["model"].as_str().unwrap();
-    let ask = match case["ask"].as_str().unwrap() {
+    let request = match case["ask"].as_str().unwrap() {
         "chat" => TestRequest::chat(model),
         "responses" => {
             TestRequest::post("/v1/responses", json!({"model": model, "input": "Hello?"}).to_string())
@@ -126,7 +131,9 @@ fn asked(case: &Value) -> TestRequest {
         }
         other => panic!("{other}"),
     };
-    ask.header("x-wanted", case["backend"].as_str().unwrap()).header("x-answer", &case["answer"].to_string())
+    request
+        .header("x-wanted", case["backend"].as_str().unwrap())
+        .header("x-answer", &case["answer"].to_string())
 }
 
 /// Starts a provider that responds with the value of the request's `x-answer` header.
@@ -135,13 +142,13 @@ async fn upstream() -> String {
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(answer)));
+            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(respond)));
         }
     });
     address
 }
 
-async fn answer(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn respond(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
     let (head, body) = request.into_parts();
     let _the_gateway_sends_all = body.collect().await;
     let body = Bytes::copy_from_slice(head.headers["x-answer"].as_bytes());

@@ -11,7 +11,7 @@ use tollgate_harness::tls::{Authority, TlsTerminator};
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// Builds a Gateway that uses `proxy`. `annotation` is added to its GatewayConfig.
-fn by_way_of(proxy: &Proxy, annotation: &str) -> String {
+fn gateway_with_proxy(proxy: &Proxy, annotation: &str) -> String {
     let gateway = GATEWAY.replace(
         "kind: Gateway\nmetadata: {name: tollgate}",
         "kind: Gateway\nmetadata: {name: tollgate, annotations: {aigateway.envoyproxy.io/gateway-config: out}}",
@@ -30,19 +30,19 @@ fn login(name: &str, password: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_forward_proxy_is_asked_for_a_tunnel() {
+async fn requests_are_tunnelled_through_a_forward_proxy() {
     let simulator = Simulator::start(&[]).await;
     let proxy = Proxy::start(None).await;
-    let beside = openai("beside", &simulator.address()).replacen(
+    let direct = openai("beside", &simulator.address()).replacen(
         "metadata: {name: beside}",
         "metadata: {name: beside, annotations: {tollgate.dev/forward-proxy: none}}",
         1,
     );
     let rules = ["one", "forbidden", "beside"].map(|name| rule(name, &format!("{{name: {name}}}"), ""));
-    let manifest = by_way_of(&proxy, "")
+    let manifest = gateway_with_proxy(&proxy, "")
         + &openai("one", &simulator.address())
         + &openai("forbidden", "127.0.0.1:1")
-        + &beside
+        + &direct
         + &route("all", "", &rules.concat());
     let gateway = Gateway::start(&manifest).await;
     gateway.send(&TestRequest::chat("one").streamed()).await.expect(200);
@@ -54,24 +54,24 @@ async fn a_forward_proxy_is_asked_for_a_tunnel() {
 }
 
 #[tokio::test]
-async fn a_proxy_may_want_a_login() {
+async fn proxy_authentication_is_supported() {
     let simulator = Simulator::start(&[]).await;
     let proxy = Proxy::start(Some("gateway:s&cret")).await;
     let rest = openai("one", &simulator.address()) + &route("all", "", &rule("gpt", "{name: one}", ""));
-    let named = by_way_of(&proxy, "tollgate.dev/forward-proxy-secret: login");
+    let named = gateway_with_proxy(&proxy, "tollgate.dev/forward-proxy-secret: login");
     #[rustfmt::skip]
     let cases = [
         // manifest                                                status  what the log says
         (named.clone() + &login("login", "s&cret") + &rest,        200,    ""),
         (named + &login("login", "wr&ng") + &rest,                 502,    "the credentials were rejected"),
-        (by_way_of(&proxy, "") + &rest,                            502,    "proxy authentication is required"),
+        (gateway_with_proxy(&proxy, "") + &rest,                            502,    "proxy authentication is required"),
     ];
-    for (manifest, status, told) in cases {
+    for (manifest, status, expected_log) in cases {
         let variables = [("RUST_LOG", "tollgate=debug")];
         let gateway =
             Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
         gateway.send(&TestRequest::chat("gpt")).await.expect(status);
-        until(told, async || gateway.process.output().contains(told).then_some(())).await;
+        until(expected_log, async || gateway.process.output().contains(expected_log).then_some(())).await;
         let shown = gateway.process.output() + &gateway.admin_json("/v1/status").await.to_string();
         assert!(!shown.contains("s&cret") && !shown.contains("wr&ng"), "{shown}");
     }
@@ -79,7 +79,7 @@ async fn a_proxy_may_want_a_login() {
 
 /// `HTTPS_PROXY` and `NO_PROXY` have their conventional meaning.
 #[tokio::test]
-async fn routes_of_the_environment_take_its_proxy() {
+async fn routes_from_the_environment_use_https_proxy() {
     let simulator = Simulator::start(&[]).await;
     let proxy = Proxy::start(Some("gateway:s@cret")).await;
     let authority = Authority::new();
@@ -91,7 +91,7 @@ async fn routes_of_the_environment_take_its_proxy() {
     std::fs::write(&roots, authority.pem()).unwrap();
     let through = format!("http://gateway:s%40cret@{}", proxy.address);
     let there = format!("up.test:{}", front.port);
-    for (host, asked) in [("up.test", vec![there]), ("localhost", vec![])] {
+    for (host, targets) in [("up.test", vec![there]), ("localhost", vec![])] {
         let url = format!("https://{host}:{}/v1", front.port);
         let variables = [
             ("OPENAI_API_KEY", "k"),
@@ -102,7 +102,7 @@ async fn routes_of_the_environment_take_its_proxy() {
         ];
         let gateway = Gateway::with(Settings { manifest: "", arguments: &[], variables: &variables }).await;
         gateway.send(&TestRequest::chat("gpt")).await.expect(200);
-        assert_eq!(proxy.take_targets(), asked, "{host}");
+        assert_eq!(proxy.take_targets(), targets, "{host}");
         gateway.send(&TestRequest::chat("tollgate-demo")).await.expect(200);
         assert!(proxy.take_targets().is_empty(), "the demo model is local");
     }
@@ -110,13 +110,13 @@ async fn routes_of_the_environment_take_its_proxy() {
 
 /// The token endpoints are also behind the proxy.
 #[tokio::test]
-async fn tokens_are_had_by_the_way_of_their_backend() {
+async fn token_requests_use_the_proxy_of_their_backend() {
     let simulator = Simulator::start(&[]).await;
     let proxy = Proxy::start(None).await;
     let clouds = CloudMocks::start(Duration::from_hours(1)).await;
     let credentials =
         format!("{{clientID: an-app, tenantID: a-tenant, oidcExchangeToken: {{{}}}}}", clouds.exchange());
-    let manifest = by_way_of(&proxy, "")
+    let manifest = gateway_with_proxy(&proxy, "")
         + &backend("azure", "{name: AzureOpenAI, version: v1}", &simulator.address())
         + "---\napiVersion: v1\nkind: Secret\nmetadata: {name: client}\nstringData: {client-secret: \"s&cret\"}\n"
         + &format!(
@@ -125,8 +125,8 @@ async fn tokens_are_had_by_the_way_of_their_backend() {
              targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: azure}}]\n"
         )
         + &route("all", "", &rule("gpt", "{name: azure}", ""));
-    let said = clouds.variables();
-    let variables: Vec<_> = said.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    let cloud_variables = clouds.variables();
+    let variables: Vec<_> = cloud_variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let gateway =
         Gateway::with(Settings { manifest: &manifest, arguments: &[], variables: &variables }).await;
     gateway.send(&TestRequest::chat("gpt")).await.expect(200);

@@ -13,7 +13,7 @@ fn manifest(simulator: &Simulator) -> String {
         + "---\nkind: Budget\nmetadata: {name: all}\nspec: {unit: requests, limit: 1000, window: {lifetime: true}}\n"
 }
 
-async fn served(node: &Gateway) {
+async fn wait_until_serving(node: &Gateway) {
     until("a response", async || (node.send(&TestRequest::chat("sim")).await.status == 200).then_some(()))
         .await;
 }
@@ -29,15 +29,15 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn survivors_go_on_without_the_majority_when_told_twice() {
+async fn survivors_recover_without_a_majority_after_confirmation() {
     let simulator = Simulator::start(&[]).await;
     let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
     cluster.add_learner().await;
     for node in cluster.running() {
-        served(node).await;
+        wait_until_serving(node).await;
     }
-    for place in [3, 2] {
-        cluster.nodes[place].as_ref().unwrap().ledger_row("sim", 4).await;
+    for index in [3, 2] {
+        cluster.nodes[index].as_ref().unwrap().ledger_row("sim", 4).await;
     }
     let admin = cluster.nodes[2].as_ref().unwrap().admin.address.to_string();
     let (code, output) = recover(&admin, &["--confirm"]).await;
@@ -52,27 +52,27 @@ async fn survivors_go_on_without_the_majority_when_told_twice() {
     let (code, output) = recover(&admin, &["--confirm"]).await;
     assert!(code == 0 && output.contains("counted as spent"), "{output}");
 
-    let left = cluster.nodes[2].as_ref().unwrap();
-    served(left).await;
-    assert_eq!(left.ledger_row("sim", 5).await["requests"], 5, "the ledger is complete");
-    assert_eq!(left.admin_json("/v1/nodes").await.as_array().unwrap().len(), 1);
-    assert_eq!(left.admin_json("/v1/regions").await[0]["voters"], 1);
+    let survivor = cluster.nodes[2].as_ref().unwrap();
+    wait_until_serving(survivor).await;
+    assert_eq!(survivor.ledger_row("sim", 5).await["requests"], 5, "the ledger is complete");
+    assert_eq!(survivor.admin_json("/v1/nodes").await.as_array().unwrap().len(), 1);
+    assert_eq!(survivor.admin_json("/v1/regions").await[0]["voters"], 1);
 }
 
 #[tokio::test]
-async fn a_node_that_starts_without_a_majority_says_so_and_can_be_recovered() {
+async fn a_node_started_without_a_majority_is_unready_and_recoverable() {
     let simulator = Simulator::start(&[]).await;
     let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
-    served(cluster.nodes[1].as_ref().unwrap()).await;
+    wait_until_serving(cluster.nodes[1].as_ref().unwrap()).await;
     let (mut admin, mut client) = cluster.nodes[1].as_ref().map(|node| (node.admin, node.client)).unwrap();
-    (0..3).for_each(|place| cluster.kill(place));
+    (0..3).for_each(|index| cluster.kill(index));
     // No other test binds ports on this address.
     admin.address.set_ip([127, 0, 0, 77].into());
     client.address.set_ip([127, 0, 0, 77].into());
     let (at, listen) = (admin.address.to_string(), client.address.to_string());
     let data = cluster.data(1).to_str().unwrap();
-    let words = ["run", "--data", data, "--cluster", "127.0.0.1:0", "--admin", &at, "--listen", &listen];
-    let mut node = Process::start(&words, &[]);
+    let arguments = ["run", "--data", data, "--cluster", "127.0.0.1:0", "--admin", &at, "--listen", &listen];
+    let mut node = Process::start(&arguments, &[]);
     node.announced("this node is starting: ").await;
     admin.send(&TestRequest::get("/healthz")).await.expect(200);
     assert!(admin.send(&TestRequest::get("/readyz")).await.expect(503).text().contains("no majority"));
@@ -85,16 +85,16 @@ async fn a_node_that_starts_without_a_majority_says_so_and_can_be_recovered() {
 }
 
 #[tokio::test]
-async fn a_node_whose_log_lost_its_end_says_so_and_catches_up() {
+async fn a_node_with_a_truncated_log_reports_it_and_catches_up() {
     let simulator = Simulator::start(&[]).await;
     let mut cluster = Cluster::start(1, &manifest(&simulator)).await;
     cluster.add().await;
-    served(cluster.nodes[1].as_ref().unwrap()).await;
+    wait_until_serving(cluster.nodes[1].as_ref().unwrap()).await;
     cluster.stop(1).await;
     let (store, earlier) = (cluster.data(1).join("log/sled"), cluster.data(1).join("earlier"));
     copy(&store, &earlier);
     cluster.restart(1).await;
-    served(cluster.nodes[1].as_ref().unwrap()).await;
+    wait_until_serving(cluster.nodes[1].as_ref().unwrap()).await;
     cluster.nodes[1].as_ref().unwrap().ledger_row("sim", 2).await;
     cluster.kill(1);
     std::fs::remove_dir_all(&store).unwrap();
@@ -107,6 +107,6 @@ async fn a_node_whose_log_lost_its_end_says_so_and_catches_up() {
         "{}",
         node.process.output()
     );
-    served(node).await;
+    wait_until_serving(node).await;
     assert_eq!(node.ledger_row("sim", 3).await["requests"], 3);
 }

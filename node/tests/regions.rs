@@ -27,24 +27,24 @@ async fn start(regions: &[&'static str], more: &str) -> (Simulator, Cluster) {
     (simulator, cluster)
 }
 
-fn node(cluster: &Cluster, place: usize) -> &Gateway {
-    cluster.nodes[place].as_ref().expect("it runs")
+fn node(cluster: &Cluster, index: usize) -> &Gateway {
+    cluster.nodes[index].as_ref().expect("it runs")
 }
 
-async fn lease_from(cluster: &Cluster, places: &[usize], whom: &str) {
-    for place in places {
+async fn wait_for_lease_source(cluster: &Cluster, indexes: &[usize], source: &str) {
+    for index in indexes {
         let from =
-            async || node(cluster, *place).admin_json("/v1/status").await["cluster"]["wallet"]["from"].take();
-        until(whom, async || (from().await == whom).then_some(())).await;
+            async || node(cluster, *index).admin_json("/v1/status").await["cluster"]["wallet"]["from"].take();
+        until(source, async || (from().await == source).then_some(())).await;
     }
 }
 
 /// Waits until the `us` region satisfies the predicate. Some changes happen only after 30 seconds without contact.
-async fn us(cluster: &Cluster, is_so: impl Fn(&Value) -> bool) -> Value {
+async fn wait_for_us_region(cluster: &Cluster, predicate: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + Duration::from_mins(2);
     loop {
         let region = node(cluster, 0).admin_json("/v1/regions").await[1].take();
-        if is_so(&region) {
+        if predicate(&region) {
             return region;
         }
         assert!(Instant::now() < deadline, "{region}");
@@ -57,35 +57,36 @@ fn chat(user: &str) -> TestRequest {
 }
 
 /// Gets `count` successful responses from these nodes in round-robin order.
-async fn spend(cluster: &Cluster, places: &[usize], user: &str, count: u64) {
-    for (_, place) in (0..count).zip(places.iter().cycle()) {
+async fn spend(cluster: &Cluster, indexes: &[usize], user: &str, count: u64) {
+    for (_, index) in (0..count).zip(indexes.iter().cycle()) {
         until("a response", async || {
-            (node(cluster, *place).send(&chat(user)).await.status == 200).then_some(())
+            (node(cluster, *index).send(&chat(user)).await.status == 200).then_some(())
         })
         .await;
     }
 }
 
 /// Waits for a refusal with `status`, and checks that no request succeeds meanwhile.
-async fn refused(cluster: &Cluster, place: usize, user: &str, status: u16) {
+async fn assert_refused(cluster: &Cluster, index: usize, user: &str, status: u16) {
     until("a refusal", async || {
-        let answer = node(cluster, place).send(&chat(user)).await;
-        assert_ne!(answer.status, 200, "{user} has no budget left");
-        (answer.status == status).then_some(())
+        let response = node(cluster, index).send(&chat(user)).await;
+        assert_ne!(response.status, 200, "{user} has no budget left");
+        (response.status == status).then_some(())
     })
     .await;
 }
 
-async fn command(cluster: &Cluster, place: usize, words: &[&str]) -> (i32, String) {
-    Process::run(&[words, &["--admin", &node(cluster, place).admin.address.to_string()]].concat(), &[]).await
+async fn command(cluster: &Cluster, index: usize, arguments: &[&str]) -> (i32, String) {
+    Process::run(&[arguments, &["--admin", &node(cluster, index).admin.address.to_string()]].concat(), &[])
+        .await
 }
 
 #[tokio::test]
-async fn a_region_goes_on_alone_and_gives_all_back_when_it_shrinks() {
+async fn a_region_serves_while_isolated_and_returns_its_quota_when_it_shrinks() {
     let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
-    lease_from(&cluster, &[1, 2, 3], "region").await;
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
     spend(&cluster, &[1, 0, 2, 3], "alice", LIMIT).await;
-    refused(&cluster, 2, "alice", 429).await;
+    assert_refused(&cluster, 2, "alice", 429).await;
     let (_, shown) = command(&cluster, 0, &["status"]).await;
     assert!(
         shown.contains("open") && shown.contains("6 of default/each") && shown.contains(" min"),
@@ -94,7 +95,7 @@ async fn a_region_goes_on_alone_and_gives_all_back_when_it_shrinks() {
 
     cluster.kill(0);
     spend(&cluster, &[1, 2, 3], "bob", ADVANCE).await;
-    refused(&cluster, 2, "bob", 503).await;
+    assert_refused(&cluster, 2, "bob", 503).await;
     node(&cluster, 2).admin.send(&TestRequest::get("/readyz")).await.expect(200);
     cluster.kill(1); // It founded the group, and leads it.
     spend(&cluster, &[2, 3], "carol", ADVANCE).await;
@@ -102,53 +103,56 @@ async fn a_region_goes_on_alone_and_gives_all_back_when_it_shrinks() {
     cluster.restart(0).await;
     cluster.restart(1).await;
     spend(&cluster, &[0], "bob", LIMIT - ADVANCE).await;
-    refused(&cluster, 3, "bob", 429).await;
+    assert_refused(&cluster, 3, "bob", 429).await;
 
     assert_eq!(command(&cluster, 3, &["node", "leave"]).await.0, 0);
-    us(&cluster, |region| region["quota"].is_null() && region["nodes"] == 2).await;
+    wait_for_us_region(&cluster, |region| region["quota"].is_null() && region["nodes"] == 2).await;
     spend(&cluster, &[1, 2], "carol", LIMIT - ADVANCE).await;
-    refused(&cluster, 0, "carol", 429).await;
+    assert_refused(&cluster, 0, "carol", 429).await;
     assert_eq!(node(&cluster, 0).ledger_row("sim", 3 * LIMIT).await["requests"], 3 * LIMIT);
 }
 
 #[tokio::test]
-async fn a_group_replaces_a_voter_and_its_nodes_outlive_it() {
+async fn a_regional_group_replaces_a_voter_and_its_nodes_survive_its_loss() {
     let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
-    let first = us(&cluster, |region| region["quota"] == "open").await["quota_voters"].take();
+    let first = wait_for_us_region(&cluster, |region| region["quota"] == "open").await["quota_voters"].take();
     cluster.regions.push("us");
     cluster.add().await;
-    lease_from(&cluster, &[4], "region").await;
+    wait_for_lease_source(&cluster, &[4], "region").await;
     spend(&cluster, &[4], "alice", 1).await;
     cluster.kill(1);
     spend(&cluster, &[4], "alice", LIMIT - 1).await; // It is no member, and finds the new leader.
-    us(&cluster, |region| region["quota_voters"][0] == first[1]).await;
+    wait_for_us_region(&cluster, |region| region["quota_voters"][0] == first[1]).await;
 
     cluster.kill(2);
     cluster.kill(3);
     spend(&cluster, &[4], "bob", LIMIT - ADVANCE).await;
-    lease_from(&cluster, &[4], "cluster").await;
-    let (code, said) = command(&cluster, 0, &["region", "release", "us"]).await;
-    assert!(code == 1 && said.contains("nothing is withheld"), "{said}");
+    wait_for_lease_source(&cluster, &[4], "cluster").await;
+    let (code, output) = command(&cluster, 0, &["region", "release", "us"]).await;
+    assert!(code == 1 && output.contains("nothing is withheld"), "{output}");
     for name in ["node-1", "node-2", "node-3"] {
         until("forgotten", async || {
             (command(&cluster, 0, &["node", "forget", name]).await.0 == 0).then_some(())
         })
         .await;
     }
-    assert_eq!(us(&cluster, |region| region["quota"] == "lost").await["withheld"][0]["amount"], ADVANCE);
-    refused(&cluster, 4, "bob", 429).await;
+    assert_eq!(
+        wait_for_us_region(&cluster, |region| region["quota"] == "lost").await["withheld"][0]["amount"],
+        ADVANCE
+    );
+    assert_refused(&cluster, 4, "bob", 429).await;
     assert_eq!(command(&cluster, 0, &["region", "release", "us"]).await.0, 0);
     spend(&cluster, &[4], "bob", ADVANCE).await;
-    refused(&cluster, 0, "bob", 429).await;
+    assert_refused(&cluster, 0, "bob", 429).await;
 }
 
 #[tokio::test]
-async fn a_reserve_needs_no_group() {
+async fn a_regional_reserve_needs_no_raft_group() {
     let (_simulator, cluster) = start(&["eu", "us"], ", reserved: {us: 10}").await;
     spend(&cluster, &[0], "alice", LIMIT - 10).await;
-    refused(&cluster, 0, "alice", 429).await;
+    assert_refused(&cluster, 0, "alice", 429).await;
     spend(&cluster, &[1], "alice", 10).await;
-    refused(&cluster, 1, "alice", 429).await;
+    assert_refused(&cluster, 1, "alice", 429).await;
     assert_eq!(node(&cluster, 1).admin_json("/v1/budgets").await["budgets"][0]["reserved"]["us"], 10);
     node(&cluster, 0).ledger_row("sim", LIMIT).await;
     assert_eq!(

@@ -48,7 +48,7 @@ async fn a_gzip_body_is_limited_after_decompression() {
 }
 
 #[tokio::test]
-async fn a_key_in_the_query_authenticates_and_goes_no_further() {
+async fn a_key_in_the_query_authenticates_and_is_not_forwarded() {
     let (gateway, mock) = start().await;
     let request = Format::Gemini.request("m", &"word ".repeat(100_000), false);
     let with_key = |key: &str| TestRequest { path: format!("{}?key={key}", request.path), ..request.clone() };

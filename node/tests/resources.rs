@@ -12,8 +12,8 @@ use tollgate_harness::{Client, Gateway, Process, Simulator, TestRequest, until};
 const KEY: &str = "key-of-the-backend";
 
 /// Defines one model, `model`, whose upstream name is `upstream_model`.
-fn manifest(simulator: &Simulator, called: &str) -> String {
-    let backends = format!("{{name: one, modelNameOverride: \"{called}\"}}");
+fn manifest(simulator: &Simulator, upstream_model: &str) -> String {
+    let backends = format!("{{name: one, modelNameOverride: \"{upstream_model}\"}}");
     GATEWAY.to_owned()
         + &openai("one", &simulator.address())
         + &route("all", "", &rule("model", &backends, ""))
@@ -25,10 +25,10 @@ async fn tollgate(gateway: &Client, arguments: &[&str]) -> (i32, String) {
     Process::run(&arguments, &[("CALLED", "from-a-variable")]).await
 }
 
-async fn listed(client: &Client, model: &str, is_there: bool) {
+async fn wait_for_listing(client: &Client, model: &str, is_listed: bool) {
     until(model, async || {
-        let answer = client.send(&TestRequest::get("/v1/models")).await;
-        (answer.text().contains(model) == is_there).then_some(())
+        let response = client.send(&TestRequest::get("/v1/models")).await;
+        (response.text().contains(model) == is_listed).then_some(())
     })
     .await;
 }
@@ -44,7 +44,7 @@ fn is_in_files(folder: &Path, bytes: &[u8]) -> bool {
 }
 
 #[tokio::test]
-async fn what_is_applied_is_served_on_every_node() {
+async fn applied_resources_are_served_on_every_node() {
     let simulator = Simulator::start(&[]).await;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("all.yaml");
@@ -54,7 +54,7 @@ async fn what_is_applied_is_served_on_every_node() {
     let variables = [("TOLLGATE_DATA", data.to_str().unwrap())];
 
     let mut first = Gateway::with(Settings { variables: &variables, ..Settings::default() }).await;
-    listed(&first.client, "tollgate-demo", true).await;
+    wait_for_listing(&first.client, "tollgate-demo", true).await;
     let token = fs::read_to_string(data.join("join-token")).unwrap();
     let cluster = first.process.announced("cluster on ").await;
     let cluster = cluster.trim_end_matches(',');
@@ -65,7 +65,7 @@ async fn what_is_applied_is_served_on_every_node() {
 
     let (code, output) = tollgate(&first.admin, &["apply", "-f", file, "--dry-run"]).await;
     assert!(code == 0 && output.contains("AIGatewayRoute default/all created (dry run)"), "{output}");
-    listed(&first.client, "tollgate-demo", true).await;
+    wait_for_listing(&first.client, "tollgate-demo", true).await;
     let (code, output) = tollgate(&first.admin, &["apply", "-f", file]).await;
     assert!(code == 0 && output.contains("AIGatewayRoute default/all created"), "{output}");
     // Check before any request, because the ledger then records the upstream model name.
@@ -74,7 +74,7 @@ async fn what_is_applied_is_served_on_every_node() {
     // environment.
     first.send(&TestRequest::chat("model")).await.expect(200);
     assert_eq!(simulator.model("from-a-variable").await["requests"], 1);
-    listed(&second.client, "tollgate-demo", false).await;
+    wait_for_listing(&second.client, "tollgate-demo", false).await;
     second.send(&TestRequest::chat("model")).await.expect(200);
     let (code, output) = tollgate(&second.admin, &["apply", "-f", file]).await;
     assert!(code == 0 && output.contains("AIGatewayRoute default/all unchanged"), "{output}");
@@ -93,17 +93,17 @@ async fn what_is_applied_is_served_on_every_node() {
     // A deletion on one node applies to all.
     let (code, output) = tollgate(&second.admin, &["delete", "aigatewayroute", "all"]).await;
     assert!(code == 0 && output.contains("AIGatewayRoute default/all deleted"), "{output}");
-    listed(&first.client, "\"model\"", false).await;
+    wait_for_listing(&first.client, "\"model\"", false).await;
     let (code, output) = tollgate(&first.admin, &["get", "aigatewayroute", "all"]).await;
     assert!(code == 1 && output.contains("there is no"), "{output}");
     drop(second);
 }
 
 #[tokio::test]
-async fn a_budget_alone_takes_no_route_away() {
+async fn applying_only_a_budget_keeps_the_default_routes() {
     let gateway = Gateway::with(Settings::default()).await;
-    let ask = TestRequest::chat("tollgate-demo").with("max_tokens", 8);
-    gateway.send(&ask).await.expect(200);
+    let request = TestRequest::chat("tollgate-demo").with("max_tokens", 8);
+    gateway.send(&request).await.expect(200);
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("budget.yaml");
     let budget = "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: all}\n\
@@ -112,15 +112,15 @@ async fn a_budget_alone_takes_no_route_away() {
     let (code, output) = tollgate(&gateway.admin, &["apply", "-f", file.to_str().unwrap()]).await;
     assert_eq!(code, 0, "{output}");
     let refused = until("the budget to be spent", async || {
-        let answer = gateway.send(&ask).await;
-        (answer.status != 200).then_some(answer)
+        let response = gateway.send(&request).await;
+        (response.status != 200).then_some(response)
     })
     .await;
     assert!(refused.status == 429 && refused.text().contains("Budget default/all"), "{refused:?}");
 }
 
 #[tokio::test]
-async fn a_node_that_comes_back_serves_what_the_store_has() {
+async fn a_restarted_node_serves_the_stored_configuration() {
     let simulator = Simulator::start(&[]).await;
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
@@ -152,21 +152,21 @@ async fn a_node_that_comes_back_serves_what_the_store_has() {
 }
 
 #[tokio::test]
-async fn what_can_not_be_taken_changes_nothing_and_says_why() {
+async fn rejected_changes_have_no_effect_and_report_the_cause() {
     let simulator = Simulator::start(&[]).await;
     let text = manifest(&simulator, "first");
     let gateway = Gateway::start(&text).await;
-    let yaml = |ask: TestRequest| ask.header("content-type", "application/yaml");
+    let yaml = |request: TestRequest| request.header("content-type", "application/yaml");
     let put = |text: &str| TestRequest::post("/v1/resources", text.to_owned());
     let map =
         |name: &str| format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{a: b}}\n");
     let dangling = route("new", "", &rule("other", "{name: absent}", ""));
-    let taken = openai("one", "127.0.0.1:1");
+    let conflicting = openai("one", "127.0.0.1:1");
     #[rustfmt::skip]
     let rows = [
         // request                                    status  expected text
         (yaml(put(&(map("m") + &dangling))),          422,    "absent"),
-        (yaml(put(&(map("m") + "---\n" + &taken))),   422,    "one from files ("),
+        (yaml(put(&(map("m") + "---\n" + &conflicting))),   422,    "one from files ("),
         (yaml(put("kind: [")),                        422,    "expected valid YAML"),
         (yaml(put("# nothing\n")),                    400,    "at least one resource"),
         (put(&map("m")).header("content-type", ""),   415,    "application/yaml"),
@@ -174,9 +174,9 @@ async fn what_can_not_be_taken_changes_nothing_and_says_why() {
         (TestRequest::get("/v1/resources/secret/default/absent"), 404, "there is no"),
         (TestRequest::get("/v1/resources?kin=secret"),        400,    "`kin`"),
     ];
-    for (ask, status, word) in rows {
-        let answer = gateway.admin.send(&ask).await;
-        assert!(answer.status == status && answer.text().contains(word), "{word}: {answer:?}");
+    for (request, status, word) in rows {
+        let response = gateway.admin.send(&request).await;
+        assert!(response.status == status && response.text().contains(word), "{word}: {response:?}");
     }
     let all = gateway.admin_json("/v1/resources").await;
     assert!(!all.to_string().contains("\"m\"") && !all.to_string().contains(KEY), "{all}");

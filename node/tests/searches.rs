@@ -19,7 +19,7 @@ spec:
 ";
 
 /// Builds a provider's raw HTTP response, as JSON or as an event stream.
-fn answer(parts: &[serde_json::Value], streamed: bool) -> &'static str {
+fn canned(parts: &[serde_json::Value], streamed: bool) -> &'static str {
     let (kind, body) = if streamed {
         let event = |part: &serde_json::Value| {
             let name = part["type"].as_str().map_or(String::new(), |name| format!("event: {name}\n"));
@@ -30,18 +30,18 @@ fn answer(parts: &[serde_json::Value], streamed: bool) -> &'static str {
         ("application/json", parts[0].to_string())
     };
     let length = body.len();
-    let answer = format!("HTTP/1.1 200 OK\r\ncontent-type: {kind}\r\ncontent-length: {length}\r\n\r\n{body}");
-    Box::leak(answer.into_boxed_str()) // Must live until the test ends.
+    let reply = format!("HTTP/1.1 200 OK\r\ncontent-type: {kind}\r\ncontent-length: {length}\r\n\r\n{body}");
+    Box::leak(reply.into_boxed_str()) // Must live until the test ends.
 }
 
 fn message(searches: u64) -> [serde_json::Value; 4] {
     let usage = |searches: u64| json!({"input_tokens": 1_000, "output_tokens": 5, "server_tool_use": {"web_search_requests": searches}});
-    let whole = |searches| json!({"id": "m", "type": "message", "role": "assistant", "model": "claude", "content": [{"type": "text", "text": "Found."}], "stop_reason": "end_turn", "stop_sequence": null, "usage": usage(searches)});
-    let mut begun = whole(0);
-    begun["content"] = json!([]);
+    let complete = |searches| json!({"id": "m", "type": "message", "role": "assistant", "model": "claude", "content": [{"type": "text", "text": "Found."}], "stop_reason": "end_turn", "stop_sequence": null, "usage": usage(searches)});
+    let mut initial = complete(0);
+    initial["content"] = json!([]);
     [
-        whole(searches),
-        json!({"type": "message_start", "message": begun}),
+        complete(searches),
+        json!({"type": "message_start", "message": initial}),
         json!({"type": "message_delta", "delta": {"stop_reason": "end_turn", "stop_sequence": null}, "usage": usage(searches)}),
         json!({"type": "message_stop"}),
     ]
@@ -52,14 +52,14 @@ fn response() -> [serde_json::Value; 4] {
     let opened = json!({"id": "o", "type": "web_search_call", "status": "completed", "action": {"type": "open_page", "url": "https://a/b"}});
     let files = json!({"id": "f", "type": "file_search_call", "status": "completed", "queries": ["a"]});
     let usage = json!({"input_tokens": 1_000, "output_tokens": 5, "total_tokens": 1_005});
-    let whole = json!({"id": "resp_1", "object": "response", "status": "completed", "model": "gpt", "output": [search, opened, files], "usage": usage});
-    let begun =
+    let complete = json!({"id": "resp_1", "object": "response", "status": "completed", "model": "gpt", "output": [search, opened, files], "usage": usage});
+    let initial =
         json!({"id": "resp_1", "object": "response", "status": "in_progress", "model": "gpt", "output": []});
     [
-        whole.clone(),
-        json!({"type": "response.created", "sequence_number": 0, "response": begun}),
+        complete.clone(),
+        json!({"type": "response.created", "sequence_number": 0, "response": initial}),
         json!({"type": "response.output_item.done", "sequence_number": 1, "output_index": 0, "item": search}),
-        json!({"type": "response.completed", "sequence_number": 2, "response": whole}),
+        json!({"type": "response.completed", "sequence_number": 2, "response": complete}),
     ]
 }
 
@@ -74,7 +74,7 @@ fn generated() -> serde_json::Value {
 }
 
 #[tokio::test]
-async fn searches_are_in_the_bill() {
+async fn searches_are_billed() {
     let (claude, gpt, gemini) = (message(3), response(), [generated()]);
     let generate = |model: &str, method: &str| {
         let contents = json!({"contents": [{"role": "user", "parts": [{"text": "Look it up."}]}]});
@@ -83,18 +83,18 @@ async fn searches_are_in_the_bill() {
     #[rustfmt::skip]
     let cases = [
         // model,       the provider response,                 request,                                         cost in nano-dollars
-        ("claude",      answer(&claude, false),                TestRequest::messages("claude"),                         31_000_000),
-        ("claude-live", answer(&claude[1..], true),            TestRequest::messages("claude-live").streamed(),         31_000_000),
-        ("claude-chat", answer(&claude, false),                TestRequest::chat("claude-chat"),                        31_000_000),
-        ("claude-chat-live", answer(&claude[1..], true),       TestRequest::chat("claude-chat-live").streamed(),        31_000_000),
-        ("gpt",         answer(&gpt, false),                   TestRequest::responses("gpt"),                           13_500_000),
-        ("gpt-live",    answer(&gpt[1..], true),               TestRequest::responses("gpt-live").streamed(),           13_500_000),
-        ("gemini",      answer(&gemini, false),                generate("gemini", "generateContent"),           21_000_000),
-        ("gemini-live", answer(&gemini, true),                 generate("gemini-live", "streamGenerateContent?alt=sse"), 21_000_000),
+        ("claude",      canned(&claude, false),                TestRequest::messages("claude"),                         31_000_000),
+        ("claude-live", canned(&claude[1..], true),            TestRequest::messages("claude-live").streamed(),         31_000_000),
+        ("claude-chat", canned(&claude, false),                TestRequest::chat("claude-chat"),                        31_000_000),
+        ("claude-chat-live", canned(&claude[1..], true),       TestRequest::chat("claude-chat-live").streamed(),        31_000_000),
+        ("gpt",         canned(&gpt, false),                   TestRequest::responses("gpt"),                           13_500_000),
+        ("gpt-live",    canned(&gpt[1..], true),               TestRequest::responses("gpt-live").streamed(),           13_500_000),
+        ("gemini",      canned(&gemini, false),                generate("gemini", "generateContent"),           21_000_000),
+        ("gemini-live", canned(&gemini, true),                 generate("gemini-live", "streamGenerateContent?alt=sse"), 21_000_000),
     ];
     let (mut manifest, mut rules, mut upstreams) = (GATEWAY.to_owned() + PRICES, String::new(), Vec::new());
-    for (model, answer, ..) in &cases {
-        let upstream = Canned::start(answer, Then::Stall).await;
+    for (model, reply, ..) in &cases {
+        let upstream = Canned::start(reply, Then::Stall).await;
         manifest += &match model.split('-').next().unwrap() {
             "claude" => anthropic(model, &upstream.address),
             "gpt" => openai(model, &upstream.address),
@@ -107,11 +107,11 @@ async fn searches_are_in_the_bill() {
         upstreams.push(upstream);
     }
     let gateway = Gateway::start(&(manifest + &route("all", "", &rules))).await;
-    for (model, _, ask, cost) in &cases {
-        let answer = gateway.send(ask).await.expect(200);
+    for (model, _, request, cost) in &cases {
+        let reply = gateway.send(request).await.expect(200);
         if !model.ends_with("-live") {
-            let told: f64 = answer.header("x-tollgate-cost-usd").unwrap().parse().unwrap();
-            assert!((told * 1e9 - f64::from(*cost)).abs() < 1.0, "{model}: {answer:?}");
+            let reported: f64 = reply.header("x-tollgate-cost-usd").unwrap().parse().unwrap();
+            assert!((reported * 1e9 - f64::from(*cost)).abs() < 1.0, "{model}: {reply:?}");
         }
         let row = gateway.ledger_row(model, 1).await;
         assert_eq!((&row["cost_nano_usd"], &row["estimated_requests"]), (&json!(cost), &json!(0)), "{row}");
@@ -120,7 +120,7 @@ async fn searches_are_in_the_bill() {
 }
 
 #[tokio::test]
-async fn a_budget_of_money_holds_what_may_be_searched_for() {
+async fn a_cost_budget_reserves_for_possible_searches() {
     let simulator = Simulator::start(&["--tokens", "5"]).await;
     let budget = "---
 apiVersion: tollgate.dev/v1alpha1

@@ -14,7 +14,7 @@ use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 /// Longer than any test waits: a gateway that exits has not waited for these timeouts.
 const NO_TIMEOUTS: [&str; 4] = ["--drain-timeout", "3600", "--client-timeout", "3600"];
 
-async fn bed(arguments: &[&str]) -> (Gateway, Simulator) {
+async fn setup(arguments: &[&str]) -> (Gateway, Simulator) {
     let simulator = Simulator::start(&[]).await;
     let manifest = GATEWAY.to_owned()
         + &openai("one", &simulator.address())
@@ -24,13 +24,13 @@ async fn bed(arguments: &[&str]) -> (Gateway, Simulator) {
 }
 
 #[tokio::test]
-async fn running_answers_finish_and_nothing_new_begins() {
-    let (mut gateway, simulator) = bed(&NO_TIMEOUTS).await;
+async fn in_flight_responses_finish_and_new_connections_are_refused() {
+    let (mut gateway, simulator) = setup(&NO_TIMEOUTS).await;
     assert_eq!(gateway.admin.send(&TestRequest::get("/readyz")).await.status, 200);
     let idle = TcpStream::connect(gateway.client.address).await.unwrap();
     let slow = TestRequest::chat("gpt").streamed().simulate("tokens=150,slow=60ms");
-    let mut flowing = gateway.client.open(&slow).await;
-    flowing.next_chunk().await.unwrap().unwrap();
+    let mut in_flight = gateway.client.open(&slow).await;
+    in_flight.next_chunk().await.unwrap().unwrap();
 
     gateway.process.terminate();
     let not_ready = until("the node to be unready", async || {
@@ -47,8 +47,8 @@ async fn running_answers_finish_and_nothing_new_begins() {
     assert_eq!(gateway.admin_json("/v1/status").await["draining"], true);
     assert_eq!(simulator.model("gpt").await["open_streams"], 1, "while the stream still runs");
 
-    let answer = flowing.rest().await;
-    assert!(!answer.truncated && answer.text().ends_with("data: [DONE]\n\n"), "{answer:?}");
+    let response = in_flight.rest().await;
+    assert!(!response.truncated && response.text().ends_with("data: [DONE]\n\n"), "{response:?}");
     let status = gateway.process.exited().await;
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
     drop(idle);
@@ -57,18 +57,18 @@ async fn running_answers_finish_and_nothing_new_begins() {
 }
 
 #[tokio::test]
-async fn what_does_not_finish_is_cut_off() {
-    let (mut gateway, _simulator) = bed(&["--drain-timeout", "1"]).await;
+async fn responses_are_truncated_at_the_drain_timeout() {
+    let (mut gateway, _simulator) = setup(&["--drain-timeout", "1"]).await;
     // It takes 25 s, so it would finish within the default drain timeout.
-    let mut flowing =
+    let mut in_flight =
         gateway.client.open(&TestRequest::chat("gpt").streamed().simulate("tokens=250,slow=100ms")).await;
-    flowing.next_chunk().await.unwrap().unwrap();
-    let told = Instant::now();
+    in_flight.next_chunk().await.unwrap().unwrap();
+    let signalled_at = Instant::now();
     gateway.process.terminate();
-    let answer = flowing.rest().await;
-    assert!(answer.truncated && !answer.text().contains("[DONE]"), "{answer:?}");
+    let response = in_flight.rest().await;
+    assert!(response.truncated && !response.text().contains("[DONE]"), "{response:?}");
     let status = gateway.process.exited().await;
-    let took = told.elapsed();
+    let took = signalled_at.elapsed();
     assert!(took >= Duration::from_millis(900), "{took:?}");
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
     let line = gateway.logged_where(|line| line["original_model"] == "gpt").await;
@@ -76,8 +76,8 @@ async fn what_does_not_finish_is_cut_off() {
 }
 
 #[tokio::test]
-async fn connections_without_a_request_hold_up_nobody() {
-    let (mut gateway, _simulator) = bed(&NO_TIMEOUTS).await;
+async fn connections_without_a_request_do_not_block_shutdown() {
+    let (mut gateway, _simulator) = setup(&NO_TIMEOUTS).await;
     let mut open = Vec::new();
     for sent in [
         "",
@@ -98,13 +98,13 @@ async fn connections_without_a_request_hold_up_nobody() {
 
 /// A stalled reader of the access log must not block shutdown.
 #[tokio::test]
-async fn a_log_that_nobody_reads_holds_up_nobody() {
+async fn an_unread_access_log_does_not_block_shutdown() {
     let folder = tempfile::tempdir().unwrap();
     let pipe = folder.path().join("log");
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let unread = OpenOptions::new().read(true).write(true).open(&pipe).unwrap();
     let (mut gateway, _simulator) =
-        bed(&[&NO_TIMEOUTS[..], &["--access-log", pipe.to_str().unwrap()]].concat()).await;
+        setup(&[&NO_TIMEOUTS[..], &["--access-log", pipe.to_str().unwrap()]].concat()).await;
     let long = format!("/{}", "x".repeat(8_000));
     for _ in 0..40 {
         gateway.send(&TestRequest::get(&long)).await.expect(404); // 320 kB of lines: more than a pipe holds.
@@ -116,8 +116,8 @@ async fn a_log_that_nobody_reads_holds_up_nobody() {
 }
 
 #[tokio::test]
-async fn a_second_start_on_a_used_address_says_so() {
-    let (gateway, _simulator) = bed(&[]).await;
+async fn starting_on_an_address_in_use_reports_the_address() {
+    let (gateway, _simulator) = setup(&[]).await;
     let address = gateway.client.address.to_string();
     let file = gateway.file();
     let arguments = ["run", "--listen", &address, "--admin", "127.0.0.1:0", "-f", file.to_str().unwrap()];
@@ -127,7 +127,7 @@ async fn a_second_start_on_a_used_address_says_so() {
 }
 
 #[tokio::test]
-async fn a_node_that_waits_to_be_let_in_can_be_stopped() {
+async fn a_node_waiting_to_join_can_be_stopped() {
     let data = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [founded, empty] = data.each_ref().map(|folder| folder.path().to_str().unwrap());
     let variables = [("TOLLGATE_DATA", founded)];
@@ -135,9 +135,9 @@ async fn a_node_that_waits_to_be_let_in_can_be_stopped() {
     let token = format!("{founded}/join-token");
     let arguments = ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0"];
     let joins = ["--data", empty, "--join", "127.0.0.1:1", "--join-token-file", &token];
-    let mut waits = Process::start(&[&arguments[..], &joins].concat(), &[]);
-    waits.announced("waiting to join the cluster").await;
-    waits.terminate();
-    assert_eq!(waits.exited().await.code(), Some(1));
-    assert!(waits.output().contains("stopped before"), "{}", waits.output());
+    let mut joining = Process::start(&[&arguments[..], &joins].concat(), &[]);
+    joining.announced("waiting to join the cluster").await;
+    joining.terminate();
+    assert_eq!(joining.exited().await.code(), Some(1));
+    assert!(joining.output().contains("stopped before"), "{}", joining.output());
 }

@@ -31,13 +31,13 @@ fn exchange(address: &str, head: &str, body: &str) -> String {
         "{head} HTTP/1.1\r\nhost: simulator\r\nconnection: close\r\nauthorization: Bearer k\r\ncontent-length: {length}\r\n\r\n{body}"
     )
     .expect("the simulator reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("the simulator answers");
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("the simulator answers");
+    response
 }
 
 #[test]
-fn listens_answers_and_counts() {
+fn listens_responds_and_counts_tokens() {
     let mut running = Running(
         simulator(&["--listen", "127.0.0.1:0", "--tokens", "7", "--fail", "ok*1,503"]).spawn().unwrap(),
     );

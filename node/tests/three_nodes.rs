@@ -15,11 +15,11 @@ use tollgate_harness::{Client, Simulator, TestRequest, TestResponse, until};
 
 const LIMIT: u64 = 100_000;
 /// The minimum that must be spent by the time all clients are permanently refused.
-const USED: u64 = 99_000;
+const MIN_SPENT: u64 = 99_000;
 const CLIENTS: u64 = 64;
 const PAUSE: Duration = Duration::from_millis(20);
 /// Number of requests served before the fault is injected.
-const SOME: u64 = 100;
+const REQUESTS_BEFORE_FAULT: u64 = 100;
 
 fn manifest(simulator: &Simulator) -> String {
     let budget = format!(
@@ -33,30 +33,30 @@ fn manifest(simulator: &Simulator) -> String {
 }
 
 /// Builds a request whose size and streaming mode depend on `number`.
-fn ask(number: u64) -> TestRequest {
+fn build_request(number: u64) -> TestRequest {
     let tokens = 20 + number * 7919 % 380;
-    let ask = TestRequest::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
-    if number.is_multiple_of(2) { ask.streamed().include_usage() } else { ask }
+    let chat = TestRequest::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
+    if number.is_multiple_of(2) { chat.streamed().include_usage() } else { chat }
 }
 
 /// Sends requests round-robin until a node reports that the budget is exhausted. Counts successes in `served`.
 async fn client(number: u64, nodes: Arc<[Client]>, served: Arc<AtomicU64>) {
     for request in 0.. {
-        let ask = ask(number * 1_000 + request);
+        let chat = build_request(number * 1_000 + request);
         let node = nodes[usize::try_from(number + request).unwrap() % nodes.len()];
         // If a node is down or drops the connection, the client tries the next one.
-        let answer = node.try_send(&ask).await;
-        match answer {
-            Some(answer) if answer.status == 200 => _ = served.fetch_add(1, Ordering::Relaxed),
-            Some(answer) if is_final(&answer) => return,
+        let response = node.try_send(&chat).await;
+        match response {
+            Some(response) if response.status == 200 => _ = served.fetch_add(1, Ordering::Relaxed),
+            Some(response) if is_final(&response) => return,
             Some(_) | None => tokio::time::sleep(PAUSE).await,
         }
     }
 }
 
 /// Returns whether the refusal is permanent because the budget is exhausted.
-fn is_final(answer: &TestResponse) -> bool {
-    answer.status == 429 && answer.json()["error"]["code"] == "insufficient_quota"
+fn is_final(response: &TestResponse) -> bool {
+    response.status == 429 && response.json()["error"]["code"] == "insufficient_quota"
 }
 
 /// The fault injected during the run.
@@ -73,8 +73,8 @@ async fn run(fault: Fault) {
     let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
     for node in cluster.running() {
         until("the node to know the budget", async || {
-            let answer = node.send(&ask(1)).await;
-            (answer.status == 200).then_some(())
+            let response = node.send(&build_request(1)).await;
+            (response.status == 200).then_some(())
         })
         .await;
     }
@@ -84,14 +84,15 @@ async fn run(fault: Fault) {
     for number in 1..=CLIENTS {
         clients.spawn(client(number, Arc::clone(&nodes), Arc::clone(&served)));
     }
-    until("some requests", async || (served.load(Ordering::Relaxed) > SOME).then_some(())).await;
+    until("some requests", async || (served.load(Ordering::Relaxed) > REQUESTS_BEFORE_FAULT).then_some(()))
+        .await;
     let leader = cluster.leader().await;
     match fault {
         Fault::None => {}
         Fault::LeaderKilled => {
             cluster.kill(leader);
             let seen = served.load(Ordering::Relaxed);
-            let more = || served.load(Ordering::Relaxed) > seen + SOME;
+            let more = || served.load(Ordering::Relaxed) > seen + REQUESTS_BEFORE_FAULT;
             until("more requests under another leader", async || more().then_some(())).await;
             cluster.leader().await;
             cluster.restart(leader).await; // Its leases are recovered on restart.
@@ -114,19 +115,22 @@ async fn run(fault: Fault) {
     let produced = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
     assert!(produced <= LIMIT, "{fault:?}: {produced} of {LIMIT}");
     // A request with unknown usage is charged in full, so one node's rows may already exceed the provider's total.
-    let told = until("the ledger to be complete and to match the budget", async || {
-        let told = told(&cluster).await;
-        (told.total >= produced && told.total == told.spent).then_some(told)
+    let totals = until("the ledger to be complete and to match the budget", async || {
+        let totals = read_totals(&cluster).await;
+        (totals.total >= produced && totals.total == totals.spent).then_some(totals)
     })
     .await;
-    assert!(told.total <= LIMIT, "{fault:?}: {told:?}");
-    assert!(told.total >= USED, "{fault:?}: {told:?}");
+    assert!(totals.total <= LIMIT, "{fault:?}: {totals:?}");
+    assert!(totals.total >= MIN_SPENT, "{fault:?}: {totals:?}");
     // Requests in flight on a killed node are charged in full.
-    assert!(told.total - told.unknown <= produced, "{fault:?}: {told:?}, the provider counted {produced}");
-    if told.unknown == 0 {
-        assert_eq!(told.total, produced, "{fault:?}");
+    assert!(
+        totals.total - totals.unknown <= produced,
+        "{fault:?}: {totals:?}, the provider counted {produced}"
+    );
+    if totals.unknown == 0 {
+        assert_eq!(totals.total, produced, "{fault:?}");
     } else {
-        assert!(matches!(fault, Fault::LeaderKilled | Fault::FollowerKilledAndBack), "{fault:?}: {told:?}");
+        assert!(matches!(fault, Fault::LeaderKilled | Fault::FollowerKilledAndBack), "{fault:?}: {totals:?}");
     }
 }
 
@@ -135,7 +139,7 @@ fn signal(which: &str, process: u32) {
 }
 
 #[derive(Debug)]
-struct Told {
+struct Totals {
     /// Sum of the ledger rows.
     total: u64,
     unknown: u64,
@@ -143,14 +147,14 @@ struct Told {
     spent: u64,
 }
 
-async fn told(cluster: &Cluster) -> Told {
+async fn read_totals(cluster: &Cluster) -> Totals {
     let node = cluster.running().next().unwrap();
     let rows = node.admin_json("/v1/ledger").await["rows"].take();
     let rows = rows.as_array().unwrap();
     let sum = |field: &str| rows.iter().map(|row| number(&row[field]["total"])).sum();
     let budgets = node.admin_json("/v1/budgets").await;
     let spent = number(&budgets["budgets"][0]["buckets"][0]["spent"]);
-    Told { total: sum("usage"), unknown: sum("unknown_usage"), spent }
+    Totals { total: sum("usage"), unknown: sum("unknown_usage"), spent }
 }
 
 fn number(value: &Value) -> u64 {

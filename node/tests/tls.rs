@@ -79,11 +79,11 @@ async fn clients_may_use_tls_on_the_same_port() {
     gateway.send(&TestRequest::chat("gpt")).await.expect(200); // Clear text.
     gateway.client.send_h2(&TestRequest::chat("gpt")).await.expect(200);
     for name in ["gateway.test", "a.gateway.test"] {
-        let ask = TestRequest::chat("gpt").streamed().header("host", name);
+        let request = TestRequest::chat("gpt").streamed().header("host", name);
         let stream = connect(&gateway, &authority.connector(&["http/1.1"]), name).await.unwrap();
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
-        let answer = open_over(stream, &ask).await.rest().await.expect(200);
-        assert!(answer.text().ends_with("data: [DONE]\n\n"), "{name}: {answer:?}");
+        let response = open_over(stream, &request).await.rest().await.expect(200);
+        assert!(response.text().ends_with("data: [DONE]\n\n"), "{name}: {response:?}");
 
         let stream = connect(&gateway, &authority.connector(&["h2", "http/1.1"]), name).await.unwrap();
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
@@ -122,7 +122,7 @@ async fn clients_may_use_tls_on_the_same_port() {
 
 /// An invalid certificate or CA is reported, and the previous one stays in use.
 #[tokio::test]
-async fn bad_certificates_are_told_and_the_last_good_ones_serve() {
+async fn invalid_certificates_are_reported_and_the_last_good_ones_serve() {
     let simulator = Simulator::start(&[]).await;
     let authority = Authority::new();
     let good = authority.sign(&["gateway.test"]);
@@ -160,17 +160,17 @@ async fn bad_certificates_are_told_and_the_last_good_ones_serve() {
         (identity(&good.certificate, &good.key),        garbage,     "ConfigMap default/ca"),
         (identity(&good.certificate, &good.key),        "nonsense",  "ConfigMap default/ca"),
     ];
-    for (at, (identity, roots, told)) in (1..).zip(cases) {
+    for (at, (identity, roots, resource)) in (1..).zip(cases) {
         let model = format!("model-{at}"); // A response for this model shows that the edit is applied.
         fs::write(&file, manifest(&identity, roots, &model)).unwrap();
         let (code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
-        assert!(code == 1 && output.contains(told), "{told}: {output}");
+        assert!(code == 1 && output.contains(resource), "{resource}: {output}");
         until(&model, async || (gateway.send(&TestRequest::chat(&model)).await.status == 200).then_some(()))
             .await;
         let stream = connect(&gateway, &authority.connector(&["http/1.1"]), "gateway.test").await.unwrap();
         open_over(stream, &TestRequest::chat(&model)).await.rest().await.expect(200);
         let problems = gateway.admin_json("/v1/status").await["config"]["problems"].to_string();
-        assert!(problems.contains(told) && !problems.contains("PRIVATE"), "{told}: {problems}");
+        assert!(problems.contains(resource) && !problems.contains("PRIVATE"), "{resource}: {problems}");
     }
 
     let untyped = manifest(&good, &ca, "model-7").replace("type: kubernetes.io/tls\n", "");
@@ -179,14 +179,16 @@ async fn bad_certificates_are_told_and_the_last_good_ones_serve() {
         (gateway.send(&TestRequest::chat("model-7")).await.status == 200).then_some(())
     })
     .await;
-    connect(&gateway, &authority.connector(&[]), "gateway.test").await.expect("the Secret's type is optional");
+    connect(&gateway, &authority.connector(&[]), "gateway.test")
+        .await
+        .expect("the Secret's type is optional");
 }
 
 #[tokio::test]
-async fn upstreams_are_called_by_tls_and_their_names_are_checked() {
+async fn upstream_certificates_and_hostnames_are_verified() {
     let simulator = Simulator::start(&[]).await;
     let authority = Authority::new();
-    let stranger = Authority::new();
+    let other_ca = Authority::new();
     let front = TlsTerminator::start(&authority.sign(&["up.test", "alt.test"]), &simulator, &[]).await;
     let config_map = |name: &str, authority: &Authority| {
         format!(
@@ -204,7 +206,7 @@ async fn upstreams_are_called_by_tls_and_their_names_are_checked() {
         ("stranger",  "caCertificateRefs: [{group: \"\", kind: ConfigMap, name: strange}], hostname: up.test", 502, "signed by another CA"),
         ("system",    "wellKnownCACertificates: System, hostname: up.test",                                   502, "unknown to this machine"),
     ];
-    let mut manifest = GATEWAY.to_owned() + &config_map("ca", &authority) + &config_map("strange", &stranger);
+    let mut manifest = GATEWAY.to_owned() + &config_map("ca", &authority) + &config_map("strange", &other_ca);
     for (name, validation, ..) in cases {
         manifest += &backend(name, front.port, validation);
         manifest += &key(name, KeyKind::OpenAi, "k");
@@ -212,16 +214,16 @@ async fn upstreams_are_called_by_tls_and_their_names_are_checked() {
     }
     let gateway = Gateway::start(&manifest).await;
     for (name, _, status, why) in cases {
-        let answer = gateway.send(&TestRequest::chat(name).streamed()).await;
-        assert_eq!(answer.status, status, "{name}: {why}: {answer:?}");
-        assert!(status == 200 || answer.text().contains("its certificate is"), "{name}: {answer:?}");
+        let response = gateway.send(&TestRequest::chat(name).streamed()).await;
+        assert_eq!(response.status, status, "{name}: {why}: {response:?}");
+        assert!(status == 200 || response.text().contains("its certificate is"), "{name}: {response:?}");
         assert_eq!(simulator.request_count(name).await, u64::from(status == 200), "{name}: {why}");
     }
 }
 
 /// The gateway uses HTTP/2 if the upstream supports it, and respects its limit of concurrent streams per connection.
 #[tokio::test]
-async fn upstreams_choose_their_version_of_http() {
+async fn the_upstream_http_version_is_negotiated() {
     let simulator = Simulator::start(&[]).await;
     let authority = Authority::new();
     let identity = authority.sign(&["up.test"]);
@@ -255,10 +257,10 @@ async fn upstreams_choose_their_version_of_http() {
     }
     // Each response occupies a stream until it ends. With one connection per worker, the last ones would never start.
     let slow = TestRequest::chat("both").streamed().simulate("stall@2");
-    let begun = futures_util::future::join_all((0..700).map(async |_| {
-        let mut flowing = gateway.client.open(&slow).await;
-        flowing.next_chunk().await.unwrap().unwrap();
-        flowing
+    let started = futures_util::future::join_all((0..700).map(async |_| {
+        let mut in_flight = gateway.client.open(&slow).await;
+        in_flight.next_chunk().await.unwrap().unwrap();
+        in_flight
     }));
-    assert_eq!(begun.await.len(), 700);
+    assert_eq!(started.await.len(), 700);
 }

@@ -67,10 +67,10 @@ fn call(tool: &str, arguments: &Value) -> TestRequest {
 }
 
 /// Returns the last JSON-RPC message of a plain or streamed response.
-fn told(answer: &TestResponse) -> Value {
-    match answer.header("content-type") {
-        Some("text/event-stream") => answer.events().last().unwrap().json(),
-        _ => answer.json(),
+fn last_message(response: &TestResponse) -> Value {
+    match response.header("content-type") {
+        Some("text/event-stream") => response.events().last().unwrap().json(),
+        _ => response.json(),
     }
 }
 
@@ -85,34 +85,34 @@ impl Agent {
         let client = json!({"name": "test", "version": "1"});
         let hello = json!({"protocolVersion": VERSION, "capabilities": {}, "clientInfo": client});
         let mut agent = Self { session: String::new(), key };
-        let answer = agent.send(gateway, message("initialize", &hello)).await.expect(200);
-        agent.session = answer.header("mcp-session-id").unwrap().to_owned();
+        let response = agent.send(gateway, message("initialize", &hello)).await.expect(200);
+        agent.session = response.header("mcp-session-id").unwrap().to_owned();
         agent.send(gateway, message("notifications/initialized", &json!({}))).await.expect(202);
         agent
     }
 
-    async fn send(&self, gateway: &Gateway, mut ask: TestRequest) -> TestResponse {
+    async fn send(&self, gateway: &Gateway, mut request: TestRequest) -> TestResponse {
         if !self.session.is_empty() {
-            ask = ask.header("mcp-session-id", &self.session).header("mcp-protocol-version", VERSION);
+            request = request.header("mcp-session-id", &self.session).header("mcp-protocol-version", VERSION);
         }
         if let Some(key) = self.key {
-            ask = ask.header("authorization", &format!("Bearer {key}"));
+            request = request.header("authorization", &format!("Bearer {key}"));
         }
-        gateway.send(&ask).await
+        gateway.send(&request).await
     }
 
     async fn tools(&self, gateway: &Gateway) -> Vec<String> {
-        let list = told(&self.send(gateway, message("tools/list", &json!({}))).await.expect(200));
+        let list = last_message(&self.send(gateway, message("tools/list", &json!({}))).await.expect(200));
         let tools = list["result"]["tools"].as_array().unwrap().iter();
         tools.map(|tool| tool["name"].as_str().unwrap().to_owned()).collect()
     }
 
     /// Returns the tool's text and whether the call failed.
     async fn call(&self, gateway: &Gateway, tool: &str, arguments: Value) -> (String, bool) {
-        let answer = told(&self.send(gateway, call(tool, &arguments)).await.expect(200));
-        let result = &answer["result"];
+        let response = last_message(&self.send(gateway, call(tool, &arguments)).await.expect(200));
+        let result = &response["result"];
         let text = result["content"][0]["text"].as_str();
-        (text.unwrap_or_else(|| panic!("{answer}")).to_owned(), result["isError"] == true)
+        (text.unwrap_or_else(|| panic!("{response}")).to_owned(), result["isError"] == true)
     }
 }
 
@@ -139,20 +139,20 @@ async fn several_servers_are_one_and_a_dead_one_holds_up_nobody() {
     assert!(!tools.contains(&"first__wait".to_owned()), "{tools:?}");
     assert_eq!(tools[tools.len() - 2..], ["second__headers", "second__echo"]);
     for server in ["first", "second"] {
-        let said = agent.call(&gateway, &format!("{server}__echo"), json!({"text": "hi"})).await;
-        assert_eq!(said, (format!("{server}: hi"), false));
+        let output = agent.call(&gateway, &format!("{server}__echo"), json!({"text": "hi"})).await;
+        assert_eq!(output, (format!("{server}: hi"), false));
     }
-    let hidden = told(&agent.send(&gateway, call("first__wait", &json!({}))).await);
+    let hidden = last_message(&agent.send(&gateway, call("first__wait", &json!({}))).await);
     assert_eq!(hidden["error"]["code"], -32_602, "{hidden}");
     let uri = json!({"uri": "second+test://server-name"});
-    let read = told(&agent.send(&gateway, message("resources/read", &uri)).await);
+    let read = last_message(&agent.send(&gateway, message("resources/read", &uri)).await);
     assert_eq!(read["result"]["contents"][0]["text"], "second", "{read}");
     assert_eq!(read["result"]["contents"][0]["uri"], uri["uri"], "{read}");
 
     let other = gateway.send(&message("tools/list", &json!({})).header("mcp-session-id", "made-up")).await;
-    assert_eq!(told(&other.expect(404))["error"]["code"], -32_001);
+    assert_eq!(last_message(&other.expect(404))["error"]["code"], -32_001);
     let broken = TestRequest::post("/mcp", "{\"jsonrpc\":\"2.0\",");
-    assert_eq!(told(&gateway.send(&broken).await.expect(400))["error"]["code"], -32_700);
+    assert_eq!(last_message(&gateway.send(&broken).await.expect(400))["error"]["code"], -32_700);
     let page = message("ping", &json!({})).header("origin", "http://evil.example");
     gateway.send(&page).await.expect(403);
 }
@@ -183,8 +183,8 @@ async fn calls_are_paid_for_by_who_makes_them() {
     let manifest =
         GATEWAY.to_owned() + CALLERS + &backend("first", servers[0].url(0)) + &route("", &["name: first"]);
     let gateway = Gateway::start(&manifest).await;
-    let nobody = gateway.send(&message("initialize", &json!({}))).await.expect(401);
-    assert!(nobody.header("www-authenticate").unwrap().starts_with("Bearer"));
+    let anonymous = gateway.send(&message("initialize", &json!({}))).await.expect(401);
+    assert!(anonymous.header("www-authenticate").unwrap().starts_with("Bearer"));
     let (ann, bob) =
         (Agent::new(&gateway, Some("key-of-ann")).await, Agent::new(&gateway, Some("key-of-bob")).await);
     let stolen = Agent { session: ann.session.clone(), key: bob.key };
@@ -199,7 +199,7 @@ async fn calls_are_paid_for_by_who_makes_them() {
     let (headers, _) = bob.call(&gateway, "first__headers", json!({})).await;
     assert!(!headers.contains("key-of-bob"), "{headers}");
 
-    let booked = until("the ledger", async || {
+    let recorded = until("the ledger", async || {
         let ledger = gateway.admin_json("/v1/ledger").await;
         let rows = ledger["rows"].as_array().unwrap().iter().filter(|row| row["model"] == "echo");
         let rows: Vec<_> = rows
@@ -210,14 +210,14 @@ async fn calls_are_paid_for_by_who_makes_them() {
     .await;
     let backend = "default/backend/first";
     assert_eq!(
-        booked,
+        recorded,
         [json!(["default/ann", backend, 2, "0.50"]), json!(["default/bob", backend, 3, "0.75"])]
     );
     // A call that has started is recorded even if the client disconnects.
     let wait = call("first__wait", &json!({"seconds": 600})).header("mcp-session-id", &bob.session);
     let wait = wait.header("authorization", "Bearer key-of-bob");
-    let left = tokio::time::timeout(Duration::from_secs(5), gateway.send(&wait)).await;
-    assert!(left.is_err(), "{left:?}");
+    let abandoned = tokio::time::timeout(Duration::from_secs(5), gateway.send(&wait)).await;
+    assert!(abandoned.is_err(), "{abandoned:?}");
     gateway.ledger_row("wait", 1).await;
     let metrics = gateway.metrics().await;
     assert!(
@@ -239,7 +239,7 @@ async fn a_session_outlives_its_node() {
 }
 
 /// The token that the server receives in exchange for the user's token.
-const AT_SERVER: &str = "token-for-the-server";
+const SERVER_TOKEN: &str = "token-for-the-server";
 
 #[tokio::test]
 async fn users_prove_themselves_and_their_tokens_stay_here() {
@@ -249,15 +249,15 @@ async fn users_prove_themselves_and_their_tokens_stay_here() {
     };
     let pair = key_pair();
     let set = keys(&pair).to_string();
-    let issuer = StubServer::start(move |asked| {
-        let path = asked.method_and_path.split(' ').nth(1).unwrap_or_default();
+    let issuer = StubServer::start(move |request| {
+        let path = request.method_and_path.split(' ').nth(1).unwrap_or_default();
         match path {
             "/keys" => (200, set.clone()),
-            "/token" if asked.body.contains("token-exchange") && asked.body.contains("actor_token=ey") => {
-                (200, json!({"access_token": AT_SERVER, "expires_in": 600}).to_string())
+            "/token" if request.body.contains("token-exchange") && request.body.contains("actor_token=ey") => {
+                (200, json!({"access_token": SERVER_TOKEN, "expires_in": 600}).to_string())
             }
             "/.well-known/oauth-authorization-server" => {
-                let url = &asked.url;
+                let url = &request.url;
                 (200, json!({"issuer": url, "jwks_uri": format!("{url}/keys"), "token_endpoint": format!("{url}/token")}).to_string())
             }
             _ => (404, String::new()),
@@ -281,19 +281,19 @@ async fn users_prove_themselves_and_their_tokens_stay_here() {
         GATEWAY.to_owned() + secret + &backend("first", servers[0].url(0)) + &route(&policy, &[&exchange]);
     let gateway = Gateway::start(&manifest).await;
 
-    let nobody =
+    let anonymous =
         gateway.send(&message("initialize", &json!({})).header("host", "tools.test")).await.expect(401);
     let metadata = "/.well-known/oauth-protected-resource/mcp";
-    let challenge = nobody.header("www-authenticate").unwrap();
+    let challenge = anonymous.header("www-authenticate").unwrap();
     assert!(challenge.contains(&format!("resource_metadata=\"http://tools.test{metadata}\"")), "{challenge}");
     let resource = gateway.send(&TestRequest::get(metadata)).await.expect(200).json();
     assert_eq!(resource["authorization_servers"], json!([url]));
-    let of_issuer = gateway
+    let issuer_metadata = gateway
         .send(&TestRequest::get("/.well-known/oauth-authorization-server/mcp"))
         .await
         .expect(200)
         .json();
-    assert_eq!(of_issuer["issuer"], json!(url));
+    assert_eq!(issuer_metadata["issuer"], json!(url));
 
     let claims = |scope: &str| json!({"iss": url, "aud": "tools", "sub": "ann", "exp": 4_000_000_000_u64, "scope": scope});
     let reader: &'static str = token(&pair, "1", &claims("read")).leak();
@@ -304,7 +304,7 @@ async fn users_prove_themselves_and_their_tokens_stay_here() {
         "only tools that the token's scopes allow are listed"
     );
     let (headers, _) = agent.call(&gateway, "first__headers", json!({})).await;
-    assert!(headers.contains(AT_SERVER) && !headers.contains(reader), "{headers}");
+    assert!(headers.contains(SERVER_TOKEN) && !headers.contains(reader), "{headers}");
     let refused = agent.send(&gateway, call("first__echo", &json!({"text": "hi"}))).await.expect(403);
     let challenge = refused.header("www-authenticate").unwrap();
     assert!(challenge.contains("insufficient_scope") && challenge.contains("scope=\"write\""), "{challenge}");
@@ -325,7 +325,7 @@ const PROGRAM: &str = r#"while read -r line; do
 done"#;
 
 #[tokio::test]
-async fn programs_are_run_and_started_again() {
+async fn stdio_servers_are_started_and_restarted() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("mcp.json");
     let shell = json!({"command": "sh", "args": ["-c", PROGRAM], "env": {"WHO": "${NAME_OF_WHO}"}});
@@ -345,14 +345,17 @@ async fn programs_are_run_and_started_again() {
     assert_eq!(who, ("me".to_owned(), false), "it gets the variables of its entry, and not the node's");
     let indented = r#"{"jsonrpc":"2.0","params":{"name":"my-shell__who","arguments":{"a":|1|}},"id":1,|"method":"tools/call"}"#;
     let raw = |body: String| TestRequest { body: body.into(), ..call("", &json!({})) };
-    let answer = told(&agent.send(&gateway, raw(indented.replace('|', "\r\n"))).await);
-    assert_eq!(answer["result"]["content"][0]["text"], "me", "a message with line breaks stays one message");
+    let response = last_message(&agent.send(&gateway, raw(indented.replace('|', "\r\n"))).await);
+    assert_eq!(
+        response["result"]["content"][0]["text"], "me",
+        "a message with line breaks stays one message"
+    );
     agent.send(&gateway, raw(indented.replace('|', "").replace(r#""id":1,"#, ""))).await.expect(400);
-    let died = told(&agent.send(&gateway, call("my-shell__who", &json!({"die": 1}))).await);
+    let died = last_message(&agent.send(&gateway, call("my-shell__who", &json!({"die": 1}))).await);
     assert!(died.to_string().contains("exited before responding"), "{died}");
     until("a new process", async || {
-        let answer = told(&agent.send(&gateway, call("my-shell__who", &json!({}))).await);
-        (answer["result"]["content"][0]["text"] == "me").then_some(())
+        let response = last_message(&agent.send(&gateway, call("my-shell__who", &json!({}))).await);
+        (response["result"]["content"][0]["text"] == "me").then_some(())
     })
     .await;
 }

@@ -53,7 +53,7 @@ metadata: {name: ada}
 spec: {apiKeys: [{name: laptop, secretRef: {name: ada, key: key}}]}
 ";
 
-struct Bed {
+struct Fixture {
     gateway: Gateway,
     servers: Vec<Server>,
     _provider: Simulator,
@@ -61,7 +61,7 @@ struct Bed {
     packages: Packages,
 }
 
-impl Bed {
+impl Fixture {
     /// Returns `None` and skips the test if the packages are unavailable.
     async fn new(test: &str, packages: &[&str]) -> Option<Self> {
         let missing = |reason: &str, needs| skip(&format!("tools_clients::{test}"), reason, needs);
@@ -77,8 +77,8 @@ impl Bed {
             + &anthropic("claude", &provider.address())
             + &openai("chat", &provider.address())
             + &route("models", "", &rules)
-            + &place("files", &servers[0])
-            + &place("web", &servers[1])
+            + &backend("files", &servers[0])
+            + &backend("web", &servers[1])
             + ROUTE;
         let gateway = Gateway::start(&manifest).await;
         Some(Self {
@@ -95,23 +95,23 @@ impl Bed {
     }
 
     /// Waits until the ledger has `calls` tool calls, and returns rows of consumer, tool, server and call count.
-    async fn booked(&self, calls: u64) -> Value {
+    async fn recorded_calls(&self, calls: u64) -> Value {
         until(&format!("{calls} calls in the ledger"), async || {
             let rows =
                 self.gateway.admin_json("/v1/ledger?group_by=consumer,model,backend").await["rows"].take();
             let rows = rows.as_array().unwrap().iter();
-            let of_tools = rows.filter(|row| !MODELS.iter().any(|model| row["model"] == *model));
-            let booked: Vec<_> = of_tools
+            let tool_rows = rows.filter(|row| !MODELS.iter().any(|model| row["model"] == *model));
+            let recorded: Vec<_> = tool_rows
                 .map(|row| json!([row["consumer"], row["model"], row["backend"], row["requests"]]))
                 .collect();
-            (booked.iter().filter_map(|row| row[3].as_u64()).sum::<u64>() >= calls).then(|| booked.into())
+            (recorded.iter().filter_map(|row| row[3].as_u64()).sum::<u64>() >= calls).then(|| recorded.into())
         })
         .await
     }
 }
 
 /// Builds a Backend for a server.
-fn place(name: &str, server: &Server) -> String {
+fn backend(name: &str, server: &Server) -> String {
     let port = server.url(0).rsplit(':').next().unwrap();
     format!(
         "---
@@ -124,7 +124,7 @@ spec: {{endpoints: [{{ip: {{address: 127.0.0.1, port: {port}}}}}]}}
 }
 
 /// Runs a client, asserts that it succeeded and returns its stdout.
-fn said(command: &mut Command) -> String {
+fn stdout_of(command: &mut Command) -> String {
     let output = run_with_timeout(command, TIMEOUT).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -134,21 +134,21 @@ fn said(command: &mut Command) -> String {
 
 /// Runs an agent and parses each output line as a JSON event.
 fn events(command: &mut Command) -> Vec<Value> {
-    said(command).lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
+    stdout_of(command).lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
 
 /// Covers both session-based and stateless revisions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn typescript_sdk() {
-    let Some(mut bed) = Bed::new("typescript_sdk", &SDK).await else { return };
+    let Some(mut fixture) = Fixture::new("typescript_sdk", &SDK).await else { return };
     for (mode, revision) in [("legacy", "2025-11-25"), ("auto", "2026-07-28")] {
-        let mut client = bed.packages.script("mcp_client.cjs");
-        client.env("KEY", KEY).args([&bed.url("/mcp"), mode]);
+        let mut client = fixture.packages.script("mcp_client.cjs");
+        client.env("KEY", KEY).args([&fixture.url("/mcp"), mode]);
         client.args(["files__echo", r#"{"text": "one"}"#, "web__echo", r#"{"text": "two"}"#]);
         client.args(["web__headers", "{}"]);
-        let told: Value = serde_json::from_str(&said(&mut client)).unwrap();
-        assert_eq!((&told["revision"], &told["tools"]), (&json!(revision), &json!(TOOLS)));
-        let text = |at: usize| told["results"][at]["content"][0]["text"].as_str().unwrap();
+        let output: Value = serde_json::from_str(&stdout_of(&mut client)).unwrap();
+        assert_eq!((&output["revision"], &output["tools"]), (&json!(revision), &json!(TOOLS)));
+        let text = |at: usize| output["results"][at]["content"][0]["text"].as_str().unwrap();
         assert_eq!([text(0), text(1)], ["files: one", "web: two"], "{mode}");
         assert!(text(2).contains("content-type: ") && !text(2).contains(KEY), "{mode}: {}", text(2));
     }
@@ -157,46 +157,46 @@ async fn typescript_sdk() {
         ["default/ada", "echo", "default/backend/web", 2],
         ["default/ada", "headers", "default/backend/web", 2],
     ]);
-    assert_eq!(bed.booked(6).await, expected);
+    assert_eq!(fixture.recorded_calls(6).await, expected);
 
-    drop(bed.servers.remove(0));
+    drop(fixture.servers.remove(0));
     // The stopped server's tool list may be cached briefly.
-    let told = until("the tools of the server that is left", async || {
-        let mut client = bed.packages.script("mcp_client.cjs");
-        client.env("KEY", KEY).args([&bed.url("/mcp"), "auto", "files__echo", r#"{"text": "three"}"#]);
-        let told: Value = serde_json::from_str(&said(&mut client)).unwrap();
-        (told["tools"] == json!(TOOLS[2..])).then_some(told)
+    let output = until("the tools of the server that is left", async || {
+        let mut client = fixture.packages.script("mcp_client.cjs");
+        client.env("KEY", KEY).args([&fixture.url("/mcp"), "auto", "files__echo", r#"{"text": "three"}"#]);
+        let output: Value = serde_json::from_str(&stdout_of(&mut client)).unwrap();
+        (output["tools"] == json!(TOOLS[2..])).then_some(output)
     })
     .await;
-    assert_eq!(told["results"][0]["isError"], true, "{told}");
+    assert_eq!(output["results"][0]["isError"], true, "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inspector() {
-    let Some(bed) = Bed::new("inspector", &INSPECTOR).await else { return };
-    let ask = |arguments: &[&str]| -> Value {
-        let mut inspector = bed.packages.command_at(bed.home.path(), "mcp-inspector");
-        inspector.args(["--cli", &bed.url("/mcp"), "--transport", "http"]);
+    let Some(fixture) = Fixture::new("inspector", &INSPECTOR).await else { return };
+    let inspect = |arguments: &[&str]| -> Value {
+        let mut inspector = fixture.packages.command_at(fixture.home.path(), "mcp-inspector");
+        inspector.args(["--cli", &fixture.url("/mcp"), "--transport", "http"]);
         inspector.args(["--header", &format!("Authorization: Bearer {KEY}")]).args(arguments);
-        serde_json::from_str(&said(&mut inspector)).unwrap()
+        serde_json::from_str(&stdout_of(&mut inspector)).unwrap()
     };
-    let listed = ask(&["--method", "tools/list"]);
+    let listed = inspect(&["--method", "tools/list"]);
     let names: Vec<_> = listed["tools"].as_array().unwrap().iter().map(|tool| &tool["name"]).collect();
     assert_eq!(names, TOOLS);
-    let result = ask(&["--method", "tools/call", "--tool-name", "web__echo", "--tool-arg", "text=hello"]);
+    let result = inspect(&["--method", "tools/call", "--tool-name", "web__echo", "--tool-arg", "text=hello"]);
     assert_eq!(result["content"], json!([{"type": "text", "text": "web: hello"}]));
-    assert_eq!(bed.booked(1).await, json!([["default/ada", "echo", "default/backend/web", 1]]));
+    assert_eq!(fixture.recorded_calls(1).await, json!([["default/ada", "echo", "default/backend/web", 1]]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn claude_code() {
-    let Some(bed) = Bed::new("claude_code", &[CLAUDE_CODE]).await else { return };
+    let Some(fixture) = Fixture::new("claude_code", &[CLAUDE_CODE]).await else { return };
     let headers = json!({"Authorization": format!("Bearer {KEY}")});
-    let server = json!({"type": "http", "url": bed.url("/mcp"), "headers": headers});
+    let server = json!({"type": "http", "url": fixture.url("/mcp"), "headers": headers});
     let config = json!({"mcpServers": {"tollgate": server}}).to_string();
     for model in MODELS {
-        let mut claude = bed.packages.command_at(bed.home.path(), "claude");
-        claude.env("ANTHROPIC_BASE_URL", bed.url("")).env("ANTHROPIC_AUTH_TOKEN", KEY);
+        let mut claude = fixture.packages.command_at(fixture.home.path(), "claude");
+        claude.env("ANTHROPIC_BASE_URL", fixture.url("")).env("ANTHROPIC_AUTH_TOKEN", KEY);
         claude.env("CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC", "1");
         claude.args(["-p", r#"mcp__tollgate__files__echo {"text": "hello"}"#, "--model", model]);
         claude.args(["--output-format", "stream-json", "--verbose", "--tools", ""]);
@@ -206,16 +206,16 @@ async fn claude_code() {
         let content = &result["message"]["content"][0]["content"];
         assert_eq!(*content, json!([{"type": "text", "text": "files: hello"}]), "{model}: {result}");
         let end = events.last().unwrap();
-        let whole = (&end["is_error"], &end["stop_reason"], &end["num_turns"]);
-        assert_eq!(whole, (&json!(false), &json!("end_turn"), &json!(2)), "{model}: {end}");
+        let outcome = (&end["is_error"], &end["stop_reason"], &end["num_turns"]);
+        assert_eq!(outcome, (&json!(false), &json!("end_turn"), &json!(2)), "{model}: {end}");
     }
-    assert_eq!(bed.booked(2).await, json!([["default/ada", "echo", "default/backend/files", 2]]));
+    assert_eq!(fixture.recorded_calls(2).await, json!([["default/ada", "echo", "default/backend/files", 2]]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn codex() {
-    let Some(bed) = Bed::new("codex", &[CODEX]).await else { return };
-    let home = bed.home.path().join("codex");
+    let Some(fixture) = Fixture::new("codex", &[CODEX]).await else { return };
+    let home = fixture.home.path().join("codex");
     std::fs::create_dir(&home).unwrap();
     let config = format!(
         "model_provider = \"tollgate\"
@@ -229,12 +229,12 @@ url = \"{}\"
 bearer_token_env_var = \"KEY\"
 default_tools_approval_mode = \"approve\"
 ",
-        bed.url("/v1"),
-        bed.url("/mcp")
+        fixture.url("/v1"),
+        fixture.url("/mcp")
     );
     std::fs::write(home.join("config.toml"), config).unwrap();
     for model in MODELS {
-        let mut codex = bed.packages.command_at(bed.home.path(), "codex");
+        let mut codex = fixture.packages.command_at(fixture.home.path(), "codex");
         codex.env("CODEX_HOME", &home).env("KEY", KEY);
         codex.args(["exec", "--json", "--skip-git-repo-check", "-m", model]);
         let events = events(codex.arg(r#"mcp__tollgate__web__echo {"text": "hello"}"#));
@@ -248,5 +248,5 @@ default_tools_approval_mode = \"approve\"
         done("agent_message");
         assert_eq!(events.last().unwrap()["type"], "turn.completed", "{model}");
     }
-    assert_eq!(bed.booked(2).await, json!([["default/ada", "echo", "default/backend/web", 2]]));
+    assert_eq!(fixture.recorded_calls(2).await, json!([["default/ada", "echo", "default/backend/web", 2]]));
 }

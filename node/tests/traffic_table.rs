@@ -58,13 +58,13 @@ async fn run(budget: Budget) -> usize {
     for (name, case, _) in &cases {
         let row = gateway.ledger_row(name, 1).await;
         let output = if case.client == Format::Embeddings { 0 } else { OUTPUT_TOKENS };
-        let booked = [
+        let recorded = [
             &row["requests"],
             &row["usage"]["input"],
             &row["usage"]["output"],
             &row["estimated_usage"]["total"],
         ];
-        assert_eq!(booked, [1, INPUT_TOKENS, output, 0], "{case:?}");
+        assert_eq!(recorded, [1, INPUT_TOKENS, output, 0], "{case:?}");
     }
     gathered
 }
@@ -84,12 +84,12 @@ async fn exchange(gateway: &Gateway, model: &str, case: &Case, backend: &Mock) -
     assert!(received.body()[start..].starts_with(payload.as_bytes()), "the prompt differs");
 
     let is_gathered = asks_for_stream(received) && !case.stream;
-    let is_whole = if case.client == case.backend && !is_gathered {
+    let is_intact = if case.client == case.backend && !is_gathered {
         response.body == script(case, received).body()
     } else {
         case.client.payload(&response) == payload
     };
-    assert!(is_whole, "{} bytes differ from what was sent: {:.500}", response.body.len(), response.text());
+    assert!(is_intact, "{} bytes differ from what was sent: {:.500}", response.body.len(), response.text());
     is_gathered
 }
 

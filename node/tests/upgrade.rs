@@ -14,7 +14,7 @@ use tollgate_harness::{Client, Simulator, TestRequest, binary, until};
 
 const CLIENTS: u64 = 16;
 /// Requests to serve in each phase: while a node is down, and after it is back.
-const SOME: u64 = 60;
+const REQUESTS_PER_PHASE: u64 = 60;
 
 fn manifest(simulator: &Simulator) -> String {
     GATEWAY.to_owned()
@@ -33,18 +33,21 @@ struct Service {
 }
 
 impl Service {
-    async fn without(&self, node: Client) {
+    async fn remove(&self, node: Client) {
         self.ready.write().await.retain(|one| one.address != node.address);
     }
 
-    async fn with(&self, node: Client) {
+    async fn add(&self, node: Client) {
         self.ready.write().await.push(node);
     }
 
     /// Waits until `REQUESTS_PER_PHASE` more requests have been served.
-    async fn goes_on(&self, what: &str) {
+    async fn wait_for_progress(&self, what: &str) {
         let before = self.served.load(Ordering::Relaxed);
-        until(what, async || (self.served.load(Ordering::Relaxed) >= before + SOME).then_some(())).await;
+        until(what, async || {
+            (self.served.load(Ordering::Relaxed) >= before + REQUESTS_PER_PHASE).then_some(())
+        })
+        .await;
     }
 }
 
@@ -55,15 +58,15 @@ async fn client(number: u64, service: Arc<Service>) {
             return;
         }
         let tokens = 10 + (number * 31 + request) * 7919 % 190;
-        let ask = TestRequest::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
-        let ask = if (number + request).is_multiple_of(2) { ask.streamed().include_usage() } else { ask };
-        let flowing = {
+        let chat = TestRequest::chat("sim").with("max_tokens", tokens).simulate(&format!("tokens={tokens}"));
+        let chat = if (number + request).is_multiple_of(2) { chat.streamed().include_usage() } else { chat };
+        let in_flight = {
             let ready = service.ready.read().await;
             let node = ready[usize::try_from(number + request).unwrap() % ready.len()];
-            node.open(&ask).await
+            node.open(&chat).await
         };
-        let answer = flowing.rest().await;
-        assert!(answer.status == 200 && !answer.truncated, "{answer:?}");
+        let response = in_flight.rest().await;
+        assert!(response.status == 200 && !response.truncated, "{response:?}");
         service.served.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -76,7 +79,7 @@ async fn nodes_are_replaced_one_by_one_and_no_request_fails() {
     let mut cluster = Cluster::with_binary(older, &manifest(&simulator)).await;
     cluster.binary = binary();
     for node in cluster.running() {
-        served(node.client).await;
+        wait_until_serving(node.client).await;
     }
     let service = Arc::new(Service {
         ready: RwLock::new(cluster.running().map(|node| node.client).collect()),
@@ -87,18 +90,18 @@ async fn nodes_are_replaced_one_by_one_and_no_request_fails() {
     for number in 0..CLIENTS {
         clients.spawn(client(number, Arc::clone(&service)));
     }
-    for place in 0..3 {
-        service.goes_on("requests over three nodes").await;
-        service.without(cluster.nodes[place].as_ref().unwrap().client).await;
-        cluster.stop(place).await;
-        service.goes_on("requests over two nodes").await;
-        cluster.restart(place).await;
-        let back = cluster.nodes[place].as_ref().unwrap().client;
-        served(back).await;
-        service.with(back).await;
+    for index in 0..3 {
+        service.wait_for_progress("requests over three nodes").await;
+        service.remove(cluster.nodes[index].as_ref().unwrap().client).await;
+        cluster.stop(index).await;
+        service.wait_for_progress("requests over two nodes").await;
+        cluster.restart(index).await;
+        let back = cluster.nodes[index].as_ref().unwrap().client;
+        wait_until_serving(back).await;
+        service.add(back).await;
         cluster.voters(3).await;
     }
-    service.goes_on("requests over three new nodes").await;
+    service.wait_for_progress("requests over three new nodes").await;
     service.over.store(true, Ordering::Relaxed);
     while let Some(client) = clients.join_next().await {
         client.expect("every request got a complete response");
@@ -106,20 +109,20 @@ async fn nodes_are_replaced_one_by_one_and_no_request_fails() {
 
     let produced = simulator.total().await;
     let produced = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
-    let booked = until("the ledger to be complete", async || {
-        let booked = booked(&cluster).await;
-        (booked >= produced).then_some(booked)
+    let recorded = until("the ledger to be complete", async || {
+        let recorded = recorded_tokens(&cluster).await;
+        (recorded >= produced).then_some(recorded)
     })
     .await;
-    assert_eq!(booked, produced, "to the token");
+    assert_eq!(recorded, produced, "to the token");
 }
 
-async fn served(node: Client) {
-    let ask = TestRequest::chat("sim").with("max_tokens", 5);
-    until("the node to serve", async || (node.try_send(&ask).await?.status == 200).then_some(())).await;
+async fn wait_until_serving(node: Client) {
+    let chat = TestRequest::chat("sim").with("max_tokens", 5);
+    until("the node to serve", async || (node.try_send(&chat).await?.status == 200).then_some(())).await;
 }
 
-async fn booked(cluster: &Cluster) -> u64 {
+async fn recorded_tokens(cluster: &Cluster) -> u64 {
     let node = cluster.running().next().unwrap();
     let rows = node.admin_json("/v1/ledger").await["rows"].take();
     let rows = rows.as_array().unwrap();

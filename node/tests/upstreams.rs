@@ -74,7 +74,7 @@ async fn backends_are_reached_by_address_name_and_socket() {
 
 /// A backend's addresses are used round-robin, and one that is down is skipped.
 #[tokio::test]
-async fn addresses_of_a_backend_take_turns() {
+async fn backend_addresses_are_used_round_robin() {
     let [first, second] = [Simulator::start(&[]).await, Simulator::start(&[]).await];
     let spec = |ports: [u16; 2]| {
         let [one, other] = ports.map(|port| format!("{{ip: {{address: 127.0.0.1, port: {port}}}}}"));
@@ -98,7 +98,7 @@ async fn relayed(mut front: impl AsyncRead + AsyncWrite + Unpin, mut behind: Tcp
 
 /// A client that stops reading slows its provider down, so the node does not buffer the response.
 #[tokio::test]
-async fn streams_flow_no_faster_than_they_are_read() {
+async fn slow_clients_apply_backpressure() {
     let simulator = Simulator::start(&[]).await;
     let manifest = GATEWAY.to_owned()
         + &openai("one", &simulator.address())
@@ -106,8 +106,8 @@ async fn streams_flow_no_faster_than_they_are_read() {
         + &route("all", "", &(rule("gpt", "{name: one}", "") + &rule("claude", "{name: two}", "")));
     let gateway = Gateway::start(&manifest).await;
     for model in ["gpt", "claude"] {
-        let ask = TestRequest::chat(model).with("max_completion_tokens", 90_000);
-        let flowing = gateway.client.open(&ask.streamed().simulate("tokens=90000")).await;
+        let request = TestRequest::chat(model).with("max_completion_tokens", 90_000);
+        let in_flight = gateway.client.open(&request.streamed().simulate("tokens=90000")).await;
         let (mut before, mut unchanged) = (0, 0);
         let produced = until("the provider to be held up", async || {
             let now = simulator.model(model).await["output_tokens"].as_u64()?;
@@ -118,7 +118,7 @@ async fn streams_flow_no_faster_than_they_are_read() {
         .await;
         // The kernel's buffers hold about 40,000 tokens.
         assert!(produced < 80_000, "{produced} of 90,000 tokens were buffered");
-        drop(flowing);
+        drop(in_flight);
         until("the upstream call to be cancelled", async || {
             (simulator.model(model).await["cancelled"] == 1).then_some(())
         })
@@ -128,34 +128,34 @@ async fn streams_flow_no_faster_than_they_are_read() {
 
 /// Many OpenAI-compatible providers support only chat completions.
 #[tokio::test]
-async fn responses_are_asked_as_chats_where_only_those_are_known() {
+async fn responses_requests_fall_back_to_chat_completions() {
     let (responses, chat) = ("/v1/responses", "/v1/chat/completions");
     let simulator = Simulator::start(&[]).await;
     let manifest = GATEWAY.to_owned()
         + &openai("imitator", &simulator.address())
         + &route("all", "", &rule("m", "{name: imitator}", ""));
     let gateway = Gateway::start(&manifest).await;
-    let ask = TestRequest::responses("m");
+    let request = TestRequest::responses("m");
 
     // A 404 for an unknown model does not trigger the fallback.
     simulator.play("404").await;
-    gateway.send(&ask).await.expect(404);
+    gateway.send(&request).await.expect(404);
     simulator.play("ok").await;
-    gateway.send(&ask).await.expect(200);
+    gateway.send(&request).await.expect(200);
     assert_eq!(simulator.last_request().await["path"], responses);
 
-    for (script, asked) in [("404,ok", 2), ("ok", 1)] {
+    for (script, attempts) in [("404,ok", 2), ("ok", 1)] {
         simulator.play(script).await;
-        let answer = gateway.send(&ask).await.expect(200).json();
+        let response = gateway.send(&request).await.expect(200).json();
         assert_eq!(
-            (&answer["object"], &answer["status"]),
+            (&response["object"], &response["status"]),
             (&"response".into(), &"completed".into()),
-            "{answer}"
+            "{response}"
         );
         assert_eq!(simulator.last_request().await["path"], chat);
-        assert_eq!(simulator.request_count("m").await, asked, "the fallback is cached");
+        assert_eq!(simulator.request_count("m").await, attempts, "the fallback is cached");
     }
-    let stored = ask.with("previous_response_id", "resp_1");
+    let stored = request.with("previous_response_id", "resp_1");
     let refused = gateway.send(&stored).await.expect(422).json();
     assert_eq!(refused["error"]["param"], "previous_response_id", "{refused}");
 }

@@ -108,7 +108,13 @@ mod tests {
             ("a/b", "c", "a%2Fb/c", "team=a/b, user=c", "on either side"),
             ("a%2Fb", "c", "a%252Fb/c", "team=a%252Fb, user=c", "and so is what looks escaped"),
             ("", "", "/", "team=, user=", "empty values are values"),
-            ("ä", "a\u{1b}[2J\n", "ä/a%1B[2J%0A", "team=ä, user=a%1B[2J%0A", "control characters are escaped"),
+            (
+                "ä",
+                "a\u{1b}[2J\n",
+                "ä/a%1B[2J%0A",
+                "team=ä, user=a%1B[2J%0A",
+                "control characters are escaped",
+            ),
         ];
         let per = [Dimension::Team, Dimension::User];
         for (team, user, key, described, why) in rows {
@@ -120,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_is_named_as_people_do() {
+    fn filters_match_keys_by_value_or_dimension() {
         let per = [Dimension::Consumer, Dimension::Label("tier".to_owned())];
         let key = Key("default%2Falice/gold".into());
         #[rustfmt::skip]
@@ -166,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_key_is_told_apart() {
+    fn missing_values_and_long_keys_are_distinguished() {
         let long = "x".repeat(MAX_KEY_BYTES);
         let too_long = "x".repeat(MAX_KEY_BYTES + 1);
         let slashes = "/".repeat(MAX_KEY_BYTES / 2);

@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn sums_are_read_to_the_nano_dollar() {
+    fn amounts_parse_to_nano_dollars() {
         let rows = [
             ("250.00 USD",           Ok(250_000_000_000),            "as in the examples"),
             ("250 USD",              Ok(250_000_000_000),            "whole dollars"),
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn formatted_amounts_round_trip() {
         let rows = [
             (0, "0.00 USD", "nothing"),
             (250_000_000_000, "250.00 USD", "cents are always there"),

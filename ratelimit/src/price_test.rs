@@ -45,7 +45,7 @@ fn usage(input: u64, cached_input: u64, cache_creation_input: u64, output: u64, 
 
 #[test]
 #[rustfmt::skip]
-fn a_request_costs_what_its_price_page_says() {
+fn costs_match_published_prices() {
     let flash = plain(dollars(0, 375), dollars(0, 1_500));
     let small = plain(dollars(0, 500), dollars(0, 0));
     let thinking = Prices { rates: Rates { reasoning: Some(dollars(60, 0)), ..plain(0, dollars(15, 0)).rates }, ..Prices::default() };
@@ -79,7 +79,7 @@ fn a_request_costs_what_its_price_page_says() {
 }
 
 #[test]
-fn what_a_cache_keeps_for_an_hour_has_a_price_of_its_own() {
+fn one_hour_cache_writes_have_their_own_price() {
     let mut claude = sonnet();
     claude.rates.hour_cache_input = Some(dollars(6, 0));
     #[rustfmt::skip]
@@ -91,8 +91,8 @@ fn what_a_cache_keeps_for_an_hour_has_a_price_of_its_own() {
         (&sonnet(), 400,                           3_750_000, "no such price: as the others"),
     ];
     for (prices, hour, cost, why) in rows {
-        let aside = ExtraUsage { hour_cache_input: hour, ..ExtraUsage::default() };
-        assert_eq!(prices.cost(&usage(1_000, 0, 1_000, 0, 0), &aside), cost, "{why}");
+        let extra = ExtraUsage { hour_cache_input: hour, ..ExtraUsage::default() };
+        assert_eq!(prices.cost(&usage(1_000, 0, 1_000, 0, 0), &extra), cost, "{why}");
     }
     assert_eq!(
         claude.max_cost(&UsageBounds { input: 1_000, ..UsageBounds::default() }),
@@ -118,16 +118,16 @@ fn searches_are_paid_for_beside_the_tokens() {
     ];
     for (prices, web, files, cost, why) in rows {
         let searches = Searches { web, files };
-        let aside = ExtraUsage { searches, ..ExtraUsage::default() };
-        assert_eq!(prices.cost(&usage(8_000, 0, 0, 0, 0), &aside), cost, "{why}");
-        let most = UsageBounds { input: 8_000, searches, ..UsageBounds::default() };
-        assert!(prices.max_cost(&most) >= cost, "what is held covers it: {why}");
+        let extra = ExtraUsage { searches, ..ExtraUsage::default() };
+        assert_eq!(prices.cost(&usage(8_000, 0, 0, 0, 0), &extra), cost, "{why}");
+        let max = UsageBounds { input: 8_000, searches, ..UsageBounds::default() };
+        assert!(prices.max_cost(&max) >= cost, "what is held covers it: {why}");
     }
 }
 
 #[test]
 #[rustfmt::skip]
-fn sound_and_images_cost_what_their_prices_say() {
+fn audio_and_images_use_their_own_rates() {
     let flash = {
         let mut prices = plain(dollars(0, 3_000), dollars(2, 5_000));
         prices.rates.cached_input = Some(dollars(0, 300));
@@ -147,22 +147,22 @@ fn sound_and_images_cost_what_their_prices_say() {
         (&gpt_4o(), usage(1_000, 0, 0, 100, 0),    tokens(500, 0, 50),  none,               3_500_000,  "no such price: as text"),
     ];
     for (prices, usage, audio, images, cost, why) in rows {
-        let aside = ExtraUsage { modalities: Modalities { audio, images }, ..ExtraUsage::default() };
-        assert_eq!(prices.cost(&usage, &aside), cost, "{why}");
+        let extra = ExtraUsage { modalities: Modalities { audio, images }, ..ExtraUsage::default() };
+        assert_eq!(prices.cost(&usage, &extra), cost, "{why}");
     }
 }
 
 #[test]
-fn what_is_more_than_can_be_counted_is_the_most() {
+fn costs_saturate_at_max_amount() {
     const MANY: Searches = Searches { web: u64::MAX, files: u64::MAX };
     let prices = plain(MAX_PRICE, MAX_PRICE);
     prices.check().unwrap();
-    let most = Usage { input: u64::MAX, output: u64::MAX, ..Usage::default() };
-    assert_eq!(prices.cost(&most, &ExtraUsage::default()), MAX_AMOUNT);
+    let max = Usage { input: u64::MAX, output: u64::MAX, ..Usage::default() };
+    assert_eq!(prices.cost(&max, &ExtraUsage::default()), MAX_AMOUNT);
     let bound = UsageBounds { input: u64::MAX, output: u64::MAX, searches: MANY, has_media: true };
     assert_eq!(prices.max_cost(&bound), MAX_AMOUNT);
     assert_eq!(
-        plain(u64::MAX, u64::MAX).cost(&most, &ExtraUsage::default()),
+        plain(u64::MAX, u64::MAX).cost(&max, &ExtraUsage::default()),
         MAX_AMOUNT,
         "even by prices that nobody checked"
     );
@@ -171,7 +171,7 @@ fn what_is_more_than_can_be_counted_is_the_most() {
 
 #[test]
 #[rustfmt::skip]
-fn a_bound_is_the_dearest_way_to_use_the_tokens() {
+fn max_cost_assumes_the_most_expensive_token_mix() {
     let flash = plain(dollars(0, 375), 0);
     let cheaper_when_long = Prices {
         tiers: vec![Tier { over_input_tokens: 10, rates: plain(dollars(1, 0), 0).rates }],
@@ -194,56 +194,55 @@ fn a_bound_is_the_dearest_way_to_use_the_tokens() {
 /// Reservations rely on this: no mix of token kinds costs more than the reserved bound.
 #[test]
 fn no_usage_within_a_bound_costs_more() {
-    let mut dice = TestRng(4);
+    let mut rng = TestRng(4);
     for round in 0..20_000 {
-        let rates = |dice: &mut TestRng| {
-            let maybe = |dice: &mut TestRng| (dice.below(2) == 0).then(|| dice.below(20_000_000_000));
+        let rates = |rng: &mut TestRng| {
+            let maybe = |rng: &mut TestRng| (rng.below(2) == 0).then(|| rng.below(20_000_000_000));
             Rates {
-                input: dice.below(20_000_000_000),
-                output: dice.below(20_000_000_000),
-                cached_input: maybe(dice),
-                cache_creation_input: maybe(dice),
-                hour_cache_input: maybe(dice),
-                reasoning: maybe(dice),
+                input: rng.below(20_000_000_000),
+                output: rng.below(20_000_000_000),
+                cached_input: maybe(rng),
+                cache_creation_input: maybe(rng),
+                hour_cache_input: maybe(rng),
+                reasoning: maybe(rng),
                 modalities: ModalityRates {
-                    audio: TokenRates { input: maybe(dice), cached_input: maybe(dice), output: maybe(dice) },
-                    images: TokenRates { input: maybe(dice), cached_input: maybe(dice), output: maybe(dice) },
+                    audio: TokenRates { input: maybe(rng), cached_input: maybe(rng), output: maybe(rng) },
+                    images: TokenRates { input: maybe(rng), cached_input: maybe(rng), output: maybe(rng) },
                 },
             }
         };
-        let tiers = (1..=dice.below(3))
-            .map(|n| Tier { over_input_tokens: n * 300, rates: rates(&mut dice) })
-            .collect();
-        let searches = SearchPrices { web: dice.below(20_000_000_000), files: dice.below(5_000) };
-        let prices = Prices { rates: rates(&mut dice), request: dice.below(1_000), searches, tiers };
-        let (most_input, most_output) = (dice.below(1_000), dice.below(1_000));
-        let (input, output) = (dice.below(most_input + 1), dice.below(most_output + 1));
-        let cached = dice.below(input + 1);
-        let created = dice.below(input - cached + 1);
-        let usage = usage(input, cached, created, output, dice.below(output + 1));
-        let most = Searches { web: dice.below(9), files: dice.below(9) };
-        let searches = Searches { web: dice.below(most.web + 1), files: dice.below(most.files + 1) };
-        let has_media = dice.below(2) == 0;
+        let tiers =
+            (1..=rng.below(3)).map(|n| Tier { over_input_tokens: n * 300, rates: rates(&mut rng) }).collect();
+        let searches = SearchPrices { web: rng.below(20_000_000_000), files: rng.below(5_000) };
+        let prices = Prices { rates: rates(&mut rng), request: rng.below(1_000), searches, tiers };
+        let (max_input, max_output) = (rng.below(1_000), rng.below(1_000));
+        let (input, output) = (rng.below(max_input + 1), rng.below(max_output + 1));
+        let cached = rng.below(input + 1);
+        let created = rng.below(input - cached + 1);
+        let usage = usage(input, cached, created, output, rng.below(output + 1));
+        let max = Searches { web: rng.below(9), files: rng.below(9) };
+        let searches = Searches { web: rng.below(max.web + 1), files: rng.below(max.files + 1) };
+        let has_media = rng.below(2) == 0;
         // Providers may report more than there is.
-        let tokens = |dice: &mut TestRng| Tokens {
-            input: if has_media { dice.below(1_000) } else { 0 },
-            cached_input: dice.below(1_000),
-            output: dice.below(1_000),
+        let tokens = |rng: &mut TestRng| Tokens {
+            input: if has_media { rng.below(1_000) } else { 0 },
+            cached_input: rng.below(1_000),
+            output: rng.below(1_000),
         };
-        let modalities = Modalities { audio: tokens(&mut dice), images: tokens(&mut dice) };
-        let aside = ExtraUsage { hour_cache_input: dice.below(created + 1), searches, modalities };
-        let most = UsageBounds { input: most_input, output: most_output, searches: most, has_media };
-        let (cost, bound) = (prices.cost(&usage, &aside), prices.max_cost(&most));
+        let modalities = Modalities { audio: tokens(&mut rng), images: tokens(&mut rng) };
+        let extra = ExtraUsage { hour_cache_input: rng.below(created + 1), searches, modalities };
+        let max = UsageBounds { input: max_input, output: max_output, searches: max, has_media };
+        let (cost, bound) = (prices.cost(&usage, &extra), prices.max_cost(&max));
         assert!(cost <= bound, "round {round}: {usage:?} costs {cost}, held were {bound} by {prices:?}");
     }
 }
 
 #[test]
 #[rustfmt::skip]
-fn prices_that_can_not_be_kept_are_refused() {
+fn invalid_prices_are_rejected() {
     let tier = |over_input_tokens| Tier { over_input_tokens, rates: Rates::default() };
     let with = |tiers| Prices { tiers, ..Prices::default() };
-    let dear = Some(MAX_PRICE + 1);
+    let expensive = Some(MAX_PRICE + 1);
     let rows = [
         (Prices::default(),                                           None,          "free"),
         (with(vec![tier(1), tier(2)]),                                None,          "rising"),
@@ -251,8 +250,8 @@ fn prices_that_can_not_be_kept_are_refused() {
         (with(vec![tier(3), tier(2)]),                                Some("tiers"), "the first would never apply"),
         (with((0..17).map(tier).collect()),                           Some("tiers"), "too many"),
         (plain(MAX_PRICE, MAX_PRICE + 1),                           Some("output"), "too dear"),
-        (Prices { rates: Rates { reasoning: dear, ..Rates::default() }, ..Prices::default() }, Some("reasoning"), "too dear"),
-        (with(vec![Tier { over_input_tokens: 1, rates: Rates { cached_input: dear, ..Rates::default() } }]), Some("cachedInput"), "in a tier"),
+        (Prices { rates: Rates { reasoning: expensive, ..Rates::default() }, ..Prices::default() }, Some("reasoning"), "too dear"),
+        (with(vec![Tier { over_input_tokens: 1, rates: Rates { cached_input: expensive, ..Rates::default() } }]), Some("cachedInput"), "in a tier"),
         (Prices { request: MAX_PRICE + 1, ..Prices::default() },     Some("request"), "too dear"),
         (Prices { searches: SearchPrices { web: 0, files: MAX_PRICE + 1 }, ..Prices::default() }, Some("fileSearch"), "too dear"),
     ];
@@ -262,7 +261,7 @@ fn prices_that_can_not_be_kept_are_refused() {
 }
 
 #[test]
-fn a_factor_is_for_all_tokens() {
+fn multiplier_applies_to_token_rates_only() {
     let rates = Rates {
         input: 5 * NANO_USD,
         output: 25 * NANO_USD,
@@ -281,6 +280,6 @@ fn a_factor_is_for_all_tokens() {
     };
     assert_eq!((more.rates, more.tiers[0].rates, more.request, more.searches), (want, want, 7, searches));
     assert_eq!(prices.times(1_000_000_000), prices, "once is the same");
-    let dear = Prices { rates: Rates { input: MAX_PRICE, ..rates }, ..prices };
-    assert!(dear.times(u64::MAX).check().is_ok(), "the dearest stays the dearest");
+    let expensive = Prices { rates: Rates { input: MAX_PRICE, ..rates }, ..prices };
+    assert!(expensive.times(u64::MAX).check().is_ok(), "the dearest stays the dearest");
 }

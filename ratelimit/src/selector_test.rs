@@ -33,7 +33,7 @@ fn a_star_stands_for_any_run_of_characters() {
 
 /// Compares with a naive reference implementation on random short patterns.
 #[test]
-fn matching_is_what_its_definition_says() {
+fn matching_agrees_with_the_reference_implementation() {
     fn defined(pattern: &[u8], value: &[u8]) -> bool {
         match (pattern.split_first(), value.split_first()) {
             (None, None) => true,
@@ -42,11 +42,11 @@ fn matching_is_what_its_definition_says() {
             (Some(_), None) | (None, Some(_)) => false,
         }
     }
-    let mut dice = TestRng(3);
-    let mut text = |letters: &[u8], most: u64| -> String {
-        let length = dice.below(most);
+    let mut rng = TestRng(3);
+    let mut text = |letters: &[u8], max: u64| -> String {
+        let length = rng.below(max);
         (0..length)
-            .map(|_| char::from(letters[usize::try_from(dice.below(letters.len() as u64)).unwrap()]))
+            .map(|_| char::from(letters[usize::try_from(rng.below(letters.len() as u64)).unwrap()]))
             .collect()
     };
     let mut matched = 0;
@@ -67,7 +67,7 @@ fn matcher(dimension: Dimension, patterns: &[&str]) -> Matcher {
 #[test]
 #[rustfmt::skip]
 fn all_conditions_must_hold() {
-    let facts = RequestAttributes {
+    let attributes = RequestAttributes {
         organization: Some("acme"),
         model: Some("gpt-4o"),
         label: &|name| (name == "tier").then_some("gold"),
@@ -87,13 +87,13 @@ fn all_conditions_must_hold() {
         (vec![matcher(Dimension::Organization, &[])],                                      false, "no pattern, no match"),
     ];
     for (matchers, want, why) in rows {
-        assert_eq!(BudgetSelector { matchers }.matches(&facts), want, "{why}");
+        assert_eq!(BudgetSelector { matchers }.matches(&attributes), want, "{why}");
     }
 }
 
 #[test]
-fn each_dimension_is_its_own_fact() {
-    let facts = RequestAttributes {
+fn each_dimension_reads_its_own_attribute() {
+    let attributes = RequestAttributes {
         organization: Some("o"),
         team: Some("t"),
         user: Some("u"),
@@ -119,13 +119,13 @@ fn each_dimension_is_its_own_fact() {
         (Dimension::Backend, "b"),
     ];
     for (dimension, value) in all {
-        assert_eq!(facts.value(&dimension), Some(value), "{dimension}");
+        assert_eq!(attributes.value(&dimension), Some(value), "{dimension}");
     }
 }
 
 #[test]
 #[rustfmt::skip]
-fn definitions_that_can_not_be_kept_are_refused() {
+fn invalid_selectors_are_rejected() {
     let header = |name: &str| Dimension::Header(name.to_owned());
     let cover = |matchers| BudgetSelector { matchers };
     let one = matcher(Dimension::User, &["*"]);

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn never_more_than_the_limit_and_every_hold_comes_back() {
+    fn limit_is_enforced_and_slots_are_released() {
         let slots = Slots::new(2);
         let first = slots.reserve(Need::default()).expect("all are free");
         let second = slots.reserve(Need::default()).expect("one left");
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn holds_are_counted_right_from_many_threads() {
+    fn concurrent_reservations_are_counted_correctly() {
         let slots = Slots::new(3);
         std::thread::scope(|scope| {
             for _ in 0..4 {

@@ -77,7 +77,7 @@ mod tests {
     use crate::time::DAY_MS;
 
     #[test]
-    fn forecasts_follow_the_recent_pace() {
+    fn forecasts_follow_the_recent_rate() {
         let day = |number: u64| Timestamp(number * DAY_MS);
         #[rustfmt::skip]
         let rows = [
@@ -89,8 +89,8 @@ mod tests {
             (vec![],                 (0, 1),    None,                  "too early to say"),
         ];
         for (points, (now, spent), want, why) in rows {
-            let burn = SpendHistory(points.into_iter().map(|(at, spent)| (day(at), spent)).collect());
-            let got = burn.forecast(Span { start: day(0), end: day(30) }, (day(now), spent), 100);
+            let history = SpendHistory(points.into_iter().map(|(at, spent)| (day(at), spent)).collect());
+            let got = history.forecast(Span { start: day(0), end: day(30) }, (day(now), spent), 100);
             assert_eq!(got, want.map(|(spent, out)| Forecast { spent, runs_out: out.map(day) }), "{why}");
         }
         assert_eq!(SpendHistory::default().forecast(Span::ALWAYS, (day(9), 1), 2), None);
@@ -98,9 +98,9 @@ mod tests {
 
     #[test]
     fn points_stay_few_and_spread() {
-        let mut burn = SpendHistory::default();
-        (0..10_000).for_each(|at| burn.add(Timestamp(at), at));
-        assert_eq!((burn.0.len(), burn.0[0].1, burn.0[MAX_POINTS - 1].1), (MAX_POINTS, 0, 9_999));
-        assert!(burn.0.windows(2).all(|pair| pair[1].1 - pair[0].1 < 300));
+        let mut history = SpendHistory::default();
+        (0..10_000).for_each(|at| history.add(Timestamp(at), at));
+        assert_eq!((history.0.len(), history.0[0].1, history.0[MAX_POINTS - 1].1), (MAX_POINTS, 0, 9_999));
+        assert!(history.0.windows(2).all(|pair| pair[1].1 - pair[0].1 < 300));
     }
 }

@@ -14,9 +14,9 @@ use tollgate_ratelimit::{Row, RowKey, Usage};
 const LEASE: LeaseId = LeaseId { slot: 1, generation: 1 };
 
 /// Marsaglia's xorshift: the same numbers in every run.
-struct Dice(u64);
+struct Xorshift(u64);
 
-impl Dice {
+impl Xorshift {
     fn next(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -32,13 +32,13 @@ impl Dice {
         self.next().to_le_bytes()[0]
     }
 
-    fn bytes(&mut self, most: usize) -> Vec<u8> {
-        let length = self.below(most);
+    fn bytes(&mut self, max_len: usize) -> Vec<u8> {
+        let length = self.below(max_len);
         (0..length).map(|_| self.byte()).collect()
     }
 
     /// One to four changes: a byte set, a bit flipped, some left out, some put in, the end cut off.
-    fn change(&mut self, good: &[u8]) -> Vec<u8> {
+    fn mutate(&mut self, good: &[u8]) -> Vec<u8> {
         let mut bytes = good.to_vec();
         for _ in 0..=self.below(4) {
             let at = self.below(bytes.len());
@@ -85,7 +85,7 @@ fn command() -> Command {
 }
 
 fn records() -> Vec<Record<'static>> {
-    let part = Part { place: FundingSource::Lease(LEASE), spent: Spent { leased: 10, overrun: 1 } };
+    let part = Part { source: FundingSource::Lease(LEASE), spent: Spent { leased: 10, overrun: 1 } };
     let parts = || Cow::Owned(vec![part.clone()]);
     let intent = Intent { key: key().into(), usage: Usage::default(), cost_nano_usd: 5, prices: 7 };
     vec![
@@ -132,10 +132,10 @@ fn read_journal(bytes: &[u8]) {
 }
 
 #[test]
-fn random_bytes_are_answered() {
-    let mut dice = Dice(0x5eed);
+fn random_bytes_do_not_panic() {
+    let mut rng = Xorshift(0x5eed);
     for round in 0..20_000_u32 {
-        let mut bytes = dice.bytes(200);
+        let mut bytes = rng.bytes(200);
         match round % 4 {
             0 => {}
             1 => drop(bytes.splice(0..0, [b'C', 1]).collect::<Vec<_>>()),
@@ -151,7 +151,7 @@ fn random_bytes_are_answered() {
 }
 
 #[test]
-fn changed_bytes_are_answered() {
+fn mutated_bytes_do_not_panic() {
     let mut journal = Vec::new();
     let mut writer = Writer::begin(1, &mut journal);
     for record in records() {
@@ -162,26 +162,26 @@ fn changed_bytes_are_answered() {
     let snapshot = writer.finish().unwrap();
     let command = wire::encode_command(&command()).unwrap();
 
-    let mut dice = Dice(0xca5e);
+    let mut rng = Xorshift(0xca5e);
     for _ in 0..10_000 {
-        read(&dice.change(&journal));
-        read(&dice.change(&snapshot));
-        read(&dice.change(&command));
+        read(&rng.mutate(&journal));
+        read(&rng.mutate(&snapshot));
+        read(&rng.mutate(&command));
     }
 }
 
 /// Checksums do not catch a buggy writer: these frames are intact, but their records are corrupt.
 #[test]
-fn whole_frames_with_changed_records_are_answered() {
-    let mut dice = Dice(0xf4a3e);
+fn valid_frames_with_mutated_records_do_not_panic() {
+    let mut rng = Xorshift(0xf4a3e);
     for _ in 0..10_000 {
         let mut bytes = Vec::new();
         Writer::begin(1, &mut bytes);
         let mut chain = u32::from_le_bytes(*bytes.last_chunk().unwrap());
         for record in records() {
             let mut body = postcard::to_allocvec(&record).unwrap();
-            if dice.below(3) == 0 {
-                body = dice.change(&body);
+            if rng.below(3) == 0 {
+                body = rng.mutate(&body);
             }
             let length = u32::try_from(body.len()).unwrap().to_le_bytes();
             let mut hasher = crc32fast::Hasher::new_with_initial(chain);
@@ -198,7 +198,7 @@ fn whole_frames_with_changed_records_are_answered() {
 
 /// A length prefix of four billion in a few bytes fails at the end of input, at every nesting depth.
 #[test]
-fn a_claimed_length_makes_no_room() {
+fn huge_length_prefix_does_not_allocate() {
     let many = [0xff, 0xff, 0xff, 0xff, 0x0f];
     let claims: [&[u8]; 4] = [
         &[b'C', 1, 4],          // batches

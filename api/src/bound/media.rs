@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sound_and_images_are_bounded_by_what_they_can_be() {
+    fn bounds_and_estimates_audio_and_image_tokens() {
         let of = |endpoint, body: &str| MediaRequest::from_json(endpoint, body.as_bytes());
         #[rustfmt::skip]
         let rows = [

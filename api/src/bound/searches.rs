@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tools_of_the_providers_search() {
+    fn counts_searches_allowed_by_hosted_tools() {
         #[rustfmt::skip]
         let rows = [
             (r#"[{"type":"web_search_20250305","name":"web_search","max_uses":3}]"#,            3,  0,  "Anthropic's, with its limit"),

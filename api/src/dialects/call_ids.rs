@@ -36,7 +36,7 @@ mod tests {
     use super::CallIds;
 
     #[test]
-    fn each_is_its_own() {
+    fn call_ids_are_unique_and_valid() {
         let mut ids = CallIds::of("a", 1);
         let mut long = CallIds::of(&"chatcmpl-".repeat(9), 1);
         assert_eq!(ids.next(Some("x".to_owned())), "x", "the upstream's own");

@@ -24,32 +24,32 @@ const OLD: &str = "claude-sonnet-4-5";
 const NEW: &str = "claude-opus-4-8";
 
 #[test]
-fn an_effort_never_makes_a_request_that_is_refused() {
+fn effort_enables_thinking_only_where_anthropic_allows_it() {
     let call = json!({"role": "assistant", "tool_calls": [{"id": "c", "function": {"name": "f", "arguments": "{}"}}]});
-    let mut thought = call.clone();
-    thought["thinking_blocks"] = json!([{"type": "thinking", "thinking": "t", "signature": "s"}]);
+    let mut signed = call.clone();
+    signed["thinking_blocks"] = json!([{"type": "thinking", "thinking": "t", "signature": "s"}]);
     let mut redacted = call.clone();
     redacted["thinking_blocks"] = json!([{"type": "redacted_thinking", "data": "d"}]);
     let mut unsigned = call.clone();
     unsigned["reasoning_content"] = json!("t");
     let user = json!({"role": "user", "content": "x"});
     let system = json!({"role": "system", "content": "x"});
-    let said = json!({"role": "assistant", "content": "x"});
+    let assistant = json!({"role": "assistant", "content": "x"});
     let result = json!({"role": "tool", "tool_call_id": "c", "content": "r"});
     let named = json!({"type": "function", "function": {"name": "f"}});
     #[rustfmt::skip]
     let cases = [
         // model  messages                                        tool_choice        thinks  why
         (OLD, json!([user]),                                      Value::Null,       true),  // nothing prevents thinking
-        (OLD, json!([user, said, user]),                          Value::Null,       true),
+        (OLD, json!([user, assistant, user]),                          Value::Null,       true),
         (OLD, json!([user, call, result]),                        Value::Null,       false), // the call has no thinking block
         (OLD, json!([user, unsigned, result]),                    Value::Null,       false), // unsigned thinking is not sent
         (OLD, json!([user, call, result, system]),                Value::Null,       false), // a system text is no turn
         (OLD, json!([user, call, result, user]),                  Value::Null,       false), // merged into the result's turn
-        (OLD, json!([user, thought, result]),                     Value::Null,       true),
+        (OLD, json!([user, signed, result]),                     Value::Null,       true),
         (OLD, json!([user, redacted, result]),                    Value::Null,       true),
-        (OLD, json!([user, thought, result, call, result]),       Value::Null,       false), // the last one counts
-        (OLD, json!([user, call, result, said, user]),            Value::Null,       true),  // the call is in an earlier turn
+        (OLD, json!([user, signed, result, call, result]),       Value::Null,       false), // the last one counts
+        (OLD, json!([user, call, result, assistant, user]),            Value::Null,       true),  // the call is in an earlier turn
         (OLD, json!([user]),                                      json!("auto"),     true),
         (OLD, json!([user]),                                      json!("required"), false),
         (OLD, json!([user]),                                      named,             false),
@@ -59,9 +59,9 @@ fn an_effort_never_makes_a_request_that_is_refused() {
     for (model, messages, choice, thinks) in cases {
         let mut body = json!({"model": "m", "messages": messages, "tools": tools, "temperature": 0.5,
             "reasoning_effort": "low", "tool_choice": choice});
-        let made = sent(TO_ANTHROPIC, model, &body);
-        assert_eq!(made.get("thinking").is_some(), thinks, "{made:#}");
-        assert_eq!(made.get("temperature").is_some(), !thinks, "{made:#}");
+        let translated = sent(TO_ANTHROPIC, model, &body);
+        assert_eq!(translated.get("thinking").is_some(), thinks, "{translated:#}");
+        assert_eq!(translated.get("temperature").is_some(), !thinks, "{translated:#}");
         // An explicit `thinking` field from the client is not overridden.
         if model == OLD {
             body["thinking"] = json!({"type": "enabled", "budget_tokens": 2000});
@@ -72,7 +72,7 @@ fn an_effort_never_makes_a_request_that_is_refused() {
 
 /// Thinking is not allowed with a forced tool choice, and some models think by default.
 #[test]
-fn a_forced_tool_is_not_thought_about() {
+fn forced_tool_choice_disables_thinking() {
     let off = json!({"type": "disabled"});
     #[rustfmt::skip]
     let cases = [
@@ -85,19 +85,19 @@ fn a_forced_tool_is_not_thought_about() {
         ("claude-opus-5-5",  Value::Null,     Value::Null, Value::Null),    // cannot be disabled; the upstream reports the error
         ("claude-opus-5-5",  json!("low"),    json!({"type": "adaptive"}), json!("low")),
     ];
-    for (model, effort, thinking, said) in cases {
+    for (model, effort, thinking, expected_effort) in cases {
         let body = json!({"model": "m", "messages": [], "reasoning_effort": effort, "tool_choice": "required",
             "tools": [{"type": "function", "function": {"name": "f"}}]});
-        let made = sent(TO_ANTHROPIC, model, &body);
-        assert_eq!(made.get("thinking").unwrap_or(&Value::Null), &thinking, "{made:#}");
-        assert_eq!(made["output_config"]["effort"], said, "{made:#}");
-        assert_eq!(made["tool_choice"]["type"], "any");
+        let translated = sent(TO_ANTHROPIC, model, &body);
+        assert_eq!(translated.get("thinking").unwrap_or(&Value::Null), &thinking, "{translated:#}");
+        assert_eq!(translated["output_config"]["effort"], expected_effort, "{translated:#}");
+        assert_eq!(translated["tool_choice"]["type"], "any");
     }
 }
 
 /// From gpt-5.4, chat completions accepts functions only with reasoning off, and reasoning is on by default.
 #[test]
-fn functions_and_reasoning_are_not_asked_of_those_who_refuse_both() {
+fn reasoning_is_disabled_for_models_that_reject_it_with_tools() {
     let tools = json!([{"name": "f", "input_schema": {"type": "object", "properties": {}}}]);
     let thinking = json!({"type": "enabled", "budget_tokens": 20_000});
     #[rustfmt::skip]
@@ -119,13 +119,13 @@ fn functions_and_reasoning_are_not_asked_of_those_who_refuse_both() {
     ];
     for (model, tools, thinking, effort) in cases {
         let body = json!({"model": "m", "messages": [], "tools": tools, "thinking": thinking});
-        let made = sent(TO_OPENAI, model, &body);
-        assert_eq!(made.get("reasoning_effort").unwrap_or(&Value::Null), &effort, "{made:#}");
+        let translated = sent(TO_OPENAI, model, &body);
+        assert_eq!(translated.get("reasoning_effort").unwrap_or(&Value::Null), &effort, "{translated:#}");
     }
 }
 
 #[test]
-fn a_tools_schema_is_made_complete() {
+fn missing_tool_schema_fields_are_added() {
     let function = json!({"name": "f", "parameters": {"properties": {"a": {}}}});
     let chat = json!({"model": "m", "messages": [], "tools": [{"type": "function", "function": function}]});
     let expected = json!({"type": "object", "properties": {"a": {}}});
@@ -144,8 +144,8 @@ fn only_a_closed_schema_is_strict() {
         let schema = json!({"type": "object", "properties": {}, "additionalProperties": !closed});
         let format = json!({"type": "json_schema", "schema": schema});
         let body = json!({"model": "m", "messages": [], "output_config": {"format": format}});
-        let made = sent(TO_OPENAI, "gpt", &body);
-        assert_eq!(made["response_format"]["json_schema"]["strict"], closed, "{made:#}");
+        let translated = sent(TO_OPENAI, "gpt", &body);
+        assert_eq!(translated["response_format"]["json_schema"]["strict"], closed, "{translated:#}");
     }
 }
 
@@ -153,9 +153,9 @@ fn only_a_closed_schema_is_strict() {
 fn hints_beyond_the_upstreams_range_do_not_refuse_a_request() {
     let body = json!({"model": "m", "messages": [{"role": "system", "content": "Be brief."}], "temperature": 1.7,
         "presence_penalty": 0.5, "frequency_penalty": -1, "response_format": {"type": "json_object"}});
-    let said = |text: &str| json!({"type": "text", "text": text});
+    let text_block = |text: &str| json!({"type": "text", "text": text});
     let expected = json!({"model": OLD, "max_tokens": 4096, "messages": [], "temperature": 1.0,
-        "system": [said("Be brief."), said("Answer with one JSON object and nothing else.")]});
+        "system": [text_block("Be brief."), text_block("Answer with one JSON object and nothing else.")]});
     assert_eq!(sent(TO_ANTHROPIC, OLD, &body), expected);
 
     let body = json!({"model": "m", "messages": [], "top_k": 5, "top_p": 0.5, "mcp_servers": []});
@@ -164,7 +164,7 @@ fn hints_beyond_the_upstreams_range_do_not_refuse_a_request() {
 }
 
 #[test]
-fn messages_that_anthropic_would_refuse_are_mended() {
+fn messages_that_anthropic_would_reject_are_repaired() {
     let call = |arguments: &str| json!({"id": "c", "function": {"name": "f", "arguments": arguments}});
     let image = json!({"type": "image_url", "image_url": {"url": "data:image/jpg;base64,eA=="}});
     let tool_use = |input: Value| json!({"type": "tool_use", "id": "c", "name": "f", "input": input});
@@ -182,14 +182,14 @@ fn messages_that_anthropic_would_refuse_are_mended() {
     ];
     for (message, content) in cases {
         let body = json!({"model": "m", "messages": [message]});
-        let made = sent(TO_ANTHROPIC, OLD, &body);
-        assert_eq!(made["messages"][0]["content"], content, "{made:#}");
-        assert_eq!(made.get("system"), None, "{made:#}");
+        let translated = sent(TO_ANTHROPIC, OLD, &body);
+        assert_eq!(translated["messages"][0]["content"], content, "{translated:#}");
+        assert_eq!(translated.get("system"), None, "{translated:#}");
     }
 }
 
 #[test]
-fn a_documents_title_stays_with_it() {
+fn document_title_is_preserved() {
     let text = json!({"type": "text", "media_type": "text/plain", "data": "All is well."});
     let pdf = json!({"type": "base64", "media_type": "application/pdf", "data": "eA=="});
     let file = |name: &str| json!([{"type": "file", "file": {"filename": name, "file_data": "data:application/pdf;base64,eA=="}}]);
@@ -206,18 +206,18 @@ fn a_documents_title_stays_with_it() {
     for (source, title, content) in cases {
         let document = json!({"type": "document", "title": title, "source": source});
         let body = json!({"model": "m", "messages": [{"role": "user", "content": [document]}]});
-        let made = sent(TO_OPENAI, "gpt", &body);
-        assert_eq!(made["messages"][0]["content"], content, "{made:#}");
+        let translated = sent(TO_OPENAI, "gpt", &body);
+        assert_eq!(translated["messages"][0]["content"], content, "{translated:#}");
         let result =
             json!({"type": "tool_result", "tool_use_id": "c", "is_error": true, "content": [document]});
         let body = json!({"model": "m", "messages": [{"role": "user", "content": [result]}]});
-        let said = sent(TO_OPENAI, "gpt", &body)["messages"][0]["content"].to_string();
-        assert!(said.contains("Error: "), "{said}");
+        let result_text = sent(TO_OPENAI, "gpt", &body)["messages"][0]["content"].to_string();
+        assert!(result_text.contains("Error: "), "{result_text}");
     }
 }
 
 #[test]
-fn a_choice_needs_tools() {
+fn tool_choice_is_dropped_without_tools() {
     let body = json!({"model": "m", "messages": [], "tool_choice": "required"});
     assert_eq!(sent(TO_ANTHROPIC, OLD, &body).get("tool_choice"), None);
     let body = json!({"model": "m", "messages": [], "tool_choice": {"type": "any"}});
@@ -225,7 +225,7 @@ fn a_choice_needs_tools() {
 }
 
 #[test]
-fn sampling_is_what_the_model_takes() {
+fn unsupported_sampling_parameters_are_dropped() {
     let all = json!({"temperature": 0.5, "top_p": 0.9, "top_k": 5});
     #[rustfmt::skip]
     let cases = [
@@ -237,17 +237,17 @@ fn sampling_is_what_the_model_takes() {
         (NEW,                         all.clone(),              json!({})),                              // refuses all
         ("another-vendors-model",     all.clone(),              all),
     ];
-    for (model, wished, taken) in cases {
+    for (model, requested, accepted) in cases {
         let mut body = json!({"model": "m", "messages": []});
-        body.as_object_mut().unwrap().extend(wished.as_object().unwrap().clone());
+        body.as_object_mut().unwrap().extend(requested.as_object().unwrap().clone());
         let mut expected = json!({"model": model, "messages": [], "max_tokens": 4096});
-        expected.as_object_mut().unwrap().extend(taken.as_object().unwrap().clone());
+        expected.as_object_mut().unwrap().extend(accepted.as_object().unwrap().clone());
         assert_eq!(sent(TO_ANTHROPIC, model, &body), expected);
     }
 }
 
 #[test]
-fn cohere_is_asked_in_its_range() {
+fn parameters_are_clamped_to_cohere_ranges() {
     let body = json!({"model": "m", "messages": [], "temperature": 1.7, "top_p": 1, "top_k": 900, "seed": -7,
         "presence_penalty": 2, "frequency_penalty": -1, "stop": "END", "max_tokens": 9});
     let expected = json!({"model": "command-a-03-2025", "messages": [], "temperature": 1.0, "p": 0.99, "k": 500,
@@ -256,7 +256,7 @@ fn cohere_is_asked_in_its_range() {
 }
 
 #[test]
-fn cohere_thinks_as_it_is_told() {
+fn reasoning_options_map_to_cohere_thinking() {
     const THINKS: &str = "command-a-plus-05-2026";
     let on = |budget: u64| json!({"type": "enabled", "token_budget": budget});
     let budget = json!({"thinking": {"type": "enabled", "budget_tokens": 3000}});
@@ -275,17 +275,17 @@ fn cohere_thinks_as_it_is_told() {
         ("command-a-03-2025",     budget,          Value::Null,  Value::Null),                  // no thinking support
         ("command-r7b-12-2024",   effort("none"),  Value::Null,  Value::Null),
     ];
-    for (model, wish, max_tokens, thinking) in rows {
+    for (model, options, max_tokens, thinking) in rows {
         let mut body = json!({"model": "m", "messages": [], "max_tokens": max_tokens});
-        body.as_object_mut().unwrap().extend(wish.as_object().unwrap().clone());
-        let made = sent(TO_COHERE, model, &body);
-        assert_eq!(made.get("thinking").unwrap_or(&Value::Null), &thinking, "{body}");
+        body.as_object_mut().unwrap().extend(options.as_object().unwrap().clone());
+        let translated = sent(TO_COHERE, model, &body);
+        assert_eq!(translated.get("thinking").unwrap_or(&Value::Null), &thinking, "{body}");
     }
 }
 
 /// Cohere's `tool_choice` cannot name a tool.
 #[test]
-fn a_tool_that_cohere_must_call_is_the_only_one() {
+fn cohere_receives_only_the_forced_tool() {
     let tool = |name: &str| json!({"type": "function", "function": {"name": name}});
     let named = json!({"type": "function", "function": {"name": "g"}});
     #[rustfmt::skip]
@@ -298,54 +298,71 @@ fn a_tool_that_cohere_must_call_is_the_only_one() {
     for (choice, word, tools) in rows {
         let body =
             json!({"model": "m", "messages": [], "tools": [tool("f"), tool("g")], "tool_choice": choice});
-        let made = sent(TO_COHERE, "command", &body);
-        assert_eq!(made.get("tool_choice").unwrap_or(&Value::Null), &word);
-        assert_eq!(made["tools"].as_array().unwrap().len(), tools);
-        assert_eq!(made["tools"][tools - 1]["function"]["name"], "g");
-        assert_eq!(made["tools"][0]["function"]["parameters"]["type"], "object", "Cohere requires a schema");
+        let translated = sent(TO_COHERE, "command", &body);
+        assert_eq!(translated.get("tool_choice").unwrap_or(&Value::Null), &word);
+        assert_eq!(translated["tools"].as_array().unwrap().len(), tools);
+        assert_eq!(translated["tools"][tools - 1]["function"]["name"], "g");
+        assert_eq!(
+            translated["tools"][0]["function"]["parameters"]["type"], "object",
+            "Cohere requires a schema"
+        );
     }
 }
 
 #[test]
-fn what_led_to_calls_is_told_to_cohere_and_by_it() {
+fn tool_plan_is_translated_to_and_from_cohere() {
     let call = json!({"id": "c", "type": "function", "function": {"name": "f", "arguments": "{}"}});
     let chat = |content: Value, calls: &[&Value]| {
         json!({"model": "m", "messages": [
         {"role": "assistant", "reasoning_content": "t", "content": content, "tool_calls": calls}]})
     };
-    let made = sent(TO_COHERE, "command", &chat(Value::Null, &[&call]));
-    assert_eq!(made["messages"][0], json!({"role": "assistant", "tool_plan": "t", "tool_calls": [call]}));
-    let made = sent(TO_COHERE, "command", &chat(json!("x"), &[]));
-    assert_eq!(made["messages"][0], json!({"role": "assistant", "content": "x"}), "no tool plan without calls");
+    let translated = sent(TO_COHERE, "command", &chat(Value::Null, &[&call]));
+    assert_eq!(
+        translated["messages"][0],
+        json!({"role": "assistant", "tool_plan": "t", "tool_calls": [call]})
+    );
+    let translated = sent(TO_COHERE, "command", &chat(json!("x"), &[]));
+    assert_eq!(
+        translated["messages"][0],
+        json!({"role": "assistant", "content": "x"}),
+        "no tool plan without calls"
+    );
 
     let messages = json!([{"role": "assistant", "tool_plan": "t", "tool_calls": [call]}]);
     let body = json!({"model": "m", "messages": messages, "thinking": {"token_budget": 5000}});
-    let made = sent(FROM_COHERE, "gpt-5", &body);
+    let translated = sent(FROM_COHERE, "gpt-5", &body);
     assert_eq!(
-        (&made["messages"][0]["tool_calls"], &made["reasoning_effort"]),
+        (&translated["messages"][0]["tool_calls"], &translated["reasoning_effort"]),
         (&json!([call]), &json!("medium"))
     );
     // Claude would require its signed thinking block in the history.
-    let made = sent(
+    let translated = sent(
         [&cohere_chat::CODEC, &anthropic_messages::CODEC],
         OLD,
         &json!({"model": "m",
         "thinking": {"token_budget": 5000}, "messages": [messages[0], {"role": "tool", "tool_call_id": "c", "content": "1"}]}),
     );
-    assert_eq!(made.get("thinking"), None);
+    assert_eq!(translated.get("thinking"), None);
 }
 
 #[test]
-fn documents_stand_before_the_question() {
+fn documents_precede_the_last_user_message() {
     let user = |text: &str| json!({"role": "user", "content": text});
     let result = json!({"role": "tool", "tool_call_id": "c", "content": "1"});
     let data = json!({"title": "Penguins", "text": "They are tall."});
     let body = |messages: Value| json!({"model": "m", "messages": messages, "documents": ["a", {"id": "d", "data": data}]});
     let texts = ["Document 1\n\na".to_owned(), format!("Penguins\n\n{data}")];
-    let said = |text: &str| json!({"type": "text", "text": text});
-    let made = sent(FROM_COHERE, "gpt", &body(json!([user("x"), user("y"), result])));
-    assert_eq!(made["messages"][0], user("x"));
-    assert_eq!(made["messages"][1]["content"], json!([said(&texts[0]), said(&texts[1]), said("y")]));
-    let made = sent(FROM_COHERE, "gpt", &body(json!([])));
-    assert_eq!(made["messages"][0]["content"], json!([said(&texts[0]), said(&texts[1])]), "alone");
+    let text_block = |text: &str| json!({"type": "text", "text": text});
+    let translated = sent(FROM_COHERE, "gpt", &body(json!([user("x"), user("y"), result])));
+    assert_eq!(translated["messages"][0], user("x"));
+    assert_eq!(
+        translated["messages"][1]["content"],
+        json!([text_block(&texts[0]), text_block(&texts[1]), text_block("y")])
+    );
+    let translated = sent(FROM_COHERE, "gpt", &body(json!([])));
+    assert_eq!(
+        translated["messages"][0]["content"],
+        json!([text_block(&texts[0]), text_block(&texts[1])]),
+        "alone"
+    );
 }

@@ -31,7 +31,7 @@ Images are read from Gemini, Responses and chat backends. For other backends, th
 ";
 
 #[test]
-fn the_table_says_what_is_so() {
+fn features_table_is_up_to_date() {
     let mut text = INTRODUCTION.to_owned();
     for client in &CLIENTS {
         let upstreams: Vec<&Upstream> =
@@ -39,7 +39,7 @@ fn the_table_says_what_is_so() {
         write!(text, "## {}\n\n", client.name).unwrap();
         heading(&mut text, "request feature", "to", &upstreams);
         for probe in &REQUESTS {
-            let cells = upstreams.iter().map(|upstream| asked(client, upstream, probe));
+            let cells = upstreams.iter().map(|upstream| request_cell(client, upstream, probe));
             row(&mut text, probe.feature, cells);
         }
         text.push('\n');
@@ -49,7 +49,7 @@ fn the_table_says_what_is_so() {
             row(
                 &mut text,
                 what,
-                upstreams.iter().map(|upstream| answered(client, upstream, &reply, is_there)),
+                upstreams.iter().map(|upstream| response_cell(client, upstream, &reply, is_there)),
             );
         }
         text.push('\n');
@@ -74,7 +74,7 @@ fn row(text: &mut String, first: &str, cells: impl Iterator<Item = String>) {
 }
 
 /// Returns the table cell for one request feature of `client`.
-fn asked(client: &Client, upstream: &Upstream, probe: &Probe) -> String {
+fn request_cell(client: &Client, upstream: &Upstream, probe: &Probe) -> String {
     let members = probe.samples[client.index];
     if members.is_empty() {
         return "–".to_owned();
@@ -106,7 +106,12 @@ fn asked(client: &Client, upstream: &Upstream, probe: &Probe) -> String {
 }
 
 /// Returns the table cell for one response feature, checked with and without streaming.
-fn answered(client: &Client, upstream: &Upstream, reply: &Reply, is_there: fn(&Reply) -> bool) -> String {
+fn response_cell(
+    client: &Client,
+    upstream: &Upstream,
+    reply: &Reply,
+    is_there: fn(&Reply) -> bool,
+) -> String {
     let echo = Echo::default();
     let sent = (upstream.codec.encode_reply)(reply, &echo);
     let read = (upstream.codec.decode_reply)(&sent).unwrap();

@@ -21,7 +21,7 @@ use super::{
 use crate::canonical::{Echo, Event};
 
 /// Finding fewer cases means that the test data was not read correctly.
-const FEWEST_CASES: usize = 6;
+const MIN_CASES: usize = 6;
 
 #[test]
 fn a_chat_client_and_an_anthropic_upstream() {
@@ -89,7 +89,7 @@ fn run(folder: &str, client: &Codec, upstream: &Codec, model: &str) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(folder);
     let cases: Vec<PathBuf> =
         std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(cases.len() >= FEWEST_CASES, "{} cases in {}", cases.len(), folder.display());
+    assert!(cases.len() >= MIN_CASES, "{} cases in {}", cases.len(), folder.display());
     for case in cases {
         let echo = check_request(&case, client, upstream, model);
         if let Some(body) = read(&case.join("upstream_reply.json")) {
@@ -146,18 +146,18 @@ fn check_stream(case: &Path, (client, upstream): (&Codec, &Codec), echo: Arc<Ech
 }
 
 /// Compares JSON, ignoring whitespace and key order.
-fn compare_json(path: &Path, made: &[u8]) {
-    let made: Value = serde_json::from_slice(made).unwrap();
-    compare(path, format!("{made:#}\n"));
+fn compare_json(path: &Path, actual: &[u8]) {
+    let actual: Value = serde_json::from_slice(actual).unwrap();
+    compare(path, format!("{actual:#}\n"));
 }
 
-fn compare(path: &Path, made: String) {
+fn compare(path: &Path, actual: String) {
     if std::env::var("UPDATE_GOLDEN").is_ok() {
-        std::fs::write(path, made).unwrap();
+        std::fs::write(path, actual).unwrap();
         return;
     }
     let golden = read(path).unwrap_or_else(|| panic!("{} is missing", path.display()));
-    assert_eq!(made, golden, "{}", path.display());
+    assert_eq!(actual, golden, "{}", path.display());
 }
 
 fn read(path: &Path) -> Option<String> {

@@ -37,7 +37,7 @@ mod tests {
     use super::JsonDepth;
 
     #[test]
-    fn whole_only_when_everything_is_closed() {
+    fn complete_only_when_all_brackets_are_closed() {
         #[rustfmt::skip]
         let cases: &[(&[&str], bool)] = &[
             (&[],                              false), // nothing yet

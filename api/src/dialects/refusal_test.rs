@@ -18,10 +18,10 @@ fn refused(client: &Codec, upstream: &Codec, body: &str) -> (String, String) {
 }
 
 /// Each row has a field to add to a valid request, the rejected path, and part of the error message.
-fn check(client: &Codec, upstream: &Codec, sound: &str, rows: &[(&str, &str, &str)]) {
-    assert_eq!(refused(client, upstream, &format!("{{{sound}}}")).0, "-");
+fn check(client: &Codec, upstream: &Codec, valid: &str, rows: &[(&str, &str, &str)]) {
+    assert_eq!(refused(client, upstream, &format!("{{{valid}}}")).0, "-");
     for (member, path, word) in rows {
-        let body = format!("{{{sound},{member}}}");
+        let body = format!("{{{valid},{member}}}");
         let (refused_path, message) = refused(client, upstream, &body);
         assert_eq!(refused_path, *path, "{member}: {message}");
         assert!(message.contains(word), "{member}: {message}");
@@ -225,7 +225,7 @@ fn a_converse_upstream() {
 
 /// Converse cannot express some tool options. They are rejected unless the model's vendor has a field for them.
 #[test]
-fn choices_that_only_some_vendors_know() {
+fn converse_tool_options_depend_on_the_vendor() {
     let call = r#"{"role":"assistant","tool_calls":[{"id":"c","function":{"name":"f","arguments":"{}"}}]}"#;
     let (claude, profile, llama) = ("anthropic.claude-x", "arn:aws:bedrock:r:1:p/x", "meta.llama3");
     #[rustfmt::skip]
@@ -251,7 +251,7 @@ fn choices_that_only_some_vendors_know() {
 
 /// Malformed bodies cause an error, never a panic or a stack overflow.
 #[test]
-fn nonsense_is_refused() {
+fn malformed_bodies_are_rejected() {
     let nested = format!(
         r#"{{"model":"m","messages":[{{"role":"user","content":{}"x"{}}}]}}"#,
         r#"[{"type":"tool_result","tool_use_id":"i","content":"#.repeat(20_000),

@@ -38,7 +38,7 @@ fn carried(carrier: WireFormat, mut reply: Reply) -> Reply {
 }
 
 #[test]
-fn requests_come_back() {
+fn requests_round_trip() {
     for (carrier, codec) in CODECS {
         for seed in 0..SEEDS {
             let request = random::request(&mut SeededRng::new(seed), carrier);
@@ -52,7 +52,7 @@ fn requests_come_back() {
 }
 
 #[test]
-fn replies_come_back() {
+fn replies_round_trip() {
     for (carrier, codec) in CODECS {
         for seed in 0..SEEDS {
             let reply = reply(&mut SeededRng::new(seed), &[carrier]);
@@ -66,22 +66,22 @@ fn replies_come_back() {
 
 /// Tests each format alone and each ordered pair of formats.
 #[test]
-fn streams_come_back() {
+fn streams_round_trip() {
     for first in CODECS {
         for second in CODECS {
-            stream_comes_back(&[first, second]);
+            assert_stream_round_trips(&[first, second]);
         }
-        stream_comes_back(&[first]);
+        assert_stream_round_trips(&[first]);
     }
 }
 
-fn stream_comes_back(path: &[(WireFormat, &Codec)]) {
+fn assert_stream_round_trips(path: &[(WireFormat, &Codec)]) {
     let carriers: Vec<_> = path.iter().map(|(carrier, _)| *carrier).collect();
     for seed in 0..SEEDS {
-        let mut dice = SeededRng::new(seed);
-        let reply = reply(&mut dice, &carriers);
+        let mut rng = SeededRng::new(seed);
+        let reply = reply(&mut rng, &carriers);
         let codecs: Vec<&Codec> = path.iter().map(|(_, codec)| *codec).collect();
-        let events = streamed(&reply, &codecs, &mut dice);
+        let events = streamed(&reply, &codecs, &mut rng);
         let reply = carriers.iter().fold(reply, |reply, carrier| carried(*carrier, reply));
         assert_eq!(collected(&events), reply, "{carriers:?} {seed}: {events:#?}");
         assert_eq!(events.last(), Some(&Event::Ended), "{carriers:?} {seed}");
@@ -90,17 +90,18 @@ fn stream_comes_back(path: &[(WireFormat, &Codec)]) {
 
 /// Generates a reply that all `carriers` can represent. Gemini and Cohere report no cache writes, and Cohere does not
 /// sign thinking.
-fn reply(dice: &mut SeededRng, carriers: &[WireFormat]) -> Reply {
-    let mut reply = random::reply(dice);
+fn reply(rng: &mut SeededRng, carriers: &[WireFormat]) -> Reply {
+    let mut reply = random::reply(rng);
     let is_any = |of: &[WireFormat]| carriers.iter().any(|carrier| of.contains(carrier));
     if let (Some(usage), true) = (&mut reply.usage, is_any(&[WireFormat::Gemini, WireFormat::Cohere])) {
         usage.cache_creation_input = 0;
     }
     if is_any(&[WireFormat::Cohere]) {
-        let thoughts = reply.blocks.iter().filter(|block| matches!(block, Block::Thinking { .. })).count();
+        let thinking_blocks =
+            reply.blocks.iter().filter(|block| matches!(block, Block::Thinking { .. })).count();
         reply.blocks.retain(|block| !matches!(block, Block::RedactedThinking { .. }));
         // Without signatures, adjacent thinking blocks cannot be distinguished.
-        reply.blocks.drain(..thoughts.saturating_sub(1));
+        reply.blocks.drain(..thinking_blocks.saturating_sub(1));
         if let Some(Block::Thinking { signature, .. }) = reply.blocks.first_mut() {
             *signature = None;
         }
@@ -109,8 +110,8 @@ fn reply(dice: &mut SeededRng, carriers: &[WireFormat]) -> Reply {
 }
 
 /// Streams `reply` through each format in `path` and returns the resulting events.
-pub(super) fn streamed(reply: &Reply, path: &[&Codec], dice: &mut SeededRng) -> Vec<Event> {
-    path.iter().fold(events(reply, dice), |events, codec| through(codec, &events))
+pub(super) fn streamed(reply: &Reply, path: &[&Codec], rng: &mut SeededRng) -> Vec<Event> {
+    path.iter().fold(events(reply, rng), |events, codec| through(codec, &events))
 }
 
 /// Writes the events as one format's stream and reads that again.
@@ -139,15 +140,15 @@ fn through(codec: &Codec, events: &[Event]) -> Vec<Event> {
 }
 
 /// Converts a reply to stream events, with text split at random and tool calls sometimes interleaved.
-fn events(reply: &Reply, dice: &mut SeededRng) -> Vec<Event> {
+fn events(reply: &Reply, rng: &mut SeededRng) -> Vec<Event> {
     let (id, model) = (reply.id.clone(), reply.model.clone());
     let mut events = vec![Event::Started { id, model, created_s: 0, usage: None }];
     let mut calls: Vec<Vec<Event>> = Vec::new();
     for block in &reply.blocks {
         match block {
-            Block::Text(text) => events.extend(cut(text, dice).map(Event::Text)),
+            Block::Text(text) => events.extend(cut(text, rng).map(Event::Text)),
             Block::Thinking { text, signature } => {
-                events.extend(cut(text, dice).map(Event::Thinking));
+                events.extend(cut(text, rng).map(Event::Thinking));
                 events.extend(signature.clone().map(Event::Signature));
             }
             Block::Image(image) => events.push(Event::Image(image.clone())),
@@ -157,7 +158,7 @@ fn events(reply: &Reply, dice: &mut SeededRng) -> Vec<Event> {
             Block::ToolCall { id, name, arguments } => {
                 let index = calls.len();
                 let started = Event::ToolCallStarted { index, id: id.clone(), name: name.clone() };
-                let arguments = cut(arguments, dice).map(|text| Event::ToolCallArguments { index, text });
+                let arguments = cut(arguments, rng).map(|text| Event::ToolCallArguments { index, text });
                 calls.push([started].into_iter().chain(arguments).collect());
             }
         }
@@ -165,22 +166,22 @@ fn events(reply: &Reply, dice: &mut SeededRng) -> Vec<Event> {
     if !reply.logprobs.is_empty() {
         events.push(Event::Logprobs(reply.logprobs.clone()));
     }
-    events.extend(if dice.below(2) == 0 { calls.concat() } else { interleaved(calls) });
+    events.extend(if rng.below(2) == 0 { calls.concat() } else { interleaved(calls) });
     events.push(Event::Stopped(reply.stop.clone()));
     events.extend(reply.usage.map(Event::Usage));
     events.push(Event::Ended);
     events
 }
 
-fn cut(text: &str, dice: &mut SeededRng) -> impl Iterator<Item = String> + use<> {
-    let mut pieces = vec![String::new()];
+fn cut(text: &str, rng: &mut SeededRng) -> impl Iterator<Item = String> + use<> {
+    let mut chunks = vec![String::new()];
     for letter in text.chars() {
-        if dice.below(3) == 0 && pieces.last().is_some_and(|piece| !piece.is_empty()) {
-            pieces.push(String::new());
+        if rng.below(3) == 0 && chunks.last().is_some_and(|chunk| !chunk.is_empty()) {
+            chunks.push(String::new());
         }
-        pieces.last_mut().unwrap().push(letter);
+        chunks.last_mut().unwrap().push(letter);
     }
-    pieces.into_iter()
+    chunks.into_iter()
 }
 
 /// Round robin; a call begins only after those before it have.

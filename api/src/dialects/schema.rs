@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_objects_are_told_from_open_ones() {
+    fn detects_closed_object_schemas() {
         #[rustfmt::skip]
         let cases = [
             (r#"{"type":"object","properties":{"a":{"type":"string"}},"required":["a"],"additionalProperties":false}"#, true),

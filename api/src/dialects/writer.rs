@@ -104,7 +104,7 @@ mod tests {
     struct Long<'a>(#[serde(serialize_with = "long")] &'a str);
 
     #[test]
-    fn long_texts_are_written_as_others() {
+    fn long_strings_serialize_like_serde_json() {
         let every: String = (0..300).filter_map(char::from_u32).collect();
         let texts = (0..every.len()).filter_map(|end| every.get(..end));
         // Covers every length, and an escape at every offset in a chunk.

@@ -261,14 +261,14 @@ mod tests {
     use super::*;
     use crate::dialects::openai_chat;
 
-    fn suited(body: &Value, wire: Wire, model: &str) -> Request {
+    fn adapt_body(body: &Value, wire: Wire, model: &str) -> Request {
         let mut request = (openai_chat::CODEC.decode_request)(body.to_string().as_bytes()).unwrap();
         adapt(&mut request, wire, (Schema::OpenAi, model)).unwrap();
         request
     }
 
     /// Summarizes each turn as its role and parts. Calls and results are shown by ID.
-    fn told(request: &Request) -> String {
+    fn summarize(request: &Request) -> String {
         let part = |part: &Part| match &part.content {
             Content::Text(text) => text.replace("\n\n", "/"),
             Content::ToolCall { id, .. } => format!("call {id}"),
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_ones_that_the_api_takes() {
+    fn call_ids_are_rewritten_to_fit_the_api() {
         let long = format!("call_{}", "x".repeat(60));
         #[rustfmt::skip]
         let rows = [
@@ -308,7 +308,7 @@ mod tests {
             let body = json!({"model": "m", "tools": [{"type": "function", "function": {"name": "f"}}], "messages": [
                 {"role": "user", "content": "x"}, {"role": "assistant", "tool_calls": [call]},
                 {"role": "tool", "tool_call_id": id, "content": "4"}]});
-            let request = suited(&body, wire, model);
+            let request = adapt_body(&body, wire, model);
             let [Content::ToolCall { id: call, .. }, Content::ToolResult { call_id, .. }] =
                 [&request.turns[1].parts[0].content, &request.turns[2].parts[0].content]
             else {
@@ -322,12 +322,12 @@ mod tests {
     }
 
     #[test]
-    fn long_names_of_tools_are_told_apart() {
+    fn shortened_tool_names_stay_unique() {
         let names = ["a", "b"].map(|end| format!("mcp__{}__{end}", "server".repeat(12)));
         let tools: Vec<Value> =
             names.iter().map(|name| json!({"type": "function", "function": {"name": name}})).collect();
         let request =
-            suited(&json!({"model": "m", "messages": [], "tools": tools}), Wire::Responses, "gpt-5");
+            adapt_body(&json!({"model": "m", "messages": [], "tools": tools}), Wire::Responses, "gpt-5");
         for (tool, originals) in request.tools.iter().zip(&names) {
             assert!(
                 tool.name.len() <= MAX_TOOL_NAME_BYTES && tool.name.starts_with("mcp__server"),
@@ -340,25 +340,25 @@ mod tests {
     }
 
     #[test]
-    fn instructions_stand_first_where_a_template_wants_them_there() {
-        let say = |role: &str, text: &str| json!({"role": role, "content": text});
+    fn system_messages_come_first_for_strict_chat_templates() {
+        let message = |role: &str, text: &str| json!({"role": role, "content": text});
         let messages = json!([
-            say("system", "a"),
-            say("developer", "b"),
-            say("user", "c"),
-            say("assistant", "d"),
-            say("system", "e"),
-            say("user", "f")
+            message("system", "a"),
+            message("developer", "b"),
+            message("user", "c"),
+            message("assistant", "d"),
+            message("system", "e"),
+            message("user", "f")
         ]);
         let body = json!({"model": "m", "messages": messages});
         let moved = "System: a/b; User: c; Assistant: d; User: e/f";
-        assert_eq!(told(&suited(&body, Wire::ChatCompletions, "qwen3")), moved);
+        assert_eq!(summarize(&adapt_body(&body, Wire::ChatCompletions, "qwen3")), moved);
         let as_it_was = "System: a; System: b; User: c; Assistant: d; System: e; User: f";
-        assert_eq!(told(&suited(&body, Wire::ChatCompletions, "gpt-5")), as_it_was);
+        assert_eq!(summarize(&adapt_body(&body, Wire::ChatCompletions, "gpt-5")), as_it_was);
     }
 
     #[test]
-    fn only_what_openai_takes_is_strict() {
+    fn openai_tools_are_strict_only_with_closed_schemas() {
         let tool = |closed: bool| {
             json!({"type": "function", "function": {"name": "f", "strict": true,
             "parameters": {"type": "object", "properties": {}, "additionalProperties": !closed}}})
@@ -372,55 +372,55 @@ mod tests {
             (Wire::CohereChat,      "command-a",    [Some(true); 2]),
         ];
         for (wire, model, strict) in rows {
-            let tools = suited(&body, wire, model).tools;
+            let tools = adapt_body(&body, wire, model).tools;
             assert_eq!(tools.iter().map(|tool| tool.strict).collect::<Vec<_>>(), strict, "{wire:?} {model}");
         }
     }
 
     #[test]
-    fn cohere_is_told_of_the_json_that_it_is_to_write() {
-        let say = |role: &str, text: &str| json!({"role": role, "content": text});
-        let spoken_of = format!("System: a; System: {JSON_OBJECT_INSTRUCTION}; User: b");
+    fn cohere_json_mode_adds_an_instruction() {
+        let message = |role: &str, text: &str| json!({"role": role, "content": text});
+        let with_instruction = format!("System: a; System: {JSON_OBJECT_INSTRUCTION}; User: b");
         #[rustfmt::skip]
         let rows = [
-            ("json_object", "b",         &*spoken_of),
+            ("json_object", "b",         &*with_instruction),
             ("text",        "b",         "System: a; User: b"),
             ("json_object", "As JSON.",  "System: a; User: As JSON."), // the prompt already mentions JSON
         ];
         for (format, question, expected) in rows {
-            let messages = [say("system", "a"), say("user", question)];
+            let messages = [message("system", "a"), message("user", question)];
             let body = json!({"model": "m", "messages": messages, "response_format": {"type": format}});
-            assert_eq!(told(&suited(&body, Wire::CohereChat, "command-a")), expected);
+            assert_eq!(summarize(&adapt_body(&body, Wire::CohereChat, "command-a")), expected);
         }
     }
 
     #[test]
-    fn newer_claudes_are_asked_to_go_on() {
+    fn newer_claude_models_get_a_turn_after_a_prefill() {
         let body = json!({"model": "m", "messages": [
             {"role": "user", "content": "x"}, {"role": "assistant", "content": "y"}]});
         for (model, turns) in [("claude-sonnet-4-5", 2), ("claude-opus-4-6", 3), ("my-model", 2)] {
-            assert_eq!(suited(&body, Wire::Messages, model).turns.len(), turns, "{model}");
+            assert_eq!(adapt_body(&body, Wire::Messages, model).turns.len(), turns, "{model}");
         }
     }
 
     #[test]
-    fn calls_are_told_where_no_tools_are_given() {
+    fn tool_calls_become_text_without_tools() {
         let call = json!({"id": "c1", "type": "function", "function": {"name": "f", "arguments": "{}"}});
         let messages = json!([{"role": "user", "content": "x"}, {"role": "assistant", "tool_calls": [call]},
             {"role": "tool", "tool_call_id": "c1", "content": "4"}]);
         let mut body = json!({"model": "m", "messages": messages});
         let texts = "User: x; Assistant: [tool f was called with {}]; User: [it answered], 4";
-        assert_eq!(told(&suited(&body, Wire::Converse, "anthropic.claude")), texts);
+        assert_eq!(summarize(&adapt_body(&body, Wire::Converse, "anthropic.claude")), texts);
         body["tools"] = json!([{"type": "function", "function": {"name": "f"}}]);
         body["tool_choice"] = json!("none");
         // Claude supports `tool_choice: none`; for other models the tools are removed.
         for (model, tools) in [("anthropic.claude", 1), ("meta.llama4", 0)] {
-            let request = suited(&body, Wire::Converse, model);
-            assert_eq!((request.tools.len(), told(&request) == texts), (tools, tools == 0), "{model}");
+            let request = adapt_body(&body, Wire::Converse, model);
+            assert_eq!((request.tools.len(), summarize(&request) == texts), (tools, tools == 0), "{model}");
         }
         body["tool_choice"] = json!("auto");
         assert_eq!(
-            told(&suited(&body, Wire::Converse, "anthropic.claude")),
+            summarize(&adapt_body(&body, Wire::Converse, "anthropic.claude")),
             "User: x; Assistant: call c1; User: result c1"
         );
     }

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_refused_is_not_said_again() {
+    fn detects_added_fields_named_in_a_rejection() {
         let added = Additions {
             stream_options: true,
             max_completion_tokens: false,
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_is_said_in_the_words_that_are_taken() {
+    fn output_cap_uses_a_field_the_backend_accepts() {
         use MaxTokensField::{MaxCompletionTokens, MaxTokens};
         let refused = |newer_cap, older_cap| Additions {
             max_completion_tokens: newer_cap,

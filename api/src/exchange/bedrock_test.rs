@@ -5,7 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::streams_test::{MESSAGES, MESSAGES_END, MESSAGES_START, events, pass_cut};
+use super::streams_test::{MESSAGES, MESSAGES_END, MESSAGES_START, events, pass_at_every_split};
 use super::{Mode, ResponseContext, ResponseProcessor};
 use crate::canonical::Usage;
 use crate::framing::aws_event_stream::frame;
@@ -17,11 +17,11 @@ type Begin = fn(Wire) -> ResponseProcessor;
 const EVENT_STREAM: &str = "application/vnd.amazon.eventstream";
 
 fn converse(client: Wire) -> ResponseProcessor {
-    let replies = ResponseContext::new(client, Wire::Converse, true)
+    let context = ResponseContext::new(client, Wire::Converse, true)
         .with_model("asked-model")
         .with_time(7)
         .with_id("req-1");
-    replies.begin_as(EVENT_STREAM)
+    context.begin_as(EVENT_STREAM)
 }
 
 /// Processes Anthropic events in AWS frames, for a client of any dialect.
@@ -38,7 +38,7 @@ fn exception(name: &str) -> Vec<u8> {
     frame(&[(":message-type", "exception"), (":exception-type", name)], payload)
 }
 
-fn begun() -> Vec<u8> {
+fn start_events() -> Vec<u8> {
     [
         event("messageStart", r#"{"role":"assistant","p":"abc"}"#),
         event("contentBlockDelta", r#"{"contentBlockIndex":0,"delta":{"text":"H\u00e9"}}"#),
@@ -47,11 +47,11 @@ fn begun() -> Vec<u8> {
     .concat()
 }
 
-fn stopped() -> Vec<u8> {
+fn stop_event() -> Vec<u8> {
     event("messageStop", r#"{"stopReason":"max_tokens"}"#)
 }
 
-fn figures() -> Vec<u8> {
+fn usage_event() -> Vec<u8> {
     event(
         "metadata",
         r#"{"usage":{"inputTokens":5,"outputTokens":4,"totalTokens":9,"cacheReadInputTokens":3,"cacheWriteInputTokens":1}}"#,
@@ -77,11 +77,11 @@ const USAGE: Usage = Usage {
 };
 
 #[test]
-fn a_converse_stream_becomes_the_clients() {
-    let stream = [begun(), stopped(), figures()].concat();
-    let (out, seen, ended) = pass_cut(|| converse(Wire::ChatCompletions), &stream);
-    assert_eq!((ended, seen.usage, seen.complete), (Ok(()), Some(USAGE), true));
-    assert_eq!((seen.output_bytes, seen.output_events, seen.response_model), (3, 1, None));
+fn converse_stream_is_translated_for_the_client() {
+    let stream = [start_events(), stop_event(), usage_event()].concat();
+    let (out, stats, ended) = pass_at_every_split(|| converse(Wire::ChatCompletions), &stream);
+    assert_eq!((ended, stats.usage, stats.complete), (Ok(()), Some(USAGE), true));
+    assert_eq!((stats.output_bytes, stats.output_events, stats.response_model), (3, 1, None));
     let chunks = events(&[Bytes::from(out)]);
     let first = &chunks[0].1;
     assert_eq!(
@@ -90,22 +90,22 @@ fn a_converse_stream_becomes_the_clients() {
     );
     assert_eq!(chunks.last().map(|(_, data)| data.clone()), Some(Value::from("[DONE]")));
 
-    let (out, _, ended) = pass_cut(|| converse(Wire::Messages), &stream);
+    let (out, _, ended) = pass_at_every_split(|| converse(Wire::Messages), &stream);
     let messages = events(&[Bytes::from(out)]);
     assert_eq!((ended, messages[0].1["message"]["id"].as_str()), (Ok(()), Some("req-1")));
     assert_eq!(messages.last().map(|(name, _)| name.as_str()), Some("message_stop"));
 }
 
 #[test]
-fn anthropics_events_leave_as_they_came() {
+fn anthropic_events_pass_through_unchanged() {
     let stream = [MESSAGES_START, MESSAGES, MESSAGES_END].concat();
-    let (out, seen, ended) = pass_cut(|| invoke(Wire::Messages), &chunks(&stream));
+    let (out, stats, ended) = pass_at_every_split(|| invoke(Wire::Messages), &chunks(&stream));
     assert_eq!((out, ended), (stream.clone(), Ok(())));
-    assert_eq!((seen.usage, seen.complete, seen.output_events), (Some(USAGE), true, 2));
+    assert_eq!((stats.usage, stats.complete, stats.output_events), (Some(USAGE), true, 2));
 
-    let (out, seen, ended) = pass_cut(|| invoke(Wire::ChatCompletions), &chunks(&stream));
+    let (out, stats, ended) = pass_at_every_split(|| invoke(Wire::ChatCompletions), &chunks(&stream));
     assert!(out.ends_with("data: [DONE]\n\n") && ended.is_ok(), "{out}");
-    assert_eq!(seen.usage, Some(USAGE));
+    assert_eq!(stats.usage, Some(USAGE));
 }
 
 #[test]
@@ -123,47 +123,54 @@ fn how_streams_end() {
     #[rustfmt::skip]
     let cases: [(Begin, Wire, Vec<u8>, bool, bool, bool); 13] = [
         // from    to        stream                                                    complete failed ended well
-        (converse, chat,     [begun(), stopped(), figures()].concat(),                 true,    false, true),
-        (converse, chat,     [begun(), stopped()].concat(),                            true,    false, true),  // only the usage is missing
-        (converse, chat,     begun(),                                                  false,   false, false), // cut between frames
-        (converse, chat,     cut(begun()),                                             false,   false, false), // cut inside one
-        (converse, chat,     [begun(), cut(stopped())].concat(),                       false,   false, false),
-        (converse, chat,     [begun(), stopped(), cut(figures())].concat(),            false,   false, false),
-        (converse, chat,     [begun(), damaged(stopped())].concat(),                   false,   false, false),
-        (converse, messages, [begun(), exception("modelStreamErrorException")].concat(), false, true,  true),  // the client received the error
-        (converse, chat,     [begun(), stopped(), figures(), vec![7; 40]].concat(),    true,    false, true),  // data after the end is ignored
+        (converse, chat,     [start_events(), stop_event(), usage_event()].concat(),                 true,    false, true),
+        (converse, chat,     [start_events(), stop_event()].concat(),                            true,    false, true),  // only the usage is missing
+        (converse, chat,     start_events(),                                                  false,   false, false), // cut between frames
+        (converse, chat,     cut(start_events()),                                             false,   false, false), // cut inside one
+        (converse, chat,     [start_events(), cut(stop_event())].concat(),                       false,   false, false),
+        (converse, chat,     [start_events(), stop_event(), cut(usage_event())].concat(),            false,   false, false),
+        (converse, chat,     [start_events(), damaged(stop_event())].concat(),                   false,   false, false),
+        (converse, messages, [start_events(), exception("modelStreamErrorException")].concat(), false, true,  true),  // the client received the error
+        (converse, chat,     [start_events(), stop_event(), usage_event(), vec![7; 40]].concat(),    true,    false, true),  // data after the end is ignored
         (converse, chat,     Vec::new(),                                               false,   false, false),
         (invoke,   messages, start.clone(),                                            false,   false, false),
         (invoke,   messages, [start.clone(), exception("throttlingException")].concat(), false, true,  true),
         (invoke,   messages, cut(start),                                               false,   false, false),
     ];
-    for (from, to, stream, complete, failed, well) in cases {
-        let (out, seen, ended) = pass_cut(|| from(to), &stream);
-        assert_eq!((seen.complete, seen.failed, ended.is_ok()), (complete, failed, well), "{to:?} → {out}");
-        let tidy = out.contains("[DONE]") || out.contains("message_stop");
-        assert_eq!(tidy, complete, "only a complete response has a terminal event: {out}");
+    for (from, to, stream, complete, failed, ends_ok) in cases {
+        let (out, stats, ended) = pass_at_every_split(|| from(to), &stream);
+        assert_eq!(
+            (stats.complete, stats.failed, ended.is_ok()),
+            (complete, failed, ends_ok),
+            "{to:?} → {out}"
+        );
+        let has_terminal_event = out.contains("[DONE]") || out.contains("message_stop");
+        assert_eq!(has_terminal_event, complete, "only a complete response has a terminal event: {out}");
         assert_eq!(out.contains("too much"), failed, "{out}");
     }
 }
 
 #[test]
-fn an_answer_that_the_model_did_not_manage_has_failed_and_is_counted() {
+fn malformed_tool_use_fails_the_response_and_is_metered() {
     let end = event("messageStop", r#"{"stopReason":"malformed_tool_use"}"#);
-    let (out, seen, _) = pass_cut(|| converse(Wire::ChatCompletions), &[begun(), end, figures()].concat());
+    let (out, stats, _) = pass_at_every_split(
+        || converse(Wire::ChatCompletions),
+        &[start_events(), end, usage_event()].concat(),
+    );
     assert!(out.contains("malformed_tool_use") && !out.contains("[DONE]"), "{out}");
-    assert_eq!((seen.failed, seen.usage), (true, Some(USAGE)));
+    assert_eq!((stats.failed, stats.usage), (true, Some(USAGE)));
 }
 
 #[test]
-fn whole_answers_are_named_and_counted() {
-    let replies = ResponseContext::new(Wire::Messages, Wire::Converse, false)
+fn full_responses_get_id_and_model_and_are_metered() {
+    let context = ResponseContext::new(Wire::Messages, Wire::Converse, false)
         .with_model("asked-model")
         .with_id("req-1");
-    let mut reply = replies.begin_as("application/json");
+    let mut reply = context.begin_as("application/json");
     assert_eq!(reply.mode(), Mode::Collect);
-    let answer = r#"{"output":{"message":{"role":"assistant","content":[{"reasoningContent":{"reasoningText":{"text":"hm","signature":"s"}}},{"text":"Hello"},{"toolUse":{"toolUseId":"t","name":"f","input":{"a":"bc"}}}]}},"stopReason":"tool_use","usage":{"inputTokens":5,"outputTokens":4,"totalTokens":9,"cacheReadInputTokens":3,"cacheWriteInputTokens":1},"metrics":{"latencyMs":1}}"#;
+    let response = r#"{"output":{"message":{"role":"assistant","content":[{"reasoningContent":{"reasoningText":{"text":"hm","signature":"s"}}},{"text":"Hello"},{"toolUse":{"toolUseId":"t","name":"f","input":{"a":"bc"}}}]}},"stopReason":"tool_use","usage":{"inputTokens":5,"outputTokens":4,"totalTokens":9,"cacheReadInputTokens":3,"cacheWriteInputTokens":1},"metrics":{"latencyMs":1}}"#;
     let mut out = Vec::new();
-    reply.feed(Bytes::from(answer), &mut out).unwrap();
+    reply.feed(Bytes::from(response), &mut out).unwrap();
     reply.finish(&mut out).unwrap();
     let message: Value = serde_json::from_slice(&out.concat()).unwrap();
     assert_eq!((&message["id"], &message["model"]), (&"req-1".into(), &"asked-model".into()));
@@ -174,7 +181,7 @@ fn whole_answers_are_named_and_counted() {
 }
 
 #[test]
-fn the_content_type_tells_the_framing() {
+fn content_type_selects_the_framing() {
     #[rustfmt::skip]
     let cases = [
         ("application/vnd.amazon.eventstream",   Mode::Stream),
@@ -184,7 +191,7 @@ fn the_content_type_tells_the_framing() {
         ("",                                     Mode::Collect),
     ];
     for (content_type, mode) in cases {
-        let replies = ResponseContext::new(Wire::Messages, Wire::Converse, false);
-        assert_eq!(replies.begin_as(content_type).mode(), mode, "{content_type}");
+        let context = ResponseContext::new(Wire::Messages, Wire::Converse, false);
+        assert_eq!(context.begin_as(content_type).mode(), mode, "{content_type}");
     }
 }

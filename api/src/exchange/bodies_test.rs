@@ -42,7 +42,7 @@ fn whole_bodies_are_metered() {
 }
 
 #[test]
-fn what_is_no_answer_passes_but_what_is_cut_short_is_told() {
+fn unrecognized_bodies_pass_and_truncated_bodies_fail() {
     #[rustfmt::skip]
     let cases = [
         // body                         whole  why
@@ -53,9 +53,9 @@ fn what_is_no_answer_passes_but_what_is_cut_short_is_told() {
         ("",                            false),
     ];
     for (body, whole) in cases {
-        let (out, seen, ended) = pass(Wire::ChatCompletions, body, 0);
-        assert_eq!((&*out, ended, seen.complete), (body, whole, whole), "{body}");
-        assert_eq!(seen.usage, None::<Usage>);
+        let (out, stats, ended) = pass(Wire::ChatCompletions, body, 0);
+        assert_eq!((&*out, ended, stats.complete), (body, whole, whole), "{body}");
+        assert_eq!(stats.usage, None::<Usage>);
     }
 }
 

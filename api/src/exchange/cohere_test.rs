@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 
-use super::streams_test::{CHAT, CHAT_FIGURES, CHAT_USAGE, DONE, ended, events, pass_cut};
+use super::streams_test::{CHAT, CHAT_TOKENS, CHAT_USAGE, DONE, ended, events, pass_at_every_split};
 use super::{
     Additions, ApiSupport, Project, ResponseContext, ResponseProcessor, ResponseStats, Target, prepare,
 };
@@ -54,8 +54,8 @@ fn begin() -> ResponseProcessor {
 }
 
 #[test]
-fn its_streams_pass_and_are_billed() {
-    let seen = ResponseStats {
+fn streams_pass_through_and_report_billed_usage() {
+    let stats = ResponseStats {
         usage: Some(BILLED),
         output_bytes: 14 + 22,
         output_events: 2,
@@ -65,12 +65,12 @@ fn its_streams_pass_and_are_billed() {
     };
     for end in ["", DONE] {
         let stream = [CALL, CALL_END, end].concat();
-        assert_eq!(pass_cut(begin, &stream), (stream, seen.clone(), Ok(())));
+        assert_eq!(pass_at_every_split(begin, &stream), (stream, stats.clone(), Ok(())));
     }
 }
 
 #[test]
-fn how_its_streams_end() {
+fn how_streams_end() {
     let end = |delta: Value| {
         format!("event: message-end\ndata: {}\n\n", json!({"type": "message-end", "delta": delta}))
     };
@@ -82,20 +82,20 @@ fn how_its_streams_end() {
         (end(json!({"finish_reason": "ERROR", "error": "no more room"})),  false,    Some((ErrorKind::Upstream, "no more room")), true),
         (end(json!({"finish_reason": "TIMEOUT"})),                         false,    Some((ErrorKind::Timeout, "the model failed to generate a response")), true),
     ];
-    for (last, complete, failure, well) in rows {
+    for (last, complete, failure, ends_ok) in rows {
         let stream = [CALL, &last].concat();
         for client in [Wire::CohereChat, Wire::ChatCompletions] {
             let begin = || ResponseContext::new(client, Wire::CohereChat, false).begin(true);
-            let (out, seen, ended) = pass_cut(begin, &stream);
-            let told = seen.failure.as_ref().map(|error| (error.kind, &*error.message));
-            assert_eq!((seen.complete, told, ended.is_ok()), (complete, failure, well), "{last}");
+            let (out, stats, ended) = pass_at_every_split(begin, &stream);
+            let reported = stats.failure.as_ref().map(|error| (error.kind, &*error.message));
+            assert_eq!((stats.complete, reported, ended.is_ok()), (complete, failure, ends_ok), "{last}");
             assert_eq!(out.contains("[DONE]"), complete && client == Wire::ChatCompletions, "{out}");
         }
     }
 }
 
 #[test]
-fn the_gateway_ends_them_in_its_words() {
+fn gateway_ends_streams_with_cohere_events() {
     let error = ApiError {
         status: StatusCode::BAD_GATEWAY,
         kind: ErrorKind::Upstream,
@@ -109,37 +109,37 @@ fn the_gateway_ends_them_in_its_words() {
 
     let tokens = json!({"input_tokens": 9, "output_tokens": 4});
     let usage = json!({"billed_units": tokens, "tokens": tokens, "cached_tokens": 3});
-    let landed = ended(Wire::CohereChat, CALL, |reply, out| reply.truncate(&CHAT_FIGURES, out));
+    let truncated = ended(Wire::CohereChat, CALL, |reply, out| reply.truncate(&CHAT_TOKENS, out));
     let close = ("tool-call-end".to_owned(), json!({"type": "tool-call-end", "index": 0}));
-    assert_eq!(landed, [close, end(json!({"finish_reason": "MAX_TOKENS", "usage": usage}))]);
+    assert_eq!(truncated, [close, end(json!({"finish_reason": "MAX_TOKENS", "usage": usage}))]);
 }
 
 #[test]
-fn its_calls_reach_a_chat_client() {
+fn tool_calls_reach_a_chat_client() {
     let begin = || {
         ResponseContext::new(Wire::ChatCompletions, Wire::CohereChat, true)
             .with_model("command-a")
             .begin(true)
     };
-    let (out, seen, ended) = pass_cut(begin, &[CALL, CALL_END].concat());
-    assert_eq!((ended, seen.usage, seen.complete), (Ok(()), Some(BILLED), true));
+    let (out, stats, ended) = pass_at_every_split(begin, &[CALL, CALL_END].concat());
+    assert_eq!((ended, stats.usage, stats.complete), (Ok(()), Some(BILLED), true));
     let chunks = events(&[Bytes::from(out)]);
-    let said = |pointer: &str| {
+    let text_at = |pointer: &str| {
         let texts = chunks.iter().filter_map(|(_, chunk)| chunk.pointer(pointer)?.as_str());
         texts.collect::<String>()
     };
-    assert_eq!(said("/choices/0/delta/reasoning_content"), "I will search.");
-    assert_eq!(said("/choices/0/delta/tool_calls/0/function/name"), "get_weather");
-    assert_eq!(said("/choices/0/delta/tool_calls/0/function/arguments"), r#"{"location": "Madrid"}"#);
-    assert_eq!(said("/choices/0/finish_reason"), "tool_calls");
+    assert_eq!(text_at("/choices/0/delta/reasoning_content"), "I will search.");
+    assert_eq!(text_at("/choices/0/delta/tool_calls/0/function/name"), "get_weather");
+    assert_eq!(text_at("/choices/0/delta/tool_calls/0/function/arguments"), r#"{"location": "Madrid"}"#);
+    assert_eq!(text_at("/choices/0/finish_reason"), "tool_calls");
     assert_eq!(chunks[0].1["model"], "command-a", "Cohere names none");
 }
 
 #[test]
-fn a_chat_stream_becomes_its_events() {
+fn chat_stream_becomes_cohere_events() {
     let begin = || ResponseContext::new(Wire::CohereChat, Wire::ChatCompletions, false).begin(true);
-    let (out, seen, ended) = pass_cut(begin, &[CHAT, CHAT_USAGE, DONE].concat());
-    assert_eq!((ended, seen.usage), (Ok(()), Some(CHAT_FIGURES)));
+    let (out, stats, ended) = pass_at_every_split(begin, &[CHAT, CHAT_USAGE, DONE].concat());
+    assert_eq!((ended, stats.usage), (Ok(()), Some(CHAT_TOKENS)));
     let events = events(&[Bytes::from(out)]);
     let names: Vec<&str> = events.iter().map(|(name, _)| name.as_str()).collect();
     let block = ["content-start", "content-delta", "content-end"];
@@ -150,23 +150,27 @@ fn a_chat_stream_becomes_its_events() {
 }
 
 #[test]
-fn whole_answers_are_read() {
-    let answer = json!({"id": "c", "finish_reason": "TOOL_CALL", "message": {"role": "assistant", "tool_plan": "ab",
+fn full_responses_are_metered() {
+    let response = json!({"id": "c", "finish_reason": "TOOL_CALL", "message": {"role": "assistant", "tool_plan": "ab",
         "content": [{"type": "thinking", "thinking": "cd"}, {"type": "text", "text": "ef"}],
         "tool_calls": [{"id": "i", "type": "function", "function": {"name": "f", "arguments": "{}"}}]},
         "usage": {"tokens": {"input_tokens": 9, "output_tokens": 4}}});
-    let read = |answer: &Value, client: Wire| {
+    let read = |response: &Value, client: Wire| {
         let mut reply = ResponseContext::new(client, Wire::CohereChat, false).begin(false);
         let mut out = Vec::new();
-        reply.feed(Bytes::from(answer.to_string()), &mut out).unwrap();
+        reply.feed(Bytes::from(response.to_string()), &mut out).unwrap();
         reply.finish(&mut out).map(|()| (reply.stats().clone(), out.concat()))
     };
     for client in [Wire::CohereChat, Wire::Messages] {
-        let (seen, _) = read(&answer, client).unwrap();
-        let usage = seen.usage.map(|usage| (usage.input, usage.output));
-        assert_eq!((usage, seen.output_bytes), (Some((9, 4)), 8), "falls back to `tokens` without `billed_units`");
+        let (stats, _) = read(&response, client).unwrap();
+        let usage = stats.usage.map(|usage| (usage.input, usage.output));
+        assert_eq!(
+            (usage, stats.output_bytes),
+            (Some((9, 4)), 8),
+            "falls back to `tokens` without `billed_units`"
+        );
     }
-    let mut failed = answer;
+    let mut failed = response;
     failed["finish_reason"] = json!("ERROR");
     assert!(read(&failed, Wire::Messages).is_err(), "so that another backend is tried");
 }
@@ -199,7 +203,7 @@ fn sent(endpoint: Endpoint, schema: Schema, output_cap: Option<u64>) -> (String,
 }
 
 #[test]
-fn it_is_reached_by_all_and_reaches_all() {
+fn cohere_translates_to_and_from_every_dialect() {
     for client in [ChatCompletions, Responses, Messages, GenerateContent, CohereChat] {
         let (path, body) = sent(client, Schema::Cohere, Some(50));
         assert_eq!((&*path, &body["model"], &body["max_tokens"]), ("/v2/chat", &json!("up"), &json!(50)));

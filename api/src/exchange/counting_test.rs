@@ -21,7 +21,7 @@ const REQUEST: &str = r#"{"generateContentRequest":{"model":"models/m","contents
 fn exchanged(
     (endpoint, body): (Endpoint, &str),
     (schema, prefix): (Schema, Option<&str>),
-    answer: &Value,
+    response: &Value,
 ) -> (String, Value, Value) {
     let project = Some(Project { name: "p", region: "r" }).filter(|_| prefix.is_none());
     let edits = BodyEdits::new(vec![("temperature".to_owned(), "1".to_owned())], Vec::new()).unwrap();
@@ -45,14 +45,14 @@ fn exchanged(
     let sent = serde_json::from_slice(&request.body.concat()).unwrap();
     let mut reply = request.response_context.begin_as("application/json");
     let mut out = Vec::new();
-    reply.feed(Bytes::from(answer.to_string()), &mut out).unwrap();
+    reply.feed(Bytes::from(response.to_string()), &mut out).unwrap();
     reply.finish(&mut out).unwrap();
     assert!(reply.stats().free && reply.stats().complete);
     (request.path, sent, serde_json::from_slice(&out.concat()).unwrap())
 }
 
 #[test]
-fn each_provider_counts_in_its_words() {
+fn count_requests_use_each_providers_format() {
     let hi = json!([{"role": "user", "content": [{"type": "text", "text": "hi"}]}]);
     let contents = json!([{"role": "user", "parts": [{"text": "hi"}]}]);
     let converse = json!([{"role": "user", "content": [{"text": "hi"}]}]);
@@ -71,7 +71,7 @@ fn each_provider_counts_in_its_words() {
     ];
     for (client, upstream, path, sent) in cases {
         let numbers = json!({"input_tokens": 7, "count": 7, "totalTokens": 7, "inputTokens": 7});
-        let (to, body, answer) = exchanged(client, upstream, &numbers);
+        let (to, body, response) = exchanged(client, upstream, &numbers);
         assert_eq!((to, &body), (path, &sent), "{client:?}");
         let field = if client.0 == Tokenize {
             "count"
@@ -80,16 +80,16 @@ fn each_provider_counts_in_its_words() {
         } else {
             "totalTokens"
         };
-        assert_eq!(answer[field], 7, "{client:?}: {answer}");
+        assert_eq!(response[field], 7, "{client:?}: {response}");
     }
 }
 
 #[test]
-fn claude_at_amazon_is_counted_as_it_is_asked() {
+fn bedrock_claude_counts_an_invoke_model_body() {
     use base64::Engine;
-    let answer = json!({"inputTokens": 7});
-    let (path, sent, answer) = exchanged((CountTokens, MESSAGES), (AwsAnthropic, Some("")), &answer);
-    assert_eq!((&*path, answer), ("/model/up/count-tokens", json!({"input_tokens": 7})));
+    let response = json!({"inputTokens": 7});
+    let (path, sent, response) = exchanged((CountTokens, MESSAGES), (AwsAnthropic, Some("")), &response);
+    assert_eq!((&*path, response), ("/model/up/count-tokens", json!({"input_tokens": 7})));
     let body = sent["input"]["invokeModel"]["body"].as_str().unwrap();
     let body = base64::engine::general_purpose::STANDARD.decode(body).unwrap();
     let body: Value = serde_json::from_slice(&body).unwrap();
@@ -104,7 +104,7 @@ fn claude_at_amazon_is_counted_as_it_is_asked() {
 }
 
 #[test]
-fn what_nobody_counts_is_estimated() {
+fn estimates_token_counts_locally() {
     let tool =
         r#"{"model":"m","messages":[],"tools":[{"name":"f","description":"find it","input_schema":{}}]}"#;
     let image = r#"{"model":"m","messages":[{"role":"user","content":[{"type":"image","source":{"type":"url","url":"http://x/y"}}]}]}"#;
@@ -120,8 +120,8 @@ fn what_nobody_counts_is_estimated() {
         ((Tokenize, PROMPT),        "gpt-4",  json!({"count": 1, "max_model_len": 0, "tokens": [6151]})),
     ];
     for ((endpoint, body), model, expected) in cases {
-        let (reply, answer) = estimate(endpoint, &Bytes::from(body), model).unwrap();
-        assert_eq!(serde_json::from_slice::<Value>(&answer).unwrap(), expected, "{body}");
+        let (reply, response) = estimate(endpoint, &Bytes::from(body), model).unwrap();
+        assert_eq!(serde_json::from_slice::<Value>(&response).unwrap(), expected, "{body}");
         assert!(reply.stats().free && reply.stats().complete);
     }
     let odd = Bytes::from(r#"{"model":"m","messages":[],"container":"c"}"#);
@@ -131,7 +131,7 @@ fn what_nobody_counts_is_estimated() {
 }
 
 #[test]
-fn an_upstream_without_the_call_is_told_from_one_that_says_no() {
+fn distinguishes_unsupported_counting_from_other_errors() {
     #[rustfmt::skip]
     let cases = [
         (404, r#"{"error":{"message":"Invalid URL (POST /tokenize)"}}"#,                            true),

@@ -21,7 +21,7 @@ use crate::error::Untranslatable;
 use crate::peek::peek;
 
 /// Finding fewer cases means that the test data was not read correctly.
-const FEWEST_CASES: usize = 8;
+const MIN_CASES: usize = 8;
 
 /// `target` holds the schema, the model and the other backend settings.
 fn prepared(target: &Value, body: &str) -> Result<UpstreamRequest, Untranslatable> {
@@ -45,10 +45,10 @@ fn prepared(target: &Value, body: &str) -> Result<UpstreamRequest, Untranslatabl
 }
 
 #[test]
-fn each_provider_is_asked_in_its_words() {
+fn translations_match_golden_files() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/embeddings");
     let cases: Vec<_> = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    assert!(cases.len() >= FEWEST_CASES, "{} cases in {}", cases.len(), folder.display());
+    assert!(cases.len() >= MIN_CASES, "{} cases in {}", cases.len(), folder.display());
     for case in cases {
         let read = |name: &str| std::fs::read_to_string(case.join(name)).unwrap_or_default();
         let target: Value = serde_json::from_str(&read("target.json")).unwrap();
@@ -66,23 +66,23 @@ fn each_provider_is_asked_in_its_words() {
         let mut out = Vec::new();
         reply.feed(Bytes::from(read("upstream_reply.json")), &mut out).unwrap();
         reply.finish(&mut out).unwrap_or_else(|error| panic!("{}: {error}", case.display()));
-        let answer: Value = serde_json::from_slice(&out.concat()).unwrap();
-        assert_eq!(answer["usage"]["prompt_tokens"].as_u64(), reply.stats().usage.map(|usage| usage.input));
-        compare(&case.join("client_reply.json"), &answer);
+        let response: Value = serde_json::from_slice(&out.concat()).unwrap();
+        assert_eq!(response["usage"]["prompt_tokens"].as_u64(), reply.stats().usage.map(|usage| usage.input));
+        compare(&case.join("client_reply.json"), &response);
     }
 }
 
-fn compare(path: &Path, made: &Value) {
-    let made = format!("{made:#}\n");
+fn compare(path: &Path, actual: &Value) {
+    let actual = format!("{actual:#}\n");
     if std::env::var("UPDATE_GOLDEN").is_ok() {
-        std::fs::write(path, made).unwrap();
+        std::fs::write(path, actual).unwrap();
         return;
     }
-    assert_eq!(made, std::fs::read_to_string(path).unwrap_or_default(), "{}", path.display());
+    assert_eq!(actual, std::fs::read_to_string(path).unwrap_or_default(), "{}", path.display());
 }
 
 #[test]
-fn what_a_target_cannot_carry_is_refused_by_its_path() {
+fn unsupported_fields_are_rejected_with_their_path() {
     let vertex = |model: &str| json!({"schema": "GCPVertexAI", "project": "p", "model": model});
     let bedrock = |model: &str| json!({"schema": "AWSBedrock", "model": model});
     let cohere = |model: &str| json!({"schema": "Cohere", "model": model});
@@ -113,7 +113,7 @@ fn what_a_target_cannot_carry_is_refused_by_its_path() {
 }
 
 #[test]
-fn an_answer_without_vectors_is_none() {
+fn response_without_vectors_is_an_error() {
     let target = json!({"schema": "Cohere", "model": "embed-v4.0"});
     let request = prepared(&target, r#"{"model":"m","input":"a","encoding_format":"base64"}"#).unwrap();
     for body in ["{", "{}", r#"{"embeddings":{"int8":[[1]]}}"#, r#"{"embeddings":{"float":[["x"]]}}"#] {

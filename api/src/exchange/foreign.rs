@@ -173,37 +173,33 @@ mod tests {
     }
 
     #[test]
-    fn what_claude_said_stays_to_the_byte() {
+    fn claude_history_is_unchanged() {
         let signed = r#"{"messages": [ {"role":"user","content":"a \"signature\":\"\" b"}, {"role":"assistant", "content":[{"type":"thinking","thinking":"\u00e9","signature":"EqQB+/=="}, {"type":"tool_use","id":"toolu_1","name":"f","input":{}}]} ,{"role":"user","content":[{"type":"tool_result","tool_use_id":"toolu_1"}]}]}"#;
         assert_eq!(sent(signed), signed);
     }
 
     #[test]
-    fn what_others_said_is_made_to_suit() {
-        let thought =
+    fn history_from_other_providers_is_sanitized() {
+        let thinking_block =
             |signature: &str| format!(r#"{{"type":"thinking","thinking":"t","signature":"{signature}"}}"#);
-        let [nobodys, googles] = ["", "google:abc"].map(thought);
+        let [unsigned, googles] = ["", "google:abc"].map(thinking_block);
         let call = r#"{"type":"tool_use","id":"functions.f:0","name":"f","input":{}}"#;
-        let answer = r#"{"role":"user","content":[{"type":"tool_result","tool_use_id":"functions.f:0","content":"4"}]}"#;
+        let tool_result = r#"{"role":"user","content":[{"type":"tool_result","tool_use_id":"functions.f:0","content":"4"}]}"#;
         let plain = plain_id("functions.f:0").into_owned();
         let text = r#"{"type":"text","text":"x"}"#;
         let body = |messages: &str| format!(r#"{{"messages":[{messages}],"thinking":{{"type":"enabled"}}}}"#);
         let assistant = |blocks: &str| format!(r#"{{"role":"assistant","content":[{blocks}]}}"#);
 
-        let before = body(&[assistant(&format!("{nobodys},{text}")), assistant(&googles)].join(","));
+        let before = body(&[assistant(&format!("{unsigned},{text}")), assistant(&googles)].join(","));
         assert_eq!(sent(&before), body(&assistant(text)), "a message of thinking alone is left out");
 
-        let before = body(&[assistant(&format!("{nobodys},{call}")), answer.to_owned()].join(","));
-        let after = [assistant(call), answer.to_owned()].join(",").replace("functions.f:0", &plain);
-        assert_eq!(
-            sent(&before),
-            format!(r#"{{"messages":[{after}]}}"#),
-            "budgeted thinking is removed too"
-        );
+        let before = body(&[assistant(&format!("{unsigned},{call}")), tool_result.to_owned()].join(","));
+        let after = [assistant(call), tool_result.to_owned()].join(",").replace("functions.f:0", &plain);
+        assert_eq!(sent(&before), format!(r#"{{"messages":[{after}]}}"#), "budgeted thinking is removed too");
     }
 
     #[test]
-    fn nothing_makes_it_fall() {
+    fn truncated_bodies_never_panic() {
         let body = r#"{"messages":[{"role":"assistant","content":[{"type":"thinking","signature":"","x":[1,{}]}]},{"content":null},7]}"#;
         for end in 0..body.len() {
             let _whatever = repair(&body.as_bytes()[end..]);

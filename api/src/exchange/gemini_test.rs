@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 
-use super::streams_test::{events, pass_cut};
+use super::streams_test::{events, pass_at_every_split};
 use super::{
     Additions, ApiSupport, Project, ResponseContext, ResponseProcessor, Target, UpstreamRequest, prepare,
 };
@@ -26,7 +26,7 @@ data: {"candidates":[{"content":{"role":"model","parts":[{"functionCall":{"name"
 const LAST: &str = r#"data: {"candidates":[{"content":{"role":"model","parts":[{"text":""}]},"finishReason":"STOP"}],"usageMetadata":{"promptTokenCount":9,"cachedContentTokenCount":3,"candidatesTokenCount":3,"thoughtsTokenCount":1,"totalTokenCount":13},"modelVersion":"m-1","responseId":"r"}
 
 "#;
-const FIGURES: Usage = Usage {
+const USAGE: Usage = Usage {
     input: 9,
     cached_input: 3,
     cache_creation_input: 0,
@@ -56,30 +56,30 @@ fn streams_pass_and_are_metered() {
     let stream = [STREAM, LAST].concat();
     for ends in ["\n", "\r\n"] {
         let stream = stream.replace('\n', ends).replace("Hé\\r\\n", "Hé\\n");
-        let (out, seen, ended) = pass_cut(pass, &stream);
+        let (out, stats, ended) = pass_at_every_split(pass, &stream);
         assert_eq!((out, ended), (stream, Ok(())));
-        assert_eq!((seen.usage, seen.complete, seen.failed), (Some(FIGURES), true, false));
+        assert_eq!((stats.usage, stats.complete, stats.failed), (Some(USAGE), true, false));
         assert_eq!(
-            (seen.output_bytes, seen.output_events),
+            (stats.output_bytes, stats.output_events),
             (9, 3),
             "2 of thoughts, 4 of text, 3 of arguments"
         );
-        assert_eq!(seen.response_model.as_deref(), Some("m-1"));
+        assert_eq!(stats.response_model.as_deref(), Some("m-1"));
     }
 }
 
 #[test]
 fn streams_are_translated() {
     let stream = [STREAM, LAST].concat();
-    let (out, seen, ended) = pass_cut(to_chat, &stream);
-    assert_eq!((ended, seen.usage, seen.complete), (Ok(()), Some(FIGURES), true));
+    let (out, stats, ended) = pass_at_every_split(to_chat, &stream);
+    assert_eq!((ended, stats.usage, stats.complete), (Ok(()), Some(USAGE), true));
     let read = events(&[Bytes::from(out)]);
     assert_eq!(read.last().map(|(_, data)| data.clone()), Some(Value::from("[DONE]")));
     let finished: Vec<_> =
         read.iter().filter_map(|(_, data)| data["choices"][0]["finish_reason"].as_str()).collect();
     assert_eq!(finished, ["tool_calls"]);
-    let (out, seen, ended) = pass_cut(to_messages, &stream);
-    assert_eq!((ended, seen.complete), (Ok(()), true));
+    let (out, stats, ended) = pass_at_every_split(to_messages, &stream);
+    assert_eq!((ended, stats.complete), (Ok(()), true));
     assert_eq!(events(&[Bytes::from(out)]).last().map(|(name, _)| &**name), Some("message_stop"));
 }
 
@@ -103,17 +103,21 @@ fn how_streams_end() {
         (to_chat,     blocked.to_owned(),                  true,    false, true),
         (to_messages, [STREAM, &LAST[..60]].concat(),      false,   false, false),
     ];
-    for (to, stream, complete, failed, well) in cases {
-        let (out, seen, ended) = pass_cut(to, &stream);
-        assert_eq!((seen.complete, seen.failed, ended.is_ok()), (complete, failed, well), "{stream} → {out}");
-        if let (true, Some(failure)) = (failed, &seen.failure) {
+    for (to, stream, complete, failed, ends_ok) in cases {
+        let (out, stats, ended) = pass_at_every_split(to, &stream);
+        assert_eq!(
+            (stats.complete, stats.failed, ended.is_ok()),
+            (complete, failed, ends_ok),
+            "{stream} → {out}"
+        );
+        if let (true, Some(failure)) = (failed, &stats.failure) {
             assert_eq!((failure.kind, &*failure.message), (ErrorKind::RateLimited, "o"));
         }
     }
 }
 
 #[test]
-fn the_gateway_can_end_them() {
+fn gateway_can_fail_or_truncate_streams() {
     let end = |begin: &dyn Fn() -> ResponseProcessor,
                stream: &str,
                end: &dyn Fn(&mut ResponseProcessor, &mut Vec<Bytes>)| {
@@ -125,7 +129,7 @@ fn the_gateway_can_end_them() {
     };
     let error = ApiError::from_kind(ErrorKind::Timeout, "gone".to_owned());
     let failed = json!({"error": {"code": 504, "message": "gone", "status": "DEADLINE_EXCEEDED"}});
-    let landed = json!({
+    let truncated = json!({
         "candidates": [{"content": {"role": "model", "parts": []}, "finishReason": "MAX_TOKENS", "index": 0}],
         "usageMetadata": {
             "promptTokenCount": 9, "cachedContentTokenCount": 3, "candidatesTokenCount": 3, "thoughtsTokenCount": 1,
@@ -138,8 +142,8 @@ fn the_gateway_can_end_them() {
     for (begin, stream) in [(&pass as &dyn Fn() -> ResponseProcessor, STREAM), (&from_chat, chat)] {
         let ended = end(begin, stream, &|reply, out| reply.fail(&error, "r", out));
         assert_eq!(ended, [(String::new(), failed.clone())]);
-        let ended = end(begin, stream, &|reply, out| reply.truncate(&FIGURES, out));
-        assert_eq!(ended, [(String::new(), landed.clone())]);
+        let ended = end(begin, stream, &|reply, out| reply.truncate(&USAGE, out));
+        assert_eq!(ended, [(String::new(), truncated.clone())]);
     }
     let whole = [STREAM, LAST].concat();
     let mut reply = pass();
@@ -152,16 +156,16 @@ fn the_gateway_can_end_them() {
 }
 
 #[test]
-fn whole_answers_are_metered() {
+fn full_responses_are_metered() {
     let body = r#"{"candidates":[{"content":{"parts":[{"text":"Hello"},{"functionCall":{"args":{"k":"v"}}}]},"finishReason":"STOP"}],"usageMetadata":{"promptTokenCount":9,"candidatesTokenCount":4},"modelVersion":"m"}"#;
     let mut reply = ResponseContext::new(Wire::GenerateContent, Wire::GenerateContent, false).begin(false);
     let mut out = Vec::new();
     reply.feed(Bytes::from(body), &mut out).unwrap();
     reply.finish(&mut out).unwrap();
     assert_eq!(out.concat(), body.as_bytes());
-    let seen = reply.stats();
-    assert_eq!((seen.output_bytes, seen.usage.map(|usage| usage.total)), (6, Some(13)));
-    assert_eq!((seen.response_model.as_deref(), seen.complete), (Some("m"), true));
+    let stats = reply.stats();
+    assert_eq!((stats.output_bytes, stats.usage.map(|usage| usage.total)), (6, Some(13)));
+    assert_eq!((stats.response_model.as_deref(), stats.complete), (Some("m"), true));
 }
 
 fn prepared(
@@ -253,7 +257,7 @@ fn every_client_is_served_by_every_backend() {
 }
 
 #[test]
-fn errors_are_told_in_the_clients_words() {
+fn errors_are_rendered_in_the_client_dialect() {
     use Wire::{ChatCompletions, GenerateContent, Messages};
     let google = r#"{"error":{"code":429,"message":"slow","status":"RESOURCE_EXHAUSTED","details":[]}}"#;
     let listed = format!("[{google}]");
@@ -270,9 +274,9 @@ fn errors_are_told_in_the_clients_words() {
         (ChatCompletions, GenerateContent, 401, r#"{"error":{"message":"no","type":"x"}}"#, r#"{"error":{"code":401,"message":"no","status":"UNAUTHENTICATED"}}"#),
     ];
     for (upstream, client, status, body, expected) in cases {
-        let replies = ResponseContext::new(client, upstream, false);
+        let context = ResponseContext::new(client, upstream, false);
         let status = StatusCode::from_u16(status).unwrap();
-        let rendered = replies.error(status, Bytes::from(body.to_owned()), "q");
+        let rendered = context.error(status, Bytes::from(body.to_owned()), "q");
         let rendered = std::str::from_utf8(&rendered).unwrap();
         assert!(rendered.contains(expected), "{rendered}");
     }

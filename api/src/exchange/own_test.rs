@@ -12,9 +12,9 @@ use crate::peek::peek;
 
 /// The body that is sent, or the path that is refused.
 fn sent(endpoint: Endpoint, schema: Schema, members: &Value) -> Result<Value, String> {
-    let said = json!([{"role": "user", "content": "Hello?"}]);
+    let messages = json!([{"role": "user", "content": "Hello?"}]);
     let mut body = json!({"model": "m", "temperature": 0.5});
-    body[if endpoint == Responses { "input" } else { "messages" }] = said;
+    body[if endpoint == Responses { "input" } else { "messages" }] = messages;
     body.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
     let body = Bytes::from(body.to_string());
     let target = Target {
@@ -37,7 +37,7 @@ fn sent(endpoint: Endpoint, schema: Schema, members: &Value) -> Result<Value, St
 
 #[test]
 #[rustfmt::skip]
-fn it_passes_to_its_own_provider_alone() {
+fn provider_fields_reach_only_their_provider() {
     let off = json!([{"category": "HARM_CATEGORY_HARASSMENT", "threshold": "OFF"}]);
     let function = json!({"type": "function", "function": {"name": "f", "parameters": {"type": "object"}}});
     let search = json!({"type": "web_search_20250305", "name": "web_search", "max_uses": 2});
@@ -64,17 +64,17 @@ fn it_passes_to_its_own_provider_alone() {
         (json!({"tools": [function, search]}),                               GcpVertexAi, "",                                        Err("tools[1]")),
         (json!({"extra_body": {"other": 1}}),                                GcpVertexAi, "",                                        Err("extra_body.other")),
     ];
-    for (members, schema, place, want) in rows {
+    for (members, schema, pointer, want) in rows {
         let got = sent(ChatCompletions, schema, &members);
-        let got = got.map(|body| body.pointer(place).cloned().unwrap_or_default());
+        let got = got.map(|body| body.pointer(pointer).cloned().unwrap_or_default());
         assert_eq!(got, want.map_err(str::to_owned), "{members} to {schema:?}");
     }
 }
 
 #[test]
-fn responses_clients_have_it_too() {
-    let asked = json!({"tools": [{"type": "google_search"}], "safetySettings": []});
-    let body = sent(Responses, GcpVertexAi, &asked).unwrap();
+fn responses_clients_can_send_provider_fields() {
+    let fields = json!({"tools": [{"type": "google_search"}], "safetySettings": []});
+    let body = sent(Responses, GcpVertexAi, &fields).unwrap();
     assert_eq!((&body["tools"], &body["safetySettings"]), (&json!([{"googleSearch": {}}]), &json!([])));
-    assert_eq!(sent(Responses, Anthropic, &asked), Err("tools[0]".to_owned()));
+    assert_eq!(sent(Responses, Anthropic, &fields), Err("tools[0]".to_owned()));
 }

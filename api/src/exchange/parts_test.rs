@@ -13,7 +13,7 @@ use crate::endpoint::Schema::{self, AwsBedrock, Cohere, GcpVertexAi, OpenAi};
 use crate::error::Untranslatable;
 use crate::wire::Wire;
 
-fn cut((schema, model): (Schema, &str), input: &Value) -> Result<Option<Vec<Value>>, Untranslatable> {
+fn split_input((schema, model): (Schema, &str), input: &Value) -> Result<Option<Vec<Value>>, Untranslatable> {
     let edits = BodyEdits::default();
     let project = Some(Project { name: "p", region: "r" });
     let target = Target {
@@ -35,7 +35,7 @@ fn cut((schema, model): (Schema, &str), input: &Value) -> Result<Option<Vec<Valu
 }
 
 #[test]
-fn each_part_is_as_large_as_it_may_be() {
+fn batches_are_split_at_provider_limits() {
     let texts = |count: usize, bytes: usize| Value::from(vec!["x".repeat(bytes); count]);
     let old = (GcpVertexAi, "text-embedding-005");
     #[rustfmt::skip]
@@ -56,7 +56,7 @@ fn each_part_is_as_large_as_it_may_be() {
         ((OpenAi, "text-embedding-3-small"),      json!(vec![[1, 2]; 2_049]), &[2_048, 1]),         // each in tokens
     ];
     for (target, input, expected) in cases {
-        let parts = cut(target, &input).unwrap().unwrap_or_default();
+        let parts = split_input(target, &input).unwrap().unwrap_or_default();
         let of_parts: Vec<&Vec<Value>> = parts.iter().map(|part| part["input"].as_array().unwrap()).collect();
         assert_eq!(of_parts.iter().map(|texts| texts.len()).collect::<Vec<_>>(), expected, "{target:?}");
         if !parts.is_empty() {
@@ -64,7 +64,7 @@ fn each_part_is_as_large_as_it_may_be() {
             assert!(parts.iter().all(|part| part["user"] == "u" && part["model"] == "m"));
         }
     }
-    let refused = cut((AwsBedrock, "amazon.titan-embed-text"), &texts(2_049, 1)).unwrap_err();
+    let refused = split_input((AwsBedrock, "amazon.titan-embed-text"), &texts(2_049, 1)).unwrap_err();
     assert_eq!(refused.param.as_deref(), Some("input"), "{refused}");
 }
 
@@ -76,7 +76,7 @@ fn part(tokens: Option<u64>, body: &Value) -> (ResponseProcessor, Bytes) {
 }
 
 #[test]
-fn answers_are_joined_in_order_and_their_tokens_added() {
+fn responses_are_joined_in_order_and_usage_is_summed() {
     let vector =
         |index: usize, number: f32| json!({"object": "embedding", "index": index, "embedding": [number]});
     let two = json!({"data": [vector(1, 2.0), vector(0, 1.0)], "model": "m", "usage": {}});

@@ -11,28 +11,32 @@ use crate::endpoint::{Dialect, Schema};
 use crate::error::Untranslatable;
 use crate::peek::peek;
 
-struct Asked<'a> {
+struct TargetOptions<'a> {
     schema: Schema,
     model: &'a str,
     set: &'a [(&'a str, &'a str)],
     cap: Option<u64>,
-    has: ApiSupport,
+    api_support: ApiSupport,
 }
 
-const PLAIN: Asked<'_> =
-    Asked { schema: OpenAi, model: "m", set: &[], cap: None, has: ApiSupport::Responses };
+const PLAIN: TargetOptions<'_> =
+    TargetOptions { schema: OpenAi, model: "m", set: &[], cap: None, api_support: ApiSupport::Responses };
 
-fn prepared(endpoint: Endpoint, body: &Bytes, asked: &Asked<'_>) -> Result<UpstreamRequest, Untranslatable> {
-    let set = asked.set.iter().map(|(field, value)| ((*field).to_owned(), (*value).to_owned())).collect();
+fn prepared(
+    endpoint: Endpoint,
+    body: &Bytes,
+    options: &TargetOptions<'_>,
+) -> Result<UpstreamRequest, Untranslatable> {
+    let set = options.set.iter().map(|(field, value)| ((*field).to_owned(), (*value).to_owned())).collect();
     let target = Target {
-        schema: asked.schema,
+        schema: options.schema,
         version: Some("v"),
         prefix: None,
         project: None,
-        model: asked.model,
+        model: options.model,
         edits: &BodyEdits::new(set, Vec::new()).unwrap(),
-        output_cap: asked.cap,
-        api_support: asked.has,
+        output_cap: options.cap,
+        api_support: options.api_support,
         rejected_fields: Additions::default(),
         gathers: false,
     };
@@ -41,7 +45,7 @@ fn prepared(endpoint: Endpoint, body: &Bytes, asked: &Asked<'_>) -> Result<Upstr
 }
 
 #[test]
-fn operators_take_out_what_is_added() {
+fn body_edits_can_remove_added_fields() {
     let prepared = |removed: &[&str]| {
         let removed = removed.iter().map(|name| (*name).to_owned()).collect();
         let target = Target {
@@ -68,13 +72,13 @@ fn operators_take_out_what_is_added() {
 }
 
 #[test]
-fn bodies_that_pass_change_where_they_must() {
-    let renamed = Asked { model: "n\"", ..PLAIN };
-    let capped = Asked { cap: Some(50), ..PLAIN };
-    let openais = Asked { model: "gpt-5", ..capped };
-    let mutated = Asked { set: &[("max_tokens", "70"), ("user", "\"u\"")], ..PLAIN };
-    let mutated_and_capped = Asked { cap: Some(50), ..mutated };
-    let azure = Asked { schema: AzureOpenAi, ..renamed };
+fn passthrough_bodies_change_only_where_required() {
+    let renamed = TargetOptions { model: "n\"", ..PLAIN };
+    let capped = TargetOptions { cap: Some(50), ..PLAIN };
+    let openais = TargetOptions { model: "gpt-5", ..capped };
+    let mutated = TargetOptions { set: &[("max_tokens", "70"), ("user", "\"u\"")], ..PLAIN };
+    let mutated_and_capped = TargetOptions { cap: Some(50), ..mutated };
+    let azure = TargetOptions { schema: AzureOpenAi, ..renamed };
     #[rustfmt::skip]
     let cases = [
         // endpoint       options               body                                                    sent
@@ -103,8 +107,8 @@ fn bodies_that_pass_change_where_they_must() {
         (ChatCompletions, &mutated,             r#"{"model":"m","user":"a"}"#,                          r#"{"model":"m","user":"u","max_tokens":70}"#),
         (ChatCompletions, &mutated_and_capped,  r#"{"model":"m","user":"a"}"#,                          r#"{"model":"m","user":"u","max_tokens":50}"#),
     ];
-    for (endpoint, asked, body, sent) in cases {
-        let request = prepared(endpoint, &Bytes::from(body), asked).unwrap();
+    for (endpoint, options, body, sent) in cases {
+        let request = prepared(endpoint, &Bytes::from(body), options).unwrap();
         assert!(!request.translated);
         assert_eq!(request.body.len(), sent.len());
         assert_eq!(request.body.concat(), sent, "{body}");
@@ -126,8 +130,8 @@ fn messages_pass_to_anthropic() {
         (Some(5),    r#"{"model":"m","thinking":{"type":"adaptive"},"max_tokens":90}"#,                       r#"{"model":"m","thinking":{"type":"adaptive"},"max_tokens":5}"#),
     ];
     for (cap, body, sent) in cases {
-        let asked = Asked { schema: Anthropic, cap, ..PLAIN };
-        let request = prepared(Messages, &Bytes::from(body), &asked).unwrap();
+        let options = TargetOptions { schema: Anthropic, cap, ..PLAIN };
+        let request = prepared(Messages, &Bytes::from(body), &options).unwrap();
         assert_eq!((&*request.path, request.translated), ("/v1/messages", false));
         assert_eq!(request.body.concat(), sent);
     }
@@ -137,16 +141,16 @@ fn messages_pass_to_anthropic() {
 fn bedrock_has_model_and_stream_in_the_path() {
     let messages = r#"{"model":"m","stream":true,"max_tokens":9,"messages":[]}"#;
     let chat = r#"{"model":"m","messages":[],"max_tokens":9}"#;
-    let edited = Asked {
+    let edited = TargetOptions {
         schema: AwsBedrock,
         set: &[("inferenceConfig", r#"{"maxTokens":70,"topP":0.5}"#)],
         cap: Some(50),
         ..PLAIN
     };
-    let plain = Asked { schema: AwsBedrock, ..PLAIN };
-    let uncapped = Asked { cap: Some(50), ..plain };
-    let anthropic = Asked { schema: AwsAnthropic, ..PLAIN };
-    let anthropic_capped = Asked { cap: Some(5), ..anthropic };
+    let plain = TargetOptions { schema: AwsBedrock, ..PLAIN };
+    let uncapped = TargetOptions { cap: Some(50), ..plain };
+    let anthropic = TargetOptions { schema: AwsAnthropic, ..PLAIN };
+    let anthropic_capped = TargetOptions { cap: Some(5), ..anthropic };
     #[rustfmt::skip]
     let cases = [
         // endpoint       options            body                                    path                                    sent
@@ -158,8 +162,8 @@ fn bedrock_has_model_and_stream_in_the_path() {
         (Messages,        &anthropic_capped, r#"{"model":"m","max_tokens":9,"anthropic_version":"mine"}"#, "/model/m/invoke", r#"{"max_tokens":5,"anthropic_version":"v"}"#),
         (ChatCompletions, &anthropic,        chat,                                   "/model/m/invoke",                      r#"{"max_tokens":9,"messages":[],"anthropic_version":"v"}"#),
     ];
-    for (endpoint, asked, body, path, sent) in cases {
-        let request = prepared(endpoint, &Bytes::from(body), asked).unwrap();
+    for (endpoint, options, body, path, sent) in cases {
+        let request = prepared(endpoint, &Bytes::from(body), options).unwrap();
         assert_eq!((&*request.path, &*request.body.concat()), (path, sent.as_bytes()), "{endpoint:?} {body}");
         let accepts: Vec<_> = request.headers.iter().filter(|(name, _)| name == "accept").collect();
         assert_eq!(accepts.len(), 1, "the client's Accept header must be overridden: {accepts:?}");
@@ -167,7 +171,7 @@ fn bedrock_has_model_and_stream_in_the_path() {
 }
 
 #[test]
-fn betas_stand_in_bedrocks_body() {
+fn beta_headers_move_into_the_bedrock_body() {
     let body = Bytes::from(r#"{"model":"m","max_tokens":9,"messages":[]}"#);
     let peek = peek(Messages, &body).unwrap();
     let edits = BodyEdits::default();
@@ -205,17 +209,17 @@ fn betas_stand_in_bedrocks_body() {
 }
 
 #[test]
-fn a_body_without_changes_is_the_one_that_came() {
+fn unchanged_body_is_not_copied() {
     let body = Bytes::from(r#"{"model":"m","messages":[]}"#);
     let parts = prepared(ChatCompletions, &body, &PLAIN).unwrap().body.into_parts();
     assert_eq!(parts.iter().map(|part| part.as_ptr()).collect::<Vec<_>>(), [body.as_ptr()]);
 }
 
 #[test]
-fn what_a_backend_lacks_is_refused_by_name() {
-    let asked = Asked { schema: Anthropic, ..PLAIN };
+fn unsupported_endpoint_error_names_path_and_schema() {
+    let options = TargetOptions { schema: Anthropic, ..PLAIN };
     for (endpoint, path) in [(Completions, "/completions"), (Embeddings, "/embeddings")] {
-        let refused = prepared(endpoint, &Bytes::from(r#"{"model":"m"}"#), &asked).unwrap_err();
+        let refused = prepared(endpoint, &Bytes::from(r#"{"model":"m"}"#), &options).unwrap_err();
         assert!(refused.message.contains(path) && refused.message.contains("Anthropic"), "{refused}");
     }
 }
@@ -252,7 +256,7 @@ fn headers_that_are_set() {
 
 /// Requests that need the Responses API use it, unless the backend supports only chat completions.
 #[test]
-fn which_of_openais_paths_carries_a_request() {
+fn selects_responses_or_chat_completions() {
     const TOOLS: &str = r#""tools":[{"name":"f","input_schema":{}}]"#;
     const FUNCTIONS: &str = r#""tools":[{"type":"function","function":{"name":"f"}}]"#;
     let (responses, chat) = ("/v1/responses", "/v1/chat/completions");
@@ -273,7 +277,7 @@ fn which_of_openais_paths_carries_a_request() {
     ];
     for (endpoint, model, has, members, path) in cases {
         let body = Bytes::from(format!(r#"{{"model":"m",{members}}}"#));
-        let request = prepared(endpoint, &body, &Asked { model, has, ..PLAIN }).unwrap();
+        let request = prepared(endpoint, &body, &TargetOptions { model, api_support: has, ..PLAIN }).unwrap();
         assert_eq!(
             (&*request.path, request.may_fall_back_to_chat),
             (path, path == responses),

@@ -91,23 +91,23 @@ fn the_billing_line_passes_through_to_anthropic_only() {
 /// A client that only ever appends to its conversation.
 struct Agent {
     client: Endpoint,
-    dice: SeededRng,
+    rng: SeededRng,
     history: Vec<Value>,
 }
 
 impl Agent {
     fn requests(client: Endpoint, seed: u64) -> Vec<Value> {
-        let mut agent = Self { client, dice: SeededRng::new(seed), history: Vec::new() };
+        let mut agent = Self { client, rng: SeededRng::new(seed), history: Vec::new() };
         agent.ask();
         let requests = (0..TURNS).map(|turn| {
             let mut request = agent.request(turn);
             if client == ChatCompletions && seed.is_multiple_of(2) {
                 request["response_format"] = json!({"type": "json_object"});
             }
-            if agent.dice.coin() {
+            if agent.rng.coin() {
                 agent.use_tools(turn);
             } else {
-                agent.history.push(message(client, "assistant", &agent.dice.text()));
+                agent.history.push(message(client, "assistant", &agent.rng.text()));
                 agent.remind();
                 agent.ask();
             }
@@ -137,16 +137,16 @@ impl Agent {
     }
 
     fn ask(&mut self) {
-        for _ in 0..=self.dice.below(2) {
-            let text = self.dice.text() + self.dice.pick(&["", "", "", " as JSON"]);
+        for _ in 0..=self.rng.below(2) {
+            let text = self.rng.text() + self.rng.pick(&["", "", "", " as JSON"]);
             self.history.push(message(self.client, "user", &text));
         }
         self.remind();
     }
 
     fn remind(&mut self) {
-        if self.dice.below(4) == 0 {
-            let is_developer = matches!(self.client, ChatCompletions | Responses) && self.dice.coin();
+        if self.rng.below(4) == 0 {
+            let is_developer = matches!(self.client, ChatCompletions | Responses) && self.rng.coin();
             self.history.push(message(
                 self.client,
                 if is_developer { "developer" } else { "system" },
@@ -157,9 +157,9 @@ impl Agent {
 
     fn use_tools(&mut self, turn: u64) {
         // Ids that repeat in each turn, have special characters, or are too long. Gemini clients send none.
-        let id = self.dice.pick(&["call_".to_owned(), format!("functions.f:{turn}"), format!("{turn:x>70}")]);
+        let id = self.rng.pick(&["call_".to_owned(), format!("functions.f:{turn}"), format!("{turn:x>70}")]);
         let calls: Vec<_> =
-            (0..=self.dice.below(3)).map(|n| (format!("{id}{n}"), self.dice.pick(&TOOLS))).collect();
+            (0..=self.rng.below(3)).map(|n| (format!("{id}{n}"), self.rng.pick(&TOOLS))).collect();
         self.call(&calls);
         for (id, name) in &calls {
             self.remind();
@@ -170,7 +170,7 @@ impl Agent {
     }
 
     fn call(&mut self, calls: &[(String, &str)]) {
-        let signature = self.dice.pick(&["", "c2ln", "google:c2ln", "openai:rs_1:c2ln"]);
+        let signature = self.rng.pick(&["", "c2ln", "google:c2ln", "openai:rs_1:c2ln"]);
         let thinking = json!({"type": "thinking", "thinking": "Hm.", "signature": signature});
         let calls = calls.iter();
         if self.client == Responses {
@@ -203,7 +203,7 @@ impl Agent {
 
     fn result(&mut self, id: &str, name: &str) -> Value {
         let url = "data:image/png;base64,AAAA";
-        let mut text_or = |image| if self.dice.coin() { json!("ok") } else { Value::Array(vec![image]) };
+        let mut text_or = |image| if self.rng.coin() { json!("ok") } else { Value::Array(vec![image]) };
         if self.client == Responses {
             let output = text_or(json!({"type": "input_image", "image_url": url}));
             json!({"type": "function_call_output", "call_id": id, "output": output})

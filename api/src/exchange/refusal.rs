@@ -177,7 +177,7 @@ mod tests {
     use crate::endpoint::Dialect::{self, Anthropic, Cohere, OpenAi};
 
     #[test]
-    fn speaks_the_clients_dialect() {
+    fn renders_errors_in_the_client_dialect() {
         #[rustfmt::skip]
         let cases: [(Option<Dialect>, Dialect, u16, &str, &str); 26] = [
             // upstream  client     status  body                                                        expected
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_of_the_key_is_told_from_one_of_the_request() {
+    fn distinguishes_credential_errors_from_request_errors() {
         let key =
             br#"{"error":{"code":400,"status":"INVALID_ARGUMENT","details":[{"reason":"API_KEY_INVALID"}]}}"#;
         #[rustfmt::skip]
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_json_is_cut_short() {
+    fn non_json_error_bodies_are_truncated() {
         let dialects = DialectPair { upstream: Some(OpenAi), client: OpenAi };
         let rendered = render(dialects, StatusCode::BAD_GATEWAY, Bytes::from("é".repeat(100_000)), "r");
         assert!(rendered.len() < 1_000, "{}", rendered.len());

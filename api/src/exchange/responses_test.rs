@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::ResponseContext;
-use super::streams_test::{CHAT, CHAT_FIGURES, events, pass_cut};
+use super::streams_test::{CHAT, CHAT_TOKENS, events, pass_at_every_split};
 use crate::error::{ApiError, ErrorKind};
 use crate::wire::Wire;
 
@@ -16,7 +16,7 @@ fn from(upstream: Wire) -> super::ResponseProcessor {
 }
 
 #[test]
-fn streams_are_the_same_wherever_they_are_cut() {
+fn output_is_independent_of_chunk_boundaries() {
     let upstreams = [
         ("responses_to_openai", Wire::ChatCompletions),
         ("responses_to_anthropic", Wire::Messages),
@@ -33,9 +33,9 @@ fn streams_are_the_same_wherever_they_are_cut() {
         for (case, end) in cases {
             let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(folder).join(case);
             let stream = std::fs::read_to_string(path.join("upstream_stream.sse")).unwrap();
-            let (out, seen, ended) = pass_cut(|| from(upstream), &stream);
+            let (out, stats, ended) = pass_at_every_split(|| from(upstream), &stream);
             let failed = end == "response.failed";
-            assert_eq!((ended, seen.complete, seen.failed), (Ok(()), !failed, failed), "{folder} {case}");
+            assert_eq!((ended, stats.complete, stats.failed), (Ok(()), !failed, failed), "{folder} {case}");
             let events = events(&[Bytes::from(out)]);
             assert_eq!(events.last().unwrap().0, end, "{folder} {case}");
             for (number, (name, data)) in events.iter().enumerate() {
@@ -49,7 +49,7 @@ fn streams_are_the_same_wherever_they_are_cut() {
 }
 
 #[test]
-fn the_gateway_can_end_them() {
+fn gateway_can_fail_or_truncate_streams() {
     let begun: String = CHAT.split_inclusive("\n\n").take(2).collect();
     let ended = |end: &dyn Fn(&mut super::ResponseProcessor, &mut Vec<Bytes>)| {
         let mut reply = from(Wire::ChatCompletions);
@@ -58,8 +58,8 @@ fn the_gateway_can_end_them() {
         end(&mut reply, &mut out);
         events(&out)
     };
-    let landed = ended(&|reply, out| reply.truncate(&CHAT_FIGURES, out));
-    let (name, data) = landed.last().unwrap();
+    let truncated = ended(&|reply, out| reply.truncate(&CHAT_TOKENS, out));
+    let (name, data) = truncated.last().unwrap();
     let response = &data["response"];
     assert_eq!(name, "response.incomplete");
     assert_eq!(response["incomplete_details"]["reason"], "max_output_tokens");

@@ -78,7 +78,7 @@ data: {"type":"message_stop"}
 
 "#;
 
-pub(super) const CHAT_FIGURES: Usage = Usage {
+pub(super) const CHAT_TOKENS: Usage = Usage {
     input: 9,
     cached_input: 3,
     cache_creation_input: 0,
@@ -107,7 +107,7 @@ pub(super) fn pass(
 }
 
 /// Like `pass`, and asserts the same result at every chunk boundary.
-pub(super) fn pass_cut<S: AsRef<[u8]> + ?Sized>(
+pub(super) fn pass_at_every_split<S: AsRef<[u8]> + ?Sized>(
     begin: impl Fn() -> ResponseProcessor,
     stream: &S,
 ) -> (String, ResponseStats, Result<(), String>) {
@@ -120,7 +120,7 @@ pub(super) fn pass_cut<S: AsRef<[u8]> + ?Sized>(
     whole
 }
 
-fn seen(usage: Option<Usage>, output: (u64, u64)) -> ResponseStats {
+fn complete_stats(usage: Option<Usage>, output: (u64, u64)) -> ResponseStats {
     ResponseStats {
         usage,
         response_model: Some("m-1".to_owned()),
@@ -137,12 +137,12 @@ fn seen(usage: Option<Usage>, output: (u64, u64)) -> ResponseStats {
 fn chat_hides_only_the_usage_that_the_client_did_not_ask_for() {
     let stream = [CHAT, CHAT_USAGE, DONE].concat();
     // 2 bytes of reasoning, 4 of content, 5 of arguments.
-    let expected = seen(Some(CHAT_FIGURES), (11, 3));
+    let expected = complete_stats(Some(CHAT_TOKENS), (11, 3));
     for (ends, name) in [("\n", "LF"), ("\r\n", "CRLF"), ("\r", "CR")] {
         let (stream, hidden) = (stream.replace('\n', ends), [CHAT, DONE].concat().replace('\n', ends));
-        let asked = pass_cut(|| begin(Wire::ChatCompletions, true), &stream);
+        let asked = pass_at_every_split(|| begin(Wire::ChatCompletions, true), &stream);
         assert_eq!(asked, (stream.clone(), expected.clone(), Ok(())), "{name}, asked");
-        let not_asked = pass_cut(|| begin(Wire::ChatCompletions, false), &stream);
+        let not_asked = pass_at_every_split(|| begin(Wire::ChatCompletions, false), &stream);
         assert_eq!(not_asked, (hidden, expected.clone(), Ok(())), "{name}, not asked");
     }
 }
@@ -158,26 +158,29 @@ fn chunks_that_look_like_the_usage_chunk_pass() {
     ];
     for chunk in chunks {
         let stream = format!("data: {chunk}\n\n{DONE}");
-        assert_eq!(pass_cut(|| begin(Wire::ChatCompletions, false), &stream).0, stream);
+        assert_eq!(pass_at_every_split(|| begin(Wire::ChatCompletions, false), &stream).0, stream);
     }
 }
 
 #[test]
 fn legacy_completions() {
     let text = "data: {\"id\":\"c\",\"model\":\"m-1\",\"choices\":[{\"text\":\"abc\",\"index\":0,\"finish_reason\":\"stop\"}]}\n\n";
-    let (out, seen_so, ended) =
-        pass_cut(|| begin(Wire::Completions, false), &[text, CHAT_USAGE, DONE].concat());
-    assert_eq!((out, seen_so, ended), ([text, DONE].concat(), seen(Some(CHAT_FIGURES), (3, 1)), Ok(())));
+    let (out, stats, ended) =
+        pass_at_every_split(|| begin(Wire::Completions, false), &[text, CHAT_USAGE, DONE].concat());
+    assert_eq!(
+        (out, stats, ended),
+        ([text, DONE].concat(), complete_stats(Some(CHAT_TOKENS), (3, 1)), Ok(()))
+    );
 }
 
 #[test]
 fn responses_and_messages_pass_whole() {
     let stream = [RESPONSES, RESPONSES_END].concat();
-    let passed = pass_cut(|| begin(Wire::Responses, false), &stream);
-    assert_eq!(passed, (stream, seen(Some(CHAT_FIGURES), (7, 2)), Ok(())));
+    let passed = pass_at_every_split(|| begin(Wire::Responses, false), &stream);
+    assert_eq!(passed, (stream, complete_stats(Some(CHAT_TOKENS), (7, 2)), Ok(())));
 
     let stream = [MESSAGES_START, MESSAGES, MESSAGES_END].concat();
-    let figures = Usage {
+    let usage = Usage {
         input: 9,
         cached_input: 3,
         cache_creation_input: 1,
@@ -186,11 +189,11 @@ fn responses_and_messages_pass_whole() {
         reasoning: 0,
         total: 13,
     };
-    let passed = pass_cut(|| begin(Wire::Messages, false), &stream);
-    assert_eq!(passed, (stream, seen(Some(figures), (6, 2)), Ok(())));
+    let passed = pass_at_every_split(|| begin(Wire::Messages, false), &stream);
+    assert_eq!(passed, (stream, complete_stats(Some(usage), (6, 2)), Ok(())));
 
     let stream = [MESSAGES, MESSAGES_END].concat();
-    let (out, seen, ended) = pass_cut(|| begin(Wire::Messages, false), &stream);
+    let (out, seen, ended) = pass_at_every_split(|| begin(Wire::Messages, false), &stream);
     assert_eq!((out, ended), (stream, Ok(())), "some servers leave message_start out");
     assert_eq!((seen.usage.map(|usage| usage.output), seen.response_model), (Some(4), None));
 }
@@ -215,19 +218,19 @@ fn how_streams_end() {
         (Wire::Messages,        [MESSAGES_START, MESSAGES].concat(),          "",       false,   false,  false),
         (Wire::Messages,        "event: error\ndata: {\"type\":\"error\",\"error\":{}}\n\n".to_owned(), "", false, true, true),
     ];
-    for (wire, stream, appended, complete, failed, well) in cases {
-        let (out, seen, ended) = pass_cut(|| begin(wire, true), &stream);
-        let leaves = stream.trim_end_matches(": ping");
-        assert_eq!(out, leaves.to_owned() + appended);
-        assert_eq!((seen.complete, seen.failed, ended.is_ok()), (complete, failed, well), "{stream}");
+    for (wire, stream, appended, complete, failed, ends_ok) in cases {
+        let (out, stats, ended) = pass_at_every_split(|| begin(wire, true), &stream);
+        let forwarded = stream.trim_end_matches(": ping");
+        assert_eq!(out, forwarded.to_owned() + appended);
+        assert_eq!((stats.complete, stats.failed, ended.is_ok()), (complete, failed, ends_ok), "{stream}");
     }
 }
 
 #[test]
-fn a_torn_event_is_not_taken_for_the_end() {
+fn partial_event_does_not_complete_the_stream() {
     let torn = [CHAT, &CHAT_USAGE[..50]].concat();
-    let (out, seen, ended) = pass_cut(|| begin(Wire::ChatCompletions, true), &torn);
-    assert_eq!((&*out, seen.complete, ended.is_ok()), (CHAT, false, false));
+    let (out, stats, ended) = pass_at_every_split(|| begin(Wire::ChatCompletions, true), &torn);
+    assert_eq!((&*out, stats.complete, ended.is_ok()), (CHAT, false, false));
 }
 
 #[test]
@@ -244,8 +247,8 @@ fn two_choices_must_both_have_finished() {
 #[test]
 fn events_that_cannot_be_read_pass_and_count() {
     let stream = format!("data: {{\"choices\":\"?\"}}\n\ndata: nonsense\n\n{DONE}");
-    let (out, seen, _) = pass_cut(|| begin(Wire::ChatCompletions, false), &stream);
-    assert_eq!((out, seen.output_bytes, seen.output_events), (stream, 15 + 8, 2));
+    let (out, stats, _) = pass_at_every_split(|| begin(Wire::ChatCompletions, false), &stream);
+    assert_eq!((out, stats.output_bytes, stats.output_events), (stream, 15 + 8, 2));
 }
 
 #[test]
@@ -291,7 +294,7 @@ pub(super) fn ended(
 }
 
 #[test]
-fn failing_says_so_in_the_protocol() {
+fn fail_sends_the_dialects_error_event() {
     let fail = |reply: &mut ResponseProcessor, out: &mut Vec<Bytes>| {
         let error = ApiError {
             status: StatusCode::BAD_GATEWAY,
@@ -319,8 +322,8 @@ fn failing_says_so_in_the_protocol() {
 }
 
 #[test]
-fn landing_is_tidy() {
-    let land = |reply: &mut ResponseProcessor, out: &mut Vec<Bytes>| reply.truncate(&CHAT_FIGURES, out);
+fn truncate_sends_the_dialects_terminal_events() {
+    let truncate = |reply: &mut ResponseProcessor, out: &mut Vec<Bytes>| reply.truncate(&CHAT_TOKENS, out);
     let chat: String = CHAT.split_inclusive("\n\n").take(2).collect();
     let usage = json!({
         "prompt_tokens": 9, "completion_tokens": 4, "total_tokens": 13,
@@ -334,10 +337,17 @@ fn landing_is_tidy() {
         (String::new(), chunk)
     };
     let finish = json!({"choices": [{"index": 0, "delta": {}, "logprobs": null, "finish_reason": "length"}]});
-    let figures = with(json!({"choices": [], "usage": usage}));
+    let usage_chunk = with(json!({"choices": [], "usage": usage}));
     let done = (String::new(), json!("[DONE]"));
-    assert_eq!(ended(Wire::ChatCompletions, &chat, land), [with(finish), figures.clone(), done.clone()]);
-    assert_eq!(ended(Wire::ChatCompletions, CHAT, land), [figures, done], "its choice has finished already");
+    assert_eq!(
+        ended(Wire::ChatCompletions, &chat, truncate),
+        [with(finish), usage_chunk.clone(), done.clone()]
+    );
+    assert_eq!(
+        ended(Wire::ChatCompletions, CHAT, truncate),
+        [usage_chunk, done],
+        "its choice has finished already"
+    );
 
     let response = json!({
         "id": "r1", "object": "response", "created_at": 7, "status": "incomplete", "error": null, "model": "m-1",
@@ -348,9 +358,9 @@ fn landing_is_tidy() {
         },
     });
     let event = json!({"type": "response.incomplete", "sequence_number": 3, "response": response});
-    assert_eq!(ended(Wire::Responses, RESPONSES, land), [("response.incomplete".to_owned(), event)]);
+    assert_eq!(ended(Wire::Responses, RESPONSES, truncate), [("response.incomplete".to_owned(), event)]);
 
-    let events = ended(Wire::Messages, &[MESSAGES_START, MESSAGES].concat(), land);
+    let events = ended(Wire::Messages, &[MESSAGES_START, MESSAGES].concat(), truncate);
     let usage = json!({"input_tokens": 6, "cache_creation_input_tokens": 0, "cache_read_input_tokens": 3, "output_tokens": 4});
     let stop = json!({"stop_reason": "max_tokens", "stop_sequence": null});
     let expected = [
@@ -361,7 +371,7 @@ fn landing_is_tidy() {
     assert_eq!(events, expected.map(|event| (event["type"].as_str().unwrap().to_owned(), event)));
 
     let between_blocks = MESSAGES.split_inclusive("\n\n").take(4);
-    let events = ended(Wire::Messages, &between_blocks.collect::<String>(), land);
+    let events = ended(Wire::Messages, &between_blocks.collect::<String>(), truncate);
     assert_eq!(events[0].0, "message_delta", "no block to end: {events:?}");
 }
 

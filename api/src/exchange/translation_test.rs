@@ -6,7 +6,7 @@ use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 
 use super::streams_test::{
-    CHAT, CHAT_FIGURES, CHAT_USAGE, DONE, MESSAGES, MESSAGES_END, MESSAGES_START, events, pass_cut,
+    CHAT, CHAT_TOKENS, CHAT_USAGE, DONE, MESSAGES, MESSAGES_END, MESSAGES_START, events, pass_at_every_split,
 };
 use super::{Additions, ApiSupport, Mode, ResponseContext, ResponseProcessor, Target, belongs_to, prepare};
 use crate::canonical::Usage;
@@ -33,28 +33,29 @@ fn names(stream: &str) -> Vec<String> {
 
 #[test]
 fn a_chat_stream_becomes_messages() {
-    let (out, seen, ended) = pass_cut(to_messages, &[CHAT, CHAT_USAGE, DONE].concat());
+    let (out, stats, ended) = pass_at_every_split(to_messages, &[CHAT, CHAT_USAGE, DONE].concat());
     assert_eq!(ended, Ok(()));
     let names = names(&out);
     assert_eq!(names.first().map(String::as_str), Some("message_start"));
     assert_eq!(names.last().map(String::as_str), Some("message_stop"));
-    assert_eq!((seen.usage, seen.complete, seen.failed), (Some(CHAT_FIGURES), true, false));
-    assert_eq!((seen.output_bytes, seen.output_events), (11, 3));
-    assert_eq!(seen.response_model.as_deref(), Some("m-1"));
+    assert_eq!((stats.usage, stats.complete, stats.failed), (Some(CHAT_TOKENS), true, false));
+    assert_eq!((stats.output_bytes, stats.output_events), (11, 3));
+    assert_eq!(stats.response_model.as_deref(), Some("m-1"));
 }
 
 #[test]
 fn a_messages_stream_becomes_chat() {
-    let (out, seen, ended) = pass_cut(to_chat, &[MESSAGES_START, MESSAGES, MESSAGES_END].concat());
+    let (out, stats, ended) =
+        pass_at_every_split(to_chat, &[MESSAGES_START, MESSAGES, MESSAGES_END].concat());
     assert_eq!(ended, Ok(()));
     let events = events(&[Bytes::from(out)]);
     assert_eq!(events.last().map(|(_, data)| data.clone()), Some(Value::from("[DONE]")));
     let finished: Vec<_> =
         events.iter().filter_map(|(_, data)| data["choices"][0]["finish_reason"].as_str()).collect();
     assert_eq!(finished, ["tool_calls"]);
-    let usage = Usage { cache_creation_input: 1, ..CHAT_FIGURES };
-    assert_eq!((seen.usage, seen.complete), (Some(usage), true));
-    assert_eq!((seen.output_bytes, seen.output_events), (6, 2));
+    let usage = Usage { cache_creation_input: 1, ..CHAT_TOKENS };
+    assert_eq!((stats.usage, stats.complete), (Some(usage), true));
+    assert_eq!((stats.output_bytes, stats.output_events), (6, 2));
 }
 
 #[test]
@@ -75,11 +76,15 @@ fn how_translated_streams_end() {
         (to_chat,       [MESSAGES_START, MESSAGES, anthropic_refusal].concat(), false,   true,  true),
         (to_chat,       [MESSAGES, MESSAGES_END].concat(),                      true,    false, true),  // no message_start
     ];
-    for (to, stream, complete, failed, well) in cases {
-        let (out, seen, ended) = pass_cut(to, &stream);
-        assert_eq!((seen.complete, seen.failed, ended.is_ok()), (complete, failed, well), "{stream} → {out}");
-        let tidy = out.contains("[DONE]") || out.contains("message_stop");
-        assert_eq!(tidy, complete, "only a complete response has a terminal event: {out}");
+    for (to, stream, complete, failed, ends_ok) in cases {
+        let (out, stats, ended) = pass_at_every_split(to, &stream);
+        assert_eq!(
+            (stats.complete, stats.failed, ended.is_ok()),
+            (complete, failed, ends_ok),
+            "{stream} → {out}"
+        );
+        let has_terminal_event = out.contains("[DONE]") || out.contains("message_stop");
+        assert_eq!(has_terminal_event, complete, "only a complete response has a terminal event: {out}");
     }
 }
 
@@ -97,8 +102,8 @@ fn nothing_follows_the_end() {
         (to_messages, [error, DONE].concat(),                                     "event: error",  false),
     ];
     for (to, stream, end, complete) in cases {
-        let (out, seen, ended) = pass_cut(to, &stream);
-        assert_eq!((seen.complete, ended), (complete, Ok(())), "{out}");
+        let (out, stats, ended) = pass_at_every_split(to, &stream);
+        assert_eq!((stats.complete, ended), (complete, Ok(())), "{out}");
         // Each event of Messages is named twice.
         assert_eq!(out.matches(end).count(), if end == "message_stop" { 2 } else { 1 }, "{out}");
         let last = out.rsplit("\n\n").find(|event| !event.is_empty()).unwrap();
@@ -107,7 +112,7 @@ fn nothing_follows_the_end() {
 }
 
 #[test]
-fn the_gateway_can_end_them() {
+fn gateway_can_fail_or_truncate_streams() {
     let error = ApiError {
         status: StatusCode::BAD_GATEWAY,
         kind: ErrorKind::Upstream,
@@ -121,7 +126,7 @@ fn the_gateway_can_end_them() {
         (to_messages, begun,                               r#""stop_reason":"max_tokens""#),
         (to_chat,     [MESSAGES_START, MESSAGES].concat(), r#""finish_reason":"length""#),
     ];
-    for (to, stream, landed) in cases {
+    for (to, stream, stop_reason) in cases {
         let ended = |end: &dyn Fn(&mut ResponseProcessor, &mut Vec<Bytes>)| {
             let mut reply = to();
             reply.feed(Bytes::from(stream.clone()), &mut Vec::new()).unwrap();
@@ -134,19 +139,19 @@ fn the_gateway_can_end_them() {
             failure.contains("gone") && !failure.contains("DONE") && !failure.contains("_stop"),
             "{failure}"
         );
-        let landing = ended(&|reply, out| reply.truncate(&CHAT_FIGURES, out));
-        assert!(landing.contains(landed), "{landing}");
-        assert!(landing.ends_with("[DONE]\n\n") || landing.contains("message_stop"), "{landing}");
+        let truncated = ended(&|reply, out| reply.truncate(&CHAT_TOKENS, out));
+        assert!(truncated.contains(stop_reason), "{truncated}");
+        assert!(truncated.ends_with("[DONE]\n\n") || truncated.contains("message_stop"), "{truncated}");
     }
 }
 
 #[test]
-fn whole_answers_are_collected() {
+fn full_responses_are_buffered() {
     let mut reply = ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(false);
     assert_eq!(reply.mode(), Mode::Collect);
-    let answer = r#"{"id":"c","model":"m-1","choices":[{"index":0,"message":{"role":"assistant","content":"Hello"},"finish_reason":"stop"}],"usage":{"prompt_tokens":9,"completion_tokens":4}}"#;
+    let response = r#"{"id":"c","model":"m-1","choices":[{"index":0,"message":{"role":"assistant","content":"Hello"},"finish_reason":"stop"}],"usage":{"prompt_tokens":9,"completion_tokens":4}}"#;
     let mut out = Vec::new();
-    for chunk in answer.as_bytes().chunks(7) {
+    for chunk in response.as_bytes().chunks(7) {
         reply.feed(Bytes::copy_from_slice(chunk), &mut out).unwrap();
         assert!(out.is_empty(), "nothing before the end");
     }
@@ -160,23 +165,23 @@ fn whole_answers_are_collected() {
     assert_eq!(reply.stats().usage.map(|usage| (usage.input, usage.output)), Some((9, 4)));
 
     let mut reply = ResponseContext::new(Wire::Messages, Wire::ChatCompletions, false).begin(false);
-    reply.feed(Bytes::from(answer[..50].to_owned()), &mut out).unwrap();
+    reply.feed(Bytes::from(response[..50].to_owned()), &mut out).unwrap();
     assert!(reply.finish(&mut out).is_err(), "cut short");
     assert!(!reply.stats().complete);
 }
 
 #[test]
 fn chats_are_dated_where_the_upstream_sends_no_time() {
-    let replies = ResponseContext::new(Wire::ChatCompletions, Wire::Messages, false).with_time(1_700_000_000);
+    let context = ResponseContext::new(Wire::ChatCompletions, Wire::Messages, false).with_time(1_700_000_000);
     let start = r#"event: message_start
 data: {"type":"message_start","message":{"id":"m","type":"message","role":"assistant","model":"c","content":[],"usage":{"input_tokens":1,"output_tokens":1}}}
 
 "#;
     let whole = r#"{"id":"m","type":"message","role":"assistant","model":"c","content":[{"type":"text","text":"Hi"}],"stop_reason":"end_turn","usage":{"input_tokens":1,"output_tokens":1}}"#;
-    for (streaming, answer) in [(true, start), (false, whole)] {
-        let mut reply = replies.begin(streaming);
+    for (streaming, response) in [(true, start), (false, whole)] {
+        let mut reply = context.begin(streaming);
         let mut out = Vec::new();
-        reply.feed(Bytes::from(answer), &mut out).unwrap();
+        reply.feed(Bytes::from(response), &mut out).unwrap();
         if !streaming {
             reply.finish(&mut out).unwrap();
         }

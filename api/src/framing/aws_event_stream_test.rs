@@ -9,11 +9,11 @@ use super::{frame, framed};
 type Read = (String, Vec<u8>);
 
 /// Feeds the chunks and returns each frame's kind and payload, and the final state.
-fn read(pieces: &[&[u8]]) -> (Vec<Read>, Result<bool, String>) {
+fn read(chunks: &[&[u8]]) -> (Vec<Read>, Result<bool, String>) {
     let mut splitter = Splitter::default();
     let mut read = Vec::new();
-    for piece in pieces {
-        splitter.feed(piece);
+    for chunk in chunks {
+        splitter.feed(chunk);
         loop {
             match splitter.next() {
                 Ok(Some(message)) => read.push((format!("{:?}", message.kind), message.payload.to_vec())),
@@ -42,7 +42,7 @@ fn published_frames() {
 }
 
 #[test]
-fn the_same_wherever_it_is_cut() {
+fn frames_are_independent_of_chunk_boundaries() {
     let stream = [
         frame(&[(":message-type", "event"), (":event-type", "a"), (":content-type", "x")], b"{}"),
         frame(
@@ -61,13 +61,17 @@ fn the_same_wherever_it_is_cut() {
     for cut in 0..=stream.len() {
         assert_eq!(read(&[&stream[..cut], &stream[cut..]]), whole, "cut at {cut}");
         let (read, ended) = read(&[&stream[..cut]]);
-        assert_eq!(ended, Ok(cut == 0 || stream.len() == cut || is_border(&stream, cut)), "ends at {cut}");
+        assert_eq!(
+            ended,
+            Ok(cut == 0 || stream.len() == cut || is_frame_boundary(&stream, cut)),
+            "ends at {cut}"
+        );
         assert!(read.len() <= 3);
     }
 }
 
 /// Whether a frame begins at `cut`.
-fn is_border(stream: &[u8], cut: usize) -> bool {
+fn is_frame_boundary(stream: &[u8], cut: usize) -> bool {
     let mut at = 0;
     while at < cut {
         at += u32::from_be_bytes(stream[at..at + 4].try_into().unwrap()) as usize;
@@ -77,7 +81,7 @@ fn is_border(stream: &[u8], cut: usize) -> bool {
 
 /// Any corrupted byte is detected, and the frame is not returned.
 #[test]
-fn damage_is_noticed() {
+fn corruption_is_detected() {
     let stream = frame(&[(":event-type", "a")], b"payload");
     for at in 0..stream.len() {
         let mut damaged = stream.clone();
@@ -89,19 +93,19 @@ fn damage_is_noticed() {
 }
 
 #[test]
-fn lengths_are_bounded_before_anything_is_gathered() {
+fn lengths_are_checked_before_buffering() {
     let prelude = |total: u32, headers: u32| {
         let mut bytes = total.to_be_bytes().to_vec();
         bytes.extend_from_slice(&headers.to_be_bytes());
         bytes.extend_from_slice(&crc32fast::hash(&bytes).to_be_bytes());
         bytes
     };
-    let most = u32::try_from(EVENT_LIMIT_BYTES).unwrap();
+    let limit = u32::try_from(EVENT_LIMIT_BYTES).unwrap();
     #[rustfmt::skip]
     let cases = [
         // total     headers    refused because
-        (most,       0,         ""),
-        (most + 1,   0,         "the limit is"),
+        (limit,       0,         ""),
+        (limit + 1,   0,         "the limit is"),
         (u32::MAX,   u32::MAX,  "the limit is"),
         (15,         0,         "too short for its"), // less than any frame
         (0,          0,         "too short for its"),
@@ -118,7 +122,7 @@ fn lengths_are_bounded_before_anything_is_gathered() {
 }
 
 #[test]
-fn headers_of_every_type_are_passed_over() {
+fn headers_of_every_type_are_skipped() {
     let named = |kind: u8, value: &[u8]| [&[1, b'x', kind], value].concat();
     let event = [&[11][..], b":event-type", &[7, 0, 1, b'e']].concat();
     #[rustfmt::skip]
@@ -138,10 +142,10 @@ fn headers_of_every_type_are_passed_over() {
         (vec![9, b'x'],                        false), // a name that is cut
         (vec![1, b'x'],                        false), // no type
     ];
-    for (header, well) in cases {
+    for (header, is_valid) in cases {
         let (read, ended) = read(&[&framed(&[event.clone(), header.clone()].concat(), b"p")]);
-        assert_eq!(ended.is_ok(), well, "{header:?}");
-        if well {
+        assert_eq!(ended.is_ok(), is_valid, "{header:?}");
+        if is_valid {
             assert_eq!(read, [(format!("{:?}", Kind::Event("e")), b"p".to_vec())], "{header:?}");
         }
     }

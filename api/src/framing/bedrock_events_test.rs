@@ -50,7 +50,7 @@ fn frames_become_events() {
 }
 
 #[test]
-fn faults_are_told_after_what_came_before_them() {
+fn errors_are_reported_after_preceding_events() {
     let event = frame(&[(":event-type", "a")], b"{}");
     let chunk = |payload: &[u8]| frame(&[(":event-type", "chunk")], payload);
     #[rustfmt::skip]
@@ -62,9 +62,9 @@ fn faults_are_told_after_what_came_before_them() {
         (chunk(br#"{"bytes":"?"}"#),    "not base64"),
         (vec![7; 40],                   "checksum"),
     ];
-    for (rest, said) in cases {
+    for (rest, message) in cases {
         let (out, ended) = rewritten(&[event.clone(), rest].concat());
         assert_eq!(out, "event: a\ndata: {}\n\n");
-        assert!(ended.clone().unwrap_err().contains(said), "{said}: {ended:?}");
+        assert!(ended.clone().unwrap_err().contains(message), "{message}: {ended:?}");
     }
 }

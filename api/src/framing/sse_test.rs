@@ -25,7 +25,7 @@ fn split(chunks: &[&[u8]]) -> Events {
 }
 
 #[test]
-fn follows_the_standard_wherever_it_is_cut() {
+fn follows_the_standard_at_every_chunk_boundary() {
     #[rustfmt::skip]
     let cases: [(&str, Expected<'_>); 17] = [
         ("data: a\n\ndata: b\n\n",                &[(None, "a"), (None, "b")]),
@@ -67,7 +67,7 @@ fn a_heartbeat_is_not_held_back() {
 }
 
 #[test]
-fn what_is_left_at_the_end_can_be_read() {
+fn unterminated_last_event_can_be_read() {
     let mut splitter = Splitter::new();
     assert_eq!(splitter.rest(), None);
     let mut at = 0;

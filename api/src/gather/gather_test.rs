@@ -12,16 +12,21 @@ fn events(events: &[Value]) -> String {
 }
 
 /// Assembles a response from a stream fed in fixed-size chunks. Truncates the response if a usage is given.
-fn gathered(wire: Wire, stream: &str, piece: usize, landed: Option<Usage>) -> (Value, ResponseStats) {
-    let (mut gather, mut seen) = (Gather::new(wire).unwrap(), ResponseStats::default());
+fn gathered(
+    wire: Wire,
+    stream: &str,
+    piece: usize,
+    truncated_usage: Option<Usage>,
+) -> (Value, ResponseStats) {
+    let (mut gather, mut stats) = (Gather::new(wire).unwrap(), ResponseStats::default());
     for piece in stream.as_bytes().chunks(piece) {
-        gather.feed(piece, &mut seen).unwrap();
+        gather.feed(piece, &mut stats).unwrap();
     }
-    if let Some(usage) = landed {
-        gather.truncate(&usage, &mut seen).unwrap();
+    if let Some(usage) = truncated_usage {
+        gather.truncate(&usage, &mut stats).unwrap();
     }
-    let whole = gather.finish(&mut seen).unwrap();
-    (serde_json::from_slice(&whole).unwrap(), seen)
+    let assembled = gather.finish(&mut stats).unwrap();
+    (serde_json::from_slice(&assembled).unwrap(), stats)
 }
 
 fn chat() -> String {
@@ -47,7 +52,7 @@ fn chat() -> String {
 }
 
 #[test]
-fn a_chat_is_whole_again_however_it_was_cut() {
+fn assembles_chat_stream_at_any_chunk_size() {
     let want = json!({
         "id": "c1", "object": "chat.completion", "created": 7, "model": "m", "system_fingerprint": "f",
         "choices": [{"index": 0, "finish_reason": "tool_calls", "logprobs": null, "message": {
@@ -60,14 +65,14 @@ fn a_chat_is_whole_again_however_it_was_cut() {
         "usage": {"prompt_tokens": 3, "completion_tokens": 5, "total_tokens": 8},
     });
     for piece in [1, 7, 100, 100_000] {
-        let (whole, seen) = gathered(Wire::ChatCompletions, &chat(), piece, None);
-        assert_eq!(whole, want, "cut every {piece} bytes");
-        assert_eq!((seen.complete, seen.usage.map(|usage| usage.output)), (true, Some(5)));
+        let (assembled, stats) = gathered(Wire::ChatCompletions, &chat(), piece, None);
+        assert_eq!(assembled, want, "cut every {piece} bytes");
+        assert_eq!((stats.complete, stats.usage.map(|usage| usage.output)), (true, Some(5)));
     }
 }
 
 #[test]
-fn a_message_is_whole_again() {
+fn assembles_messages_stream() {
     let stream = events(&[
         json!({"type": "message_start", "message": {"id": "m1", "type": "message", "role": "assistant", "model": "claude", "content": [], "stop_reason": null, "stop_sequence": null, "usage": {"input_tokens": 9, "output_tokens": 1}}}),
         json!({"type": "content_block_start", "index": 0, "content_block": {"type": "thinking", "thinking": "", "signature": ""}}),
@@ -87,7 +92,7 @@ fn a_message_is_whole_again() {
         json!({"type": "message_delta", "delta": {"stop_reason": "tool_use", "stop_sequence": null}, "usage": {"output_tokens": 12}}),
         json!({"type": "message_stop"}),
     ]);
-    let (whole, seen) = gathered(Wire::Messages, &stream, 10, None);
+    let (assembled, stats) = gathered(Wire::Messages, &stream, 10, None);
     let want = json!({
         "id": "m1", "type": "message", "role": "assistant", "model": "claude", "stop_reason": "tool_use", "stop_sequence": null,
         "content": [
@@ -97,12 +102,12 @@ fn a_message_is_whole_again() {
         ],
         "usage": {"input_tokens": 9, "output_tokens": 12},
     });
-    assert_eq!(whole, want);
-    assert_eq!(seen.usage.map(|usage| (usage.input, usage.output)), Some((9, 12)));
+    assert_eq!(assembled, want);
+    assert_eq!(stats.usage.map(|usage| (usage.input, usage.output)), Some((9, 12)));
 }
 
 #[test]
-fn generated_content_is_whole_again() {
+fn assembles_gemini_stream() {
     let chunk = |parts: Value, more: Value| {
         let mut chunk = json!({"candidates": [{"content": {"parts": parts, "role": "model"}, "index": 0}], "modelVersion": "gemini", "responseId": "r", "usageMetadata": {"promptTokenCount": 2}});
         more.as_object()
@@ -121,14 +126,14 @@ fn generated_content_is_whole_again() {
         chunk(json!([{"text": "Hi"}]), json!({})),
         last.clone(),
     ]);
-    let (whole, _) = gathered(Wire::GenerateContent, &stream, 33, None);
+    let (assembled, _) = gathered(Wire::GenerateContent, &stream, 33, None);
     let parts = json!([{"text": "hm", "thought": true}, {"text": "Hi you"}, {"functionCall": {"name": "f", "args": {}}}]);
     last["candidates"][0]["content"]["parts"] = parts;
-    assert_eq!(whole, last);
+    assert_eq!(assembled, last);
 }
 
 #[test]
-fn a_chat_of_coheres_is_whole_again() {
+fn assembles_cohere_stream() {
     let message = |message: Value| json!({"message": message});
     let content = |index: u64, name: &str, content: Value| json!({"type": name, "index": index, "delta": message(json!({"content": content}))});
     let call = |index: u64, name: &str, call: Value| json!({"type": name, "index": index, "delta": message(json!({"tool_calls": call}))});
@@ -156,7 +161,7 @@ fn a_chat_of_coheres_is_whole_again() {
         json!({"type": "tool-call-end", "index": 0}),
         json!({"type": "message-end", "delta": {"finish_reason": "TOOL_CALL", "usage": usage}}),
     ]);
-    let (whole, seen) = gathered(Wire::CohereChat, &stream, 50, None);
+    let (assembled, stats) = gathered(Wire::CohereChat, &stream, 50, None);
     let want = json!({
         "id": "c1", "finish_reason": "TOOL_CALL", "usage": usage, "message": {
             "role": "assistant", "tool_plan": "I will ask.", "citations": [{"start": 0, "text": "Hi"}],
@@ -164,12 +169,12 @@ fn a_chat_of_coheres_is_whole_again() {
             "tool_calls": [{"id": "t", "type": "function", "function": {"name": "f", "arguments": "{\"a\":1}"}}],
         },
     });
-    assert_eq!(whole, want);
-    assert_eq!(seen.usage.map(|usage| (usage.input, usage.output)), Some((3, 5)));
+    assert_eq!(assembled, want);
+    assert_eq!(stats.usage.map(|usage| (usage.input, usage.output)), Some((3, 5)));
 }
 
 #[test]
-fn a_response_repeats_itself_at_its_end() {
+fn responses_stream_uses_its_final_event() {
     let done = json!({"id": "r", "status": "completed", "output": [{"type": "message"}], "usage": {"input_tokens": 1, "output_tokens": 2, "total_tokens": 3}});
     let stream = events(&[
         json!({"type": "response.created", "response": {"id": "r", "status": "in_progress", "output": []}}),
@@ -180,7 +185,7 @@ fn a_response_repeats_itself_at_its_end() {
 }
 
 #[test]
-fn what_is_ended_early_says_so_in_its_own_words() {
+fn truncated_response_has_the_dialects_stop_reason() {
     let usage = Usage { input: 3, output: 2, total: 5, ..Usage::default() };
     let begun =
         |stream: String, events: usize| stream.split_inclusive("\n\n").take(events).collect::<String>();
@@ -208,18 +213,18 @@ fn what_is_ended_early_says_so_in_its_own_words() {
         (Wire::Responses,       response,         "/status",                   json!("incomplete"), "/output/0/content/0/text"),
     ];
     for (wire, stream, reason, word, text) in rows {
-        let (whole, _) = gathered(wire, &stream, 9, Some(usage));
-        assert_eq!(whole.pointer(reason), Some(&word), "{whole}");
+        let (assembled, _) = gathered(wire, &stream, 9, Some(usage));
+        assert_eq!(assembled.pointer(reason), Some(&word), "{assembled}");
         assert!(
-            whole.pointer(text).and_then(Value::as_str).is_some_and(|text| text.starts_with("Hel")),
-            "{whole}"
+            assembled.pointer(text).and_then(Value::as_str).is_some_and(|text| text.starts_with("Hel")),
+            "{assembled}"
         );
     }
 }
 
 #[test]
-fn half_a_stream_is_no_answer() {
-    let (mut gather, mut seen) = (Gather::new(Wire::ChatCompletions).unwrap(), ResponseStats::default());
-    gather.feed(&chat().as_bytes()[..400], &mut seen).unwrap();
-    assert!(gather.finish(&mut seen).is_err());
+fn incomplete_stream_is_an_error() {
+    let (mut gather, mut stats) = (Gather::new(Wire::ChatCompletions).unwrap(), ResponseStats::default());
+    gather.feed(&chat().as_bytes()[..400], &mut stats).unwrap();
+    assert!(gather.finish(&mut stats).is_err());
 }

@@ -44,16 +44,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_id_comes_back() {
+    fn cursor_round_trips() {
         for ids in [&[][..], &[(0, "7")], &[(0, "a-b.c"), (3, "ü,1_%"), (12, "")]] {
             for is_response in [true, false] {
                 let last_ids = ids.iter().map(|(index, id)| (*index, (*id).to_owned())).collect();
-                let marks = EventCursor { last_ids, is_response };
-                assert_eq!(EventCursor::decode(&marks.encode()), Some(marks));
+                let cursor = EventCursor { last_ids, is_response };
+                assert_eq!(EventCursor::decode(&cursor.encode()), Some(cursor));
             }
         }
-        for strange in ["", "7", "x0.1", "s0", "sx.1", "é"] {
-            assert_eq!(EventCursor::decode(strange), None, "{strange}");
+        for invalid in ["", "7", "x0.1", "s0", "sx.1", "é"] {
+            assert_eq!(EventCursor::decode(invalid), None, "{invalid}");
         }
     }
 }

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_can_do_all_can() {
+    fn capabilities_are_the_union_of_all_servers() {
         let results = [
             (
                 "a",
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_as_fresh_and_as_public_as_its_parts() {
+    fn merged_list_has_the_strictest_ttl_and_cache_scope() {
         let naming = Naming { server: "a".to_owned(), index: 0, is_prefixed: true, is_passthrough: false };
         let page = |text: &str| Page::read("tools/list", &fields(text), &naming, |name| name != "hidden");
         let (long, short) = (

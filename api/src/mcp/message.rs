@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_what_json_rpc_says() {
+    fn classifies_and_validates_json_rpc_messages() {
         let request = |method: &str| Ok(Kind::Request { method: method.to_owned() });
         let notification = |method: &str| Ok(Kind::Notification { method: method.to_owned() });
         #[rustfmt::skip]

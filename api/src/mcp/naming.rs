@@ -250,7 +250,7 @@ mod tests {
         |is_prefixed| Naming { server: "files".to_owned(), index: 1, is_prefixed, is_passthrough: false };
 
     #[test]
-    fn names_lead_back_to_their_server() {
+    fn client_names_map_to_server_names() {
         let (tool, uri) =
             (|text: &str| Subject::Tool(text.to_owned()), |text: &str| Subject::Resource(text.to_owned()));
         #[rustfmt::skip]
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_see_whose_everything_is() {
+    fn names_sent_to_clients_identify_the_server() {
         #[rustfmt::skip]
         let rows = [
             ("tools/list",
@@ -287,20 +287,20 @@ mod tests {
              r#"{"method":"notifications/resources/updated","params":{"uri":"file:///a"}}"#,
              r#"{"method":"notifications/resources/updated","params":{"uri":"files+file:///a"}}"#),
         ];
-        for (asked, inside, outside) in rows {
+        for (method, inside, outside) in rows {
             let whole = |text: &str| text.replacen('{', r#"{"jsonrpc":"2.0","#, 1);
             let mut message = Message::read(whole(inside).as_bytes()).unwrap();
-            FILES(true).rewrite_for_client(&mut message, asked);
+            FILES(true).rewrite_for_client(&mut message, method);
             assert_eq!(String::from_utf8(message.to_json()).unwrap(), whole(outside));
         }
     }
 
     #[test]
-    fn an_answer_finds_the_server_that_asked() {
+    fn request_ids_map_back_to_their_server() {
         for id in ["7", "\"a:b\"", "\"\\\"\""] {
             let id = RawValue::from_string(id.to_owned()).unwrap();
-            let (place, back) = Naming::server_id(&FILES(true).client_id(&id)).unwrap();
-            assert_eq!((place, back.get()), (1, id.get()));
+            let (index, back) = Naming::server_id(&FILES(true).client_id(&id)).unwrap();
+            assert_eq!((index, back.get()), (1, id.get()));
         }
         assert!(Naming::server_id(&raw("7")).is_none());
     }

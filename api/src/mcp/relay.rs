@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_says_whose_it_is_however_it_is_cut() {
+    fn relay_rewrites_ids_at_any_chunk_size() {
         let stream = concat!(
             ": hello\n\n",
             "id: p1\nretry: 100\ndata: \n\n",
@@ -210,10 +210,10 @@ mod tests {
         for size in [1, 2, 7, stream.len()] {
             let id = RawValue::from_string("\"a\"".to_owned()).unwrap();
             let mut relay = Relay::new(naming.clone(), Some(("tools/call".to_owned(), id)));
-            let (mut out, mut marks) =
+            let (mut out, mut cursor) =
                 (Vec::new(), EventCursor { is_response: true, ..EventCursor::default() });
             for chunk in stream.as_bytes().chunks(size) {
-                relay.feed(chunk, &mut marks, &mut out).unwrap();
+                relay.feed(chunk, &mut cursor, &mut out).unwrap();
             }
             assert_eq!(String::from_utf8(out).unwrap(), want, "in pieces of {size}");
         }

@@ -163,9 +163,9 @@ mod tests {
     use crate::framing::sse::Splitter;
 
     /// Usage, estimated input, text bytes, and whether the response is complete.
-    type Noted = (Option<(u64, u64)>, Option<u64>, u64, bool);
+    type Summary = (Option<(u64, u64)>, Option<u64>, u64, bool);
 
-    fn noted(stats: &ResponseStats) -> Noted {
+    fn summarize(stats: &ResponseStats) -> Summary {
         let usage = stats.usage.map(|usage| (usage.input, usage.output));
         (usage, stats.estimate.map(|estimate| estimate.input), stats.output_bytes, stats.complete)
     }
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn transcripts_are_read_in_every_form() {
         #[rustfmt::skip]
-        let rows: [(&str, Noted); 6] = [
+        let rows: [(&str, Summary); 6] = [
             (r#"{"text":"abc","usage":{"type":"tokens","input_tokens":14,"output_tokens":45,"total_tokens":59}}"#, (Some((14, 45)), Some(5), 3, false)),
             (r#"{"text":"abc","usage":{"type":"duration","seconds":27}}"#,                  (None, Some(280), 3, false)),  // by time
             (r#"{"text":"abc","duration":8.47}"#,                                           (None, Some(90), 3, false)),   // rounded up to 9 s
@@ -187,17 +187,17 @@ mod tests {
                 ..ResponseStats::default()
             };
             record_transcript(body.as_bytes(), &mut stats).unwrap();
-            assert_eq!(noted(&stats), expected, "{body}");
+            assert_eq!(summarize(&stats), expected, "{body}");
         }
         assert!(record_transcript(br#"{"text":"ab"#, &mut ResponseStats::default()).unwrap_err().is_eof());
     }
 
     #[test]
-    fn the_last_event_bears_the_usage() {
+    fn usage_is_read_from_the_last_event() {
         const USAGE: &str = r#""usage":{"input_tokens":1,"output_tokens":2,"total_tokens":3}"#;
         let done = |kind: &str| format!(r#"{{"type":"{kind}",{USAGE}}}"#);
         #[rustfmt::skip]
-        let rows: [(Vec<String>, Noted, &str); 5] = [
+        let rows: [(Vec<String>, Summary, &str); 5] = [
             (vec![r#"{"type":"speech.audio.delta","audio":"AAAA"}"#.into(), done("speech.audio.done")], (Some((1, 2)), None, 0, true), "audio is not counted as text"),
             (vec![r#"{"type":"transcript.text.delta","delta":"abc"}"#.into()],                          (None, None, 3, false),        "not over"),
             (vec![done("transcript.text.done")],                                                        (Some((1, 2)), None, 0, true), "over"),
@@ -211,7 +211,7 @@ mod tests {
                 let event = splitter.next(text.as_bytes(), &mut at).unwrap().unwrap();
                 MediaObserver.observe(&event, &mut stats);
             }
-            assert_eq!(noted(&stats), expected, "{why}");
+            assert_eq!(summarize(&stats), expected, "{why}");
         }
     }
 }

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_said_is_said_again() {
+    fn reconstructs_the_output_so_far() {
         let mut output = Output::default();
         let so_far = |output: &Output| serde_json::from_slice::<Value>(&output.so_far()).unwrap();
         assert_eq!(so_far(&output), json!([]));

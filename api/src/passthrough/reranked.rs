@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_read_where_they_are() {
+    fn reads_input_tokens_from_tokens_or_billed_units() {
         let rows = [
             (r#"{"meta":{"billed_units":{"search_units":1},"tokens":{"input_tokens":12}}}"#, Some(12)),
             (r#"{"meta":{"billed_units":{"input_tokens":5.0},"tokens":{}}}"#, Some(5)),

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn openai_figures() {
+    fn parses_openai_usage() {
         #[rustfmt::skip]
         let cases = [
             // reported                                                                         input cached written output reasoning total
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn anthropic_figures_are_replaced_and_never_added() {
+    fn anthropic_usage_updates_replace_earlier_counts() {
         #[rustfmt::skip]
         let steps = [
             // reported                                                                              input cached written output reasoning total
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn anthropic_says_what_it_bills_by() {
+    fn reads_anthropic_billing_terms() {
         #[rustfmt::skip]
         let steps = [
             (r#"{"input_tokens":1}"#,                                   None,                "not reported"),

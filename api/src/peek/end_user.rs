@@ -50,7 +50,7 @@ mod tests {
     use crate::peek::peek;
 
     #[test]
-    fn end_users_are_named_as_the_dialect_has_it() {
+    fn reads_the_end_user_field_of_each_dialect() {
         #[rustfmt::skip]
         let rows: [(Endpoint, &str, Option<&str>, &str); 10] = [
             (ChatCompletions, r#""user":"u-1""#,                                 Some("u-1"),  "OpenAI's older field"),

@@ -53,7 +53,7 @@ fn paths() {
 }
 
 #[test]
-fn google_is_called_in_a_project_or_below_a_prefix() {
+fn google_paths_need_a_project_or_a_prefix() {
     #[rustfmt::skip]
     let cases = [
         // schema     project prefix                        path                                                                why
@@ -76,7 +76,7 @@ fn google_is_called_in_a_project_or_below_a_prefix() {
 }
 
 #[test]
-fn at_bedrock_the_path_says_whether_to_stream() {
+fn bedrock_streaming_uses_its_own_path() {
     #[rustfmt::skip]
     let cases = [
         (AwsBedrock,   Wire::Converse, "/model/m/converse-stream"),

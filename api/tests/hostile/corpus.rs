@@ -50,9 +50,9 @@ impl Corpus {
 
 /// Returns a response context for each supported pair of endpoint and schema.
 pub(crate) fn exchanges() -> Vec<(Endpoint, Schema, ResponseContext)> {
-    let said = json!([{"role": "user", "content": "Hello?"}]);
+    let messages = json!([{"role": "user", "content": "Hello?"}]);
     let bodies = [
-        json!({"model": "m", "stream": true, "max_tokens": 9, "messages": said}),
+        json!({"model": "m", "stream": true, "max_tokens": 9, "messages": messages}),
         json!({"contents": [{"role": "user", "parts": [{"text": "Hello?"}]}]}),
         json!({"model": "m", "stream": true, "input": "Hello?"}),
         json!({"model": "m", "prompt": "Hello?"}),

@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 use tollgate_api::mcp::{EventCursor, Kind, Message, Naming, Page, Relay, Subject, list_member};
 
 use super::mutate;
-use super::play;
+use super::run_rounds;
 
 /// One message of each kind that is rewritten. Responses are paired with their request's method.
 const MESSAGES: [(&str, &str); 9] = [
@@ -44,30 +44,30 @@ fn naming(is_prefixed: bool) -> Naming {
 
 #[test]
 fn messages() {
-    play("messages", |dice| {
-        let (asked, text) = *dice.pick(&MESSAGES);
-        let other = dice.pick(&MESSAGES).1.as_bytes().to_vec();
-        let mut body = mutate::structure(dice, text.as_bytes());
-        if dice.below(2) == 0 {
-            body = mutate::bytes(dice, &body, &other);
+    run_rounds("messages", |rng| {
+        let (method, text) = *rng.pick(&MESSAGES);
+        let other = rng.pick(&MESSAGES).1.as_bytes().to_vec();
+        let mut body = mutate::structure(rng, text.as_bytes());
+        if rng.below(2) == 0 {
+            body = mutate::bytes(rng, &body, &other);
         }
         let Ok(message) = Message::read(&body) else { return };
         // Skips messages that are nested too deeply for `serde_json`.
-        if let Ok(came) = serde_json::from_slice::<Value>(&body) {
+        if let Ok(original) = serde_json::from_slice::<Value>(&body) {
             assert_eq!(
                 serde_json::from_slice::<Value>(&message.to_json()).unwrap(),
-                came,
+                original,
                 "the message round-trips"
             );
         }
-        let naming = naming(dice.below(2) == 0);
+        let naming = naming(rng.below(2) == 0);
         if let Some(inner) = Subject::of(&message).and_then(|subject| naming.server_subject(&subject)) {
-            let mut there = message.clone();
-            naming.rewrite_for_server(&mut there, &inner);
-            assert_eq!(Subject::of(&there), Some(inner), "the server receives its own names");
+            let mut for_server = message.clone();
+            naming.rewrite_for_server(&mut for_server, &inner);
+            assert_eq!(Subject::of(&for_server), Some(inner), "the server receives its own names");
         }
-        if let (Some(_), Some(result)) = (list_member(asked), message.result_fields()) {
-            let page = Page::read(asked, &result, &naming, |_| true);
+        if let (Some(_), Some(result)) = (list_member(method), message.result_fields()) {
+            let page = Page::read(method, &result, &naming, |_| true);
             for entry in page.entries {
                 let Ok(entry) = serde_json::from_str::<Value>(entry.get()) else { continue };
                 let name = entry["name"].as_str().map(|name| Subject::Tool(name.to_owned()));
@@ -75,34 +75,34 @@ fn messages() {
             }
         }
         let mut out = message.clone();
-        naming.rewrite_for_client(&mut out, asked);
+        naming.rewrite_for_client(&mut out, method);
         if let (Kind::Request { .. }, Some(id), Some(outer)) = (message.kind(), message.id(), out.id()) {
-            let (place, back) = Naming::server_id(outer).unwrap();
-            assert_eq!((place, back.get()), (3, id.get()));
+            let (index, back) = Naming::server_id(outer).unwrap();
+            assert_eq!((index, back.get()), (3, id.get()));
         }
     });
 }
 
 #[test]
 fn streams_of_messages() {
-    play("streams_of_messages", |dice| {
+    run_rounds("streams_of_messages", |rng| {
         let event =
-            |number: usize| format!(": beat\n\nid: {number}\nretry: 5\ndata: {}\n\n", dice.pick(&MESSAGES).1);
+            |number: usize| format!(": beat\n\nid: {number}\nretry: 5\ndata: {}\n\n", rng.pick(&MESSAGES).1);
         let stream: Vec<String> = (0..5).map(event).collect();
         let stream = stream.concat();
-        let stream = mutate::events(dice, &stream);
+        let stream = mutate::events(rng, &stream);
         let read = |size: usize| {
             let id = RawValue::from_string("1".to_owned()).unwrap();
             let mut relay = Relay::new(naming(true), Some(("tools/call".to_owned(), id)));
-            let (mut out, mut marks) = (Vec::new(), EventCursor::default());
+            let (mut out, mut cursor) = (Vec::new(), EventCursor::default());
             for chunk in stream.chunks(size) {
-                relay.feed(chunk, &mut marks, &mut out).unwrap();
+                relay.feed(chunk, &mut cursor, &mut out).unwrap();
             }
-            let told = marks.encode();
-            assert_eq!(EventCursor::decode(&told), Some(marks), "{told}");
+            let encoded = cursor.encode();
+            assert_eq!(EventCursor::decode(&encoded), Some(cursor), "{encoded}");
             String::from_utf8_lossy(&out).into_owned()
         };
         let whole = read(stream.len().max(1));
-        assert_eq!(whole, read(dice.below(40) + 1), "however it is cut");
+        assert_eq!(whole, read(rng.below(40) + 1), "however it is cut");
     });
 }

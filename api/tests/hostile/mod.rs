@@ -30,7 +30,7 @@ use tollgate_api::exchange::{ResponseContext, ResponseStats, UpstreamRequest, pr
 use tollgate_api::peek::{Peek, peek};
 
 use corpus::{Corpus, frames};
-use mutate::Dice;
+use mutate::SeededRng;
 
 #[global_allocator]
 static MEMORY: Cap<System> = Cap::new(System, usize::MAX);
@@ -43,16 +43,17 @@ const ROUNDS: u64 = 300;
 
 /// Returns the rounds to run. Each round's number is its seed.
 fn rounds() -> Range<u64> {
-    let Ok(wish) = std::env::var("TOLLGATE_FUZZ_ROUNDS") else { return 0..ROUNDS };
-    let number =
-        |text: &str| text.parse().unwrap_or_else(|_| panic!("TOLLGATE_FUZZ_ROUNDS is N or N..M, not {wish}"));
-    wish.split_once("..").map_or_else(|| 0..number(&wish), |(from, to)| number(from)..number(to))
+    let Ok(setting) = std::env::var("TOLLGATE_FUZZ_ROUNDS") else { return 0..ROUNDS };
+    let number = |text: &str| {
+        text.parse().unwrap_or_else(|_| panic!("TOLLGATE_FUZZ_ROUNDS is N or N..M, not {setting}"))
+    };
+    setting.split_once("..").map_or_else(|| 0..number(&setting), |(from, to)| number(from)..number(to))
 }
 
 /// Runs every round and prints the failing round on panic.
-fn play(what: &str, mut round: impl FnMut(&mut Dice)) {
-    struct Say<'a>(&'a str, u64);
-    impl Drop for Say<'_> {
+fn run_rounds(what: &str, mut round: impl FnMut(&mut SeededRng)) {
+    struct PanicReporter<'a>(&'a str, u64);
+    impl Drop for PanicReporter<'_> {
         fn drop(&mut self) {
             if std::thread::panicking() {
                 eprintln!("{}: TOLLGATE_FUZZ_ROUNDS={}..{} reruns this round", self.0, self.1, self.1 + 1);
@@ -60,8 +61,8 @@ fn play(what: &str, mut round: impl FnMut(&mut Dice)) {
         }
     }
     for seed in rounds() {
-        let _say = Say(what, seed);
-        round(&mut Dice(seed));
+        let _reporter = PanicReporter(what, seed);
+        round(&mut SeededRng(seed));
     }
     assert!(MEMORY.max_allocated() < MAX_MEMORY_BYTES, "{what}: {} bytes at once", MEMORY.max_allocated());
 }
@@ -72,18 +73,18 @@ fn requests() {
     let edits =
         BodyEdits::new(vec![("user".to_owned(), "\"x\"".to_owned())], vec!["model".to_owned()]).unwrap();
     let none = BodyEdits::default();
-    play("requests", |dice| {
-        let (body, other) = (dice.pick(&corpus.requests).clone(), dice.pick(&corpus.requests).clone());
-        let body = mutate::structure(dice, &body);
-        let body = Bytes::from(if dice.below(2) == 0 { mutate::bytes(dice, &body, &other) } else { body });
+    run_rounds("requests", |rng| {
+        let (body, other) = (rng.pick(&corpus.requests).clone(), rng.pick(&corpus.requests).clone());
+        let body = mutate::structure(rng, &body);
+        let body = Bytes::from(if rng.below(2) == 0 { mutate::bytes(rng, &body, &other) } else { body });
         for endpoint in Endpoint::ALL {
             let named = Peek { model: "m".to_owned(), stream: true, ..Peek::default() };
             let peeked = peek(endpoint, &body);
             // `peek` must reject invalid JSON.
             assert!(peeked.is_err() || serde_json::from_slice::<IgnoredAny>(&body).is_ok(), "{endpoint:?}");
             let _bounded = bound(endpoint, &body);
-            let schema = *dice.pick(&Schema::ALL);
-            let (edits, cap) = if dice.below(2) == 0 { (&edits, Some(7)) } else { (&none, None) };
+            let schema = *rng.pick(&Schema::ALL);
+            let (edits, cap) = if rng.below(2) == 0 { (&edits, Some(7)) } else { (&none, None) };
             let target = corpus::target(schema, edits, cap);
             let sent = prepare(endpoint, &HeaderMap::new(), &body, &peeked.unwrap_or(named), &target);
             if let Ok(UpstreamRequest { body: sent, .. }) = sent
@@ -99,7 +100,7 @@ fn requests() {
 
 /// Small values take more memory parsed than as text, so only a limited number may be held at once.
 #[test]
-fn long_lists_of_little() {
+fn long_lists_of_small_values_use_bounded_memory() {
     const BODY_BYTES: usize = 16 << 20;
     let none = BodyEdits::default();
     for (endpoint, list) in [
@@ -124,10 +125,10 @@ fn long_lists_of_little() {
 fn whole_answers() {
     let corpus = Corpus::read();
     let exchanges = corpus::exchanges();
-    play("whole_answers", |dice| {
-        let (body, other) = (dice.pick(&corpus.replies).clone(), dice.pick(&corpus.replies).clone());
-        let body = mutate::structure(dice, &body);
-        let body = if dice.below(2) == 0 { mutate::bytes(dice, &body, &other) } else { body };
+    run_rounds("whole_answers", |rng| {
+        let (body, other) = (rng.pick(&corpus.replies).clone(), rng.pick(&corpus.replies).clone());
+        let body = mutate::structure(rng, &body);
+        let body = if rng.below(2) == 0 { mutate::bytes(rng, &body, &other) } else { body };
         for (endpoint, schema, replies) in &exchanges {
             let whole = read(replies, "application/json", [Bytes::from(body.clone())]);
             assert!(whole.text.len() <= 64 * body.len() + 4_096, "{endpoint:?} from {schema:?}");
@@ -141,60 +142,60 @@ fn whole_answers() {
 fn streams() {
     let corpus = Corpus::read();
     let exchanges = corpus::exchanges();
-    play("streams", |dice| {
-        let stream = dice.pick(&corpus.streams);
-        let other = dice.pick(&corpus.streams).as_bytes();
-        let framed = dice.below(4) == 0;
+    run_rounds("streams", |rng| {
+        let stream = rng.pick(&corpus.streams);
+        let other = rng.pick(&corpus.streams).as_bytes();
+        let framed = rng.below(4) == 0;
         let mut body =
-            if dice.below(4) == 0 { stream.clone().into_bytes() } else { mutate::events(dice, stream) };
+            if rng.below(4) == 0 { stream.clone().into_bytes() } else { mutate::events(rng, stream) };
         if framed {
             body = frames(&String::from_utf8(body).unwrap());
         }
-        if dice.below(3) == 0 {
-            body = mutate::bytes(dice, &body, other);
+        if rng.below(3) == 0 {
+            body = mutate::bytes(rng, &body, other);
         }
         let content_type = if framed { "application/vnd.amazon.eventstream" } else { "text/event-stream" };
         let body = Bytes::from(body);
-        let pieces = cut(dice, &body);
+        let chunks = random_chunks(rng, &body);
         for _ in 0..8 {
-            let (endpoint, schema, replies) = dice.pick(&exchanges);
+            let (endpoint, schema, replies) = rng.pick(&exchanges);
             let whole = read(replies, content_type, [body.clone()]);
-            let by_piece = read(replies, content_type, pieces.iter().cloned());
+            let chunked = read(replies, content_type, chunks.iter().cloned());
             let shown = || {
                 format!("{endpoint:?} from {schema:?}, {content_type}: {}", String::from_utf8_lossy(&body))
             };
-            assert_eq!(whole, by_piece, "{}", shown());
+            assert_eq!(whole, chunked, "{}", shown());
             assert!(whole.text.len() <= 64 * body.len() + 4_096, "{}", shown());
         }
     });
 }
 
 /// Splits `body` into single bytes or chunks of random length.
-fn cut(dice: &mut Dice, body: &Bytes) -> Vec<Bytes> {
-    let longest = if dice.below(3) == 0 { 1 } else { 1 + dice.below(400) };
-    let mut pieces = Vec::new();
+fn random_chunks(rng: &mut SeededRng, body: &Bytes) -> Vec<Bytes> {
+    let longest = if rng.below(3) == 0 { 1 } else { 1 + rng.below(400) };
+    let mut chunks = Vec::new();
     let mut at = 0;
     while at < body.len() {
-        let end = (at + 1 + dice.below(longest)).min(body.len());
-        pieces.push(body.slice(at..end));
+        let end = (at + 1 + rng.below(longest)).min(body.len());
+        chunks.push(body.slice(at..end));
         at = end;
     }
-    pieces
+    chunks
 }
 
 /// The result of processing a response.
 #[derive(Debug, PartialEq)]
 struct Outcome {
     text: String,
-    seen: ResponseStats,
-    fault: Option<String>,
+    stats: ResponseStats,
+    error: Option<String>,
 }
 
 /// Processes a response as a server does: a parse error ends it with an error in the client's dialect.
-fn read(replies: &ResponseContext, content_type: &str, pieces: impl IntoIterator<Item = Bytes>) -> Outcome {
+fn read(replies: &ResponseContext, content_type: &str, chunks: impl IntoIterator<Item = Bytes>) -> Outcome {
     let mut reply = replies.begin_as(content_type);
     let mut out = Vec::new();
-    let fed = pieces.into_iter().try_for_each(|piece| reply.feed(piece, &mut out));
+    let fed = chunks.into_iter().try_for_each(|chunk| reply.feed(chunk, &mut out));
     let fault = fed.and_then(|()| reply.finish(&mut out)).err().map(|malformed| malformed.message);
     if let Some(message) = &fault {
         let error = ApiError {
@@ -206,22 +207,26 @@ fn read(replies: &ResponseContext, content_type: &str, pieces: impl IntoIterator
         };
         reply.fail(&error, "id", &mut out);
     }
-    Outcome { text: String::from_utf8_lossy(&out.concat()).into_owned(), seen: reply.stats().clone(), fault }
+    Outcome {
+        text: String::from_utf8_lossy(&out.concat()).into_owned(),
+        stats: reply.stats().clone(),
+        error: fault,
+    }
 }
 
 #[test]
-fn an_answer_without_end_is_not_kept_without_end() {
-    let piece = Bytes::from(vec![b'a'; 1024 * 1024]);
+fn endless_response_uses_bounded_memory() {
+    let chunk = Bytes::from(vec![b'a'; 1024 * 1024]);
     for (endpoint, schema, replies) in corpus::exchanges() {
         for content_type in ["text/event-stream", "application/vnd.amazon.eventstream", "application/json"] {
             let mut reply = replies.begin_as(content_type);
             let mut out = Vec::new();
             let mut kept = 0;
             for _ in 0..80 {
-                if reply.feed(piece.clone(), &mut out).is_err() {
+                if reply.feed(chunk.clone(), &mut out).is_err() {
                     break;
                 }
-                kept += piece.len() - out.drain(..).map(|bytes: Bytes| bytes.len()).sum::<usize>();
+                kept += chunk.len() - out.drain(..).map(|bytes: Bytes| bytes.len()).sum::<usize>();
             }
             assert!(kept <= 65 * 1024 * 1024, "{endpoint:?} from {schema:?}, {content_type}: {kept}");
         }

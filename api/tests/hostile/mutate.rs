@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 /// A seeded pseudo-random generator (splitmix64).
-pub(crate) struct Dice(pub(crate) u64);
+pub(crate) struct SeededRng(pub(crate) u64);
 
-impl Dice {
+impl SeededRng {
     /// Returns a number in `0..bound`.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -47,24 +47,24 @@ const TOKENS: [&[u8]; 22] = [
 ];
 
 /// Applies up to three byte-level mutations. `other` supplies bytes to splice in.
-pub(crate) fn bytes(dice: &mut Dice, body: &[u8], other: &[u8]) -> Vec<u8> {
+pub(crate) fn bytes(rng: &mut SeededRng, body: &[u8], other: &[u8]) -> Vec<u8> {
     let mut body = body.to_vec();
-    for _ in 0..=dice.below(3) {
-        let at = dice.below(body.len() + 1);
-        let end = (at + dice.below(64)).min(body.len());
-        match dice.below(7) {
+    for _ in 0..=rng.below(3) {
+        let at = rng.below(body.len() + 1);
+        let end = (at + rng.below(64)).min(body.len());
+        match rng.below(7) {
             0 => body.truncate(at),
             1 => drop(body.drain(at..end)),
             2 => body.splice(at..at, body[at..end].to_vec()).for_each(drop),
-            3 => body.splice(at..at, dice.pick(&TOKENS).iter().copied()).for_each(drop),
+            3 => body.splice(at..at, rng.pick(&TOKENS).iter().copied()).for_each(drop),
             4 => {
-                let from = dice.below(other.len() + 1);
-                let piece = &other[from..(from + dice.below(256)).min(other.len())];
-                body.splice(at..end, piece.iter().copied()).for_each(drop);
+                let from = rng.below(other.len() + 1);
+                let chunk = &other[from..(from + rng.below(256)).min(other.len())];
+                body.splice(at..end, chunk.iter().copied()).for_each(drop);
             }
             _ => {
                 if let Some(byte) = body.get_mut(at) {
-                    *byte ^= 1 << dice.below(8);
+                    *byte ^= 1 << rng.below(8);
                 }
             }
         }
@@ -73,68 +73,68 @@ pub(crate) fn bytes(dice: &mut Dice, body: &[u8], other: &[u8]) -> Vec<u8> {
 }
 
 /// A JSON text with up to three values replaced, removed or moved; any other text as it is.
-pub(crate) fn structure(dice: &mut Dice, body: &[u8]) -> Vec<u8> {
+pub(crate) fn structure(rng: &mut SeededRng, body: &[u8]) -> Vec<u8> {
     let Ok(mut value) = serde_json::from_slice::<Value>(body) else { return body.to_vec() };
-    for _ in 0..=dice.below(3) {
-        let donor = node(dice, &mut value).clone();
-        let changed = node(dice, &mut value);
-        match (dice.below(4), changed) {
+    for _ in 0..=rng.below(3) {
+        let donor = node(rng, &mut value).clone();
+        let changed = node(rng, &mut value);
+        match (rng.below(4), changed) {
             (0, Value::Object(fields)) => {
                 let names: Vec<String> = fields.keys().cloned().collect();
                 if !names.is_empty() {
-                    fields.remove(dice.pick(&names));
+                    fields.remove(rng.pick(&names));
                 }
             }
             (0, Value::Array(items)) => items.extend(items.clone()),
-            (1, Value::Object(fields)) => drop(fields.insert(odd_name(dice), donor)),
+            (1, Value::Object(fields)) => drop(fields.insert(odd_name(rng), donor)),
             (2, changed) => *changed = donor,
-            (_, changed) => *changed = odd_value(dice),
+            (_, changed) => *changed = odd_value(rng),
         }
     }
     value.to_string().into_bytes()
 }
 
 /// Mutates a stream by changing event data, or by dropping, duplicating or reordering events.
-pub(crate) fn events(dice: &mut Dice, stream: &str) -> Vec<u8> {
+pub(crate) fn events(rng: &mut SeededRng, stream: &str) -> Vec<u8> {
     let mut blocks: Vec<String> = stream.split_terminator("\n\n").map(str::to_owned).collect();
-    for _ in 0..=dice.below(3) {
-        let (at, other) = (dice.below(blocks.len()), dice.below(blocks.len()));
-        match dice.below(4) {
+    for _ in 0..=rng.below(3) {
+        let (at, other) = (rng.below(blocks.len()), rng.below(blocks.len()));
+        match rng.below(4) {
             0 if blocks.len() > 1 => drop(blocks.remove(at)),
             1 => blocks.swap(at, other),
             2 => blocks.insert(at, blocks[other].clone()),
             _ => {
                 if let Some((name, data)) = blocks[at].split_once("data: ") {
-                    let data = String::from_utf8(structure(dice, data.as_bytes())).unwrap();
+                    let data = String::from_utf8(structure(rng, data.as_bytes())).unwrap();
                     blocks[at] = format!("{name}data: {data}");
                 }
             }
         }
     }
-    let end = *dice.pick(&["\n\n", "\n\n", "\r\n\r\n", "\r\r", "\n: beat\n\n"]);
+    let end = *rng.pick(&["\n\n", "\n\n", "\r\n\r\n", "\r\r", "\n: beat\n\n"]);
     blocks.iter().flat_map(|block| [block.as_bytes(), end.as_bytes()]).collect::<Vec<_>>().concat()
 }
 
 /// A value somewhere in a tree.
-fn node<'a>(dice: &mut Dice, value: &'a mut Value) -> &'a mut Value {
+fn node<'a>(rng: &mut SeededRng, value: &'a mut Value) -> &'a mut Value {
     let children = match value {
         Value::Array(items) => items.len(),
         Value::Object(fields) => fields.len(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
     };
-    if children == 0 || dice.below(5) == 0 {
+    if children == 0 || rng.below(5) == 0 {
         return value;
     }
-    let at = dice.below(children);
+    let at = rng.below(children);
     let child = match value {
         Value::Array(items) => items.get_mut(at),
         Value::Object(fields) => fields.values_mut().nth(at),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
     };
-    node(dice, child.expect("the index is below the child count"))
+    node(rng, child.expect("the index is below the child count"))
 }
 
-fn odd_name(dice: &mut Dice) -> String {
+fn odd_name(rng: &mut SeededRng) -> String {
     let names = [
         "",
         "model",
@@ -149,11 +149,11 @@ fn odd_name(dice: &mut Dice) -> String {
         "$ref",
         "id",
     ];
-    (*dice.pick(&names)).to_owned()
+    (*rng.pick(&names)).to_owned()
 }
 
-fn odd_value(dice: &mut Dice) -> Value {
-    let deep = (0..dice.below(200)).fold(json!(1), |inner, _| json!([inner]));
+fn odd_value(rng: &mut SeededRng) -> Value {
+    let deep = (0..rng.below(200)).fold(json!(1), |inner, _| json!([inner]));
     let values = [
         Value::Null,
         json!(true),
@@ -171,5 +171,5 @@ fn odd_value(dice: &mut Dice) -> Value {
         json!({"type": "text"}),
         deep,
     ];
-    dice.pick(&values).clone()
+    rng.pick(&values).clone()
 }

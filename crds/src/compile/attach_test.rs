@@ -49,7 +49,7 @@ spec:
 }
 
 #[test]
-fn the_narrowest_listener_is_asked_alone() {
+fn only_the_most_specific_listener_handles_a_request() {
     let text = GATEWAY.to_owned()
         + &route("of-all", "all", "")
         + &route("of-all-hosts", "all", "\"*.org\", c.example.com")
@@ -73,41 +73,48 @@ fn the_narrowest_listener_is_asked_alone() {
         ("a.example.com",   &["of-exact"],               "the exact name"),
     ];
     for (host, models, why) in rows {
-        let entrance = |port, is_own| InboundPort { port, protocol: Protocol::Http, is_node_address: is_own };
-        let serves = |entrance, model: &&&str| {
+        let inbound = |port, is_node_address| InboundPort {
+            port,
+            protocol: Protocol::Http,
+            is_node_address: is_node_address,
+        };
+        let serves = |inbound, model: &&&str| {
             let headers: HeaderMap =
                 [(http::HeaderName::from_static("x-ai-eg-model"), model.parse().unwrap())]
                     .into_iter()
                     .collect();
-            let door = snapshot.find_listener(entrance, host).unwrap();
-            snapshot.routes.find(door, host, model, &headers).is_some()
+            let listener_id = snapshot.find_listener(inbound, host).unwrap();
+            snapshot.routes.find(listener_id, host, model, &headers).is_some()
         };
         let mut want = models.to_vec();
         want.sort_unstable();
         // The node's own address maps to the first listener that matches the host.
-        for entrance in [entrance(80, false), entrance(80, true), entrance(1975, true)] {
-            let mut got: Vec<&str> = of_80.iter().filter(|model| serves(entrance, model)).copied().collect();
+        for inbound in [inbound(80, false), inbound(80, true), inbound(1975, true)] {
+            let mut got: Vec<&str> = of_80.iter().filter(|model| serves(inbound, model)).copied().collect();
             got.sort_unstable();
-            assert_eq!(got, want, "{host} at {entrance:?}: {why}");
+            assert_eq!(got, want, "{host} at {inbound:?}: {why}");
         }
-        assert!(serves(entrance(81, false), &&"of-other"), "{host}: ports are isolated");
-        assert!(!serves(entrance(80, false), &&"of-other"), "{host}: ports are isolated");
-        let door = snapshot.find_listener(entrance(80, false), host).unwrap();
+        assert!(serves(inbound(81, false), &&"of-other"), "{host}: ports are isolated");
+        assert!(!serves(inbound(80, false), &&"of-other"), "{host}: ports are isolated");
+        let listener_id = snapshot.find_listener(inbound(80, false), host).unwrap();
         let listed: Vec<String> =
-            snapshot.routes.models(door, host).into_iter().map(|model| model.id).collect();
+            snapshot.routes.models(listener_id, host).into_iter().map(|model| model.id).collect();
         assert_eq!(listed, models, "{host}: the list of models matches the routes");
-        assert_eq!(snapshot.find_listener(entrance(82, false), host), None, "nobody listens there");
-        let tls = InboundPort { protocol: Protocol::Https, ..entrance(80, true) };
+        assert_eq!(snapshot.find_listener(inbound(82, false), host), None, "nobody listens there");
+        let tls = InboundPort { protocol: Protocol::Https, ..inbound(80, true) };
         assert_eq!(snapshot.find_listener(tls, host), None, "nor by TLS");
     }
 }
 
 #[test]
-fn a_route_that_no_request_can_reach_is_told() {
+fn an_unreachable_route_is_reported() {
     let (loaded, _) =
         parse("in.yaml", &(GATEWAY.to_owned() + &route("r", "all", "a.example.com")), &|_| None);
     let (snapshot, problems) = compile(&loaded);
-    let told: Vec<String> = problems.iter().map(ToString::to_string).collect();
-    assert!(told.len() == 1 && told[0].contains("more specific listener on the same port"), "{told:?}");
+    let messages: Vec<String> = problems.iter().map(ToString::to_string).collect();
+    assert!(
+        messages.len() == 1 && messages[0].contains("more specific listener on the same port"),
+        "{messages:?}"
+    );
     assert!(snapshot.routes.rules().is_empty());
 }

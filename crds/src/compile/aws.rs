@@ -143,9 +143,9 @@ mod tests {
                     assert_eq!((&*keys.access_key_id, keys.secret_access_key.expose()), (id, secret));
                     assert_eq!(found.as_deref(), token);
                 }
-                (Err(said), None) => {
-                    assert!(said.contains(why), "{said}");
-                    assert!(!said.contains("AKIA"), "it may be secret: {said}");
+                (Err(message), None) => {
+                    assert!(message.contains(why), "{message}");
+                    assert!(!message.contains("AKIA"), "it may be secret: {message}");
                 }
                 (made, _) => panic!("{profile}: {made:?}"),
             }

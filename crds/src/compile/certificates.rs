@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_server_can_prove_itself_with() {
+    fn server_certificate_and_key_are_validated() {
         let own = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
         let (key, other) = (own.signing_key.serialize_pem(), KeyPair::generate().unwrap().serialize_pem());
         let version_3 = own.cert.der().to_vec();

@@ -56,7 +56,7 @@ fn check(path: &Path, got: &str) {
 }
 
 #[test]
-fn every_case_compiles_to_what_it_says() {
+fn every_case_matches_its_golden_files() {
     let mut cases: Vec<PathBuf> =
         std::fs::read_dir(folder("testdata")).unwrap().map(|entry| entry.unwrap().path()).collect();
     cases.sort();
@@ -83,14 +83,14 @@ fn the_examples_compile_without_problems() {
         let text = read(&folder("../deploy/examples").join(name));
         let (snapshot, problems) = compiled(name, &text);
         assert_eq!(problems, "", "{name}");
-        let proves_itself =
+        let has_credential =
             snapshot.contains("credential") || snapshot.contains("by key") || snapshot.contains("signed for");
-        assert!(snapshot.contains("listener") && proves_itself, "{snapshot}");
+        assert!(snapshot.contains("listener") && has_credential, "{snapshot}");
     }
 }
 
 #[test]
-fn no_text_cut_anywhere_panics_and_no_answer_changes_from_call_to_call() {
+fn truncated_input_compiles_deterministically_without_panics() {
     let text = read(&folder("testdata/weights_and_priorities/in.yaml"));
     for end in (0..text.len()).step_by(7).filter(|end| text.is_char_boundary(*end)) {
         let cut = &text[..end];

@@ -26,7 +26,7 @@ fn covering(
     let rule = &snapshot.routes.rules()[rule];
     let headers: HeaderMap =
         headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
-    let facts = BudgetRequest {
+    let request = BudgetRequest {
         consumer: None,
         api_key: None,
         model: "house",
@@ -38,7 +38,7 @@ fn covering(
         source: None,
     };
     let mut found = Vec::new();
-    snapshot.quota.budgets.for_request(&facts, &mut String::new(), |budget, key| {
+    snapshot.quota.budgets.for_request(&request, &mut String::new(), |budget, key| {
         found.push(format!("{}={}", budget.budget.name, key.unwrap()));
     });
     found.sort();
@@ -67,7 +67,7 @@ fn five_rules_for_every_tenant_are_five_budgets() {
 }
 
 #[test]
-fn buckets_of_a_model_stand_for_each_other() {
+fn buckets_of_a_model_are_alternatives() {
     let snapshot = snapshot("quota_policies");
     let a = "QuotaPolicy/default/first/a";
     #[rustfmt::skip]
@@ -77,13 +77,13 @@ fn buckets_of_a_model_stand_for_each_other() {
         ((0, 0), vec![("x-tier", "gold")],    vec![format!("{a}/gpt-5/1="), format!("{a}/gpt-5/default="), format!("{a}/service=")], "in shadow"),
         ((0, 1), vec![("x-user-id", "u1")],   vec!["QuotaPolicy/default/third/b/house/0=".to_owned()], "another backend, asked for the model itself"),
     ];
-    for (place, headers, want, why) in rows {
-        assert_eq!(covering(&snapshot, place, &headers), want, "{why}");
+    for (indexes, headers, want, why) in rows {
+        assert_eq!(covering(&snapshot, indexes, &headers), want, "{why}");
     }
     let group = |name: &str| {
         let all = snapshot.quota.budgets.all();
-        let kept = all.iter().find(|kept| kept.budget.name == format!("{a}/{name}")).unwrap();
-        (kept.alternative_group, kept.depends_on_backend)
+        let compiled = all.iter().find(|compiled| compiled.budget.name == format!("{a}/{name}")).unwrap();
+        (compiled.alternative_group, compiled.depends_on_backend)
     };
     assert_eq!(group("gpt-5/default"), (Some(1), true));
     assert_eq!(group("gpt-5/0"), (Some(1), true), "one of them must have capacity");
@@ -92,15 +92,15 @@ fn buckets_of_a_model_stand_for_each_other() {
 }
 
 #[test]
-fn every_budget_of_every_case_can_be_proposed_under_a_name_of_its_own() {
+fn every_budget_is_valid_and_has_a_unique_name() {
     let mut seen = 0;
     for case in std::fs::read_dir(folder("testdata")).unwrap() {
         let snapshot = snapshot(case.unwrap().file_name().to_str().unwrap());
         let mut names = BTreeSet::new();
-        for kept in snapshot.quota.budgets.all() {
-            let definition = kept.definition(Timestamp(1_795_345_200_000), 4).unwrap();
-            assert_eq!(definition.check(), Ok(()), "{kept}");
-            assert!(names.insert(&kept.budget.name), "{kept}");
+        for compiled in snapshot.quota.budgets.all() {
+            let definition = compiled.definition(Timestamp(1_795_345_200_000), 4).unwrap();
+            assert_eq!(definition.check(), Ok(()), "{compiled}");
+            assert!(names.insert(&compiled.budget.name), "{compiled}");
             seen += 1;
         }
     }
@@ -108,7 +108,7 @@ fn every_budget_of_every_case_can_be_proposed_under_a_name_of_its_own() {
 }
 
 #[test]
-fn keys_are_found_and_guarded_rules_only_by_who_sees_to_it() {
+fn keys_are_found_and_protected_rules_need_an_explicit_lookup() {
     let own = snapshot("own_quota").quota.consumers;
     assert_eq!(own.find(b"sk-alice", 0).unwrap().key.as_ref(), "default/alice/laptop");
     assert_eq!(own.find(b"abc", 1_798_761_599).unwrap().consumer.full_name, "default/service");

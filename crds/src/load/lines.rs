@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_walked() {
+    fn field_paths_are_split_into_segments() {
         let got: Vec<&str> = segments("spec.rules[12].x[a.b/c].y").collect();
         assert_eq!(got, ["spec", "rules", "12", "x", "a.b/c", "y"]);
         assert_eq!(segments("").count(), 0);

@@ -11,7 +11,7 @@ fn problems(text: &str) -> Vec<String> {
 const MAP: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
 
 #[test]
-fn faults_are_named_with_their_line() {
+fn errors_include_the_line_number() {
     let deep = format!("{MAP}data: {}{}\n", "[".repeat(100), "]".repeat(100));
     #[rustfmt::skip]
     let rows = [
@@ -63,7 +63,7 @@ fn aliases_are_bounded() {
 }
 
 #[test]
-fn a_fault_in_one_document_leaves_the_others() {
+fn an_invalid_document_does_not_affect_the_others() {
     let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n---\n}{\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: b}\n";
     let (loaded, problems) = parse("in.yaml", text, &|_| None);
     let names: Vec<_> = loaded.iter().map(|loaded| loaded.name.to_string()).collect();
@@ -111,7 +111,7 @@ fn lists_are_unpacked_and_anchors_and_merges_read() {
 }
 
 #[test]
-fn a_variable_that_looks_like_a_number_is_a_text_where_one_is_due() {
+fn a_numeric_variable_stays_a_string_in_a_string_field() {
     let text = "apiVersion: v1\nkind: Secret\nmetadata:\n  name: a\n  annotations: {x: 1${V}}\nstringData:\n  apiKey: ${V}\n";
     let text = text.replace("{x: 1${V}}", "\n    x.y/z: ${V}");
     for value in ["12345", "1e5", "0x1F", "true", "null", "~", "sk-1", "007"] {
@@ -122,10 +122,7 @@ fn a_variable_that_looks_like_a_number_is_a_text_where_one_is_due() {
         assert_eq!(loaded[0].metadata.annotations["x.y/z"], value, "in metadata too");
     }
     let (loaded, _) = parse("in.yaml", &text, &|_| Some(String::new()));
-    assert!(
-        loaded[0].metadata.annotations.is_empty(),
-        "an empty variable omits the field"
-    );
+    assert!(loaded[0].metadata.annotations.is_empty(), "an empty variable omits the field");
     let written = text.replace("${V}", "12345");
     assert!(problems(&written)[0].contains("expected a string"), "a literal is parsed as YAML");
 }

@@ -81,7 +81,7 @@ mod tests {
     use crate::problem::Severity;
 
     #[test]
-    fn a_consumer_that_cannot_be_read_is_still_one() {
+    fn an_unparsable_consumer_leaves_a_rejected_placeholder() {
         #[rustfmt::skip]
         let rows = [
             ("apiVersion: tollgate.dev/v1\nkind: Consumer\nmetadata: {name: a}",           true,  "no such version"),

@@ -128,7 +128,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn plain_texts_are_read() {
+    fn plain_scalars_are_parsed() {
         #[rustfmt::skip]
         let rows = [
             ("12", json!(12)), ("-3", json!(-3)), ("+3", json!(3)), ("0x1F", json!(31)), ("0o17", json!(15)),
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_put_in() {
+    fn variables_are_substituted() {
         let variables = |name: &str| match name {
             "A" => Some("a: [b]".to_owned()),
             "EMPTY" => Some(String::new()),

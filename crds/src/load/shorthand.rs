@@ -128,7 +128,7 @@ mod tests {
 
     const ROUTE: &str =
         "apiVersion: aigateway.envoyproxy.io/v1beta1\nkind: AIGatewayRoute\nmetadata: {name: a}\n";
-    const CALLER: &str = "apiVersion: tollgate.dev/v1alpha1\nkind: Consumer\nmetadata: {name: a}\n";
+    const CONSUMER: &str = "apiVersion: tollgate.dev/v1alpha1\nkind: Consumer\nmetadata: {name: a}\n";
     const BUDGET: &str = "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: a}\n";
     /// Hashes of the keys `0123` and `abc`.
     const HASHES: [&str; 2] = [
@@ -137,7 +137,7 @@ mod tests {
     ];
 
     #[test]
-    fn what_is_left_out_is_filled_in() {
+    fn short_forms_are_expanded() {
         let matches = |header: &str| format!("matches: [{{headers: [{{name: x-ai-eg-model, {header}}}]}}]");
         let [number, abc] = HASHES;
         #[rustfmt::skip]
@@ -147,9 +147,9 @@ mod tests {
                     format!("{{rules: [{{{}}}]}}", matches("type: RegularExpression, value: 'gpt-5\\..*'"))),
             (ROUTE, "{rules: [{backendRefs: [{name: b, model: m}]}]}".to_owned(),
                     "{rules: [{backendRefs: [{name: b, modelNameOverride: m}]}]}".to_owned()),
-            (CALLER, "{apiKeys: [{key: abc}, {name: x, key: \"${DIGITS}\"}]}".to_owned(),
+            (CONSUMER, "{apiKeys: [{key: abc}, {name: x, key: \"${DIGITS}\"}]}".to_owned(),
                      format!("{{apiKeys: [{{name: key-1, hash: \"{abc}\"}}, {{name: x, hash: \"{number}\"}}]}}")),
-            (CALLER, "\n  apiKeys:\n  - key: ${DIGITS}".to_owned(), format!("{{apiKeys: [{{name: key-1, hash: \"{number}\"}}]}}")),
+            (CONSUMER, "\n  apiKeys:\n  - key: ${DIGITS}".to_owned(), format!("{{apiKeys: [{{name: key-1, hash: \"{number}\"}}]}}")),
             (BUDGET, "{limit: 1.50 USD, window: {every: day}}".to_owned(), "{limit: 1.50 USD, unit: cost, window: {every: day}}".to_owned()),
         ];
         let variable = |name: &str| (name == "DIGITS").then(|| "0123".to_owned());
@@ -164,17 +164,17 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_filled_in_is_told_without_the_key() {
+    fn invalid_short_forms_are_reported_without_the_key() {
         #[rustfmt::skip]
         let rows = [
             (ROUTE,  "{rules: [{models: [1]}]}",                  "spec.rules[0].models"),   // no text
             (ROUTE,  "{rules: [{models: [a], matches: []}]}",     "spec.rules[0].models"),   // one or the other
-            (CALLER, "{apiKeys: [{key: [sk-1]}]}",                "spec.apiKeys[0].hash"),
-            (CALLER, "{apiKeys: [{key: \"${NONE:-}\"}]}",         "spec.apiKeys[0].hash"),   // an empty key is rejected
-            (CALLER, "{apiKeys: [{key: sk-1, hash: a}]}",         "spec.apiKeys[0].key"),
-            (CALLER, "{apiKeys: [{key: sk-1, secretRef: {name: a, key: b}}]}", "spec.apiKeys[0]"),
-            (CALLER, "{apiKeys: [{name: a, hash: sk-1}]}",        "spec.apiKeys[0].hash"),   // a key where its hash belongs
-            (CALLER, "{apiKeys: [{name: a, kye: sk-1}]}",         "spec.apiKeys[0].kye"),
+            (CONSUMER, "{apiKeys: [{key: [sk-1]}]}",                "spec.apiKeys[0].hash"),
+            (CONSUMER, "{apiKeys: [{key: \"${NONE:-}\"}]}",         "spec.apiKeys[0].hash"),   // an empty key is rejected
+            (CONSUMER, "{apiKeys: [{key: sk-1, hash: a}]}",         "spec.apiKeys[0].key"),
+            (CONSUMER, "{apiKeys: [{key: sk-1, secretRef: {name: a, key: b}}]}", "spec.apiKeys[0]"),
+            (CONSUMER, "{apiKeys: [{name: a, hash: sk-1}]}",        "spec.apiKeys[0].hash"),   // a key where its hash belongs
+            (CONSUMER, "{apiKeys: [{name: a, kye: sk-1}]}",         "spec.apiKeys[0].kye"),
             (BUDGET, "{limit: 10, window: {every: day}}",         "spec.unit"),
         ];
         for (head, spec, field) in rows {
@@ -188,7 +188,7 @@ mod tests {
 
     /// The Kubernetes API server has no short forms, so its objects are read unchanged.
     #[test]
-    fn objects_of_an_api_server_stay_as_they_are() {
+    fn api_server_objects_are_not_expanded() {
         let (_, problems) =
             parse_as_is("a", &format!("{BUDGET}spec: {{limit: 1 USD, window: {{every: day}}}}\n"));
         assert!(problems.iter().any(|problem| problem.field == "spec.unit"), "{problems:?}");
@@ -197,7 +197,7 @@ mod tests {
     /// The source text is stored, so keys in it must be redacted.
     #[test]
     fn keys_are_not_shown() {
-        let text = format!("{CALLER}spec: {{apiKeys: [{{key: sk-1}}, {{key: \"${{K}}\"}}]}}\n");
+        let text = format!("{CONSUMER}spec: {{apiKeys: [{{key: sk-1}}, {{key: \"${{K}}\"}}]}}\n");
         let (loaded, _) = parse("a.yaml", &text, &|_| Some("sk-2".to_owned()));
         assert!(!loaded[0].json.to_string().contains("sk-"), "{}", loaded[0].json);
         let shown = loaded[0].source().redacted().to_string();

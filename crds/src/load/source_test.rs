@@ -3,15 +3,15 @@
 use super::*;
 use crate::{Resource, parse, parse_as_is};
 
-fn kept(written: &ResourceSource) -> ResourceSource {
-    let text = serde_json::to_string(written).unwrap();
+fn round_trip(source: &ResourceSource) -> ResourceSource {
+    let text = serde_json::to_string(source).unwrap();
     serde_json::from_str(&text).unwrap()
 }
 
 const GATEWAY: &str = "\n# first\n---\napiVersion: gateway.networking.k8s.io/v1\nkind: Gateway\nmetadata: {name: a}\nspec:\n  gatewayClassName: ${CLASS}\n  listeners:\n  - {name: h, protocol: HTTP, port: 8080}\n";
 
 #[test]
-fn read_again_it_is_the_same() {
+fn a_stored_source_reloads_identically() {
     let variables = |name: &str| (name == "CLASS").then(|| "the-class".to_owned());
     let bad = GATEWAY.replace("8080", "99999");
     let unset = GATEWAY.replace("CLASS", "NOBODY");
@@ -24,12 +24,12 @@ fn read_again_it_is_the_same() {
         (unset.as_str(),    1,         1,        "one that lacks a variable"),
         (list,              2,         0,        "items of a list"),
     ];
-    for (text, resources, told, why) in rows {
+    for (text, resources, problem_count, why) in rows {
         let (loaded, problems) = parse("a.yaml", text, &variables);
-        assert_eq!((loaded.len(), problems.len()), (resources, told), "{why}: {problems:?}");
+        assert_eq!((loaded.len(), problems.len()), (resources, problem_count), "{why}: {problems:?}");
         let mut again = Vec::new();
         for one in &loaded {
-            let (back, found) = kept(one.source()).load();
+            let (back, found) = round_trip(one.source()).load();
             let back = back.unwrap();
             assert_eq!(back.is_rejected(), one.is_rejected(), "{why}");
             assert_eq!(
@@ -44,7 +44,7 @@ fn read_again_it_is_the_same() {
 }
 
 #[test]
-fn what_could_be_secret_is_known_and_not_shown() {
+fn possible_secrets_are_detected_and_redacted() {
     let variables = |name: &str| (name == "KEY").then(|| "sk-1".to_owned());
     let secret = "apiVersion: v1\nkind: Secret\nmetadata:\n  name: a\n  annotations: {last-applied: sk-1}\ntype: Opaque\nstringData: {k: sk-1}\ndata: {l: [sk-1]}\nstringDatas: {k: sk-1}\n";
     let map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: \"x ${KEY}\", d: \"${NONE:-of it}\"}\n";
@@ -59,11 +59,11 @@ fn what_could_be_secret_is_known_and_not_shown() {
     ];
     for (text, has_variables, word) in rows {
         let (loaded, _) = parse("a.yaml", text, &variables);
-        let written = loaded[0].source();
-        assert_eq!(written.has_variables(), has_variables, "{text}");
-        let shown = written.redacted().to_string();
+        let source = loaded[0].source();
+        assert_eq!(source.has_variables(), has_variables, "{text}");
+        let shown = source.redacted().to_string();
         assert!(shown.contains(word) && shown.contains("\"name\":\"a\""), "{shown}");
-        assert!(!shown.contains("sk-1") && !format!("{written:?}").contains("sk-1"), "{shown}");
+        assert!(!shown.contains("sk-1") && !format!("{source:?}").contains("sk-1"), "{shown}");
     }
     let (loaded, _) = parse_as_is("api", map);
     let Resource::ConfigMap(_) = &loaded[0].resource else { panic!("{loaded:?}") };

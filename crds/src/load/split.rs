@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents_are_cut() {
+    fn documents_are_split() {
         #[rustfmt::skip]
         let rows = [
             ("a: 1\n---\nb: 2\n",                vec![("a: 1\n", 1), ("---\nb: 2\n", 2)]), // plain

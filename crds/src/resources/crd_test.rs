@@ -13,7 +13,7 @@ fn documents() -> Vec<Value> {
 }
 
 #[test]
-fn the_text_is_the_same_on_every_call_and_reads_back() {
+fn crd_yaml_is_deterministic_and_parses() {
     let text = crd_yaml();
     assert_eq!(text, crd_yaml());
     let read: Vec<Value> = crate::load::documents_as_json(&text);

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_are_told_apart_by_their_names() {
+    fn kind_names_are_unique() {
         let all = kinds();
         let names: BTreeSet<&str> = all.iter().map(|definition| definition.kind).collect();
         assert_eq!(names.len(), all.len());

@@ -296,7 +296,7 @@ fn gateways_and_their_configuration() {
 }
 
 #[test]
-fn where_upstreams_are() {
+fn backends_tls_policies_and_reference_grants() {
     let name = json!({"fqdn": {"hostname": "a.com", "port": 1}});
     let ip = json!({"ip": {"address": "10.0.0.1", "port": 1}});
     let both = json!({"fqdn": {"hostname": "a.com", "port": 1}, "ip": {"address": "10.0.0.1", "port": 1}});

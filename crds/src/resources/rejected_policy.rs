@@ -55,7 +55,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn targets_are_read_as_far_as_they_go() {
+    fn malformed_targets_are_read_partially() {
         let object = json!({"spec": {"targetRefs": [{"kind": "Backend", "name": "a"}, 1, {"name": "b"}]}});
         let policy = RejectedPolicy::read("BackendTLSPolicy", &object).unwrap();
         let want =

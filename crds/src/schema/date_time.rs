@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_read() {
+    fn timestamps_are_parsed() {
         #[rustfmt::skip]
         let rows = [
             ("1970-01-01T00:00:00Z",          Some(0)),             // the epoch

@@ -12,7 +12,7 @@ const USAGE: Usage = Usage {
     total: 150,
 };
 
-fn facts() -> CostInputs<'static> {
+fn inputs() -> CostInputs<'static> {
     CostInputs { model: "gpt", backend: "openai.default", route_name: "basic", usage: USAGE }
 }
 
@@ -40,12 +40,12 @@ fn expressions_give_numbers() {
             metadata_key: "k".into(),
             measure: Measure::Cel(Arc::new(Expression::compile(text).expect(text))),
         };
-        assert_eq!(cost.evaluate(&facts()), Ok(want), "{text}");
+        assert_eq!(cost.evaluate(&inputs()), Ok(want), "{text}");
     }
 }
 
 #[test]
-fn mistakes_show_when_read() {
+fn invalid_expressions_fail_to_compile() {
     #[rustfmt::skip]
     let rows = [
         ("input_tokens * 0.5",        "suffix u"),      // uint × double
@@ -84,7 +84,7 @@ fn mistakes_show_when_read() {
     for (fits, not) in pairs {
         let read = Expression::compile(&fits).unwrap_or_else(|error| panic!("{fits}: {error}"));
         let worker = std::thread::Builder::new().stack_size(EVALUATION_STACK_BYTES);
-        let evaluated = worker.spawn(move || read.evaluate(&facts()).is_ok()).unwrap().join();
+        let evaluated = worker.spawn(move || read.evaluate(&inputs()).is_ok()).unwrap().join();
         assert!(evaluated.unwrap(), "{fits}");
         assert!(Expression::compile(&not).unwrap_err().contains("too complex"), "{not}");
     }
@@ -93,9 +93,9 @@ fn mistakes_show_when_read() {
 }
 
 #[test]
-fn values_that_do_not_fit_are_errors_in_text() {
+fn overflow_is_an_evaluation_error() {
     let expression =
         Expression::compile("cached_input_tokens - reasoning_tokens * (model == 'gpt' ? 1u : 0u)");
     let cost = Cost { metadata_key: "k".into(), measure: Measure::Cel(Arc::new(expression.unwrap())) };
-    assert!(cost.evaluate(&facts()).unwrap_err().contains("Overflow"));
+    assert!(cost.evaluate(&inputs()).unwrap_err().contains("Overflow"));
 }

@@ -43,7 +43,7 @@ fn prefix(text: &str) -> HttpMatch {
 }
 
 #[test]
-fn the_nearest_rule_takes_a_request() {
+fn the_most_specific_rule_matches() {
     let exact = |text: &str| ValueMatch::Exact(text.to_owned());
     let header = |name: &str| HeaderMatch { name: name.parse().unwrap(), value: exact("1") };
     let host = |host: &str| Some(HostPattern::parse(host));
@@ -86,16 +86,16 @@ fn the_nearest_rule_takes_a_request() {
     for (host, method, path, query, name, want, prefix, why) in rows {
         let method = method.parse().unwrap();
         let headers = HeaderMap::from_iter([(name.parse().unwrap(), HeaderValue::from_static("1"))]);
-        let asked = HttpMatchInput { host, listener_id: 0, method: &method, path, query, headers: &headers };
-        let found = table.find(&asked);
+        let input = HttpMatchInput { host, listener_id: 0, method: &method, path, query, headers: &headers };
+        let found = table.find(&input);
         assert_eq!(found.as_ref().map(|found| found.rule.rule.index), want, "{why}");
         assert_eq!(found.map(|found| found.prefix), Some(prefix), "{why}");
-        assert!(table.find(&HttpMatchInput { listener_id: 1, ..asked }).is_none(), "another listener");
+        assert!(table.find(&HttpMatchInput { listener_id: 1, ..input }).is_none(), "another listener");
     }
 }
 
 #[test]
-fn paths_are_replaced_as_gateway_api_has_it() {
+fn path_rewrites_follow_gateway_api() {
     let prefix = |new: &str| PathChange::Prefix(new.to_owned());
     #[rustfmt::skip]
     let rows = [

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_both_say_makes_them_near() {
+    fn distance_uses_only_fields_set_on_both_sides() {
         let at = |region: &str, zone: &str| Locality { region: region.to_owned(), zone: zone.to_owned() };
         let rows = [
             ("eu", "a", Zone),

@@ -8,7 +8,7 @@ use super::*;
 use crate::snapshot::ResourceName;
 
 /// Adds a rule for a host (`-` is any) and listener, with conditions `name=value` or `name~pattern`.
-fn add(table: &mut TableBuilder, name: &str, (host, door): (&str, ListenerId), conditions: &[&str]) {
+fn add(table: &mut TableBuilder, name: &str, (host, listener_id): (&str, ListenerId), conditions: &[&str]) {
     let rule = Arc::new(Rule {
         models: Vec::new(),
         any_model: true,
@@ -43,7 +43,7 @@ fn add(table: &mut TableBuilder, name: &str, (host, door): (&str, ListenerId), c
         rule,
         headers,
         syntax: MatchSyntax::Headers,
-        attachments: [Attachment { host, listener_id: door }].into(),
+        attachments: [Attachment { host, listener_id: listener_id }].into(),
         listing: Some(Listing { owned_by: name.to_owned(), created_at_s: 1 }),
     });
 }
@@ -62,7 +62,7 @@ fn sample() -> RouteTable {
 }
 
 #[test]
-fn the_most_specific_rule_answers() {
+fn the_most_specific_rule_wins() {
     let table = sample();
     #[rustfmt::skip]
     let rows = [
@@ -83,13 +83,13 @@ fn the_most_specific_rule_answers() {
         ("b.a.x.com",  1,   "w",  "",     "-"),           // nothing else is there
         ("",           0,   "q",  "",     "any"),         // no host at all
     ];
-    for (host, door, model, tier, want) in rows {
+    for (host, listener_id, model, tier, want) in rows {
         let mut headers = HeaderMap::new();
         if !tier.is_empty() {
             headers.insert("x-tier", tier.parse().unwrap());
         }
-        let got = table.find(door, host, model, &headers).map_or("-", |rule| rule.route.name.as_str());
-        assert_eq!(got, want, "{host} {door} {model} {tier}");
+        let got = table.find(listener_id, host, model, &headers).map_or("-", |rule| rule.route.name.as_str());
+        assert_eq!(got, want, "{host} {listener_id} {model} {tier}");
     }
 }
 
@@ -102,15 +102,15 @@ fn models_are_listed_once_by_host() {
         ("b.a.x.com", 1, vec![("w", "exact-other")]),
         ("q.com", 1, vec![]),
     ];
-    for (host, door, want) in rows {
-        let models = table.models(door, host);
+    for (host, listener_id, want) in rows {
+        let models = table.models(listener_id, host);
         let got: Vec<_> = models.iter().map(|model| (model.id.as_str(), model.owned_by.as_str())).collect();
-        assert_eq!(got, want, "{host} {door}");
+        assert_eq!(got, want, "{host} {listener_id}");
     }
 }
 
 #[test]
-fn a_lookup_among_20_000_routes_looks_at_few() {
+fn a_lookup_among_20_000_routes_checks_one_entry() {
     let mut table = TableBuilder::default();
     for number in 0..20_000 {
         let model = format!("x-ai-eg-model=m{number}");

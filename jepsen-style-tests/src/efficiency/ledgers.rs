@@ -46,9 +46,10 @@ impl Ledgers {
         let mut all: [Cluster; REGIONS + 1] = Default::default();
         all[GLOBAL] = Cluster::global(scenario);
         for region in (0..REGIONS).filter(|_| scenario.design() == Design::Groups) {
-            let create = RegionCommand::Found { region: region.to_string(), founder: NodeId(region as u64) };
+            let create =
+                RegionCommand::CreateGroup { region: region.to_string(), first_voter: NodeId(region as u64) };
             all[GLOBAL].commit(create.into(), START);
-            all[region].commit(RegionCommand::Hear(Notices::default()).into(), START);
+            all[region].commit(RegionCommand::ApplyNotices(Notices::default()).into(), START);
         }
         let groups = all[GLOBAL].ledger.groups().keys().map(|group| (*group, 0, 0)).collect();
         Self { all, groups }
@@ -116,7 +117,7 @@ impl World {
         let (now_ms, latency_ms) = (self.now_ms, self.latency_ms(region));
         let (group, notices_sent, reported) = self.ledgers.groups[region];
         let borrower = self.ledgers.all[region].ledger.borrower().expect("a group's ledger is a borrower");
-        let is_due = borrower.heard == notices_sent && borrower.is_due(START.plus(now_ms));
+        let is_due = borrower.notices_applied == notices_sent && borrower.is_due(START.plus(now_ms));
         let report = borrower
             .report
             .as_ref()
@@ -127,9 +128,13 @@ impl World {
             .expect("no gap in notices");
         if let Some(latency_ms) = latency_ms.filter(|_| !pending.notices.is_empty()) {
             self.ledgers.groups[region].1 += pending.notices.len() as u64;
-            self.propose(region, RegionCommand::Hear(pending).into(), now_ms + latency_ms + LOCAL_LATENCY_MS);
+            self.propose(
+                region,
+                RegionCommand::ApplyNotices(pending).into(),
+                now_ms + latency_ms + LOCAL_LATENCY_MS,
+            );
         } else if is_due {
-            self.propose(region, RegionCommand::Hear(Notices::none(notices_sent)).into(), now_ms);
+            self.propose(region, RegionCommand::ApplyNotices(Notices::none(notices_sent)).into(), now_ms);
         }
         if let Some((report, latency_ms)) = report.zip(latency_ms) {
             self.ledgers.groups[region].2 = report.sequence;

@@ -236,8 +236,8 @@ impl World {
                 let running = Running { reservation, request, window };
                 self.queue.push(self.now_ms + request.duration_ms, Event::End(request.node, running));
             }
-            Err(Refused { part, reason: why }) => {
-                let refusal = if let RefusalReason::Exhausted { .. } = why {
+            Err(Refused { part, reason: reason }) => {
+                let refusal = if let RefusalReason::Exhausted { .. } = reason {
                     Refusal::Final
                 } else {
                     Refusal::Temporary

@@ -119,7 +119,7 @@ impl Model for QuotaModel {
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         let world = &state.world;
-        if world.wrong.is_some() {
+        if world.violation.is_some() {
             return;
         }
         for (index, node) in world.nodes.iter().enumerate() {

@@ -28,7 +28,7 @@ pub(super) struct Run {
     pub(super) session: SessionId,
     pub(super) sequence: u64,
     /// The batch that awaits a response.
-    pub(super) flight: Option<Batch>,
+    pub(super) in_flight: Option<Batch>,
     /// Responses to that batch that the network can deliver.
     pub(super) replies: Vec<BatchResponse>,
     pub(super) leases: Vec<LocalLease>,
@@ -66,7 +66,7 @@ pub(super) struct LocalLease {
     /// The part of `reserved` that was added while the response streamed.
     pub(super) grown: Amount,
     /// The totals that the ledger has confirmed.
-    pub(super) told: Totals,
+    pub(super) reported: Totals,
 }
 
 /// The cumulative amounts that a node reports for a lease.
@@ -134,7 +134,7 @@ impl LocalLease {
             totals: Totals::default(),
             reserved: 0,
             grown: 0,
-            told: Totals::default(),
+            reported: Totals::default(),
         }
     }
 
@@ -177,7 +177,7 @@ impl Run {
         Self {
             session,
             sequence: 0,
-            flight: None,
+            in_flight: None,
             replies: Vec::new(),
             leases: Vec::new(),
             rows: Tally { requests: 0, cost: 0 },
@@ -186,18 +186,18 @@ impl Run {
 
     /// Whether nothing is in flight and everything has been reported.
     pub(super) fn is_quiescent(&self) -> bool {
-        let is_reported = |lease: &LocalLease| lease.reserved == 0 && lease.told == lease.totals;
-        self.flight.is_none() && self.rows.requests == 0 && self.leases.iter().all(is_reported)
+        let is_reported = |lease: &LocalLease| lease.reserved == 0 && lease.reported == lease.totals;
+        self.in_flight.is_none() && self.rows.requests == 0 && self.leases.iter().all(is_reported)
     }
 
     /// Whether the run has a reason to send a batch of this kind.
     pub(super) fn should_send(&self, kind: BatchKind, window: usize) -> bool {
         let is_empty = self.leases.iter().all(|lease| lease.available() == 0);
         let newest = self.leases.iter().map(|lease| lease.window).max();
-        self.flight.is_none()
+        self.in_flight.is_none()
             && match kind {
                 BatchKind::Report => {
-                    self.rows.requests > 0 || self.leases.iter().any(|lease| lease.told != lease.totals)
+                    self.rows.requests > 0 || self.leases.iter().any(|lease| lease.reported != lease.totals)
                 }
                 BatchKind::Acquire => is_empty || newest.is_some_and(|newest| newest < window),
                 BatchKind::TopUp => is_empty && newest.is_some(),
@@ -228,7 +228,7 @@ impl Run {
             if kind == BatchKind::TopUp && index == newest {
                 (item.want, item.need) = (request.want, request.need);
             }
-            if closes || item.want > 0 || lease.told != lease.totals || to_return > 0 {
+            if closes || item.want > 0 || lease.reported != lease.totals || to_return > 0 {
                 items.push(item);
             }
         }
@@ -251,19 +251,19 @@ impl Run {
         self.sequence += 1;
         let rows = std::mem::take(&mut self.rows).rows();
         let batch = Batch { session: self.session, sequence: self.sequence, items, rows };
-        self.flight = Some(batch.clone());
+        self.in_flight = Some(batch.clone());
         batch
     }
 
     /// Applies a response. Returns whether the session is still open.
     pub(super) fn receive(&mut self, response: &BatchResponse) -> Result<bool, TransitionError> {
-        let Some(batch) = self.flight.take() else { return Ok(true) };
+        let Some(batch) = self.in_flight.take() else { return Ok(true) };
         self.replies.clear();
         match response.verdict {
             BatchVerdict::Applied => {}
             BatchVerdict::NoSession => return Ok(false),
             BatchVerdict::OutOfSequence { .. } | BatchVerdict::TooLarge => {
-                return Err(TransitionError::Disbelieved);
+                return Err(TransitionError::ValidBatchRejected);
             }
         }
         for (item, item_response) in batch.items.iter().zip(&response.items) {
@@ -271,7 +271,7 @@ impl Run {
                 ItemResponse::Lease(state) => self.install(item, state, response)?,
                 ItemResponse::Closed => self.leases.retain(|lease| Target::Lease(lease.id) != item.target),
                 ItemResponse::Rejected(Rejected::NoWindow) => {}
-                ItemResponse::Rejected(_) => return Err(TransitionError::Disbelieved),
+                ItemResponse::Rejected(_) => return Err(TransitionError::ValidBatchRejected),
             }
         }
         Ok(true)
@@ -293,7 +293,7 @@ impl Run {
         let lease = &mut self.leases[index];
         lease.granted = lease.granted.max(state.granted);
         if matches!(item.target, Target::Lease(_)) {
-            lease.told = Totals { settled: item.settled, overrun: item.overrun, returned: item.returned };
+            lease.reported = Totals { settled: item.settled, overrun: item.overrun, returned: item.returned };
         }
         Ok(())
     }
@@ -309,7 +309,7 @@ impl Journal {
     /// whichever copy arrives first.
     pub(super) fn resend(&self) -> Option<Batch> {
         let due = self.applied? + 1;
-        let flight = self.run.flight.as_ref().filter(|flight| flight.sequence == due)?;
+        let flight = self.run.in_flight.as_ref().filter(|flight| flight.sequence == due)?;
         Some(Batch { items: Vec::new(), ..flight.clone() })
     }
 
@@ -345,7 +345,7 @@ impl Journal {
         }
         let mut rows = tally.rows();
         if fault == Some(PlantedFault::RowsSentTwice) {
-            rows.extend(self.run.flight.iter().flat_map(|flight| flight.rows.clone()));
+            rows.extend(self.run.in_flight.iter().flat_map(|flight| flight.rows.clone()));
         }
         Batch { session: unfinished.session, sequence: unfinished.last_sequence + 1, items, rows }
     }

@@ -19,23 +19,23 @@ pub(super) fn all() -> Vec<Property<QuotaModel>> {
     vec![
         Property::always(LIMITS_HOLD, |_, state: &State| within_limits(&state.world)),
         Property::always("the ledger's invariants hold", |_, state: &State| {
-            state.world.wrong != Some(TransitionError::Stopped) && state.world.ledger.check().is_ok()
+            state.world.violation != Some(TransitionError::Stopped) && state.world.ledger.check().is_ok()
         }),
         Property::always("value is conserved", |_, state: &State| conserved(&state.world)),
         Property::always("the ledger records only what happened", |_, state: &State| {
             records_only_actual(&state.world)
         }),
         Property::always("a batch counts once", |_, state: &State| {
-            state.world.wrong != Some(TransitionError::Reapplied)
+            state.world.violation != Some(TransitionError::Reapplied)
         }),
         Property::always("valid batches are accepted", |_, state: &State| {
-            state.world.wrong != Some(TransitionError::Disbelieved)
+            state.world.violation != Some(TransitionError::ValidBatchRejected)
         }),
         Property::always("a lease belongs to the current window", |_, state: &State| {
-            state.world.wrong != Some(TransitionError::Window)
+            state.world.violation != Some(TransitionError::Window)
         }),
         Property::always("cluster time never runs backwards", |_, state: &State| {
-            state.world.wrong != Some(TransitionError::Backwards)
+            state.world.violation != Some(TransitionError::Backwards)
         }),
         Property::always("at rest, the ledger matches the actual spend", |_, state: &State| {
             !is_quiescent(&state.world) || matches_ground_truth(&state.world)

@@ -35,7 +35,7 @@ pub struct World {
     /// The leader's clock, as an index into `Scope::times_ms`.
     pub(super) clock: usize,
     pub(super) spare: EventCounts,
-    pub(super) wrong: Option<TransitionError>,
+    pub(super) violation: Option<TransitionError>,
 }
 
 /// The actual spend and the limits that applied.
@@ -69,7 +69,7 @@ pub enum TransitionError {
     /// A duplicate batch changed the ledger.
     Reapplied,
     /// The ledger rejected a valid batch.
-    Disbelieved,
+    ValidBatchRejected,
     /// A request for the current window got a lease in another window.
     Window,
     /// Cluster time ran backwards.
@@ -111,7 +111,7 @@ impl World {
             },
             clock: 0,
             spare: EventCounts::default(),
-            wrong: None,
+            violation: None,
         };
         world.apply(&budget(limit), at, None);
         for node in 0..nodes {
@@ -128,12 +128,12 @@ impl World {
         let applied = catch_unwind(AssertUnwindSafe(|| ledger.apply(command, at)));
         crate::planted::plant(None);
         if self.ledger.now() < before {
-            self.wrong = Some(TransitionError::Backwards);
+            self.violation = Some(TransitionError::Backwards);
         }
         if let Ok(applied) = applied {
             return applied.outcome;
         }
-        self.wrong = Some(TransitionError::Stopped);
+        self.violation = Some(TransitionError::Stopped);
         Outcome::Done
     }
 
@@ -159,7 +159,7 @@ impl World {
         });
         let outcome = self.apply(&Command::Batches(vec![batch.clone()]), at, fault);
         if expected.is_some_and(|bytes| bytes != self.ledger_bytes()) {
-            self.wrong = Some(TransitionError::Reapplied);
+            self.violation = Some(TransitionError::Reapplied);
         }
         match outcome {
             Outcome::Answers(mut responses) => responses.pop(),
@@ -180,7 +180,7 @@ impl World {
         let Some(response) = self.apply_batch(&batch, at, fault) else { return };
         let waits = |run: &&mut Run| {
             run.session == response.session
-                && run.flight.as_ref().is_some_and(|flight| flight.sequence == response.sequence)
+                && run.in_flight.as_ref().is_some_and(|flight| flight.sequence == response.sequence)
         };
         let mut runs = self.nodes.iter_mut().filter_map(|node| node.run.as_mut());
         if let Some(run) = runs.find(waits)
@@ -206,7 +206,7 @@ impl World {
                 self.charge_open_reservations(node);
                 self.nodes[node].run = None;
             }
-            Err(error) => self.wrong = Some(error),
+            Err(error) => self.violation = Some(error),
         }
     }
 

@@ -94,7 +94,7 @@ fn read_counter(state: &State, key: &ResourceKey) -> (Expected, u64) {
     let Some(resource) = state.resources().resource(key) else { return (Expected::Absent, 0) };
     let count = match &resource.manifest {
         Manifest::Plain(text) => std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()),
-        Manifest::Sealed(_) => None,
+        Manifest::Encrypted(_) => None,
     };
     (Expected::Revision(resource.revision), count.unwrap_or_default())
 }

@@ -33,7 +33,7 @@ pub(super) async fn bootstrap(world: &World, voters: usize) -> Option<()> {
     world.running(FIRST_NODE)?.raft.initialize(members).await.ok()?;
     let founding =
         Bootstrap { cluster: [7; 16], format: FORMAT, first, voters: 3, secrets: Secrets::default() };
-    propose(world, |_| Proposal::Found(Box::new(founding.clone()))).await?;
+    propose(world, |_| Proposal::Bootstrap(Box::new(founding.clone()))).await?;
     let mut ids = BTreeSet::from([FIRST_NODE]);
     while ids.len() < voters {
         ids.insert(join(world).await?);

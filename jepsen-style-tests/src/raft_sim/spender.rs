@@ -200,10 +200,10 @@ fn quota_outcome(applied: &Applied) -> Option<&Outcome> {
         Applied::Quota(outcomes) => outcomes.first(),
         Applied::Nothing
         | Applied::Refused(_)
-        | Applied::Founded
+        | Applied::Bootstrapped
         | Applied::ClusterChanged { .. }
         | Applied::Registered { .. }
-        | Applied::Arrived
+        | Applied::StartRecorded
         | Applied::Forgotten
         | Applied::ResourcesEdited { .. } => None,
     }

@@ -26,8 +26,8 @@ pub(super) const PERFECT_LINK: LinkQuality = LinkQuality { delay_ms: 0, jitter_m
 type SharedLink = Arc<Mutex<LinkQuality>>;
 
 /// The names of a node's two TAP devices.
-pub(super) fn taps(place: usize) -> [String; 2] {
-    [format!("near-{place}"), format!("away-{place}")]
+pub(super) fn taps(index: usize) -> [String; 2] {
+    [format!("near-{index}"), format!("away-{index}")]
 }
 
 /// Forwards packets until standard input closes.

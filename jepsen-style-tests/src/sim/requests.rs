@@ -222,7 +222,7 @@ fn amounts(parts: &[(Arc<Allotment>, Unit)], tokens: u64) -> Vec<(&Arc<Allotment
 fn journal_part(reserved: &ReservedPart, parts: &[(Arc<Allotment>, Unit)]) -> Noted {
     let bucket = || FundingSource::Bucket(parts[reserved.part].0.name().clone());
     Noted {
-        place: reserved.lease.map_or_else(bucket, FundingSource::Lease),
+        source: reserved.lease.map_or_else(bucket, FundingSource::Lease),
         spent: Notes { leased: reserved.leased, overrun: reserved.allowance },
     }
 }

@@ -95,7 +95,7 @@ impl World {
         let Some(ending) = host.settling.get_mut(&number) else { return };
         // Look up the lease now, because the first lease may have arrived since the amount was spent.
         let parts = ending.spending.parts().map(|PaidPart { part, lease, paid }| Noted {
-            place: lease
+            source: lease
                 .map_or_else(|| FundingSource::Bucket(ending.buckets[part].clone()), FundingSource::Lease),
             spent: Notes { leased: paid.leased, overrun: paid.overrun },
         });

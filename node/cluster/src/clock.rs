@@ -62,9 +62,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_jumps_is_followed_once_it_stays() {
+    fn clock_jump_is_accepted_only_if_it_persists() {
         const HOUR: i64 = 3_600_000;
-        let mut steady = JumpFilter { offset_ms: None, pending_jump: None };
+        let mut filter = JumpFilter { offset_ms: None, pending_jump: None };
         #[rustfmt::skip]
         let rows = [
             // up      wall             read            why
@@ -79,7 +79,7 @@ mod tests {
             (70_000,   1_070_300 + HOUR, 1_070_300 + HOUR, "from then on"),
         ];
         for (up, wall, want, why) in rows {
-            assert_eq!(steady.read(up, wall), want, "{why}");
+            assert_eq!(filter.read(up, wall), want, "{why}");
         }
     }
 }

@@ -118,7 +118,7 @@ async fn until_dropped(node: &Gossip, why: DropReason, at_least: u64) {
 }
 
 #[tokio::test]
-async fn three_nodes_see_each_other_soon() {
+async fn three_nodes_discover_each_other_quickly() {
     let started = TickClock::start();
     let nodes = nodes(3).await;
     until_all_see(&nodes, &[1, 2, 3]).await;
@@ -130,7 +130,7 @@ async fn three_nodes_see_each_other_soon() {
 }
 
 #[tokio::test]
-async fn a_death_is_noticed_and_a_new_start_too() {
+async fn failure_and_restart_are_detected() {
     let mut nodes = nodes(3).await;
     until_all_see(&nodes, &[1, 2, 3]).await;
     let first_start = nodes[0].peers().borrow()[&3].generation;
@@ -147,7 +147,7 @@ async fn a_death_is_noticed_and_a_new_start_too() {
 }
 
 #[tokio::test]
-async fn news_reach_all_within_two_rounds() {
+async fn updates_reach_all_nodes_within_two_rounds() {
     let nodes = nodes(5).await;
     until_all_see(&nodes, &[1, 2, 3, 4, 5]).await;
     let published = TickClock::start();
@@ -175,18 +175,18 @@ async fn news_reach_all_within_two_rounds() {
 }
 
 #[tokio::test]
-async fn a_verdict_ends_by_itself() {
+async fn health_reports_expire() {
     let nodes = nodes(2).await;
     until_all_see(&nodes, &[1, 2]).await;
     nodes[1].announce_unhealthy("eu/openai", SystemTime::now() + Duration::from_millis(700));
     until("the report", &mut nodes[0].unhealthy(), |all| all.contains_key("eu/openai")).await;
     until("the expiry of the report", &mut nodes[0].unhealthy(), HealthReports::is_empty).await;
-    let unsaid = |view: &View| view[&2].status.unhealthy.is_empty();
-    until("the removal of the report from gossip", &mut nodes[0].peers(), unsaid).await;
+    let is_removed = |view: &View| view[&2].status.unhealthy.is_empty();
+    until("the removal of the report from gossip", &mut nodes[0].peers(), is_removed).await;
 }
 
 #[tokio::test]
-async fn a_rogue_without_the_key_appears_nowhere() {
+async fn node_without_the_key_is_excluded() {
     let nodes = nodes(2).await;
     until_all_see(&nodes, &[1, 2]).await;
     let before = nodes[0].peers().borrow().clone();
@@ -206,8 +206,9 @@ async fn a_rogue_without_the_key_appears_nowhere() {
         extra_liveness_predicate: None,
         protocol_version: ProtocolVersion::V0,
     };
-    let said = ["name", "rpc", "admin", "region", "zone", "version"].map(|key| (key.into(), "rogue".into()));
-    let rogue = spawn_chitchat(plain, said.into(), &UdpTransport).await.unwrap();
+    let key_values =
+        ["name", "rpc", "admin", "region", "zone", "version"].map(|key| (key.into(), "rogue".into()));
+    let rogue = spawn_chitchat(plain, key_values.into(), &UdpTransport).await.unwrap();
     // A Tollgate node with a different key: another cluster, or a guessed key.
     let mut other = config(2, &[nodes[0].address(), nodes[1].address()]);
     other.keys = Keyring::single(key(2));
@@ -227,7 +228,7 @@ async fn a_rogue_without_the_key_appears_nowhere() {
 }
 
 #[tokio::test]
-async fn keys_are_exchanged_without_a_gap() {
+async fn key_rotation_loses_no_updates() {
     let nodes = nodes(3).await;
     until_all_see(&nodes, &[1, 2, 3]).await;
     let (old, new) = (key(1), key(2));
@@ -268,7 +269,7 @@ async fn keys_are_exchanged_without_a_gap() {
 }
 
 #[tokio::test]
-async fn junk_does_no_harm() {
+async fn junk_datagrams_do_not_disrupt_gossip() {
     const JUNK: usize = 10_000;
     let nodes = nodes(3).await;
     until_all_see(&nodes, &[1, 2, 3]).await;
@@ -302,7 +303,7 @@ async fn junk_does_no_harm() {
 }
 
 #[tokio::test]
-async fn what_cannot_work_is_refused_at_the_start() {
+async fn invalid_config_is_rejected_at_startup() {
     let mut everywhere = config(1, &[]);
     everywhere.listen = ([0, 0, 0, 0], 0).into();
     assert!(matches!(start(everywhere.clone()).await, Err(StartError::WildcardAddress(_))));

@@ -202,8 +202,8 @@ impl Controllers {
             let history = self.histories.entry(id).or_insert_with(|| History::new(thresholds));
             let statuses = history.observe(observation, self.since.elapsed());
             let (membership, statuses) = (&membership, &statuses);
-            let scene = PlanInput { leader: id, membership, statuses, voter_count: 3, preferred: &[] };
-            let Some(change) = plan(scene) else { continue };
+            let input = PlanInput { leader: id, membership, statuses, voter_count: 3, preferred: &[] };
+            let Some(change) = plan(input) else { continue };
             if apply_change(&raft, &change).await.is_ok() {
                 self.done.push(change.step);
             }
@@ -235,7 +235,7 @@ impl Controllers {
 }
 
 #[tokio::test]
-async fn voters_come_are_replaced_and_go() {
+async fn voters_are_promoted_replaced_and_removed() {
     let nodes = Nodes::default();
     let mut resources = vec![];
     for id in 1..=4 {
@@ -276,7 +276,7 @@ async fn voters_come_are_replaced_and_go() {
 }
 
 #[tokio::test]
-async fn who_does_not_lead_sees_nothing() {
+async fn non_leader_has_no_status_and_applies_no_changes() {
     let nodes = Nodes::default();
     let _resources = start(1, &nodes).await.unwrap();
     let raft = nodes.find(1).unwrap();

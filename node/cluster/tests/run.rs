@@ -65,7 +65,7 @@ async fn stop(node: Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_become_one_cluster_and_outlive_moves_and_stops() {
+async fn cluster_survives_restarts_and_address_changes() {
     let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let first = Node::start(settings(folders[0].path(), "first", None)).await.unwrap();
     assert_eq!((first.id(), voters(&first)), (1, vec![1]));
@@ -117,7 +117,7 @@ fn second_with_token<'n>(second: &'n Node, first: &Node) -> &'n Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_no_token_is_told_so() {
+async fn join_without_a_valid_token_fails() {
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let first = Node::start(settings(folders[0].path(), "first", None)).await.unwrap();
     let error = Node::start(settings(folders[1].path(), "second", Some(&first))).await.err().unwrap();
@@ -133,7 +133,7 @@ async fn who_has_no_token_is_told_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_leader_proposes_is_done_in_its_term_or_never() {
+async fn leader_writes_apply_only_in_their_term() {
     let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let first = Node::start(settings(folders[0].path(), "first", None)).await.unwrap();
     let second = joined(folders[1].path(), "second", &first).await;

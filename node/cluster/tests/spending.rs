@@ -66,7 +66,7 @@ fn reported_tokens(member: &Member) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_spend_a_strict_budget_to_its_end_and_never_more() {
+async fn three_nodes_exhaust_a_strict_budget_without_overspending() {
     let members = cluster(3).await;
     budget(&members[0], "all", 20_000).await;
     let mut tasks = Vec::new();
@@ -92,7 +92,7 @@ async fn three_nodes_spend_a_strict_budget_to_its_end_and_never_more() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_goes_is_not_noticed_by_who_holds_a_lease() {
+async fn leader_failover_does_not_affect_lease_holders() {
     let mut members = cluster(3).await;
     budget(&members[0], "all", 50_000).await;
     let mut tasks = Vec::new();
@@ -142,7 +142,7 @@ async fn a_leader_that_goes_is_not_noticed_by_who_holds_a_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_that_ended_suddenly_is_told_by_the_next() {
+async fn usage_before_a_crash_is_reported_after_restart() {
     let mut members = cluster(1).await;
     budget(&members[0], "all", 1_000).await;
     members[0].caught_up().await;
@@ -178,7 +178,7 @@ async fn a_run_that_ended_suddenly_is_told_by_the_next() {
 /// The ledger closes the session of a running process, as happens when an operator names the wrong node. The process
 /// continues under a new session, and each request is recorded exactly once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_that_is_lost_is_followed_by_another() {
+async fn lost_session_is_replaced() {
     let member = cluster(1).await.remove(0);
     budget(&member, "all", 10_000).await;
     member.caught_up().await;

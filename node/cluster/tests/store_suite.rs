@@ -30,10 +30,10 @@ impl StoreBuilder<Types, LogStore<Types>, StateMachine, (WriterThread, TempDir)>
 }
 
 fn machine(folder: &Path) -> StateMachine {
-    let shelf =
+    let store =
         SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a store");
     let setup = Setup { seed: 1, listener: Arc::new(|_| {}), offload: Offload::Threads };
-    StateMachine::open(shelf, setup).expect("an empty store").0
+    StateMachine::open(store, setup).expect("an empty store").0
 }
 
 #[tokio::test]

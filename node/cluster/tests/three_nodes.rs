@@ -44,7 +44,7 @@ async fn leader_among<'a>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_one_node_writes_all_nodes_read() {
+async fn writes_are_visible_on_all_nodes() {
     let nodes = three().await;
     for (request, node) in (100..).zip(&nodes) {
         let before = nodes[0].replica.with_state(|state| state.nodes().all().count());
@@ -61,7 +61,7 @@ async fn what_one_node_writes_all_nodes_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_is_lost_and_another_one_serves() {
+async fn new_leader_serves_after_a_leader_failure() {
     let mut nodes = three().await;
     let lost = leader_among(&nodes, |_| true).await;
     let at = nodes.iter().position(|node| node.id == lost).unwrap();
@@ -82,7 +82,7 @@ async fn a_leader_is_lost_and_another_one_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_everybody_is_told_in_time() {
+async fn reads_and_writes_fail_promptly_without_a_quorum() {
     let mut nodes = three().await;
     let leader = leader_among(&nodes, |_| true).await;
     let (mut leading, mut others): (Vec<_>, Vec<_>) = nodes.iter_mut().partition(|node| node.id == leader);
@@ -112,7 +112,7 @@ async fn leadership_is_handed_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_comes_late_is_sent_a_snapshot() {
+async fn late_node_receives_a_snapshot() {
     let (one, token) = bootstrap().await;
     for request in 0..50 {
         one.forward.write(registration(request), TIMEOUT).await.unwrap();
@@ -132,22 +132,25 @@ async fn a_node_that_comes_late_is_sent_a_snapshot() {
     late.forward.catch_up(TIMEOUT).await.unwrap();
     assert_eq!(late.registered_nodes(), one.registered_nodes());
     let installed = late.raft.metrics().borrow_watched().snapshot;
-    assert!(installed.is_some_and(|snapshot| snapshot.index >= last), "no snapshot was installed: {installed:?}");
+    assert!(
+        installed.is_some_and(|snapshot| snapshot.index >= last),
+        "no snapshot was installed: {installed:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forgotten_node_is_told_so() {
+async fn forgotten_node_is_refused() {
     let nodes = three().await;
     let [one, two, three] = &nodes;
     one.raft.change_membership(BTreeSet::from([one.id, two.id]), false).await.unwrap();
-    let farewell = Proposal::Forget(NodeRemoval { node: three.id, at: Timestamp(0) });
-    assert_eq!(one.forward.write(farewell, TIMEOUT).await.unwrap().applied, Applied::Forgotten);
+    let removal = Proposal::Forget(NodeRemoval { node: three.id, at: Timestamp(0) });
+    assert_eq!(one.forward.write(removal, TIMEOUT).await.unwrap().applied, Applied::Forgotten);
     let refused = three.forward.write(registration(160), TIMEOUT).await.unwrap_err();
     assert_eq!(refused, CallError::Refused(Refusal::Forgotten { node: three.id }));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_are_asked_what_only_they_know_and_who_is_silent_is_named() {
+async fn query_all_returns_each_peers_response_or_error() {
     let mut nodes = three().await;
     let ask = async |node: &Node| {
         node.forward.catch_up(TIMEOUT).await.unwrap();

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_said_as_people_say_them() {
+    fn durations_are_formatted_in_words() {
         #[rustfmt::skip]
         let rows = [
             (0,             "1 second"),
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn durations_are_parsed() {
         let ms = |read: Result<Duration, _>| read.map(|time| time.as_millis()).ok();
         #[rustfmt::skip]
         let rows = [

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_is_as_high_as_it_may_be() {
+    fn the_open_file_limit_is_raised_to_the_maximum() {
         let raised = raise_limit();
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         assert_eq!(current.unwrap_or(MAX_OPEN_FILES), raised);

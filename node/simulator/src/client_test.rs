@@ -30,7 +30,7 @@ pub(super) enum End {
 }
 
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct RawResponse {
     pub(super) status: u16,
     pub(super) head: String,
     pub(super) body: String,
@@ -48,7 +48,7 @@ impl Simulator {
         Self { address, _stop: stop }
     }
 
-    pub(super) async fn post(&self, path: &str, headers: &[(&str, &str)], body: &Value) -> Answer {
+    pub(super) async fn post(&self, path: &str, headers: &[(&str, &str)], body: &Value) -> RawResponse {
         self.send("POST", path, headers, &body.to_string()).await
     }
 
@@ -63,7 +63,7 @@ impl Simulator {
     }
 
     /// Waits until a counter is at least `value`. A client can see the end of a response before the server counts it.
-    pub(super) async fn reaches(&self, name: &str, value: u64) {
+    pub(super) async fn wait_for_counter(&self, name: &str, value: u64) {
         let reached = async {
             while self.total(name).await < value {
                 tokio::task::yield_now().await;
@@ -79,7 +79,7 @@ impl Simulator {
         path: &str,
         headers: &[(&str, &str)],
         body: &str,
-    ) -> Answer {
+    ) -> RawResponse {
         let mut stream = self.begin(method, path, headers, body).await;
         let mut bytes = Vec::new();
         let end = match stream.read_to_end(&mut bytes).await {
@@ -89,7 +89,7 @@ impl Simulator {
                 Some(End::Reset)
             }
         };
-        Answer::read(&bytes, end)
+        RawResponse::read(&bytes, end)
     }
 
     /// Sends a request and returns the socket without reading the response.
@@ -115,7 +115,7 @@ impl Simulator {
     }
 }
 
-impl Answer {
+impl RawResponse {
     /// The status is 0 if no response arrived.
     fn read(bytes: &[u8], end: Option<End>) -> Self {
         let Some(split) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
@@ -125,14 +125,14 @@ impl Answer {
         };
         let head = String::from_utf8(bytes[..split].to_vec()).unwrap().to_lowercase();
         let rest = &bytes[split + 4..];
-        let (body, whole) = match header(&head, "content-length") {
+        let (body, is_complete) = match header(&head, "content-length") {
             Some(length) => (rest.to_vec(), length.parse::<usize>().unwrap() == rest.len()),
             None => unchunked(rest),
         };
         Self {
             status: head[9..12].parse().unwrap(),
             body: String::from_utf8(body).unwrap(),
-            end: end.unwrap_or(if whole { End::Clean } else { End::Early }),
+            end: end.unwrap_or(if is_complete { End::Clean } else { End::Early }),
             head,
         }
     }

@@ -20,7 +20,7 @@ fn streamed(body: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn chat_says_the_same_whole_and_streamed() {
+async fn streamed_and_non_streamed_chat_agree() {
     let simulator = Simulator::start(Behaviour::default()).await;
     let tools = json!([{"type": "function", "function": {"name": "f", "parameters": {"required": ["a"]}}}]);
     let hello = json!({"model": "m", "messages": [{"role": "user", "content": "hello, world"}]});
@@ -35,26 +35,26 @@ async fn chat_says_the_same_whole_and_streamed() {
         (json!({"tools": tools, "tool_choice": "required"}),       51,    8,     0,      "tool_calls"),
         (json!({"response_format": {"type": "json_object"}}),      10,    2,     0,      "stop"),
     ];
-    for (more, prompt, output, thought, finish) in cases {
+    for (more, prompt, output, reasoning, finish) in cases {
         let body = with(hello.clone(), &more);
         let path = "/v1/chat/completions";
-        let whole = simulator.post(path, OPENAI, &body).await;
-        assert!(whole.header("x-request-id").is_some());
-        let whole = whole.json();
+        let complete = simulator.post(path, OPENAI, &body).await;
+        assert!(complete.header("x-request-id").is_some());
+        let complete = complete.json();
         let stream = simulator.post(path, OPENAI, &streamed(&body)).await;
         assert!(stream.body.ends_with("data: [DONE]\n\n"), "{more}");
         let events = stream.events();
         let last = events.last().unwrap();
         assert_eq!(last["choices"], json!([]));
-        for usage in [&whole["usage"], &last["usage"]] {
+        for usage in [&complete["usage"], &last["usage"]] {
             assert_eq!(usage["prompt_tokens"], prompt, "{more}");
             assert_eq!(usage["completion_tokens"], output, "{more}");
-            assert_eq!(usage["completion_tokens_details"]["reasoning_tokens"], thought, "{more}");
+            assert_eq!(usage["completion_tokens_details"]["reasoning_tokens"], reasoning, "{more}");
         }
-        assert_eq!(whole["choices"][0]["finish_reason"], finish, "{more}");
+        assert_eq!(complete["choices"][0]["finish_reason"], finish, "{more}");
         assert_eq!(stream.text_at("/choices/0/finish_reason").replace(finish, ""), "");
         let again = simulator.post(path, OPENAI, &body).await.json();
-        assert_eq!(again["choices"][0]["message"], whole["choices"][0]["message"], "{more}");
+        assert_eq!(again["choices"][0]["message"], complete["choices"][0]["message"], "{more}");
     }
 }
 
@@ -62,18 +62,18 @@ async fn chat_says_the_same_whole_and_streamed() {
 async fn usage_is_streamed_only_when_asked_for() {
     let simulator = Simulator::start(Behaviour::default()).await;
     let body = json!({"model": "m", "stream": true, "messages": [{"role": "user", "content": "hi"}]});
-    let answer = simulator.post("/v1/chat/completions", OPENAI, &body).await;
-    assert!(!answer.body.contains("usage"), "{}", answer.body);
+    let response = simulator.post("/v1/chat/completions", OPENAI, &body).await;
+    assert!(!response.body.contains("usage"), "{}", response.body);
     // And the legacy protocol.
     let body = json!({"model": "m", "stream": true, "prompt": "hi", "max_tokens": 4});
     let without = simulator.post("/v1/completions", OPENAI, &body).await;
     assert!(!without.body.contains("usage"));
     let counted = simulator.post("/v1/completions", OPENAI, &streamed(&body)).await;
     assert_eq!(counted.events().last().unwrap()["usage"]["completion_tokens"], 4);
-    let whole =
+    let complete =
         simulator.post("/v1/completions", OPENAI, &json!({"model": "m", "prompt": ["a b", "c"]})).await;
-    assert_eq!(whole.json()["choices"].as_array().unwrap().len(), 2);
-    assert_eq!(whole.json()["usage"]["prompt_tokens"], 3);
+    assert_eq!(complete.json()["choices"].as_array().unwrap().len(), 2);
+    assert_eq!(complete.json()["usage"]["prompt_tokens"], 3);
 }
 
 #[tokio::test]
@@ -90,7 +90,7 @@ async fn responses_nest_and_number_their_events() {
     ];
     for (request, input, output, last, items) in cases {
         let body = with(request, &json!({"model": "m"}));
-        let whole = simulator.post("/v1/responses", OPENAI, &body).await.json();
+        let complete = simulator.post("/v1/responses", OPENAI, &body).await.json();
         let stream =
             simulator.post("/v1/responses", OPENAI, &with(body.clone(), &json!({"stream": true}))).await;
         let events = stream.events();
@@ -99,16 +99,16 @@ async fn responses_nest_and_number_their_events() {
         for (number, event) in events.iter().enumerate() {
             assert_eq!(event["sequence_number"], number, "{body}");
         }
-        for response in [&whole, &end["response"]] {
+        for response in [&complete, &end["response"]] {
             assert_eq!(response["usage"]["input_tokens"], input, "{body}");
             assert_eq!(response["usage"]["output_tokens"], output, "{body}");
             let kinds: Vec<&Value> =
                 response["output"].as_array().unwrap().iter().map(|item| &item["type"]).collect();
             assert_eq!(kinds, items, "{body}");
         }
-        let said = end["response"].pointer("/output/0/content/0/text").and_then(Value::as_str);
-        if let Some(said) = said {
-            assert_eq!(stream.text_at("/delta"), said);
+        let text = end["response"].pointer("/output/0/content/0/text").and_then(Value::as_str);
+        if let Some(text) = text {
+            assert_eq!(stream.text_at("/delta"), text);
         }
     }
 }
@@ -127,7 +127,7 @@ async fn responses_name_the_namespace_of_a_function() {
 }
 
 #[tokio::test]
-async fn messages_say_the_same_whole_and_streamed() {
+async fn streamed_and_non_streamed_messages_agree() {
     let simulator = Simulator::start(Behaviour::default()).await;
     let tools = json!([{"name": "f", "input_schema": {"type": "object", "required": ["a"]}}]);
     let hello = json!({"model": "m", "max_tokens": 100, "messages": [{"role": "user", "content": "hello"}]});
@@ -140,13 +140,13 @@ async fn messages_say_the_same_whole_and_streamed() {
     ];
     for (more, input, output, stop, kinds) in cases {
         let body = with(hello.clone(), &more);
-        let whole = simulator.post("/v1/messages", ANTHROPIC, &body).await;
-        assert!(whole.header("request-id").is_some());
-        let whole = whole.json();
-        assert_eq!(whole["usage"]["input_tokens"], input, "{more}");
-        assert_eq!(whole["usage"]["output_tokens"], output, "{more}");
-        assert_eq!(whole["stop_reason"], stop, "{more}");
-        let blocks = whole["content"].as_array().unwrap();
+        let complete = simulator.post("/v1/messages", ANTHROPIC, &body).await;
+        assert!(complete.header("request-id").is_some());
+        let complete = complete.json();
+        assert_eq!(complete["usage"]["input_tokens"], input, "{more}");
+        assert_eq!(complete["usage"]["output_tokens"], output, "{more}");
+        assert_eq!(complete["stop_reason"], stop, "{more}");
+        let blocks = complete["content"].as_array().unwrap();
         let got: Vec<&Value> = blocks.iter().map(|block| &block["type"]).collect();
         assert_eq!(got, kinds, "{more}");
         let stream = simulator.post("/v1/messages", ANTHROPIC, &with(body, &json!({"stream": true}))).await;
@@ -163,14 +163,14 @@ async fn messages_say_the_same_whole_and_streamed() {
 }
 
 #[tokio::test]
-async fn caches_prefixes_as_each_dialect_says() {
+async fn reports_prefix_caching_in_each_dialect() {
     let simulator = Simulator::start(Behaviour::default()).await;
     let long = "word ".repeat(40);
     let chat = json!({"model": "m", "messages": [{"role": "user", "content": long}]});
     for cached in [0, 32] {
-        let answer = simulator.post("/v1/chat/completions", OPENAI, &chat).await.json();
-        assert_eq!(answer["usage"]["prompt_tokens"], 47);
-        assert_eq!(answer["usage"]["prompt_tokens_details"]["cached_tokens"], cached);
+        let response = simulator.post("/v1/chat/completions", OPENAI, &chat).await.json();
+        assert_eq!(response["usage"]["prompt_tokens"], 47);
+        assert_eq!(response["usage"]["prompt_tokens_details"]["cached_tokens"], cached);
     }
     let block = json!({"type": "text", "text": long, "cache_control": {"type": "ephemeral"}});
     let messages = json!({"model": "c", "max_tokens": 9, "messages": [{"role": "user", "content": [block]}]});
@@ -204,8 +204,8 @@ async fn lists_models_in_each_dialect_and_knows_only_those() {
     assert_eq!(simulator.get("/v1/models", ANTHROPIC).await["last_id"], "two");
     assert_eq!(simulator.get("/v1/models/one", OPENAI).await["id"], "one");
     let body = json!({"model": "three", "messages": [{"role": "user", "content": "hi"}]});
-    let answer = simulator.post("/v1/chat/completions", OPENAI, &body).await;
-    assert_eq!((answer.status, answer.json()["error"]["code"].as_str()), (404, Some("model_not_found")));
+    let response = simulator.post("/v1/chat/completions", OPENAI, &body).await;
+    assert_eq!((response.status, response.json()["error"]["code"].as_str()), (404, Some("model_not_found")));
 }
 
 #[tokio::test]
@@ -230,11 +230,11 @@ async fn refuses_bad_requests_in_the_dialect() {
         (messages, new,       format!(r#"{{"model":"m","messages":{user},"max_tokens":5}}"#),      200),
     ];
     for (path, headers, body, status) in cases {
-        let answer = simulator.send("POST", path, headers, &body).await;
-        assert_eq!(answer.status, status, "{path} {body}: {}", answer.body);
+        let response = simulator.send("POST", path, headers, &body).await;
+        assert_eq!(response.status, status, "{path} {body}: {}", response.body);
         if status != 200 {
-            assert!(answer.json()["error"]["message"].is_string(), "{path} {body}");
-            assert_eq!(answer.json()["type"] == "error", path == messages, "{path} {body}");
+            assert!(response.json()["error"]["message"].is_string(), "{path} {body}");
+            assert_eq!(response.json()["type"] == "error", path == messages, "{path} {body}");
         }
     }
 }
@@ -244,8 +244,8 @@ async fn azure_names_the_model_in_the_path() {
     let simulator = Simulator::start(Behaviour::default()).await;
     let body = json!({"messages": [{"role": "user", "content": "hi"}]});
     let path = "/openai/deployments/dep/chat/completions?api-version=2024-10-21";
-    let answer = simulator.post(path, &[("api-key", "k")], &body).await.json();
-    assert_eq!(answer["model"], "dep");
+    let response = simulator.post(path, &[("api-key", "k")], &body).await.json();
+    assert_eq!(response["model"], "dep");
 }
 
 #[tokio::test]
@@ -264,13 +264,13 @@ async fn remembers_requests_until_it_is_reset() {
     assert_eq!(simulator.total("requests").await, 0);
     let statuses = [418, 200];
     for status in statuses {
-        let answer = simulator.post("/v1/chat/completions", OPENAI, &body).await;
-        assert_eq!(answer.status, status);
+        let response = simulator.post("/v1/chat/completions", OPENAI, &body).await;
+        assert_eq!(response.status, status);
     }
 }
 
 #[tokio::test]
-async fn coheres_chat_says_the_same_whole_and_streamed() {
+async fn streamed_and_non_streamed_cohere_chat_agree() {
     let simulator = Simulator::start(Behaviour::default()).await;
     let tools = json!([{"type": "function", "function": {"name": "f", "parameters": {"required": ["a"]}}}]);
     let hello = json!({"model": "m", "messages": [{"role": "user", "content": "hello, world"}]});
@@ -286,37 +286,37 @@ async fn coheres_chat_says_the_same_whole_and_streamed() {
     ];
     for (more, billed, output, finish, members) in cases {
         let body = with(hello.clone(), &more);
-        let whole = simulator.post("/v2/chat", OPENAI, &body).await.json();
+        let complete = simulator.post("/v2/chat", OPENAI, &body).await.json();
         let stream = simulator.post("/v2/chat", OPENAI, &with(body, &json!({"stream": true}))).await;
         let last = stream.events().last().unwrap()["delta"].clone();
-        for end in [&whole, &last] {
+        for end in [&complete, &last] {
             let units = &end["usage"]["billed_units"];
             assert_eq!((&units["input_tokens"], &units["output_tokens"]), (&json!(billed), &json!(output)));
             assert_eq!(end["finish_reason"], finish, "{more}");
         }
-        let message = whole["message"].as_object().unwrap();
+        let message = complete["message"].as_object().unwrap();
         assert_eq!(message.keys().collect::<Vec<_>>(), members, "{more}");
         #[rustfmt::skip]
-        let places = [
+        let pointers = [
             ("content",    "/delta/message/content/text"),
             ("tool_plan",  "/delta/message/tool_plan"),
             ("tool_calls", "/delta/message/tool_calls/function/arguments"),
         ];
-        for (member, place) in places {
-            assert_eq!(stream.text_at(place).is_empty(), !message.contains_key(member), "{more}: {member}");
+        for (member, pointer) in pointers {
+            assert_eq!(stream.text_at(pointer).is_empty(), !message.contains_key(member), "{more}: {member}");
         }
     }
 }
 
 #[tokio::test]
-async fn canned_answers_are_ordinary_ones() {
-    let work = ResponseMode::Canned;
-    let simulator = Simulator::start(Behaviour { mode: work, ..Behaviour::default() }).await;
+async fn canned_responses_are_well_formed() {
+    let mode = ResponseMode::Canned;
+    let simulator = Simulator::start(Behaviour { mode: mode, ..Behaviour::default() }).await;
     for (path, headers) in
         [("/v1/chat/completions", OPENAI), ("/v1/responses", OPENAI), ("/v1/messages", ANTHROPIC)]
     {
-        let whole = simulator.post(path, headers, &json!({})).await.json();
-        assert_eq!(whole["model"], "canned", "{path}");
+        let complete = simulator.post(path, headers, &json!({})).await.json();
+        assert_eq!(complete["model"], "canned", "{path}");
         let stream = simulator.post(path, headers, &streamed(&json!({}))).await;
         assert!(stream.events().len() > 20, "{path}");
         assert!(stream.body.contains("usage"), "{path}");
@@ -326,8 +326,8 @@ async fn canned_answers_are_ordinary_ones() {
 
 #[tokio::test]
 async fn speaks_http2_by_prior_knowledge() {
-    let keys = Authentication::Ignored;
-    let simulator = Simulator::start(Behaviour { auth: keys, ..Behaviour::default() }).await;
+    let auth = Authentication::Ignored;
+    let simulator = Simulator::start(Behaviour { auth: auth, ..Behaviour::default() }).await;
     let stream = tokio::net::TcpStream::connect(simulator.address).await.unwrap();
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
@@ -336,9 +336,9 @@ async fn speaks_http2_by_prior_knowledge() {
     let request = http::Request::post("http://simulator/v1/chat/completions")
         .body(Full::new(Bytes::from(body.to_string())))
         .unwrap();
-    let answer = sender.send_request(request).await.unwrap();
-    assert_eq!(answer.status(), 200);
-    let body = answer.into_body().collect().await.unwrap().to_bytes();
+    let response = sender.send_request(request).await.unwrap();
+    assert_eq!(response.status(), 200);
+    let body = response.into_body().collect().await.unwrap().to_bytes();
     assert!(body.ends_with(b"data: [DONE]\n\n"));
 }
 
@@ -346,7 +346,7 @@ async fn speaks_http2_by_prior_knowledge() {
 async fn the_demo_model_needs_no_key() {
     let simulator = Simulator::start(Behaviour::demo()).await;
     let body = json!({"model": "tollgate-demo", "messages": [{"role": "user", "content": "Are you there?"}]});
-    let answer = simulator.post("/v1/chat/completions", &[], &body).await.json();
-    let text = answer["choices"][0]["message"]["content"].as_str().unwrap().to_owned();
+    let response = simulator.post("/v1/chat/completions", &[], &body).await.json();
+    let text = response["choices"][0]["message"]["content"].as_str().unwrap().to_owned();
     assert!(text.contains("tollgate-demo") && text.contains("Are you there?"), "{text}");
 }

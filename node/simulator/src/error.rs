@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn speaks_each_dialect() {
+    fn error_types_follow_the_dialect() {
         #[rustfmt::skip]
         let cases = [
             // status  OpenAI's type             Anthropic's type

@@ -46,24 +46,24 @@ async fn fails_as_scripted() {
     ];
     for (script, stream, status, end, answered, failed, tokens, part) in cases {
         let simulator = Simulator::start(scripted(script)).await;
-        let answer = simulator.post(CHAT, OPENAI, &hello(stream)).await;
-        let case = format!("{script} stream={stream}: {answer:?}");
-        assert_eq!((answer.status, answer.end), (status, end), "{case}");
-        assert!(answer.body.contains(part), "{case}");
-        simulator.reaches("answered", answered).await;
-        simulator.reaches("failed", failed).await;
+        let response = simulator.post(CHAT, OPENAI, &hello(stream)).await;
+        let case = format!("{script} stream={stream}: {response:?}");
+        assert_eq!((response.status, response.end), (status, end), "{case}");
+        assert!(response.body.contains(part), "{case}");
+        simulator.wait_for_counter("answered", answered).await;
+        simulator.wait_for_counter("failed", failed).await;
         assert_eq!(simulator.total("output_tokens").await, tokens, "{case}");
         assert_eq!(simulator.total("open_streams").await, 0, "{case}");
         assert_eq!(simulator.total("cancelled").await, 0, "{case}");
         if stream && status == 200 {
-            let done = answer.body.contains("[DONE]");
+            let done = response.body.contains("[DONE]");
             assert_eq!(done, answered == 1 || script.starts_with("garbage"), "{case}");
         }
     }
 }
 
 #[tokio::test]
-async fn errors_speak_the_dialect() {
+async fn errors_use_the_dialect_format() {
     let anthropic = ("/v1/messages", ANTHROPIC);
     #[rustfmt::skip]
     let cases = [
@@ -77,19 +77,19 @@ async fn errors_speak_the_dialect() {
         let simulator = Simulator::start(scripted(script)).await;
         let mut body = hello(true);
         body["input"] = "hi".into();
-        let answer = simulator.post(path, headers, &body).await;
-        assert!(answer.body.contains(part), "{path} {script}: {}", answer.body);
+        let response = simulator.post(path, headers, &body).await;
+        assert!(response.body.contains(part), "{path} {script}: {}", response.body);
     }
 }
 
 #[tokio::test]
-async fn a_request_brings_its_own_script() {
+async fn a_request_can_override_the_script() {
     let simulator = Simulator::start(scripted("ok*1,500")).await;
     let mut headers = OPENAI.to_vec();
     headers.push(("x-simulate", "429:retry-after=7:code=insufficient_quota"));
-    let answer = simulator.post(CHAT, &headers, &hello(false)).await;
-    assert_eq!((answer.status, answer.header("retry-after")), (429, Some("7")));
-    assert_eq!(answer.json()["error"]["code"], "insufficient_quota");
+    let response = simulator.post(CHAT, &headers, &hello(false)).await;
+    assert_eq!((response.status, response.header("retry-after")), (429, Some("7")));
+    assert_eq!(response.json()["error"]["code"], "insufficient_quota");
     let mut body = hello(false);
     body["model"] = "m+fail:503".into();
     assert_eq!(simulator.post(CHAT, OPENAI, &body).await.status, 503);
@@ -104,7 +104,7 @@ async fn a_request_brings_its_own_script() {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_is_counted_with_what_was_produced() {
+async fn a_disconnect_counts_the_tokens_produced() {
     #[rustfmt::skip]
     let cases = [
         // script     tokens   why
@@ -114,14 +114,14 @@ async fn a_client_that_leaves_is_counted_with_what_was_produced() {
     for (script, tokens) in cases {
         let simulator = Simulator::start(scripted(script)).await;
         let mut stream = simulator.begin("POST", CHAT, OPENAI, &hello(true).to_string()).await;
-        simulator.reaches("output_tokens", tokens).await;
-        simulator.reaches("requests", 1).await;
+        simulator.wait_for_counter("output_tokens", tokens).await;
+        simulator.wait_for_counter("requests", 1).await;
         if tokens > 0 {
             assert_eq!(simulator.total("open_streams").await, 1, "{script}");
             assert!(stream.read(&mut [0; 64]).await.unwrap() > 0, "{script}");
         }
         drop(stream);
-        simulator.reaches("cancelled", 1).await;
+        simulator.wait_for_counter("cancelled", 1).await;
         assert_eq!(simulator.total("output_tokens").await, tokens, "{script}");
         assert_eq!(simulator.total("open_streams").await, 0, "{script}");
     }
@@ -134,15 +134,15 @@ async fn cancelling_stops_the_generation() {
     let mut body = hello(true);
     body["max_tokens"] = 1000.into();
     let stream = simulator.begin("POST", CHAT, OPENAI, &body.to_string()).await;
-    simulator.reaches("output_tokens", 2).await;
+    simulator.wait_for_counter("output_tokens", 2).await;
     drop(stream);
-    simulator.reaches("cancelled", 1).await;
+    simulator.wait_for_counter("cancelled", 1).await;
     let produced = simulator.total("output_tokens").await;
     assert!((2..100).contains(&produced), "{produced} tokens were produced");
 }
 
 #[tokio::test]
-async fn keeps_its_pace() {
+async fn applies_configured_delays() {
     let paced = Behaviour { token_interval: Duration::from_millis(5), ..Behaviour::default() };
     #[rustfmt::skip]
     let cases = [
@@ -152,11 +152,11 @@ async fn keeps_its_pace() {
         (paced.clone(),                         true,  100),  // 20 tokens
         (paced,                                 false, 100),  // same duration without streaming
     ];
-    for (behaviour, stream, least_ms) in cases {
+    for (behaviour, stream, min_ms) in cases {
         let simulator = Simulator::start(behaviour).await;
         let begun = Instant::now();
         simulator.post(CHAT, OPENAI, &hello(stream)).await;
         let took = begun.elapsed();
-        assert!(took >= Duration::from_millis(least_ms), "stream={stream} took {took:?}");
+        assert!(took >= Duration::from_millis(min_ms), "stream={stream} took {took:?}");
     }
 }

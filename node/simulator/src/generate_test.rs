@@ -4,16 +4,16 @@ use serde_json::json;
 
 use super::*;
 
-const VOICE: GenerationOptions =
+const OPTIONS: GenerationOptions =
     GenerationOptions { seed: 1, tokens: 20, chunk_tokens: 1, persona: Persona::Filler };
 
-fn ask(question: &str, choice: ToolChoice) -> ModelRequest {
+fn request_with_tools(prompt: &str, choice: ToolChoice) -> ModelRequest {
     let tool = |name: &str| Tool {
         name: name.to_owned(),
         schema: json!({"type": "object", "required": ["city"], "properties": {"city": {"type": "string"}}}),
     };
     ModelRequest {
-        user_message: question.to_owned(),
+        user_message: prompt.to_owned(),
         choice,
         tools: vec![tool("get_weather"), tool("get_time")],
         ..ModelRequest::new("m")
@@ -35,20 +35,20 @@ fn calls_tools_when_asked_to() {
         ("hello",                     named(),           &["get_time"]),               // forced by name
         ("use a tool",                ToolChoice::Never, &[]),                         // forbidden
     ];
-    for (question, choice, expected) in cases {
-        let answer = generate(&ask(question, choice.clone()), &VOICE, 7);
-        let called: Vec<&str> = answer.calls().map(|call| call.name.as_str()).collect();
-        assert_eq!(called, expected, "{question:?} {choice:?}");
-        for call in answer.calls() {
+    for (prompt, choice, expected) in cases {
+        let response = generate(&request_with_tools(prompt, choice.clone()), &OPTIONS, 7);
+        let called: Vec<&str> = response.calls().map(|call| call.name.as_str()).collect();
+        assert_eq!(called, expected, "{prompt:?} {choice:?}");
+        for call in response.calls() {
             let arguments: Value = serde_json::from_str(&call.arguments.concat()).unwrap();
             assert_eq!(arguments, json!({"city": "example"}));
         }
-        assert_eq!(answer.finish == FinishReason::Tools, !expected.is_empty());
+        assert_eq!(response.finish == FinishReason::Tools, !expected.is_empty());
     }
 }
 
 #[test]
-fn calls_tools_as_they_are_written_out() {
+fn uses_tool_arguments_from_the_prompt() {
     let named = || ToolChoice::Named("get_time".to_owned());
     #[rustfmt::skip]
     let cases: Vec<(&str, ToolChoice, &[&str])> = vec![
@@ -62,27 +62,27 @@ fn calls_tools_as_they_are_written_out() {
         (r#"get_weather {} get_time {"a": 1}"#,    named(),           &[r#"get_time {"a":1}"#]),             // forced by name
         ("get_time {}",                            ToolChoice::Never, &[]),                                  // forbidden
     ];
-    for (question, choice, expected) in cases {
-        let answer = generate(&ask(question, choice), &VOICE, 7);
-        let called = answer.calls().map(|call| format!("{} {}", call.name, call.arguments.concat()));
-        assert_eq!(called.collect::<Vec<_>>(), expected, "{question}");
+    for (prompt, choice, expected) in cases {
+        let response = generate(&request_with_tools(prompt, choice), &OPTIONS, 7);
+        let called = response.calls().map(|call| format!("{} {}", call.name, call.arguments.concat()));
+        assert_eq!(called.collect::<Vec<_>>(), expected, "{prompt}");
     }
 }
 
 #[test]
 fn a_tool_result_is_answered_with_text() {
-    let mut asked = ask("use a tool", ToolChoice::Any);
-    asked.after_tool_result = true;
-    assert_eq!(generate(&asked, &VOICE, 7).calls().count(), 0);
+    let mut request = request_with_tools("use a tool", ToolChoice::Any);
+    request.after_tool_result = true;
+    assert_eq!(generate(&request, &OPTIONS, 7).calls().count(), 0);
 }
 
 #[test]
 fn parallel_calls_can_be_forbidden() {
-    let mut asked = ask("use a tool twice", ToolChoice::Auto);
-    asked.parallel = ParallelCalls::Forbidden;
-    assert_eq!(generate(&asked, &VOICE, 7).calls().count(), 1);
-    asked.user_message = "get_time {} get_weather {}".to_owned();
-    assert_eq!(generate(&asked, &VOICE, 7).calls().count(), 1);
+    let mut request = request_with_tools("use a tool twice", ToolChoice::Auto);
+    request.parallel = ParallelCalls::Forbidden;
+    assert_eq!(generate(&request, &OPTIONS, 7).calls().count(), 1);
+    request.user_message = "get_time {} get_weather {}".to_owned();
+    assert_eq!(generate(&request, &OPTIONS, 7).calls().count(), 1);
 }
 
 #[test]
@@ -98,40 +98,40 @@ fn keeps_within_the_cap() {
         (8,          Some(10),  10,    8, FinishReason::Length), // and counts first
         (8,          Some(3),    3,    3, FinishReason::Length), // even alone
     ];
-    for (reasoning, output_cap, output, thought, finish) in cases {
-        let asked = ModelRequest { output_cap, reasoning, ..ModelRequest::new("m") };
-        let answer = generate(&asked, &VOICE, 7);
-        let got = (answer.output_tokens(), answer.reasoning_tokens(), answer.finish);
-        assert_eq!(got, (output, thought, finish), "{reasoning} {output_cap:?}");
+    for (reasoning, output_cap, output, reasoning_tokens, finish) in cases {
+        let request = ModelRequest { output_cap, reasoning, ..ModelRequest::new("m") };
+        let response = generate(&request, &OPTIONS, 7);
+        let got = (response.output_tokens(), response.reasoning_tokens(), response.finish);
+        assert_eq!(got, (output, reasoning_tokens, finish), "{reasoning} {output_cap:?}");
     }
 }
 
 #[test]
 fn ends_at_the_first_stop_sequence() {
-    let whole = generate(&ModelRequest::new("m"), &VOICE, 7).text();
-    let second = whole.split(' ').nth(2).unwrap().to_owned();
-    let asked = ModelRequest {
+    let full_text = generate(&ModelRequest::new("m"), &OPTIONS, 7).text();
+    let second = full_text.split(' ').nth(2).unwrap().to_owned();
+    let request = ModelRequest {
         stop_sequences: vec!["never said".to_owned(), second.clone()],
         ..ModelRequest::new("m")
     };
-    let answer = generate(&asked, &VOICE, 7);
-    assert_eq!(answer.finish, FinishReason::StopSequence(second.clone()));
-    assert_eq!(answer.text(), whole[..whole.find(&second).unwrap()]);
+    let response = generate(&request, &OPTIONS, 7);
+    assert_eq!(response.finish, FinishReason::StopSequence(second.clone()));
+    assert_eq!(response.text(), full_text[..full_text.find(&second).unwrap()]);
 }
 
 #[test]
 fn answers_in_json_of_the_schema() {
-    let asked = ModelRequest {
+    let request = ModelRequest {
         schema: Some(json!({"required": ["n"], "properties": {"n": {"type": "integer"}}})),
         ..ModelRequest::new("m")
     };
-    assert_eq!(generate(&asked, &VOICE, 7).text(), r#"{"n":1}"#);
+    assert_eq!(generate(&request, &OPTIONS, 7).text(), r#"{"n":1}"#);
 }
 
 #[test]
 fn the_demo_echoes_the_question() {
-    let voice = GenerationOptions { persona: Persona::Demo, ..VOICE };
-    let asked = ModelRequest { user_message: "Is it \"on\"?".to_owned(), ..ModelRequest::new("m") };
-    let text = generate(&asked, &voice, 7).text();
+    let options = GenerationOptions { persona: Persona::Demo, ..OPTIONS };
+    let request = ModelRequest { user_message: "Is it \"on\"?".to_owned(), ..ModelRequest::new("m") };
+    let text = generate(&request, &options, 7).text();
     assert!(text.contains("tollgate-demo") && text.contains("Is it \"on\"?"), "{text}");
 }

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_schema_that_asks_for_billions_ends() {
+    fn output_is_bounded_for_an_exponential_schema() {
         let both = json!({"required": ["a", "b"], "properties": {"a": {"$ref": "#"}, "b": {"$ref": "#"}}});
         let items = json!({"type": "array", "minItems": 1000, "items": {"$ref": "#"}});
         for schema in [both, items] {

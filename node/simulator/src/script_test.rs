@@ -30,7 +30,7 @@ fn plays_steps_in_order() {
 }
 
 #[test]
-fn chances_follow_the_seed() {
+fn random_failures_follow_the_seed() {
     let play = |seed| -> Vec<String> {
         let schedule = Schedule::new("503@0.3".parse().unwrap());
         (0..1000).map(|_| name(schedule.next(seed))).collect()
@@ -42,7 +42,7 @@ fn chances_follow_the_seed() {
 }
 
 #[test]
-fn reads_manners_and_options() {
+fn parses_response_and_refusal_options() {
     let script: Script =
         "slow=200ms,latency=1.5s,tokens=9,bytes=7,comments,crlf,as=alice,429:retry-after=1:code=quota"
             .parse()
@@ -66,7 +66,7 @@ fn reads_manners_and_options() {
 }
 
 #[test]
-fn refuses_what_it_cannot_play() {
+fn rejects_invalid_scripts() {
     #[rustfmt::skip]
     let cases = [
         // script              why

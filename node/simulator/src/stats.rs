@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_each_request_to_one_end() {
+    fn counts_one_outcome_per_request() {
         let stats = Stats::default();
         stats.track("a").end(Outcome::Completed);
         stats.track("a").end(Outcome::Failed);

@@ -259,11 +259,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_refuses_what_its_provider_does() {
+    fn rejects_what_the_real_provider_rejects() {
         let call = |id: &str| json!([{"role": "assistant", "tool_calls": [{"id": id}]}]);
         let result = |block: Value| json!({"messages": [{"role": "user", "content": [block]}]});
         let tool = |name: &str| json!([{"type": "function", "name": name, "function": {"name": name}}]);
-        let asked = |schema: Value| json!({"output_config": {"format": {"schema": schema}}});
+        let with_schema = |schema: Value| json!({"output_config": {"format": {"schema": schema}}});
         let late = json!({"messages": [{"role": "user"}, {"role": "system"}]});
         let converse = || Endpoint::Converse { stream: false };
         #[rustfmt::skip]
@@ -275,8 +275,8 @@ mod tests {
             (Endpoint::Messages, "claude-opus-5",   json!({"stop_sequences": ["\n"]}),                                     "whitespace"),
             (Endpoint::Messages, "claude-opus-5",   json!({"metadata": {"user_id": "a@b"}}),                               "email"),
             (Endpoint::Messages, "claude-opus-4-6", json!({"messages": [{"role": "assistant"}]}),                          "prefill"),
-            (Endpoint::Messages, "claude-opus-5",   asked(json!({"type": "integer", "minimum": 1})),                       "minimum"),
-            (Endpoint::Messages, "claude-opus-5",   asked(json!({"anyOf": [{"type": "object"}]})),                         "additionalProperties"),
+            (Endpoint::Messages, "claude-opus-5",   with_schema(json!({"type": "integer", "minimum": 1})),                       "minimum"),
+            (Endpoint::Messages, "claude-opus-5",   with_schema(json!({"anyOf": [{"type": "object"}]})),                         "additionalProperties"),
             (Endpoint::Chat,     "gpt-5",           json!({"temperature": 0}),                                             "temperature"),
             (Endpoint::Chat,     "gpt-5",           json!({"reasoning_effort": "none"}),                                   "none"),
             (Endpoint::Chat,     "gpt-5",           json!({"messages": call(&"x".repeat(41))}),                            "maximum length 40"),

@@ -111,7 +111,7 @@ mod tests {
     type Headers = &'static [(&'static str, &'static str)];
 
     #[test]
-    fn lets_in_as_the_real_ones_do() {
+    fn authenticates_like_the_real_providers() {
         const CHAT: &str = "/v1/chat/completions";
         const AZURE: &str = "/openai/deployments/d/chat/completions?api-version=1";
         const MESSAGES: &str = "/v1/messages";

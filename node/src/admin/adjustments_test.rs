@@ -57,18 +57,18 @@ fn ledger() -> Ledger {
 }
 
 /// Returns the bucket key and amount of each resulting change, or the error message.
-fn wished(ledger: &Ledger, wish: Value) -> Result<Vec<(String, i64)>, String> {
-    let mut wish = wish;
-    wish["reason"] = json!("why");
-    let wish: AdjustmentRequest = serde_json::from_value(wish).expect("a valid request");
-    let entries = entries(ledger, &wish, "id", NOW).map_err(|denied| denied.message)?;
+fn planned_changes(ledger: &Ledger, request: Value) -> Result<Vec<(String, i64)>, String> {
+    let mut request = request;
+    request["reason"] = json!("why");
+    let request: AdjustmentRequest = serde_json::from_value(request).expect("a valid request");
+    let entries = entries(ledger, &request, "id", NOW).map_err(|denied| denied.message)?;
     let changes = entries.into_iter().flat_map(|entry| entry.buckets);
     Ok(changes.map(|change| (change.bucket.key.0.into(), change.amount)).collect())
 }
 
 #[test]
 #[rustfmt::skip]
-fn wishes_are_taken_or_told_what_is_wrong() {
+fn adjustments_are_accepted_or_rejected_with_a_reason() {
     let ledger = ledger();
     let rows = [
         (json!({"budget": "a/all", "amount": "50k"}),                      Ok(vec![("", 50_000)]),       "for everybody"),
@@ -92,7 +92,7 @@ fn wishes_are_taken_or_told_what_is_wrong() {
         (json!({"budget": "b/all"}),                                       Err("b/all needs no reset"),        "nothing to reset"),
     ];
     for (wish, want, why) in rows {
-        match (wished(&ledger, wish.clone()), want) {
+        match (planned_changes(&ledger, wish.clone()), want) {
             (Ok(got), Ok(want)) => assert_eq!(got, want.into_iter().map(|(key, amount)| (key.to_owned(), amount)).collect::<Vec<_>>(), "{why}"),
             (Err(got), Err(want)) => assert!(got.contains(want), "{wish}: {why}: {got}"),
             (got, want) => panic!("{wish}: {why}: {got:?}, not {want:?}"),
@@ -101,20 +101,20 @@ fn wishes_are_taken_or_told_what_is_wrong() {
 }
 
 #[test]
-fn the_same_id_is_entered_once() {
+fn adjustments_are_idempotent_by_id() {
     let mut ledger = ledger();
-    let wish: AdjustmentRequest =
+    let request: AdjustmentRequest =
         serde_json::from_value(json!({"budget": "a/all", "reason": "why"})).expect("a valid request");
-    let first = entries(&ledger, &wish, "id", NOW).expect("something was spent").remove(0);
+    let first = entries(&ledger, &request, "id", NOW).expect("something was spent").remove(0);
     ledger.apply(&Command::Adjust(Box::new(first)), NOW);
-    assert!(entries(&ledger, &wish, "id", NOW).is_ok_and(|again| again.is_empty()), "it is known");
-    let again = entries(&ledger, &wish, "other", NOW).expect_err("nothing was spent since").message;
+    assert!(entries(&ledger, &request, "id", NOW).is_ok_and(|again| again.is_empty()), "it is known");
+    let again = entries(&ledger, &request, "other", NOW).expect_err("nothing was spent since").message;
     assert!(again.contains("needs no reset"), "{again}");
-    let booked: Vec<Value> =
-        ledger.adjustments().map(|booked| json!(adjustment_record(&ledger, booked))).collect();
-    assert_eq!(booked[0]["changes"][0]["for"], "everybody");
+    let recorded: Vec<Value> =
+        ledger.adjustments().map(|recorded| json!(adjustment_record(&ledger, recorded))).collect();
+    assert_eq!(recorded[0]["changes"][0]["for"], "everybody");
     assert_eq!(
-        (&booked[0]["changes"][0]["amount"], &booked[0]["by"]),
+        (&recorded[0]["changes"][0]["amount"], &recorded[0]["by"]),
         (&json!(30), &json!(DEFAULT_OPERATOR))
     );
 }
@@ -124,6 +124,6 @@ fn the_same_id_is_entered_once() {
 fn a_reset_visits_only_the_buckets_that_exist() {
     let ledger = ledger();
     for _ in 0..10_000 {
-        assert_eq!(wished(&ledger, json!({"budget": "each"})).unwrap().len(), 2);
+        assert_eq!(planned_changes(&ledger, json!({"budget": "each"})).unwrap().len(), 2);
     }
 }

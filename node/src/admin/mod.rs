@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_of_other_sites_are_told_apart() {
+    fn cross_site_requests_are_detected() {
         #[rustfmt::skip]
         let rows = [
             (Some("127.0.0.1:1064"), None,                           false, "a program"),
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn off_loopback_a_token_is_needed() {
+    fn a_non_loopback_address_requires_a_token() {
         let cases = [
             ("127.0.0.1:1064", None, true),
             ("[::1]:1064", None, true),

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_typing_mistake_is_no_other_question() {
+    fn an_unknown_query_parameter_is_rejected() {
         assert_eq!(consumer(Some("consumer=a%2Fb")), Ok(Some("a/b".to_owned())));
         assert!(consumer(Some("consumr=a")).is_err_and(|why| why.contains("`consumr`")));
     }

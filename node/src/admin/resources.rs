@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_are_meant_as_people_type_them() {
+    fn kinds_match_in_any_case_and_in_plural() {
         #[rustfmt::skip]
         let rows = [
             ("budget",                "Budget",                true),

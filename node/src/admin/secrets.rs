@@ -107,9 +107,9 @@ async fn change(member: &Member, setting: Setting) -> Result<u64, String> {
         Applied::Refused(error) => Err(error.to_string()),
         Applied::Nothing
         | Applied::Quota(_)
-        | Applied::Founded
+        | Applied::Bootstrapped
         | Applied::Registered { .. }
-        | Applied::Arrived
+        | Applied::StartRecorded
         | Applied::Forgotten
         | Applied::ResourcesEdited { .. } => Err("unexpected response from the cluster".to_owned()),
     }

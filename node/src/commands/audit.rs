@@ -7,9 +7,9 @@ use serde_json::json;
 use super::inspect::{show, table};
 use crate::settings::AuditArgs;
 
-pub(crate) fn run(AuditArgs { resource, look, times, by, limit }: &AuditArgs) -> ExitCode {
+pub(crate) fn run(AuditArgs { resource, look: query_args, times, by, limit }: &AuditArgs) -> ExitCode {
     let query = times.query(&[("resource", &Some(resource.join(" "))), ("by", by), ("limit", limit)]);
-    show(look, &format!("/v1/audit?{query}"), |response| {
+    show(query_args, &format!("/v1/audit?{query}"), |response| {
         let rows = response["changes"].as_array().into_iter().flatten().cloned().map(|mut row| {
             row["at"] = json!(times.format_time(&row["at_ms"]));
             row

@@ -15,30 +15,30 @@ use crate::settings::{AdjustmentArgs, BudgetCommand};
 
 pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
     match command {
-        BudgetCommand::List(look) => show(look, "/v1/budgets", format_budgets),
-        BudgetCommand::Forecast(look) => {
-            show(look, "/v1/budgets/forecast", |response| format_forecasts(&response["buckets"]))
+        BudgetCommand::List(query_args) => show(query_args, "/v1/budgets", format_budgets),
+        BudgetCommand::Forecast(query_args) => {
+            show(query_args, "/v1/budgets/forecast", |response| format_forecasts(&response["buckets"]))
         }
-        BudgetCommand::Show { name, look } => {
-            let budget = match call_admin(&look.ask, Method::GET, "/v1/budgets")
+        BudgetCommand::Show { name, look: query_args } => {
+            let budget = match call_admin(&query_args.ask, Method::GET, "/v1/budgets")
                 .and_then(|text| find_budget(&text, name))
             {
                 Ok(budget) => budget,
                 Err(message) => return fail(&message),
             };
-            if look.json { print(&format!("{budget:#}\n")) } else { print(&format_budget(&budget)) }
+            if query_args.json { print(&format!("{budget:#}\n")) } else { print(&format_budget(&budget)) }
         }
         BudgetCommand::Give { amount, entry } => submit_adjustment(entry, "/v1/budgets/give", Some(amount)),
         BudgetCommand::Reset(entry) => submit_adjustment(entry, "/v1/budgets/reset", None),
-        BudgetCommand::Log(look) => {
-            show(look, "/v1/budgets/log", |response| format_log(&response["entries"]))
+        BudgetCommand::Log(query_args) => {
+            show(query_args, "/v1/budgets/log", |response| format_log(&response["entries"]))
         }
     }
 }
 
 /// Submits an adjustment. The client generates the ID, so that a retry after a lost response is idempotent.
 fn submit_adjustment(entry: &AdjustmentArgs, path: &str, amount: Option<&str>) -> ExitCode {
-    let AdjustmentArgs { name, whom, reason, by, id, look } = entry;
+    let AdjustmentArgs { name, whom, reason, by, id, look: query_args } = entry;
     let id = id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
     let mut body = json!({"budget": name, "reason": reason, "by": by, "id": id});
     if let Some(whom) = whom {
@@ -48,19 +48,19 @@ fn submit_adjustment(entry: &AdjustmentArgs, path: &str, amount: Option<&str>) -
         body["amount"] = json!(amount);
     }
     let message = RequestBody { content_type: "application/json", body: Bytes::from(body.to_string()) };
-    let text = match send_request(&look.ask, Method::POST, path, Some(message)) {
-        Ok(response) => match response.into_text(&look.ask) {
+    let text = match send_request(&query_args.ask, Method::POST, path, Some(message)) {
+        Ok(response) => match response.into_text(&query_args.ask) {
             Ok(text) => text,
             Err(message) => return fail(&message),
         },
         Err(message) => return fail(&format!("{message}\nIt may have been applied. Retry with --id {id}")),
     };
-    if look.json {
+    if query_args.json {
         return print(&text);
     }
     match serde_json::from_str::<Value>(&text) {
         Ok(entry) => print(&format_log(&json!([entry]))),
-        Err(error) => fail(&format!("expected JSON from {}: {error}", look.ask.admin)),
+        Err(error) => fail(&format!("expected JSON from {}: {error}", query_args.ask.admin)),
     }
 }
 
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_is_found_without_its_namespace_if_there_is_but_one() {
+    fn an_unambiguous_budget_is_found_without_its_namespace() {
         let response = r#"{"budgets": [{"name": "a/x"}, {"name": "b/x"}, {"name": "b/y"}, {"name": "x"}, {"name": "b/p/0"}]}"#;
         let of = |name| find_budget(response, name).map(|one| format_value(&one["name"]));
         for (name, want) in [("b/x", "b/x"), ("y", "b/y"), ("x", "x"), ("p/0", "b/p/0")] {
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn budgets_are_listed_as_people_count() {
+    fn budgets_are_listed_in_their_units() {
         let response = json!({"budgets": [
             {"name": "a/money", "counts": "cost", "limit": 500_000_000_000_u64, "spent": 1_250_000_000, "held": 0, "adjusted": 5_000_000_000_u64,
              "left": -50_000_000, "left_for": null, "whole_ms": 1_800_000_000_000_u64, "enforcement": "Strict"},

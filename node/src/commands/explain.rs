@@ -16,13 +16,14 @@ pub(crate) fn run(args: &Explain) -> ExitCode {
 }
 
 fn explain(args: &Explain) -> Result<ExitCode, String> {
-    let Explain { look, times, consumer, team, at, request, kind, model, key, host, header } = args;
+    let Explain { look: query_args, times, consumer, team, at, request, kind, model, key, host, header } =
+        args;
     let text = if model.is_some() {
         let headers: Value = header.iter().cloned().collect();
         let body =
             json!({"model": model, "key": key, "consumer": consumer, "host": host, "headers": headers});
         call_admin_with_body(
-            &look.ask,
+            &query_args.ask,
             Method::POST,
             "/v1/explain",
             Some(RequestBody { content_type: "application/json", body: body.to_string().into() }),
@@ -35,7 +36,7 @@ fn explain(args: &Explain) -> Result<ExitCode, String> {
             ("request_id", request),
             ("kind", kind),
         ]);
-        call_admin(&look.ask, Method::GET, &format!("/v1/incidents?{query}"))?
+        call_admin(&query_args.ask, Method::GET, &format!("/v1/incidents?{query}"))?
     };
     let response: Value =
         serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
@@ -44,7 +45,7 @@ fn explain(args: &Explain) -> Result<ExitCode, String> {
     }
     let lines = if model.is_some() { format_dry_run(&response) } else { format_incidents(&response, times) };
     let printed =
-        print(&if look.json { text } else { lines.iter().map(|line| sanitize(line) + "\n").collect() });
+        print(&if query_args.json { text } else { lines.iter().map(|line| sanitize(line) + "\n").collect() });
     Ok(if response["refused"].is_null() { printed } else { ExitCode::FAILURE })
 }
 

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_has_no_problem_and_names_who_is_there() {
+    fn the_generated_file_is_valid_and_lists_configured_providers() {
         #[rustfmt::skip]
         let rows: [(&[&str], &[&str]); 3] = [
             (&[],                                      &["openai"]),

@@ -11,9 +11,9 @@ use super::admin_client::call_admin;
 use super::{fail, regions};
 use crate::settings::{AdminArgs, NodeCommand, QueryArgs, RotateCommand};
 
-pub(crate) fn status(look: &QueryArgs) -> ExitCode {
+pub(crate) fn status(query_args: &QueryArgs) -> ExitCode {
     let mut is_healthy = true;
-    let shown = show(look, "/v1/status", |status| {
+    let shown = show(query_args, "/v1/status", |status| {
         let cluster = &status["cluster"];
         let failure = cluster["failure"].as_str();
         is_healthy = failure.is_none();
@@ -31,7 +31,7 @@ pub(crate) fn status(look: &QueryArgs) -> ExitCode {
             let _to_a_string_always_succeeds = writeln!(text, "{failure}\n");
         }
         text += &table(&cluster["nodes"], NODE_COLUMNS);
-        text += &regions::status_table(&look.ask);
+        text += &regions::status_table(&query_args.ask);
         let wallet = &cluster["wallet"];
         let _to_a_string_always_succeeds = writeln!(
             text,
@@ -56,12 +56,12 @@ pub(crate) fn status(look: &QueryArgs) -> ExitCode {
 
 pub(crate) fn nodes(command: &NodeCommand) -> ExitCode {
     match command {
-        NodeCommand::List(look) => show(look, "/v1/nodes", |nodes| table(nodes, NODE_COLUMNS)),
+        NodeCommand::List(query_args) => show(query_args, "/v1/nodes", |nodes| table(nodes, NODE_COLUMNS)),
         NodeCommand::Leave(target) => print_result(call_admin(target, Method::POST, "/v1/nodes/leave")),
         NodeCommand::Promote { node, ask: target } => print_result(node_action(target, node, "promote")),
         NodeCommand::Forget { node, ask: target } => print_result(node_action(target, node, "forget")),
-        NodeCommand::Recover { confirm, look } => {
-            regions::recover(look, &format!("/v1/cluster/recover?confirm={confirm}"))
+        NodeCommand::Recover { confirm, look: query_args } => {
+            regions::recover(query_args, &format!("/v1/cluster/recover?confirm={confirm}"))
         }
     }
 }
@@ -121,17 +121,17 @@ fn print_result(result: Result<String, String>) -> ExitCode {
 }
 
 /// Fetches `path` and prints the response: unchanged with `--json`, and otherwise formatted by `format`.
-pub(super) fn show(look: &QueryArgs, path: &str, format: impl FnOnce(&Value) -> String) -> ExitCode {
-    let text = match call_admin(&look.ask, Method::GET, path) {
+pub(super) fn show(query_args: &QueryArgs, path: &str, format: impl FnOnce(&Value) -> String) -> ExitCode {
+    let text = match call_admin(&query_args.ask, Method::GET, path) {
         Ok(text) => text,
         Err(message) => return fail(&message),
     };
-    if look.json {
+    if query_args.json {
         return print(&text);
     }
     match serde_json::from_str(&text) {
         Ok(value) => print(&format(&value)),
-        Err(error) => fail(&format!("expected JSON from {}: {error}", look.ask.admin)),
+        Err(error) => fail(&format!("expected JSON from {}: {error}", query_args.ask.admin)),
     }
 }
 
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_not_nothing() {
+    fn unknown_cost_is_not_shown_as_zero() {
         #[rustfmt::skip]
         let rows = [
             (json!({"requests": 2, "cost_usd": "0.00", "unpriced_requests": 0}), "0.00",           "free"),
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_query_could_misread_is_escaped() {
+    fn query_delimiters_are_escaped() {
         assert_eq!(escape_query("a b&c=d/e,f"), "a%20b%26c%3Dd/e,f");
     }
 }

@@ -23,7 +23,7 @@ const KEY_BYTES: usize = 32;
 
 pub(crate) fn run(command: &KeyCommand) -> ExitCode {
     let result = match command {
-        KeyCommand::List(look) => return show(look, PATH, format_keys),
+        KeyCommand::List(query_args) => return show(query_args, PATH, format_keys),
         KeyCommand::Create(new) => create(new),
         KeyCommand::Replace { key, until, ask } => replace(ask, key, *until),
         KeyCommand::Delete { key, ask } => split_key_name(key).and_then(|(consumer, name)| {

@@ -22,50 +22,50 @@ struct LedgerResponse {
     rows: Vec<Box<RawValue>>,
 }
 
-pub(crate) fn run(look: &LedgerArgs) -> ExitCode {
-    report(look).unwrap_or_else(|message| fail(&message))
+pub(crate) fn run(args: &LedgerArgs) -> ExitCode {
+    report(args).unwrap_or_else(|message| fail(&message))
 }
 
-fn report(look: &LedgerArgs) -> Result<ExitCode, String> {
-    let get = |more: &str| call_admin(&look.look.ask, Method::GET, &(path(look) + more));
+fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
+    let get = |more: &str| call_admin(&args.look.ask, Method::GET, &(path(args) + more));
     let read = |text: &str| {
         serde_json::from_str::<LedgerResponse>(text)
             .map_err(|error| format!("invalid admin API response: {error}"))
     };
-    let text = get(if look.csv { "&format=csv" } else { "" })?;
+    let text = get(if args.csv { "&format=csv" } else { "" })?;
     // CSV cannot carry notes. If there may be any, a second query for the total fetches them.
     let response =
-        match (look.csv, text.lines().nth(1).is_none() || look.partial || look.times.time_zone.is_some()) {
+        match (args.csv, text.lines().nth(1).is_none() || args.partial || args.times.time_zone.is_some()) {
             (false, _) => read(&text)?,
             (true, true) => read(&get("&group_by=")?)?,
             (true, false) => LedgerResponse::default(),
         };
-    let printed = print(&if look.csv || look.look.json { text } else { format_report(&response) });
+    let printed = print(&if args.csv || args.look.json { text } else { format_report(&response) });
     for note in &response.notes {
         eprintln!("tollgate: note: {note}");
     }
     if response.unmatched.is_empty() { Ok(printed) } else { Err(response.unmatched.join("; ")) }
 }
 
-fn path(look: &LedgerArgs) -> String {
-    let query = look.times.query(&[
-        ("consumer", &look.consumer),
-        ("key", &look.key),
-        ("user", &look.user),
-        ("end_user", &look.end_user),
-        ("team", &look.team),
-        ("organization", &look.organization),
-        ("model", &look.model),
-        ("served_model", &look.served_model),
-        ("backend", &look.backend),
-        ("route", &look.route),
-        ("region", &look.region),
-        ("top", &look.top),
-        ("group_by", &Some(look.group_by.clone())),
-        ("freshness", &look.replica.then(|| "replica".to_owned())),
-        ("partial", &look.partial.then(|| "true".to_owned())),
+fn path(args: &LedgerArgs) -> String {
+    let query = args.times.query(&[
+        ("consumer", &args.consumer),
+        ("key", &args.key),
+        ("user", &args.user),
+        ("end_user", &args.end_user),
+        ("team", &args.team),
+        ("organization", &args.organization),
+        ("model", &args.model),
+        ("served_model", &args.served_model),
+        ("backend", &args.backend),
+        ("route", &args.route),
+        ("region", &args.region),
+        ("top", &args.top),
+        ("group_by", &Some(args.group_by.clone())),
+        ("freshness", &args.replica.then(|| "replica".to_owned())),
+        ("partial", &args.partial.then(|| "true".to_owned())),
     ]);
-    let tags: Vec<String> = look
+    let tags: Vec<String> = args
         .tag
         .iter()
         .map(|(name, value)| format!("&tag:{}={}", escape_query(name), escape_query(value)))
@@ -96,13 +96,13 @@ fn format_report(response: &LedgerResponse) -> String {
 }
 
 pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
-    let (VolumeCommand::List(look) | VolumeCommand::Close(look)) = command;
+    let (VolumeCommand::List(args) | VolumeCommand::Close(args)) = command;
     if matches!(command, VolumeCommand::Close(_))
-        && let Err(message) = call_admin(&look.ask, Method::POST, "/v1/volumes/close")
+        && let Err(message) = call_admin(&args.ask, Method::POST, "/v1/volumes/close")
     {
         return fail(&message);
     }
-    show(look, "/v1/volumes", |response| {
+    show(args, "/v1/volumes", |response| {
         let columns = [
             ("DIGEST", "digest"),
             ("SINCE", "since"),

@@ -16,7 +16,7 @@ const MAX_LISTED_BUDGETS: usize = 3;
 
 pub(crate) fn run(command: &RegionCommand) -> ExitCode {
     match command {
-        RegionCommand::List(look) => show(look, "/v1/regions", format_regions),
+        RegionCommand::List(query_args) => show(query_args, "/v1/regions", format_regions),
         RegionCommand::Release { region, ask: target } => {
             let region = escape_query(region);
             match call_admin(target, Method::POST, &format!("/v1/regions/release?region={region}")) {
@@ -85,8 +85,8 @@ fn format_regions(regions: &Value) -> String {
 }
 
 /// Runs `tollgate node recover` and prints what is lost. Fails unless the cluster was recovered.
-pub(super) fn recover(look: &QueryArgs, path: &str) -> ExitCode {
-    let text = match call_admin(&look.ask, Method::POST, path) {
+pub(super) fn recover(query_args: &QueryArgs, path: &str) -> ExitCode {
+    let text = match call_admin(&query_args.ask, Method::POST, path) {
         Ok(text) => text,
         Err(message) => return fail(&message),
     };
@@ -100,9 +100,9 @@ pub(super) fn recover(look: &QueryArgs, path: &str) -> ExitCode {
         response["last_entry"],
         response["last_entry_age_s"],
     );
-    print(if look.json { &text } else { &costs });
+    print(if query_args.json { &text } else { &costs });
     if response["recovered"] == true {
-        return print(if look.json { "" } else { "cluster recovered; this node is the leader\n" });
+        return print(if query_args.json { "" } else { "cluster recovered; this node is the leader\n" });
     }
     fail(
         "nothing was changed: these nodes may still be running behind a partition, and two clusters would each spend every budget. Make sure that they \

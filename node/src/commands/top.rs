@@ -192,7 +192,7 @@ fn rate(count: u64, elapsed_ms: u128) -> String {
 mod tests {
     use super::*;
 
-    fn seen(at: Instant, rows: &[(&str, u64, u64)], budgets: &Value) -> Sample {
+    fn sample(at: Instant, rows: &[(&str, u64, u64)], budgets: &Value) -> Sample {
         let row = |(consumer, requests, total): &(&str, u64, u64)| json!({"consumer": consumer, "requests": requests, "usage": {"total": total}, "cost_usd": "0.10"});
         Sample {
             at,
@@ -203,14 +203,14 @@ mod tests {
     }
 
     #[test]
-    fn who_spends_fastest_and_what_is_scarcest_come_first() {
+    fn fastest_consumers_and_scarcest_budgets_come_first() {
         let budgets = json!([
             {"name": "a", "unit": "TotalTokens", "limit": 100, "buckets": [{"key": "", "left": 70, "leased": 10}]},
             {"name": "b", "unit": "TotalTokens", "limit": 100, "buckets": [{"key": "x", "left": -5, "leased": 0}]},
         ]);
         let then = Instant::now();
-        let before = seen(then, &[("slow", 100, 9_000), ("fast", 10, 100)], &budgets);
-        let now = seen(then + Duration::from_secs(2), &[("slow", 101, 9_010), ("fast", 30, 600)], &budgets);
+        let before = sample(then, &[("slow", 100, 9_000), ("fast", 10, 100)], &budgets);
+        let now = sample(then + Duration::from_secs(2), &[("slow", 101, 9_010), ("fast", 30, 600)], &budgets);
         let drawn = screen(Some(&before), &now);
         let lines: Vec<Vec<&str>> = drawn.lines().map(|line| line.split_whitespace().collect()).collect();
         let at = |word: &str| lines.iter().position(|line| line.first() == Some(&word)).expect(word);
@@ -223,10 +223,10 @@ mod tests {
     }
 
     #[test]
-    fn the_first_look_has_no_rates_and_long_lists_are_cut() {
+    fn the_first_sample_has_no_rates_and_long_lists_are_truncated() {
         let names: Vec<String> = (0..15).map(|number| format!("user-{number}")).collect();
         let rows: Vec<(&str, u64, u64)> = names.iter().map(|name| (name.as_str(), 1, 10)).collect();
-        let drawn = screen(None, &seen(Instant::now(), &rows, &json!([])));
+        let drawn = screen(None, &sample(Instant::now(), &rows, &json!([])));
         assert!(drawn.contains("… and 3 more"), "{drawn}");
         assert_eq!(
             drawn.lines().filter(|line| line.starts_with("user-") && line.contains(" - ")).count(),

@@ -141,7 +141,7 @@ mod tests {
         )
     }
 
-    fn kept(text: &str) -> Vec<CompiledBudget> {
+    fn compile_budgets(text: &str) -> Vec<CompiledBudget> {
         let (loaded, problems) = tollgate_crds::parse("test", text, &|_| None);
         assert!(problems.is_empty(), "{problems:?}");
         let loaded: Vec<_> = loaded.into_iter().map(Arc::new).collect();
@@ -157,29 +157,29 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_told_and_nothing_else() {
+    fn commands_are_issued_only_for_differences() {
         let mut ledger = Ledger::new(1);
         let day = "{every: day, timeZone: Europe/Berlin}";
-        let first = kept(&manifest(1_000, day));
-        let told = commands(&first, &ledger, NOW);
-        assert!(matches!(&told[..], [Command::SetBudget(_)]), "{told:?}");
-        apply(&mut ledger, &told);
+        let first = compile_budgets(&manifest(1_000, day));
+        let issued = commands(&first, &ledger, NOW);
+        assert!(matches!(&issued[..], [Command::SetBudget(_)]), "{issued:?}");
+        apply(&mut ledger, &issued);
         assert_eq!(commands(&first, &ledger, NOW), [], "it is known");
 
         let later = NOW.plus(396 * 24 * 3_600_000);
-        let told = commands(&first, &ledger, later);
-        assert!(matches!(&told[..], [Command::ExtendCalendar { .. }]), "{told:?}");
+        let issued = commands(&first, &ledger, later);
+        assert!(matches!(&issued[..], [Command::ExtendCalendar { .. }]), "{issued:?}");
 
-        let raised = kept(&manifest(2_000, day));
-        let told = commands(&raised, &ledger, NOW);
-        assert!(matches!(&told[..], [Command::SetBudget(budget)] if budget.limit == 2_000), "{told:?}");
+        let raised = compile_budgets(&manifest(2_000, day));
+        let issued = commands(&raised, &ledger, NOW);
+        assert!(matches!(&issued[..], [Command::SetBudget(budget)] if budget.limit == 2_000), "{issued:?}");
 
-        let told = commands(&[], &ledger, NOW);
-        assert!(matches!(&told[..], [Command::SetBudget(budget)] if budget.is_retired()), "{told:?}");
-        apply(&mut ledger, &told);
-        let told = commands(&[], &ledger, NOW);
-        assert!(matches!(&told[..], [Command::DeleteBudget { .. }]), "{told:?}");
-        apply(&mut ledger, &told);
+        let issued = commands(&[], &ledger, NOW);
+        assert!(matches!(&issued[..], [Command::SetBudget(budget)] if budget.is_retired()), "{issued:?}");
+        apply(&mut ledger, &issued);
+        let issued = commands(&[], &ledger, NOW);
+        assert!(matches!(&issued[..], [Command::DeleteBudget { .. }]), "{issued:?}");
+        apply(&mut ledger, &issued);
         assert_eq!(commands(&[], &ledger, NOW), [], "it is gone");
     }
 }

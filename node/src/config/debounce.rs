@@ -67,10 +67,10 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_loaded_when_they_stand_still() {
+    fn files_are_loaded_once_stable() {
         let settled = |text| PollResult::Stable(texts(text));
         #[rustfmt::skip]
-        let looks = [
+        let polls = [
             ("old",  PollResult::Unchanged),    // some other file changed
             ("",     PollResult::Pending),        // truncated
             ("ne",   PollResult::Pending),        // half of it
@@ -82,9 +82,9 @@ mod tests {
             ("newer", PollResult::Pending),       // what was seen before that does not count
             ("newer", settled("newer")),
         ];
-        let (mut settling, mut loaded) = (Debouncer::default(), texts("old"));
-        for (at, (now, want)) in looks.into_iter().enumerate() {
-            let look = settling.poll(&loaded, texts(now));
+        let (mut debouncer, mut loaded) = (Debouncer::default(), texts("old"));
+        for (at, (now, want)) in polls.into_iter().enumerate() {
+            let look = debouncer.poll(&loaded, texts(now));
             assert_eq!(look, want, "look {at}");
             if let PollResult::Stable(taken) = look {
                 loaded = taken;
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_lose_the_last_consumer_stand_still_for_longer() {
+    fn removing_the_last_consumer_needs_more_stable_polls() {
         #[rustfmt::skip]
         let rows = [
             ("kind: Consumer", "kind: Gateway",         POLLS_TO_DISABLE_AUTH, "it may be half a file"),
@@ -101,20 +101,20 @@ mod tests {
             ("kind: Gateway",  "kind: Budget",          2,             "there was no Consumer"),
         ];
         for (loaded, now, want, why) in rows {
-            let mut settling = Debouncer::default();
-            let mut looks =
-                (1..).take_while(|_| settling.poll(&texts(loaded), texts(now)) == PollResult::Pending);
-            assert_eq!(looks.by_ref().last().unwrap_or_default() + 1, want, "{why}");
+            let mut debouncer = Debouncer::default();
+            let mut polls =
+                (1..).take_while(|_| debouncer.poll(&texts(loaded), texts(now)) == PollResult::Pending);
+            assert_eq!(polls.by_ref().last().unwrap_or_default() + 1, want, "{why}");
         }
     }
 
     #[test]
-    fn texts_that_never_stand_still_are_loaded_in_the_end() {
-        let mut settling = Debouncer::default();
+    fn constantly_changing_files_are_loaded_eventually() {
+        let mut debouncer = Debouncer::default();
         for look in 1..MAX_POLLS {
-            assert_eq!(settling.poll(&[], texts(&look.to_string())), PollResult::Pending, "look {look}");
+            assert_eq!(debouncer.poll(&[], texts(&look.to_string())), PollResult::Pending, "look {look}");
         }
-        assert_eq!(settling.poll(&[], texts("last")), PollResult::Stable(texts("last")));
-        assert_eq!(settling.poll(&[], texts("next")), PollResult::Pending, "the count restarts");
+        assert_eq!(debouncer.poll(&[], texts("last")), PollResult::Stable(texts("last")));
+        assert_eq!(debouncer.poll(&[], texts("next")), PollResult::Pending, "the count restarts");
     }
 }

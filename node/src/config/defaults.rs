@@ -144,7 +144,7 @@ mod tests {
         loaded
     }
 
-    fn holdings((file, text, key): (&str, &str, &str), source: &Source) -> ResourceMap {
+    fn resource_map((file, text, key): (&str, &str, &str), source: &Source) -> ResourceMap {
         let held = |one: &tollgate_crds::Loaded| {
             let written = one.source().clone();
             Arc::new(StoredResource::parse(
@@ -158,24 +158,24 @@ mod tests {
     /// Returns the default resources of a node that has this OpenAI key.
     fn offered(key: &str) -> ResourceMap {
         let text = environment::default_manifests(&|name| (name == "OPENAI_API_KEY").then(|| key.to_owned()));
-        holdings((ENVIRONMENT_FILE, &text, key), &Source::Environment)
+        resource_map((ENVIRONMENT_FILE, &text, key), &Source::Environment)
     }
 
     fn kinds<'a>(keys: impl Iterator<Item = &'a ResourceKey>) -> BTreeSet<&'a str> {
         keys.map(|key| &*key.kind).collect()
     }
 
-    fn take(there: &mut ResourceMap, changes: Vec<Change>) {
+    fn apply_changes(stored: &mut ResourceMap, changes: Vec<Change>) {
         for Change { key, entry, .. } in changes {
             match entry {
-                Some(entry) => _ = there.insert(key, Arc::new(StoredResource::parse(1, entry))),
-                None => _ = there.remove(&key),
+                Some(entry) => _ = stored.insert(key, Arc::new(StoredResource::parse(1, entry))),
+                None => _ = stored.remove(&key),
             }
         }
     }
 
     #[test]
-    fn what_routes_name_is_there_unless_somebody_wrote_it() {
+    fn defaults_are_added_unless_defined_explicitly() {
         let gateway = ["Gateway", "GatewayClass"];
         #[rustfmt::skip]
         let rows = [
@@ -187,7 +187,7 @@ mod tests {
         ];
         let offered = offered("k");
         for (text, lacks, problem, why) in rows {
-            let written = holdings(("a.yaml", &text, "k"), &Source::Files);
+            let written = resource_map(("a.yaml", &text, "k"), &Source::Files);
             let all = with_defaults(&written, &offered).unwrap_or_default();
             let added = kinds(all.keys().filter(|key| !written.contains_key(*key)));
             assert_eq!(added, lacks.into_iter().collect(), "{why}");
@@ -196,62 +196,63 @@ mod tests {
             assert_eq!(fields.join(" "), problem, "{why}: {:?}", revision.problems);
         }
         let origin = Origin { uid: "u".to_owned(), resource_version: 1 };
-        let of_api_server = holdings(("a", ROUTE, "k"), &Source::Kubernetes(origin));
+        let of_api_server = resource_map(("a", ROUTE, "k"), &Source::Kubernetes(origin));
         assert!(with_defaults(&of_api_server, &offered).is_none(), "Kubernetes objects get no defaults");
     }
 
     #[test]
     fn nodes_without_the_key_use_the_copy_of_another() {
         let text = |text: &str| [FileText { name: "a.yaml".to_owned(), text: Ok(text.to_owned()) }];
-        let read = |there: &mut ResourceMap, said: &str, offered: &ResourceMap| {
+        let read = |stored: &mut ResourceMap, content: &str, offered: &ResourceMap| {
             let known = CompileContext { defaults: offered, ..CompileContext::EMPTY };
-            let texts = text(said);
+            let texts = text(content);
             let files = PlanInput { texts: &texts, variable: &|_| None, written_at_s: 0, context: known };
-            let changes = plan(there, &files).changes;
+            let changes = plan(stored, &files).changes;
             let count = changes.len();
-            take(there, changes);
+            apply_changes(stored, changes);
             count
         };
         let (none, first, second) = (ResourceMap::new(), offered("first"), offered("second"));
-        let mut there = ResourceMap::new();
-        assert_eq!(read(&mut there, ROUTE, &first), 1 + OF_PROVIDER.len());
+        let mut stored = ResourceMap::new();
+        assert_eq!(read(&mut stored, ROUTE, &first), 1 + OF_PROVIDER.len());
         assert_eq!(
-            revise(&there, CompileContext::EMPTY).snapshot.backends.len(),
+            revise(&stored, CompileContext::EMPTY).snapshot.backends.len(),
             1,
             "a node that has no key"
         );
-        assert_eq!(read(&mut there, ROUTE, &none), 0, "it reads the same file, and leaves the copy there");
-        assert_eq!(read(&mut there, &format!("{ROUTE}---\nkind: ["), &none), 0, "half a file");
-        assert_eq!(read(&mut there, ROUTE, &second), 1, "the Secret, from a node with another key");
-        assert_eq!(read(&mut there, &format!("{ROUTE}{OWN}"), &none), OF_PROVIDER.len(), "explicit backend");
-        assert_eq!(kinds(there.keys()), ["AIGatewayRoute", "AIServiceBackend"].into());
+        assert_eq!(read(&mut stored, ROUTE, &none), 0, "it reads the same file, and leaves the copy there");
+        assert_eq!(read(&mut stored, &format!("{ROUTE}---\nkind: ["), &none), 0, "half a file");
+        assert_eq!(read(&mut stored, ROUTE, &second), 1, "the Secret, from a node with another key");
+        assert_eq!(read(&mut stored, &format!("{ROUTE}{OWN}"), &none), OF_PROVIDER.len(), "explicit backend");
+        assert_eq!(kinds(stored.keys()), ["AIGatewayRoute", "AIServiceBackend"].into());
     }
 
     #[test]
-    fn what_is_applied_brings_its_providers_along() {
+    fn applying_a_route_stores_its_default_providers() {
         let (first, second) = (offered("first"), offered("second"));
-        let mut there = ResourceMap::new();
+        let mut stored = ResourceMap::new();
         let mut applied = |text: &str, offered: &ResourceMap| {
-            let asked = ApplyRequest {
+            let request = ApplyRequest {
                 loaded: loaded("a.yaml", text, "k"),
                 problems: Vec::new(),
                 at_s: 1,
                 scope: EditScope::ApiOnly,
             };
-            let changes = apply(&there, asked, CompileContext { defaults: offered, ..CompileContext::EMPTY })
-                .unwrap()
-                .changes;
+            let changes =
+                apply(&stored, request, CompileContext { defaults: offered, ..CompileContext::EMPTY })
+                    .unwrap()
+                    .changes;
             let count = changes.len();
-            take(&mut there, changes);
+            apply_changes(&mut stored, changes);
             count
         };
         assert_eq!(applied(ROUTE, &first), 1 + OF_PROVIDER.len());
         assert_eq!(applied(ROUTE, &second), 1, "a new key");
         assert_eq!(applied(OWN, &second), OF_PROVIDER.len(), "the copy is replaced");
         let keys: Vec<ResourceKey> =
-            there.keys().filter(|key| key.kind == "AIServiceBackend").cloned().collect();
-        let changes = delete(&there, &keys, EditScope::ApiOnly).unwrap().changes;
-        take(&mut there, changes);
-        assert_eq!(kinds(there.keys()), ["AIGatewayRoute"].into());
+            stored.keys().filter(|key| key.kind == "AIServiceBackend").cloned().collect();
+        let changes = delete(&stored, &keys, EditScope::ApiOnly).unwrap().changes;
+        apply_changes(&mut stored, changes);
+        assert_eq!(kinds(stored.keys()), ["AIGatewayRoute"].into());
     }
 }

@@ -222,11 +222,11 @@ impl EditAction {
 mod tests {
     use super::*;
 
-    fn apply(holdings: &ResourceMap, asked: ApplyRequest) -> Result<Edits, Vec<Problem>> {
-        super::apply(holdings, asked, CompileContext::EMPTY)
+    fn apply(resources: &ResourceMap, request: ApplyRequest) -> Result<Edits, Vec<Problem>> {
+        super::apply(resources, request, CompileContext::EMPTY)
     }
 
-    fn asked(text: &str) -> ApplyRequest {
+    fn apply_request(text: &str) -> ApplyRequest {
         let (loaded, problems) = tollgate_crds::parse_as_is("api", text);
         ApplyRequest { loaded, problems, at_s: 1, scope: EditScope::ApiOnly }
     }
@@ -247,27 +247,27 @@ mod tests {
         )
     }
 
-    fn put(holdings: &mut ResourceMap, edits: Edits) {
+    fn put(resources: &mut ResourceMap, edits: Edits) {
         for Change { key, entry, .. } in edits.changes {
             match entry {
-                Some(entry) => _ = holdings.insert(key, Arc::new(StoredResource::parse(5, entry))),
-                None => _ = holdings.remove(&key),
+                Some(entry) => _ = resources.insert(key, Arc::new(StoredResource::parse(5, entry))),
+                None => _ = resources.remove(&key),
             }
         }
     }
 
     #[test]
-    fn all_is_taken_or_nothing_is() {
-        let mut holdings = ResourceMap::new();
-        let good = apply(&holdings, asked(&(secret("k", "sk-1") + &policy("k")))).unwrap();
+    fn apply_is_all_or_nothing() {
+        let mut resources = ResourceMap::new();
+        let good = apply(&resources, apply_request(&(secret("k", "sk-1") + &policy("k")))).unwrap();
         assert_eq!(good.changes.len(), 3);
         assert!(good.changes.iter().all(|change| change.expects == Expected::Absent));
-        put(&mut holdings, good);
+        put(&mut resources, good);
         let from_files = secret("f", "sk-2");
         let loaded = tollgate_crds::parse_as_is("a.yaml", &from_files).0.remove(0);
         let entry =
             Entry { source: Source::Files, written_at_s: 0, written: loaded.source().clone(), good: None };
-        holdings.insert(key_of(&loaded), Arc::new(StoredResource::parse(6, entry)));
+        resources.insert(key_of(&loaded), Arc::new(StoredResource::parse(6, entry)));
 
         #[rustfmt::skip]
         let rows = [
@@ -279,42 +279,42 @@ mod tests {
             (secret("k", ""),                                 "is empty"),          // what is there needs it
         ];
         for (text, word) in rows {
-            let problems = apply(&holdings, asked(&text)).unwrap_err();
+            let problems = apply(&resources, apply_request(&text)).unwrap_err();
             assert!(problems.iter().any(|one| one.to_string().contains(word)), "{word}: {problems:?}");
         }
 
-        let again = apply(&holdings, asked(&(secret("k", "sk-1") + &secret("n", "x")))).unwrap();
+        let again = apply(&resources, apply_request(&(secret("k", "sk-1") + &secret("n", "x")))).unwrap();
         let done: Vec<_> = again.actions.iter().map(|(name, done)| (name.as_str(), *done)).collect();
         assert_eq!(
             done,
             [("Secret default/k", EditAction::Unchanged), ("Secret default/n", EditAction::Created)]
         );
         assert_eq!(again.changes.len(), 1);
-        let changed = apply(&holdings, asked(&secret("k", "sk-3"))).unwrap();
+        let changed = apply(&resources, apply_request(&secret("k", "sk-3"))).unwrap();
         assert_eq!(changed.changes[0].expects, Expected::Revision(5));
     }
 
     #[test]
-    fn only_what_is_ours_is_taken_away() {
-        let mut holdings = ResourceMap::new();
-        put(&mut holdings, apply(&ResourceMap::new(), asked(&secret("k", "sk-1"))).unwrap());
-        let key = holdings.keys().next().unwrap().clone();
+    fn delete_removes_only_resources_in_scope() {
+        let mut resources = ResourceMap::new();
+        put(&mut resources, apply(&ResourceMap::new(), apply_request(&secret("k", "sk-1"))).unwrap());
+        let key = resources.keys().next().unwrap().clone();
         let absent = ResourceKey { name: "absent".to_owned(), ..key.clone() };
-        let deleted = delete(&holdings, &[key.clone(), key.clone()], EditScope::ApiOnly).unwrap();
+        let deleted = delete(&resources, &[key.clone(), key.clone()], EditScope::ApiOnly).unwrap();
         assert_eq!((deleted.changes.len(), deleted.actions["Secret default/k"]), (1, EditAction::Deleted));
-        let problems = delete(&holdings, &[key.clone(), absent], EditScope::ApiOnly).unwrap_err();
+        let problems = delete(&resources, &[key.clone(), absent], EditScope::ApiOnly).unwrap_err();
         assert_eq!(problems[0].to_string(), "Secret default/absent: expected a resource that exists");
 
-        let entry = Entry { source: Source::Files, ..holdings[&key].entry.clone() };
-        holdings.insert(key.clone(), Arc::new(StoredResource::parse(6, entry)));
-        let problems = delete(&holdings, std::slice::from_ref(&key), EditScope::ApiOnly).unwrap_err();
+        let entry = Entry { source: Source::Files, ..resources[&key].entry.clone() };
+        resources.insert(key.clone(), Arc::new(StoredResource::parse(6, entry)));
+        let problems = delete(&resources, std::slice::from_ref(&key), EditScope::ApiOnly).unwrap_err();
         assert!(problems[0].to_string().contains("at its source, files (api:1)"), "{problems:?}");
 
         // The file no longer exists on any node.
-        let taken = ApplyRequest { scope: EditScope::ApiAndFiles, ..asked(&secret("k", "sk-1")) };
-        let taken = apply(&holdings, taken).unwrap();
+        let taken = ApplyRequest { scope: EditScope::ApiAndFiles, ..apply_request(&secret("k", "sk-1")) };
+        let taken = apply(&resources, taken).unwrap();
         assert_eq!(taken.actions["Secret default/k"], EditAction::Changed);
         assert_eq!(taken.changes[0].entry.as_ref().map(|entry| &entry.source), Some(&Source::Api));
-        assert_eq!(delete(&holdings, &[key], EditScope::ApiAndFiles).unwrap().changes.len(), 1);
+        assert_eq!(delete(&resources, &[key], EditScope::ApiAndFiles).unwrap().changes.len(), 1);
     }
 }

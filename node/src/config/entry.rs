@@ -152,14 +152,14 @@ impl EntryCodec {
             return Manifest::Plain(bytes);
         }
         let bound = (&bytes[..], &*key.to_string());
-        Manifest::Sealed(Ciphertext(self.secret.encrypt_named(self.cluster, Purpose::Resources, bound)))
+        Manifest::Encrypted(Ciphertext(self.secret.encrypt_named(self.cluster, Purpose::Resources, bound)))
     }
 
     /// Decodes a stored entry.
     pub(crate) fn decode(&self, key: &ResourceKey, manifest: &Manifest) -> Result<Entry, String> {
         match manifest {
             Manifest::Plain(bytes) => Entry::decode(bytes),
-            Manifest::Sealed(Ciphertext(bytes)) => {
+            Manifest::Encrypted(Ciphertext(bytes)) => {
                 let decrypted =
                     self.secret.decrypt_named(self.cluster, Purpose::Resources, (bytes, &key.to_string()));
                 Entry::decode(&decrypted.map_err(|error| error.to_string())?)
@@ -201,7 +201,7 @@ impl fmt::Display for Source {
 mod tests {
     use super::*;
 
-    fn vault() -> EntryCodec {
+    fn codec() -> EntryCodec {
         EntryCodec { secret: ClusterSecret::random(), cluster: ClusterId::random() }
     }
 
@@ -216,7 +216,7 @@ mod tests {
     const MAP: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: VALUE}\n";
 
     #[test]
-    fn what_may_be_secret_is_sealed_under_its_name() {
+    fn possible_secrets_are_encrypted_and_bound_to_their_key() {
         let from_variable = MAP.replace("VALUE", "\"${KEY}\"");
         #[rustfmt::skip]
         let rows = [
@@ -224,31 +224,35 @@ mod tests {
             (&from_variable, true),   // the variable may hold a secret
             (MAP,            false),
         ];
-        let vault = vault();
-        for (text, sealed) in rows {
+        let vault = codec();
+        for (text, is_encrypted) in rows {
             let (key, entry) = entry(text);
             let manifest = vault.encode(&key, &entry);
-            assert_eq!(matches!(manifest, Manifest::Sealed(_)), sealed, "{text}");
+            assert_eq!(matches!(manifest, Manifest::Encrypted(_)), is_encrypted, "{text}");
             assert_eq!(vault.decode(&key, &manifest), Ok(entry), "{text}");
-            let (Manifest::Plain(bytes) | Manifest::Sealed(Ciphertext(bytes))) = &manifest;
-            assert!(!sealed || !String::from_utf8_lossy(bytes).contains("sk-1"), "{text}");
+            let (Manifest::Plain(bytes) | Manifest::Encrypted(Ciphertext(bytes))) = &manifest;
+            assert!(!is_encrypted || !String::from_utf8_lossy(bytes).contains("sk-1"), "{text}");
             let other = ResourceKey { name: "b".to_owned(), ..key };
-            assert_eq!(vault.decode(&other, &manifest).is_err(), sealed, "moved to another name: {text}");
+            assert_eq!(
+                vault.decode(&other, &manifest).is_err(),
+                is_encrypted,
+                "moved to another name: {text}"
+            );
         }
         let (key, mut entry) = entry(MAP);
         entry.good = Some(self::entry(&from_variable).1.written);
         assert!(
-            matches!(vault.encode(&key, &entry), Manifest::Sealed(_)),
+            matches!(vault.encode(&key, &entry), Manifest::Encrypted(_)),
             "the version before it counts, too"
         );
     }
 
     #[test]
-    fn what_a_newer_program_wrote_is_told() {
+    fn a_newer_format_is_reported() {
         let (key, entry) = entry(MAP);
         let text = String::from_utf8(entry.encode()).unwrap().replace("\"format\":1", "\"format\":2");
-        let error = vault().decode(&key, &Manifest::Plain(text.into_bytes())).unwrap_err();
+        let error = codec().decode(&key, &Manifest::Plain(text.into_bytes())).unwrap_err();
         assert!(error.contains("format 2"), "{error}");
-        assert!(vault().decode(&key, &Manifest::Plain(b"{".to_vec())).is_err());
+        assert!(codec().decode(&key, &Manifest::Plain(b"{".to_vec())).is_err());
     }
 }

@@ -297,7 +297,7 @@ mod tests {
 
     type Variables<'a> = &'a [(&'a str, &'a str)];
 
-    fn made(variables: Variables<'_>) -> Result<GeneratedConfig, String> {
+    fn generate(variables: Variables<'_>) -> Result<GeneratedConfig, String> {
         let lookup = |name: &str| {
             variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         };
@@ -330,15 +330,15 @@ mod tests {
             (&all,       &["openai", "azure-openai", "anthropic"], "claude-x",     "anthropic"),
         ];
         for (variables, providers, model, backend) in cases {
-            let made = made(variables).unwrap();
-            assert_eq!(made.providers, providers);
+            let generated = generate(variables).unwrap();
+            assert_eq!(generated.providers, providers);
             let lookup = |name: &str| {
                 variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
             };
-            let (loaded, problems) = tollgate_crds::parse("environment", &made.manifest, &lookup);
-            assert_eq!(problems, [], "{}", made.manifest);
+            let (loaded, problems) = tollgate_crds::parse("environment", &generated.manifest, &lookup);
+            assert_eq!(problems, [], "{}", generated.manifest);
             let (snapshot, problems) = tollgate_crds::compile(&loaded);
-            assert_eq!(problems, [], "{}", made.manifest);
+            assert_eq!(problems, [], "{}", generated.manifest);
             assert!(
                 snapshot.backends.iter().all(|backend| backend.egress == tollgate_crds::Egress::Environment)
             );
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn half_set_or_wrong_variables_are_told() {
+    fn incomplete_or_invalid_variables_are_reported() {
         let cases: [(&[(&str, &str)], &str); 3] = [
             (&[("AZURE_OPENAI_API_KEY", "k")], "not set: AZURE_OPENAI_ENDPOINT, OPENAI_API_VERSION"),
             (
@@ -367,7 +367,7 @@ mod tests {
             ),
         ];
         for (variables, expected) in cases {
-            let reason = made(variables).unwrap_err();
+            let reason = generate(variables).unwrap_err();
             assert!(reason.contains(expected), "{reason}");
         }
     }

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_certificate_is_read() {
+    fn certificate_expiry_is_parsed() {
         let key = KeyPair::generate().expect("a key");
         // RFC 5280, 4.1.2.5: years until 2049 have two digits, later ones four.
         for (year, end_s) in [(2026, 1_767_225_600), (2049, 2_493_072_000), (2050, 2_524_608_000)] {
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_told_of_before_they_end() {
+    fn keys_are_reported_before_they_expire() {
         let ends = [("old", "2026-01-01"), ("next", "2026-02-01"), ("late", "2027-01-01")];
         let keys = ends.iter().enumerate().map(|(digit, (name, day))| {
             let hash = digit.to_string().repeat(64);
@@ -142,8 +142,8 @@ mod tests {
             (last_s, None),
         ];
         for (now_s, expected) in rows {
-            let told = expiring_soon_at(&snapshot, now_s);
-            assert_eq!(told.first().map(|ending| &ending.subject), expected, "{now_s}: {told:?}");
+            let expiring = expiring_soon_at(&snapshot, now_s);
+            assert_eq!(expiring.first().map(|ending| &ending.subject), expected, "{now_s}: {expiring:?}");
         }
     }
 }

@@ -57,7 +57,7 @@ mod tests {
     use super::super::entry::StoredResource;
     use super::*;
 
-    fn holdings(text: &str) -> ResourceMap {
+    fn resource_map(text: &str) -> ResourceMap {
         let held = |one: &Loaded| {
             let written = one.source().clone();
             let entry = Entry { source: Source::Files, written_at_s: 0, written, good: None };
@@ -66,27 +66,27 @@ mod tests {
         tollgate_crds::parse_as_is("a.yaml", text).0.iter().map(held).collect()
     }
 
-    fn own(kind: &str, name: &str, spec: &str) -> String {
+    fn manifest(kind: &str, name: &str, spec: &str) -> String {
         format!(
             "---\napiVersion: tollgate.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {spec}\n"
         )
     }
 
     #[test]
-    fn the_last_consumer_leaves_the_gateway_closed() {
-        let (alice, bob) = (own("Consumer", "alice", "{}"), own("Consumer", "bob", "{}"));
-        let budget = own("Budget", "b", "{unit: cost, limit: 1 USD, window: {every: day}}");
+    fn deleting_the_last_consumer_keeps_authentication_on() {
+        let (alice, bob) = (manifest("Consumer", "alice", "{}"), manifest("Consumer", "bob", "{}"));
+        let budget = manifest("Budget", "b", "{unit: cost, limit: 1 USD, window: {every: day}}");
         #[rustfmt::skip]
         let rows = [
             // what there is               taken away            closed
             (alice.clone(),                vec!["alice"],        true,  "nobody is left"),
             (alice.clone() + &bob,         vec!["alice"],        false, "bob is left, and keeps it closed"),
             (alice.clone() + &bob,         vec!["alice", "bob"], true,  "nobody is left"),
-            (own("Consumer", PLACEHOLDER_NAME, "{}"), vec![PLACEHOLDER_NAME],        false, "that is how it is opened"),
+            (manifest("Consumer", PLACEHOLDER_NAME, "{}"), vec![PLACEHOLDER_NAME],        false, "that is how it is opened"),
             (alice + &budget,              vec!["b"],            false, "no Consumer was taken away"),
         ];
         for (text, taken, closed, why) in rows {
-            let before = holdings(&text);
+            let before = resource_map(&text);
             let gone = before.keys().filter(|key| taken.contains(&key.name.as_str()));
             let changes: Vec<_> = gone
                 .map(|key| Change { key: key.clone(), expects: Expected::Revision(1), entry: None })

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_read_as_people_save_them() {
+    fn utf8_and_utf16_files_are_decoded() {
         let text = "kind: Müll\r\n";
         let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
         let (little, big) = (wide(u16::to_le_bytes), wide(u16::to_be_bytes));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_stands_for_its_manifests_in_order() {
+    fn a_directory_expands_to_its_manifests_in_order() {
         let folder = tempfile::tempdir().unwrap();
         for name in ["b.yaml", "a.yml", "c.json", "notes.txt", ".hidden.swp"] {
             fs::write(folder.path().join(name), name).unwrap();

@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_agents_read_serves() {
+    fn an_mcp_servers_file_becomes_valid_manifests() {
         let text = r#"{"mcpServers": {
             "My Files": {"command": "npx", "args": ["-y", "files"], "env": {"ROOT": "/tmp"}},
             "web": {"type": "http", "url": "https://web.example/mcp?a=1", "headers": {"Authorization": "Bearer k"}},
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_left_alone_and_faults_are_named() {
+    fn other_files_are_ignored_and_errors_are_reported() {
         #[rustfmt::skip]
         let rows = [
             ("kind: Gateway",                                                   None),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_fills_in() {
+    fn environment_variables_are_expanded() {
         let variable = |name: &str| (name == "A").then(|| "1".to_owned());
         for (text, want) in [("x${A}y", "x1y"), ("${B:-2}${A}", "21"), ("${B}", ""), ("${A", "${A")] {
             assert_eq!(expand_variables(text, &variable), want, "{text}");

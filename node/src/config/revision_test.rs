@@ -55,45 +55,45 @@ fn served(snapshot: &Snapshot) -> String {
     models.iter().map(|model| model.id.as_str()).collect::<Vec<_>>().join(" ")
 }
 
-fn revise(holdings: &ResourceMap) -> Revision {
-    super::revise(holdings, CompileContext::EMPTY)
+fn revise(resources: &ResourceMap) -> Revision {
+    super::revise(resources, CompileContext::EMPTY)
 }
 
 /// A file's name, and its text or read error.
 type File = (&'static str, Result<String, String>);
 
 /// Applies the files to the resource map, and checks that a second application changes nothing.
-fn take(holdings: &mut ResourceMap, files: &[File]) -> Plan {
+fn apply_files(resources: &mut ResourceMap, files: &[File]) -> Plan {
     let texts: Vec<FileText> =
         files.iter().map(|(name, text)| FileText { name: (*name).to_owned(), text: text.clone() }).collect();
     let files =
         PlanInput { texts: &texts, variable: &|_| None, written_at_s: 0, context: CompileContext::EMPTY };
-    let planned = plan(holdings, &files);
+    let planned = plan(resources, &files);
     for Change { key, expects, entry } in planned.changes.clone() {
-        let there = holdings.get(&key).map(|held| held.revision);
+        let there = resources.get(&key).map(|stored| stored.revision);
         assert_eq!(expects, there.map_or(Expected::Absent, Expected::Revision), "{key}");
         match entry {
             Some(entry) => {
-                let held = StoredResource::parse(there.unwrap_or(1) + 1, entry);
-                holdings.insert(key, Arc::new(held));
+                let stored = StoredResource::parse(there.unwrap_or(1) + 1, entry);
+                resources.insert(key, Arc::new(stored));
             }
-            None => _ = holdings.remove(&key),
+            None => _ = resources.remove(&key),
         }
     }
-    assert_eq!(plan(holdings, &files).changes, [], "not idempotent");
+    assert_eq!(plan(resources, &files).changes, [], "not idempotent");
     planned
 }
 
 /// Runs `steps` in order. Each is (files, served models, problem count, resources on an older version, reason).
 fn check(steps: &[(Vec<File>, &str, usize, usize, &str)]) {
-    let mut holdings = ResourceMap::new();
+    let mut resources = ResourceMap::new();
     for (files, models, problems, kept_back, why) in steps {
-        let planned = take(&mut holdings, files);
-        let revision = revise(&holdings);
-        let told: Vec<String> =
+        let planned = apply_files(&mut resources, files);
+        let revision = revise(&resources);
+        let messages: Vec<String> =
             planned.problems.iter().chain(&revision.problems).map(ToString::to_string).collect();
-        assert_eq!(served(&revision.snapshot), *models, "{why}: {told:#?}");
-        assert_eq!(told.len(), *problems, "{why}: {told:#?}");
+        assert_eq!(served(&revision.snapshot), *models, "{why}: {messages:#?}");
+        assert_eq!(messages.len(), *problems, "{why}: {messages:#?}");
         assert_eq!(planned.retained + revision.fallbacks, *kept_back, "{why}");
     }
 }
@@ -103,7 +103,7 @@ fn base() -> File {
 }
 
 #[test]
-fn a_bad_edit_keeps_the_last_good_version_until_it_is_mended_or_taken_away() {
+fn a_bad_edit_keeps_the_last_good_version_until_fixed_or_deleted() {
     let a = |model: &str| route("a", model, "b", "");
     let file = |text: String| vec![base(), ("routes.yaml", Ok(text))];
     let unknown_field = route("a", "two", "b", "    colour: red\n");
@@ -150,7 +150,7 @@ fn a_file_that_can_not_be_read_keeps_serving_and_one_that_is_gone_does_not() {
 }
 
 #[test]
-fn what_was_never_good_does_not_serve_and_harms_nobody() {
+fn a_resource_that_was_never_valid_does_not_affect_others() {
     let bad = || ("bad.yaml", Ok(route("bad", "two", "nobody", "")));
     let a = || ("a.yaml", Ok(route("a", "one", "b", "")));
     check(&[
@@ -172,7 +172,7 @@ fn what_was_never_good_does_not_serve_and_harms_nobody() {
 }
 
 #[test]
-fn a_folder_that_can_not_be_read_takes_no_file_with_it() {
+fn an_unreadable_directory_keeps_its_resources() {
     let gone = || ("conf", Err("No such file or directory".to_owned()));
     let gateway = || ("conf/gateway.yaml", Ok(GATEWAY.to_owned() + &backend("b")));
     let a = |model: &str| ("conf/a.yaml", Ok(route("a", model, "b", "")));
@@ -187,7 +187,7 @@ fn a_folder_that_can_not_be_read_takes_no_file_with_it() {
 }
 
 #[test]
-fn what_others_refer_to_goes_back_alone() {
+fn a_broken_dependency_falls_back_without_its_dependents() {
     let key = |key: &str| {
         let text = format!(
             "
@@ -237,28 +237,37 @@ spec:
 }
 
 #[test]
-fn what_somebody_else_put_there_stays() {
+fn files_do_not_override_resources_from_other_sources() {
     let a = |model: &str| ("a.yaml", Ok(route("a", model, "b", "")));
-    let mut holdings = ResourceMap::new();
-    take(&mut holdings, &[base(), a("one")]);
-    let (key, held) = holdings.iter().find(|(key, _)| key.kind == "AIGatewayRoute").unwrap();
-    let (key, entry) = (key.clone(), Entry { source: Source::Api, ..held.entry.clone() });
-    holdings.insert(key.clone(), Arc::new(StoredResource::parse(9, entry)));
+    let mut resources = ResourceMap::new();
+    apply_files(&mut resources, &[base(), a("one")]);
+    let (key, stored) = resources.iter().find(|(key, _)| key.kind == "AIGatewayRoute").unwrap();
+    let (key, entry) = (key.clone(), Entry { source: Source::Api, ..stored.entry.clone() });
+    resources.insert(key.clone(), Arc::new(StoredResource::parse(9, entry)));
 
-    let planned = take(&mut holdings, &[base(), a("two")]);
+    let planned = apply_files(&mut resources, &[base(), a("two")]);
     assert_eq!((planned.conflicts, planned.problems.len()), (1, 1));
-    let told = planned.problems[0].to_string();
-    assert!(told.contains("AIGatewayRoute default/a") && told.contains("one from api (a.yaml:2)"), "{told}");
-    assert_eq!(served(&revise(&holdings).snapshot), "one");
-    take(&mut holdings, &[]);
-    assert_eq!(holdings.keys().collect::<Vec<_>>(), [&key], "files take away only what came from files");
+    let messages = planned.problems[0].to_string();
+    assert!(
+        messages.contains("AIGatewayRoute default/a") && messages.contains("one from api (a.yaml:2)"),
+        "{messages}"
+    );
+    assert_eq!(served(&revise(&resources).snapshot), "one");
+    apply_files(&mut resources, &[]);
+    assert_eq!(resources.keys().collect::<Vec<_>>(), [&key], "files take away only what came from files");
 }
 
 #[test]
-fn of_two_with_one_name_the_first_counts() {
+fn the_first_of_two_duplicates_wins() {
     let a = |file, model: &str| (file, Ok(route("a", model, "b", "")));
     check(&[
-        (vec![base(), a("a.yaml", "one"), a("b.yaml", "two")], "one", 1, 0, "reported, and the first one serves"),
+        (
+            vec![base(), a("a.yaml", "one"), a("b.yaml", "two")],
+            "one",
+            1,
+            0,
+            "reported, and the first one serves",
+        ),
         (vec![base(), a("b.yaml", "two")], "two", 0, 0, "the first one is gone"),
     ]);
 }
@@ -271,15 +280,15 @@ fn a_duplicate_route_name_never_sends_its_models_to_a_broader_rule() {
              spec: {{parentRefs: [{{name: g}}], rules: [{{models: ['{models}'], backendRefs: [{{name: b}}]}}]}}\n"
         )
     };
-    let mut holdings = ResourceMap::new();
+    let mut resources = ResourceMap::new();
     for (second_name, expected, why) in [
         ("public", None, "it was never valid"),
         ("private", Some("private"), "fixed"),
         ("public", Some("private"), "a bad edit keeps the last valid version"),
     ] {
         let text = route("public", "*") + &route(second_name, "house-*");
-        take(&mut holdings, &[base(), ("routes.yaml", Ok(text))]);
-        let routes = revise(&holdings).snapshot.routes;
+        apply_files(&mut resources, &[base(), ("routes.yaml", Ok(text))]);
+        let routes = revise(&resources).snapshot.routes;
         let route_of =
             |model| Some(&*routes.find(0, "localhost", model, &http::HeaderMap::new())?.route.name);
         assert_eq!((route_of("house-1"), route_of("gpt-5")), (expected, Some("public")), "{why}");
@@ -287,20 +296,21 @@ fn a_duplicate_route_name_never_sends_its_models_to_a_broader_rule() {
 }
 
 #[test]
-fn a_version_to_go_back_to_is_kept_only_while_it_is_needed() {
-    let mut holdings = ResourceMap::new();
+fn a_fallback_version_is_kept_only_while_needed() {
+    let mut resources = ResourceMap::new();
     let a = |text: String| ("a.yaml", Ok(text));
-    let goods = |holdings: &ResourceMap| holdings.values().filter(|held| held.entry.good.is_some()).count();
-    take(&mut holdings, &[base(), a(route("a", "one", "b", ""))]);
-    take(&mut holdings, &[base(), a(route("a", "two", "later", ""))]);
-    assert_eq!(goods(&holdings), 1);
-    assert_eq!(served(&revise(&holdings).snapshot), "one");
-    take(&mut holdings, &[base(), a(route("a", "two", "later", "") + &backend("later"))]);
-    assert_eq!((goods(&holdings), &*served(&revise(&holdings).snapshot)), (0, "two"));
+    let goods =
+        |resources: &ResourceMap| resources.values().filter(|stored| stored.entry.good.is_some()).count();
+    apply_files(&mut resources, &[base(), a(route("a", "one", "b", ""))]);
+    apply_files(&mut resources, &[base(), a(route("a", "two", "later", ""))]);
+    assert_eq!(goods(&resources), 1);
+    assert_eq!(served(&revise(&resources).snapshot), "one");
+    apply_files(&mut resources, &[base(), a(route("a", "two", "later", "") + &backend("later"))]);
+    assert_eq!((goods(&resources), &*served(&revise(&resources).snapshot)), (0, "two"));
 }
 
 #[test]
-fn a_budget_that_was_counted_otherwise_stays_what_it_was() {
+fn changing_a_budget_unit_keeps_the_previous_version() {
     let budget = |unit: &str| {
         let spec = format!("{{unit: {unit}, limit: 10, window: {{lifetime: true}}}}");
         let head = "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: acme}\nspec: ";
@@ -311,7 +321,7 @@ fn a_budget_that_was_counted_otherwise_stays_what_it_was() {
         let is_known = kept.budget.unit == tollgate_ratelimit::unit::Unit::Requests;
         (!is_known).then(|| ("unit".to_owned(), "as it was".to_owned()))
     };
-    let mut holdings = ResourceMap::new();
+    let mut resources = ResourceMap::new();
     let units = |revision: &Revision| -> Vec<String> {
         let all = revision.snapshot.quota.budgets.all().iter();
         all.map(|kept| format!("{:?}", kept.budget.unit)).collect()
@@ -330,11 +340,11 @@ fn a_budget_that_was_counted_otherwise_stays_what_it_was() {
             written_at_s: 0,
             context: CompileContext { check_budget: &known, defaults: CompileContext::EMPTY.defaults },
         };
-        for Change { key, entry, .. } in plan(&holdings, &files).changes {
-            holdings.insert(key, Arc::new(StoredResource::parse(1, entry.unwrap())));
+        for Change { key, entry, .. } in plan(&resources, &files).changes {
+            resources.insert(key, Arc::new(StoredResource::parse(1, entry.unwrap())));
         }
         let revision = super::revise(
-            &holdings,
+            &resources,
             CompileContext { check_budget: &known, defaults: CompileContext::EMPTY.defaults },
         );
         assert_eq!(
@@ -342,19 +352,19 @@ fn a_budget_that_was_counted_otherwise_stays_what_it_was() {
             (in_force.iter().map(ToString::to_string).collect(), kept_back, waits),
             "{why}"
         );
-        let told: Vec<String> = revision.problems.iter().map(ToString::to_string).collect();
-        assert_eq!(told.len(), kept_back, "{why}: {told:?}");
+        let messages: Vec<String> = revision.problems.iter().map(ToString::to_string).collect();
+        assert_eq!(messages.len(), kept_back, "{why}: {messages:?}");
         assert!(
-            told.iter().all(|one| one == "a.yaml:4: Budget default/acme: spec.unit: expected as it was"),
-            "{told:?}"
+            messages.iter().all(|one| one == "a.yaml:4: Budget default/acme: spec.unit: expected as it was"),
+            "{messages:?}"
         );
     }
     // A budget that is recreated under the same name has no fallback version.
-    for held in holdings.values_mut() {
-        *held = Arc::new(StoredResource::parse(2, Entry { good: None, ..held.entry.clone() }));
+    for stored in resources.values_mut() {
+        *stored = Arc::new(StoredResource::parse(2, Entry { good: None, ..stored.entry.clone() }));
     }
     let revision = super::revise(
-        &holdings,
+        &resources,
         CompileContext { check_budget: &known, defaults: CompileContext::EMPTY.defaults },
     );
     assert_eq!((units(&revision), revision.has_deferred_budget, revision.problems.len()), (vec![], true, 1));
@@ -371,15 +381,15 @@ fn a_budget_outlives_a_typo_in_its_kind_or_syntax() {
         good.replace("}}", "}"),
     ];
     for typo in typos {
-        let mut holdings = ResourceMap::new();
+        let mut resources = ResourceMap::new();
         // The limits in force, and how many Budgets are stored. One that is stored without a limit refuses requests.
         for (text, limits) in [(&*typo, vec![]), (good, vec![7]), (&*typo, vec![7])] {
-            take(&mut holdings, &[base(), ("budget.yaml", Ok(text.to_owned()))]);
-            let snapshot = revise(&holdings).snapshot;
+            apply_files(&mut resources, &[base(), ("budget.yaml", Ok(text.to_owned()))]);
+            let snapshot = revise(&resources).snapshot;
             let in_force: Vec<_> =
                 snapshot.quota.budgets.all().iter().map(|kept| kept.budget.limit).collect();
             assert_eq!(
-                (in_force, holdings.keys().filter(|key| key.kind == "Budget").count()),
+                (in_force, resources.keys().filter(|key| key.kind == "Budget").count()),
                 (limits, 1),
                 "{text}"
             );

@@ -196,10 +196,10 @@ impl Store {
             Applied::Refused(refused) => Err(StoreWriteError::Refused(refused.to_string())),
             other @ (Applied::Nothing
             | Applied::Quota(_)
-            | Applied::Founded
+            | Applied::Bootstrapped
             | Applied::ClusterChanged { .. }
             | Applied::Registered { .. }
-            | Applied::Arrived
+            | Applied::StartRecorded
             | Applied::Forgotten) => Err(StoreWriteError::Refused(format!(
                 "expected the result of a resource edit, got {other:?}"
             ))),

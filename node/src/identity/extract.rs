@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_found_where_they_stand() {
+    fn keys_are_extracted_from_headers_queries_and_cookies() {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             ("authorization", "bearer  sk-1 "),
@@ -118,7 +118,7 @@ mod tests {
         ] {
             headers.append(name, HeaderValue::from_static(value));
         }
-        let places = CredentialFinder { headers: &headers, query: "a=b&key=sk%2D5&pl%75s=a+b&bare" };
+        let finder = CredentialFinder { headers: &headers, query: "a=b&key=sk%2D5&pl%75s=a+b&bare" };
         let in_header = |name: &'static str, prefix: &'static str| KeySource::Header {
             name: HeaderName::from_static(name),
             prefix: prefix.into(),
@@ -141,7 +141,7 @@ mod tests {
             (cookie("none"),                        None,                "no such cookie"),
         ];
         for (source, want, why) in rows {
-            assert_eq!(places.find(&source).as_deref(), want, "{why}");
+            assert_eq!(finder.find(&source).as_deref(), want, "{why}");
         }
     }
 }

@@ -28,18 +28,18 @@ fn issuer(name: Option<&str>, audiences: &[&str]) -> Issuer {
 struct Signer {
     ed25519: Ed25519KeyPair,
     p256: EcdsaKeyPair,
-    dice: SystemRandom,
+    rng: SystemRandom,
 }
 
 impl Signer {
     fn new() -> Self {
-        let dice = SystemRandom::new();
-        let document = Ed25519KeyPair::generate_pkcs8(&dice).unwrap();
+        let rng = SystemRandom::new();
+        let document = Ed25519KeyPair::generate_pkcs8(&rng).unwrap();
         let ed25519 = Ed25519KeyPair::from_pkcs8(document.as_ref()).unwrap();
-        let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &dice).unwrap();
+        let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &rng).unwrap();
         let p256 =
-            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, document.as_ref(), &dice).unwrap();
-        Self { ed25519, p256, dice }
+            EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, document.as_ref(), &rng).unwrap();
+        Self { ed25519, p256, rng }
     }
 
     fn set(&self) -> KeySet {
@@ -58,7 +58,7 @@ impl Signer {
     fn sign(&self, header: &Value, claims: &Value) -> String {
         let text = format!("{}.{}", part(header), part(claims));
         let signature = if header["alg"] == "ES256" {
-            self.p256.sign(&self.dice, text.as_bytes()).unwrap().as_ref().to_vec()
+            self.p256.sign(&self.rng, text.as_bytes()).unwrap().as_ref().to_vec()
         } else {
             self.ed25519.sign(text.as_bytes()).as_ref().to_vec()
         };
@@ -67,28 +67,28 @@ impl Signer {
 }
 
 #[test]
-fn a_token_is_the_issuers_for_us_and_of_this_time() {
+fn signature_issuer_audience_and_times_are_verified() {
     let signer = Signer::new();
     let other = Signer::new();
     let keys = signer.set();
-    let whole = json!({"iss": "https://id", "sub": "alice", "aud": ["x", "us"], "exp": NOW_S + 10, "nbf": NOW_S - 10});
+    let valid = json!({"iss": "https://id", "sub": "alice", "aud": ["x", "us"], "exp": NOW_S + 10, "nbf": NOW_S - 10});
     let with = |field: &str, value: Value| {
-        let mut claims = whole.clone();
+        let mut claims = valid.clone();
         claims[field] = value;
         claims
     };
     let (ed, ec) = (json!({"alg": "EdDSA", "kid": "ed"}), json!({"alg": "ES256", "kid": "ec"}));
     #[rustfmt::skip]
     let rows = [
-        (signer.sign(&ed, &whole),                                          Ok(()),               "valid"),
-        (signer.sign(&ec, &whole),                                          Ok(()),               "by the other key"),
-        (signer.sign(&json!({"alg": "EdDSA"}), &whole),                     Ok(()),               "by whichever key fits"),
-        (other.sign(&ed, &whole),                                           Err(TokenError::InvalidSignature),   "by another's key"),
-        (signer.sign(&json!({"alg": "EdDSA", "kid": "ec"}), &whole),        Err(TokenError::UnknownKey),    "the key is not for this algorithm"),
-        (signer.sign(&json!({"alg": "HS256", "kid": "shared"}), &whole),    Err(TokenError::UnknownKey),    "a shared secret is no key"),
-        (signer.sign(&json!({"alg": "none"}), &whole),                      Err(TokenError::UnknownKey),    "unsigned"),
-        (signer.sign(&json!({"alg": "EdDSA", "kid": "new"}), &whole),       Err(TokenError::UnknownKey),    "a key that is not there yet"),
-        (signer.sign(&json!({"alg": "EdDSA", "crit": ["b64"]}), &whole),    Err(TokenError::CriticalHeader), "unknown critical header"),
+        (signer.sign(&ed, &valid),                                          Ok(()),               "valid"),
+        (signer.sign(&ec, &valid),                                          Ok(()),               "by the other key"),
+        (signer.sign(&json!({"alg": "EdDSA"}), &valid),                     Ok(()),               "by whichever key fits"),
+        (other.sign(&ed, &valid),                                           Err(TokenError::InvalidSignature),   "by another's key"),
+        (signer.sign(&json!({"alg": "EdDSA", "kid": "ec"}), &valid),        Err(TokenError::UnknownKey),    "the key is not for this algorithm"),
+        (signer.sign(&json!({"alg": "HS256", "kid": "shared"}), &valid),    Err(TokenError::UnknownKey),    "a shared secret is no key"),
+        (signer.sign(&json!({"alg": "none"}), &valid),                      Err(TokenError::UnknownKey),    "unsigned"),
+        (signer.sign(&json!({"alg": "EdDSA", "kid": "new"}), &valid),       Err(TokenError::UnknownKey),    "a key that is not there yet"),
+        (signer.sign(&json!({"alg": "EdDSA", "crit": ["b64"]}), &valid),    Err(TokenError::CriticalHeader), "unknown critical header"),
         (signer.sign(&ed, &with("iss", json!("https://eve"))),              Err(TokenError::WrongIssuer),   "of another issuer"),
         (signer.sign(&ed, &with("aud", json!("us"))),                       Ok(()),               "one audience"),
         (signer.sign(&ed, &with("aud", json!("them"))),                     Err(TokenError::WrongAudience), "for others"),
@@ -101,8 +101,8 @@ fn a_token_is_the_issuers_for_us_and_of_this_time() {
         (signer.sign(&ed, &with("nbf", json!(1_000_060.5))),        Err(TokenError::NotYetValid), "but not by more"),
         ("a.b".to_owned(),                                                  Err(TokenError::Malformed), "two parts"),
         ("a.b.c".to_owned(),                                                Err(TokenError::Malformed), "no JSON"),
-        (format!("{}.{}.", part(&ed), part(&whole)),                        Err(TokenError::InvalidSignature),   "no signature"),
-        (format!("{}.{}.!", part(&ed), part(&whole)),                       Err(TokenError::Malformed), "no base64"),
+        (format!("{}.{}.", part(&ed), part(&valid)),                        Err(TokenError::InvalidSignature),   "no signature"),
+        (format!("{}.{}.!", part(&ed), part(&valid)),                       Err(TokenError::Malformed), "no base64"),
         ("x".repeat(MAX_TOKEN_BYTES + 1),                                           Err(TokenError::Malformed), "too long"),
     ];
     for (text, want, why) in rows {
@@ -122,7 +122,7 @@ fn a_token_is_the_issuers_for_us_and_of_this_time() {
 
 /// Uses the example signature from RFC 7515, appendix A.2.
 #[test]
-fn rsa_is_that_of_the_standard() {
+fn rsa_verification_matches_rfc_7515() {
     let set = json!({"keys": [{"kty": "RSA", "e": "AQAB", "n": "ofgWCuLjybRlzo0tZWJjNiuSfb4p4fAkd_wWJcyQoTbji9k0l8W26mPddxHmfHQp-Vaw-4qPCJrcS2mJPMEzP1Pt0Bm4d4QlL-yRT-SFd2lZS-pCgNMsD1W_YpRPEwOWvG6b32690r2jZ47soMZo9wGzjb_7OMg0LOL-bSf63kpaSHSXndS5z5rexMdbBYUsLA9e-KXBdQOS-UTo7WTBEMa2R2CapHg665xsmtdVMTBQY4uDZlxvb3qCo5ZwKh9kG4LT6_I5IhlJH7aGhyxXFvUK-DWNmoudF8NAco9_h9iaGNj8q2ethFkMLs91kzk2PAcDTW9gb54h4FRWyuXpoQ"}]});
     let text = "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ.cC4hiUPoj9Eetdgtv3hF80EGrhuB__dzERat0XF9g2VtQgr9PJbu3XOiZj5RZmh7AAuHIm4Bh-0Qc_lF5YKt_O8W2Fp5jujGbds9uJdbF9CUAr7t1dnZcAcQjbKBYNX4BAynRFdiuB--f_nZLgrnbyTyWzO75vRK5h6xBArLIARNPvkSjtQBMHlb1L07Qe7K0GarZRmB_eSN9383LcOLn6_dO--xi12jzDwusC-eOkHWEsqtFZESc6BfI7noOPqvhJ1phCnvWh6IeYI2w9QOYEUipUTI8np6LbgGY9Fs98rqVt5AXLIhWkWywlVmtVrBp0igcN_IoypGlUPQGe77Rw";
     let keys = KeySet::parse(set.to_string().as_bytes()).unwrap();

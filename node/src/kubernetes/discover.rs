@@ -83,7 +83,7 @@ mod tests {
     const KIND: Kind = Kind { group: "g", kind: "K", versions: &["v2", "v1"] };
 
     #[test]
-    fn the_best_version_that_is_there_is_taken() {
+    fn the_preferred_installed_version_is_chosen() {
         let has = |names: &[&str]| -> PluralNames {
             Some(names.iter().map(|kind| ((*kind).to_owned(), "ks".to_owned())).collect())
         };
@@ -95,8 +95,8 @@ mod tests {
             (has(&["X"]), has(&[]),     None),           // neither
         ];
         for (second, first, want) in rows {
-            let said = BTreeMap::from([("g/v2".to_owned(), second), ("g/v1".to_owned(), first)]);
-            match find(&KIND, &said) {
+            let discovered = BTreeMap::from([("g/v2".to_owned(), second), ("g/v1".to_owned(), first)]);
+            match find(&KIND, &discovered) {
                 Discovery::Installed(resource) => assert_eq!(Some(resource.api_version.as_str()), want),
                 other @ (Discovery::Missing | Discovery::Unknown) => {
                     assert_eq!((other, want), (Discovery::Missing, None));
@@ -104,8 +104,8 @@ mod tests {
             }
         }
         for (second, first) in [(None, has(&["K"])), (has(&[]), None)] {
-            let said = BTreeMap::from([("g/v2".to_owned(), second), ("g/v1".to_owned(), first)]);
-            assert_eq!(find(&KIND, &said), Discovery::Unknown, "it may be there");
+            let discovered = BTreeMap::from([("g/v2".to_owned(), second), ("g/v1".to_owned(), first)]);
+            assert_eq!(find(&KIND, &discovered), Discovery::Unknown, "it may be there");
         }
     }
 }

@@ -96,8 +96,8 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
         if messages.is_empty() { default_message.to_owned() } else { truncate_message(&messages.join("; ")) }
     };
     let granted = references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
-    let condition = |says, is_true, (good, bad): (&'static str, &'static str), message| Condition {
-        type_name: says,
+    let condition = |type_name, is_true, (good, bad): (&'static str, &'static str), message| Condition {
+        type_name: type_name,
         is_true,
         reason: if is_true { good } else { bad },
         message,
@@ -115,11 +115,11 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
         "RefNotPermitted"
     };
     // These prefixes must match the messages of `tollgate_crds::compile`.
-    let says = |messages: &str| others.iter().any(|problem| problem.expected.starts_with(messages));
-    let conflict = if says("the protocol ") {
+    let type_name = |messages: &str| others.iter().any(|problem| problem.expected.starts_with(messages));
+    let conflict = if type_name("the protocol ") {
         Some("ProtocolConflict")
     } else {
-        says("another port or hostname ").then_some("HostnameConflict")
+        type_name("another port or hostname ").then_some("HostnameConflict")
     };
     [
         Condition {

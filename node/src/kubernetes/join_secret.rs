@@ -48,7 +48,8 @@ impl JoinSecret {
     /// designated node, there is no token, and no other node is listening at the join addresses.
     pub(crate) async fn start_action(&self, run: &Run) -> Result<StartAction, String> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
-        let is_bootstrap_node = run.founder.as_ref().is_some_and(|founder| *founder == run.node());
+        let is_bootstrap_node =
+            run.founder.as_ref().is_some_and(|bootstrap_node| *bootstrap_node == run.node());
         let mut last_reason = String::new();
         loop {
             let reason = match self.token().await {
@@ -163,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_in_the_secret() {
+    fn a_missing_token_is_none_and_an_invalid_one_is_an_error() {
         let rows = [
             // data                  why
             (None, "made empty"),

@@ -27,9 +27,9 @@ enum Step {
 
 use Step::{Begin, Gone, Is, List, Put, Stored, Term};
 
-struct World {
+struct Fixture {
     mirror: Mirror,
-    holdings: ResourceMap,
+    resources: ResourceMap,
     revision: u64,
 }
 
@@ -43,7 +43,7 @@ fn read(value: &Value) -> Box<Object> {
     Box::new(read.parse(value.clone(), |_| None).unwrap())
 }
 
-impl World {
+impl Fixture {
     /// Runs the step and returns whether the mirror reported a change that affects the store.
     fn step(&mut self, step: Step) -> bool {
         match step {
@@ -70,7 +70,7 @@ impl World {
             Stored(object, source) => {
                 let object = read(&object);
                 let entry = Entry { source, ..object.held.as_ref().unwrap().entry.clone() };
-                self.holdings.insert(object.key, Arc::new(StoredResource::parse(1, entry)));
+                self.resources.insert(object.key, Arc::new(StoredResource::parse(1, entry)));
             }
         }
         true
@@ -79,12 +79,12 @@ impl World {
     /// Applies the proposed changes and returns a summary: `+` created, `~` updated, `-` deleted, `!` has a fallback
     /// version, `^` rolled back, `?` problem, `…` no plan yet.
     fn settle(&mut self) -> String {
-        let Some(plan) = self.mirror.plan(&self.holdings, CompileContext::EMPTY) else {
+        let Some(plan) = self.mirror.plan(&self.resources, CompileContext::EMPTY) else {
             return "…".to_owned();
         };
-        let mut told: Vec<String> = plan.rolled_back.iter().map(|key| format!("^{}", key.name)).collect();
+        let mut summary: Vec<String> = plan.rolled_back.iter().map(|key| format!("^{}", key.name)).collect();
         for Change { key, expects, entry } in plan.changes {
-            let there = self.holdings.get(&key);
+            let there = self.resources.get(&key);
             assert_eq!(expects, precondition(there), "{key}");
             self.revision += 1;
             let sign = match (&entry, there) {
@@ -93,26 +93,26 @@ impl World {
                 (Some(_), None) => "+",
                 (Some(_), Some(_)) => "~",
             };
-            told.push(format!("{sign}{}", key.name));
+            summary.push(format!("{sign}{}", key.name));
             match entry {
                 Some(entry) => {
-                    _ = self.holdings.insert(key, Arc::new(StoredResource::parse(self.revision, entry)));
+                    _ = self.resources.insert(key, Arc::new(StoredResource::parse(self.revision, entry)));
                 }
-                None => _ = self.holdings.remove(&key),
+                None => _ = self.resources.remove(&key),
             }
         }
-        told.extend(plan.problems.iter().map(|problem| format!("?{}", problem.resource)));
-        told.join(" ")
+        summary.extend(plan.problems.iter().map(|problem| format!("?{}", problem.resource)));
+        summary.join(" ")
     }
 }
 
 fn check(rows: Vec<(Vec<Step>, &str, &str)>) {
-    let mut world = World { mirror: mirror(), holdings: ResourceMap::new(), revision: 1 };
+    let mut fixture = Fixture { mirror: mirror(), resources: ResourceMap::new(), revision: 1 };
     for (steps, want, why) in rows {
-        let is_news = steps.into_iter().fold(false, |is_news, step| world.step(step) | is_news);
-        assert!(is_news || !want.contains(['+', '-', '~', '!']), "change not signalled: {why}");
-        assert_eq!(world.settle(), want, "{why}");
-        assert!(want == "…" || !world.settle().contains(['+', '-', '~', '!']), "not idempotent: {why}");
+        let has_changed = steps.into_iter().fold(false, |has_changed, step| fixture.step(step) | has_changed);
+        assert!(has_changed || !want.contains(['+', '-', '~', '!']), "change not signalled: {why}");
+        assert_eq!(fixture.settle(), want, "{why}");
+        assert!(want == "…" || !fixture.settle().contains(['+', '-', '~', '!']), "not idempotent: {why}");
     }
 }
 
@@ -190,7 +190,7 @@ const ALL: &str = "+s +c +p +g +b +r";
 
 #[test]
 #[rustfmt::skip]
-fn what_the_api_server_has_is_mirrored() {
+fn api_server_objects_are_mirrored() {
     check(vec![
         (first(5), "…", "one kind is not known: it may hold what the others need"),
         (vec![Begin("Secret", vec![secret("s", "6.6", "sk-1")])], "…", "a list that is not over says nothing"),
@@ -211,7 +211,7 @@ fn what_the_api_server_has_is_mirrored() {
 
 #[test]
 #[rustfmt::skip]
-fn a_new_leader_takes_nothing_away_before_it_knows_everything() {
+fn a_new_leader_deletes_nothing_until_all_kinds_are_listed() {
     let again = |without: &'static str| first(6).into_iter().filter(move |step| !matches!(step, List(kind, _) if *kind == without));
     check(vec![
         (first(6), ALL, "the leader before it"),
@@ -228,7 +228,7 @@ fn a_new_leader_takes_nothing_away_before_it_knows_everything() {
 
 #[test]
 #[rustfmt::skip]
-fn a_secret_stays_while_what_may_take_it_is_not_known() {
+fn a_secret_is_kept_while_possible_referrers_are_unlisted() {
     let known = |without: &'static str| first(6).into_iter().filter(move |step| !matches!(step, List(kind, _) if *kind == without));
     check(vec![
         (first(6), ALL, "the leader before it"),
@@ -240,7 +240,7 @@ fn a_secret_stays_while_what_may_take_it_is_not_known() {
 
 #[test]
 #[rustfmt::skip]
-fn kinds_that_are_not_there_are_no_error() {
+fn missing_kinds_are_not_an_error() {
     check(vec![
         (vec![Is("BackendSecurityPolicy", || Event::Missing)], "…", "the others are not known"),
         (first(4), "…", "the Secrets are not"),
@@ -256,7 +256,7 @@ fn kinds_that_are_not_there_are_no_error() {
 
 #[test]
 #[rustfmt::skip]
-fn what_belongs_to_others_is_left_alone() {
+fn resources_of_other_owners_are_not_changed() {
     let api = || Source::Api;
     check(vec![
         (vec![Stored(backend("b", "0.0"), api()), Stored(backend("a", "0.0"), api())], "…", "somebody was here before"),
@@ -272,7 +272,7 @@ fn what_belongs_to_others_is_left_alone() {
 
 #[test]
 #[rustfmt::skip]
-fn an_api_server_that_was_set_back_is_followed() {
+fn an_api_server_rollback_is_followed() {
     check(vec![
         (first(6), ALL, "before"),
         (vec![Put(route("r", "3.90", ("g", "gone")))], "!r", "much happened"),
@@ -283,17 +283,17 @@ fn an_api_server_that_was_set_back_is_followed() {
 }
 
 #[test]
-fn what_is_of_no_concern_to_the_store_is_known() {
-    let mut world = World { mirror: mirror(), holdings: ResourceMap::new(), revision: 1 };
+fn irrelevant_events_do_not_signal_a_change() {
+    let mut fixture = Fixture { mirror: mirror(), resources: ResourceMap::new(), revision: 1 };
     for step in first(6) {
-        world.step(step);
+        fixture.step(step);
     }
-    world.settle();
-    let mut told = route("r", "3.9", ("g", "b"));
-    told["status"] = json!({"conditions": []});
+    fixture.settle();
+    let mut with_status = route("r", "3.9", ("g", "b"));
+    with_status["status"] = json!({"conditions": []});
     #[rustfmt::skip]
     let rows = [
-        (Put(told.clone()),                            false), // its status was written
+        (Put(with_status.clone()),                            false), // its status was written
         (Put(route("r", "3.9", ("g", "b"))),           false), // the same event twice
         (Put(secret("z", "7.9", "new")),                false), // unreferenced
         (Gone(secret("z", "7.10", "new")),              false),
@@ -302,23 +302,23 @@ fn what_is_of_no_concern_to_the_store_is_known() {
         (Put(route("r", "8.11", ("g", "c"))),          true),  // another one of that name
         (Gone(route("r", "8.12", ("g", "c"))),         true),
     ];
-    for (at, (step, is_news)) in rows.into_iter().enumerate() {
-        assert_eq!(world.step(step), is_news, "row {at}");
+    for (at, (step, has_changed)) in rows.into_iter().enumerate() {
+        assert_eq!(fixture.step(step), has_changed, "row {at}");
         if at == 0 {
-            let route = world.mirror.objects("AIGatewayRoute").next().unwrap();
-            assert_eq!(route.status, told["status"], "status reporting needs the update");
+            let route = fixture.mirror.objects("AIGatewayRoute").next().unwrap();
+            assert_eq!(route.status, with_status["status"], "status reporting needs the update");
         }
     }
 }
 
 #[test]
-fn what_does_not_fit_is_told() {
-    let mut world = World { mirror: mirror(), holdings: ResourceMap::new(), revision: 1 };
+fn an_oversized_object_is_reported() {
+    let mut fixture = Fixture { mirror: mirror(), resources: ResourceMap::new(), revision: 1 };
     for step in first(6) {
-        world.step(step);
+        fixture.step(step);
     }
-    world.step(Put(secret("s", "6.9", &"x".repeat(MAX_ENTRY_BYTES))));
-    assert!(world.settle().contains("?Secret d/s"));
+    fixture.step(Put(secret("s", "6.9", &"x".repeat(MAX_ENTRY_BYTES))));
+    assert!(fixture.settle().contains("?Secret d/s"));
 }
 
 #[test]

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_by_itself_is_left_out() {
+    fn volatile_metadata_is_dropped() {
         let first = json!({"name": "m", "namespace": "n", "uid": "u-1", "resourceVersion": "7", "generation": 1,
             "managedFields": [], "annotations": {
                 "kubectl.kubernetes.io/last-applied-configuration": "{}", "tollgate.dev/x": "y"}});
@@ -176,11 +176,11 @@ mod tests {
         second["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] = json!("{\"a\":1}");
         let read =
             |metadata, known: Option<Arc<StoredResource>>| KIND.parse(object(metadata), |_| known).unwrap();
-        let (first, anew) = (read(&first, None), read(&second, None));
+        let (first, uncached) = (read(&first, None), read(&second, None));
         let second = read(&second, first.held.clone());
         let (one, other) = (first.held.unwrap(), second.held.unwrap());
-        assert_eq!(one.entry.written, anew.held.as_ref().unwrap().entry.written);
-        assert_eq!(other.entry, anew.held.unwrap().entry, "known from before or not");
+        assert_eq!(one.entry.written, uncached.held.as_ref().unwrap().entry.written);
+        assert_eq!(other.entry, uncached.held.unwrap().entry, "known from before or not");
         let texts = [&one, &other].map(|held| held.written.clone().unwrap());
         assert!(Arc::ptr_eq(&texts[0], &texts[1]), "it is not read twice");
         assert_eq!((first.origin.resource_version, second.origin.resource_version), (7, 8));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn of_what_serves_only_where_it_is_counts() {
+    fn pods_services_and_slices_keep_only_endpoint_fields() {
         let read = |api_version: &str, kind: &str, metadata: Value, content: Value| {
             let mut value = json!({"metadata": {"name": "x", "namespace": "n"}});
             value["metadata"].as_object_mut().unwrap().extend(metadata.as_object().unwrap().clone());
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_name_is_none() {
+    fn an_object_without_a_name_is_skipped() {
         assert!(KIND.parse(json!({"metadata": {}}), |_| None).is_none());
         assert!(KIND.parse(json!("x"), |_| None).is_none());
     }

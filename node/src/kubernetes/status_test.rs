@@ -13,9 +13,9 @@ const GATEWAY: &str = "gateway.networking.k8s.io/v1";
 const AI: &str = "aigateway.envoyproxy.io/v1beta1";
 
 /// A mirrored API server and the store built from it.
-struct World {
+struct Fixture {
     mirror: Mirror,
-    holdings: ResourceMap,
+    resources: ResourceMap,
     found: Vec<Problem>,
     refused: Vec<Problem>,
 }
@@ -67,7 +67,7 @@ fn tls_policy() -> Value {
     object((GATEWAY, "BackendTLSPolicy"), "t", &spec)
 }
 
-fn world(objects: &[Value]) -> World {
+fn fixture(objects: &[Value]) -> Fixture {
     let kinds = tollgate_crds::kinds();
     let mut mirror = Mirror::new("tollgate.dev/gateway", kinds.iter().map(|kind| kind.kind));
     for kind in kinds {
@@ -85,25 +85,27 @@ fn world(objects: &[Value]) -> World {
         }
         mirror.handle_event(kind.kind, Event::InitDone);
     }
-    let mut world = World { mirror, holdings: ResourceMap::new(), found: Vec::new(), refused: Vec::new() };
-    world.store();
-    world
+    let mut fixture =
+        Fixture { mirror, resources: ResourceMap::new(), found: Vec::new(), refused: Vec::new() };
+    fixture.store();
+    fixture
 }
 
-impl World {
+impl Fixture {
     /// Applies the mirror's plan to the store.
     fn store(&mut self) {
-        let Plan { changes, problems, .. } = self.mirror.plan(&self.holdings, CompileContext::EMPTY).unwrap();
+        let Plan { changes, problems, .. } =
+            self.mirror.plan(&self.resources, CompileContext::EMPTY).unwrap();
         for change in changes {
             match change.entry {
                 Some(entry) => {
-                    _ = self.holdings.insert(change.key, Arc::new(StoredResource::parse(9, entry)));
+                    _ = self.resources.insert(change.key, Arc::new(StoredResource::parse(9, entry)));
                 }
-                None => _ = self.holdings.remove(&change.key),
+                None => _ = self.resources.remove(&change.key),
             }
         }
         self.refused = problems;
-        self.found = revise(&self.holdings, CompileContext::EMPTY).problems;
+        self.found = revise(&self.resources, CompileContext::EMPTY).problems;
     }
 
     fn put(&mut self, object: &Value) {
@@ -114,7 +116,7 @@ impl World {
     }
 
     fn reports(&self) -> Vec<StatusUpdate> {
-        let Self { mirror, holdings, found, refused } = self;
+        let Self { mirror, resources: holdings, found, refused } = self;
         status_updates(&StatusInputs {
             mirror,
             holdings,
@@ -126,14 +128,14 @@ impl World {
     }
 
     /// Returns each condition of the object as location, type, status and reason.
-    fn told(&self, kind: &str, name: &str) -> Vec<String> {
+    fn conditions(&self, kind: &str, name: &str) -> Vec<String> {
         let reports = self.reports();
         let report = reports.iter().find(|one| one.key.kind == kind && one.key.name == name);
-        let mut told = Vec::new();
+        let mut conditions = Vec::new();
         if let Some(report) = report {
-            walk("", &report.status, &mut told);
+            walk("", &report.status, &mut conditions);
         }
-        told
+        conditions
     }
 
     fn status(&self, kind: &str) -> Value {
@@ -141,19 +143,19 @@ impl World {
     }
 }
 
-fn walk(place: &str, status: &Value, told: &mut Vec<String>) {
+fn walk(prefix: &str, status: &Value, conditions: &mut Vec<String>) {
     for condition in status["conditions"].as_array().into_iter().flatten() {
         assert_eq!(
             (&condition["observedGeneration"], condition["lastTransitionTime"].as_str()),
             (&json!(3), Some(NOW))
         );
         let text = |field: &str| condition[field].as_str().unwrap();
-        told.push(format!("{place}{}={} {}", text("type"), text("status"), text("reason")));
+        conditions.push(format!("{prefix}{}={} {}", text("type"), text("status"), text("reason")));
     }
     for part in ["listeners", "ancestors"] {
         for one in status[part].as_array().into_iter().flatten() {
             let name = one["name"].as_str().or(one["ancestorRef"]["name"].as_str()).unwrap();
-            walk(&format!("{name}: "), one, told);
+            walk(&format!("{name}: "), one, conditions);
         }
     }
 }
@@ -167,13 +169,13 @@ fn to_gateway() -> Value {
 }
 
 #[test]
-fn what_is_good_is_told_so() {
-    let world = world(&[ours(), gateway(&plain()), route("r", &to_gateway(), "b"), backend("b")]);
-    assert_eq!(world.told("GatewayClass", "c"), ["Accepted=True Accepted"]);
-    assert_eq!(world.told("AIGatewayRoute", "r"), ["Accepted=True ReconciliationSucceeded"]);
-    assert_eq!(world.told("AIServiceBackend", "b"), ["Accepted=True ReconciliationSucceeded"]);
+fn valid_objects_are_accepted() {
+    let world = fixture(&[ours(), gateway(&plain()), route("r", &to_gateway(), "b"), backend("b")]);
+    assert_eq!(world.conditions("GatewayClass", "c"), ["Accepted=True Accepted"]);
+    assert_eq!(world.conditions("AIGatewayRoute", "r"), ["Accepted=True ReconciliationSucceeded"]);
+    assert_eq!(world.conditions("AIServiceBackend", "b"), ["Accepted=True ReconciliationSucceeded"]);
     assert_eq!(
-        world.told("Gateway", "g"),
+        world.conditions("Gateway", "g"),
         [
             "Accepted=True Accepted",
             "Programmed=True Programmed",
@@ -187,24 +189,24 @@ fn what_is_good_is_told_so() {
 }
 
 #[test]
-fn what_is_bad_is_told_why() {
-    let mut world = world(&[ours(), gateway(&plain()), route("r", &to_gateway(), "b"), backend("b")]);
+fn invalid_objects_get_a_reason() {
+    let mut world = fixture(&[ours(), gateway(&plain()), route("r", &to_gateway(), "b"), backend("b")]);
     world.put(&json!({"apiVersion": AI, "kind": "AIGatewayRoute", "metadata": {
         "name": "r", "namespace": "d", "uid": "r", "resourceVersion": "6", "generation": 3,
     }, "spec": {"parentRefs": [to_gateway()], "rules": [{"backendRefs": [{"name": "nobody"}]}]}}));
-    assert_eq!(world.told("AIGatewayRoute", "r"), [""; 0], "not stored yet");
+    assert_eq!(world.conditions("AIGatewayRoute", "r"), [""; 0], "not stored yet");
     world.store();
-    assert_eq!(world.told("AIGatewayRoute", "r"), ["NotAccepted=False ReconciliationFailed"]);
+    assert_eq!(world.conditions("AIGatewayRoute", "r"), ["NotAccepted=False ReconciliationFailed"]);
     let message = world.status("AIGatewayRoute")["conditions"][0]["message"].as_str().unwrap().to_owned();
     let start = "spec.rules[0].backendRefs[0].name: expected an existing AIServiceBackend (d/nobody was not found), got nobody";
     assert_eq!(message, format!("{start}; the last good version keeps serving"));
 }
 
 #[test]
-fn listeners_are_told_one_by_one() {
+fn each_listener_has_its_own_conditions() {
     let tls =
         json!({"certificateRefs": [{"name": "nowhere", "group": "", "kind": "Secret"}], "mode": "Terminate"});
-    let world = world(&[
+    let world = fixture(&[
         ours(),
         gateway(&json!([
             {"name": "good", "port": 80, "protocol": "HTTP"},
@@ -226,7 +228,7 @@ fn listeners_are_told_one_by_one() {
         backend("b"),
     ]);
     assert_eq!(
-        world.told("Gateway", "g"),
+        world.conditions("Gateway", "g"),
         [
             "Accepted=True ListenersNotValid",
             "Programmed=True Programmed",
@@ -254,14 +256,14 @@ fn listeners_are_told_one_by_one() {
 }
 
 #[test]
-fn policies_are_told_for_each_gateway_beside_what_others_say() {
+fn policy_status_is_per_gateway_and_keeps_other_controllers_entries() {
     let other =
         json!({"ancestorRef": {"name": "o"}, "controllerName": "example.com/other", "conditions": []});
     let mut policy = tls_policy();
     policy["status"] = json!({"ancestors": [other.clone()]});
-    let world = world(&[ours(), gateway(&plain()), policy]);
-    let told = world.told("BackendTLSPolicy", "t");
-    assert_eq!(told, ["g: Accepted=False Invalid", "g: ResolvedRefs=False RefNotFound"]);
+    let world = fixture(&[ours(), gateway(&plain()), policy]);
+    let conditions = world.conditions("BackendTLSPolicy", "t");
+    assert_eq!(conditions, ["g: Accepted=False Invalid", "g: ResolvedRefs=False RefNotFound"]);
     let report = world.reports().into_iter().find(|one| one.key.kind == "BackendTLSPolicy").unwrap();
     assert_eq!(
         (&report.status["ancestors"][0], report.resource_version),
@@ -271,11 +273,11 @@ fn policies_are_told_for_each_gateway_beside_what_others_say() {
 }
 
 #[test]
-fn what_is_said_already_is_not_said_again() {
+fn an_unchanged_status_is_not_rewritten() {
     let objects = [ours(), gateway(&plain()), route("r", &to_gateway(), "b"), backend("b"), tls_policy()];
-    let mut told: Vec<Value> = objects.to_vec();
-    for report in world(&objects).reports() {
-        let one = told.iter_mut().find(|one| one["kind"] == report.key.kind.as_str()).unwrap();
+    let mut updated: Vec<Value> = objects.to_vec();
+    for report in fixture(&objects).reports() {
+        let one = updated.iter_mut().find(|one| one["kind"] == report.key.kind.as_str()).unwrap();
         one["status"] = report.status;
         // Adds a condition from another controller.
         if one["kind"] == "Gateway" {
@@ -285,16 +287,16 @@ fn what_is_said_already_is_not_said_again() {
                 .push(json!({"type": "Seen", "status": "True"}));
         }
     }
-    assert_eq!(world(&told).reports(), []);
+    assert_eq!(fixture(&updated).reports(), []);
 
     // The time is that of the last change of the condition's status.
-    for one in &mut told {
+    for one in &mut updated {
         one["metadata"]["generation"] = json!(4);
         if one["kind"] == "AIGatewayRoute" {
             one["status"]["conditions"][0]["lastTransitionTime"] = json!("2020-01-01T00:00:00Z");
         }
     }
-    let again = world(&told);
+    let again = fixture(&updated);
     let route = again.reports().into_iter().find(|one| one.key.kind == "AIGatewayRoute").unwrap();
     let condition = &route.status["conditions"][0];
     assert_eq!(
@@ -305,11 +307,11 @@ fn what_is_said_already_is_not_said_again() {
 }
 
 #[test]
-fn others_are_told_nothing() {
+fn objects_of_other_controllers_get_no_status() {
     let theirs = class("x", "gateway.envoyproxy.io/gatewayclass-controller");
     let mut objects = vec![theirs, gateway(&plain()), route("r", &to_gateway(), "b"), backend("b")];
-    assert_eq!(world(&objects).reports(), [], "Envoy Gateway reports on objects that it may own");
+    assert_eq!(fixture(&objects).reports(), [], "Envoy Gateway reports on objects that it may own");
     objects.push(ours());
-    let told: Vec<String> = world(&objects).reports().into_iter().map(|report| report.key.kind).collect();
-    assert_eq!(told, ["GatewayClass", "Gateway", "AIGatewayRoute"], "only our objects");
+    let kinds: Vec<String> = fixture(&objects).reports().into_iter().map(|report| report.key.kind).collect();
+    assert_eq!(kinds, ["GatewayClass", "Gateway", "AIGatewayRoute"], "only our objects");
 }

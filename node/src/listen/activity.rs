@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_keeps_a_connection() {
+    fn requests_and_pending_writes_keep_a_connection_active() {
         let activity = Arc::new(Activity::default());
         assert!(activity.is_idle() && !activity.has_requests(), "nothing yet");
         let (one, two) = (activity.begin(), activity.begin());

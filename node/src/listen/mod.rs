@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_leave_files_for_the_node() {
+    fn the_connection_limit_reserves_file_descriptors() {
         for (open_files, connections) in [(1_024, 384), (100, 1), (1 << 20, MAX_CONNECTIONS)] {
             assert_eq!(max_connections(open_files), connections, "{open_files}");
         }

@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_client_that_takes_nothing_is_given_up_and_a_slow_one_is_not() {
+    async fn a_stalled_reader_times_out_and_a_slow_one_does_not() {
         let limit = Duration::from_millis(200);
         let activity = Arc::new(Activity::default());
         let (near, mut far) = tokio::io::duplex(8);

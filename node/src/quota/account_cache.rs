@@ -158,11 +158,11 @@ spec:
     }
 
     /// A request: consumer, key, model, rule index and candidate index.
-    type Called<'a> = (Option<&'a Arc<Consumer>>, Option<&'a str>, &'a str, usize, usize);
+    type RequestParts<'a> = (Option<&'a Arc<Consumer>>, Option<&'a str>, &'a str, usize, usize);
 
     fn with<T>(
         rules: &[Arc<Rule>],
-        (consumer, api_key, model, rule, candidate): Called<'_>,
+        (consumer, api_key, model, rule, candidate): RequestParts<'_>,
         then: impl FnOnce(&BudgetRequest<'_>) -> T,
     ) -> T {
         let (headers, rule) = (HeaderMap::new(), &rules[rule]);
@@ -180,27 +180,27 @@ spec:
     }
 
     #[test]
-    fn only_a_call_that_is_the_same_in_everything_is_found() {
+    fn only_an_identical_request_hits_the_cache() {
         let (loaded, _) = tollgate_crds::parse("in.yaml", ROUTES, &|_| None);
         let (snapshot, problems) = tollgate_crds::compile(&loaded);
         assert_eq!(problems, []);
-        let habits = UsageStatsRegistry::default();
-        let (rules, prices) = (snapshot.routes.rules(), (&snapshot.quota.prices, &habits));
+        let usage_stats = UsageStatsRegistry::default();
+        let (rules, prices) = (snapshot.routes.rules(), (&snapshot.quota.prices, &usage_stats));
         let (alice, again, moved) = (consumer("red"), consumer("red"), consumer("blue"));
         let served = Arc::new(Consumer { end_user: Some("u-1".to_owned()), ..(*alice).clone() });
         let long = "m".repeat(MAX_NAME_BYTES + 1);
-        let mut calls = AccountCache::default();
-        let account = with(rules, (None, None, "gpt", 0, 0), |facts| {
-            Account::new(Arc::default(), prices, facts, at(1))
+        let mut cache = AccountCache::default();
+        let account = with(rules, (None, None, "gpt", 0, 0), |request| {
+            Account::new(Arc::default(), prices, request, at(1))
         });
         let account = Arc::new(account);
-        for called in
+        for parts in
             [(Some(&alice), Some("k"), "gpt", 0, 0), (None, None, "gpt", 0, 0), (None, None, &*long, 0, 0)]
         {
-            with(rules, called, |facts| calls.insert(facts, &account));
+            with(rules, parts, |request| cache.insert(request, &account));
         }
         #[rustfmt::skip]
-        let rows: [(Called<'_>, bool, &str); 12] = [
+        let rows: [(RequestParts<'_>, bool, &str); 12] = [
             ((Some(&alice), Some("k"), "gpt", 0, 0),  true,  "the same"),
             ((Some(&again), Some("k"), "gpt", 0, 0),  true,  "the same consumer, rebuilt"),
             ((Some(&moved), Some("k"), "gpt", 0, 0),  false, "of another team by now"),
@@ -214,25 +214,25 @@ spec:
             ((None, None, "gpt", 0, 0),               true,  "nobody"),
             ((None, None, &long, 0, 0),               false, "clients choose names: long ones are not kept"),
         ];
-        for (called, want, why) in rows {
+        for (parts, want, why) in rows {
             assert_eq!(
-                with(rules, called, |facts| calls.find(prices, facts, at(1)).is_some()),
+                with(rules, parts, |request| cache.find(prices, request, at(1)).is_some()),
                 want,
                 "{why}"
             );
         }
         let mut in_hour = |hour| {
-            with(rules, (None, None, "gpt", 0, 0), |facts| calls.find(prices, facts, at(hour))).unwrap()
+            with(rules, (None, None, "gpt", 0, 0), |request| cache.find(prices, request, at(hour))).unwrap()
         };
         let (before, after) = (in_hour(1), in_hour(2));
         assert_eq!((before.key.hour, after.key.hour), (1, 2), "requests are recorded in their own hour");
         assert!(Arc::ptr_eq(&before.shares, &after.shares), "by the same budgets");
         for number in 0..MAX_ENTRIES {
             let model = number.to_string();
-            with(rules, (None, None, &model, 0, 0), |facts| calls.insert(facts, &account));
+            with(rules, (None, None, &model, 0, 0), |request| cache.insert(request, &account));
         }
-        assert!(calls.table.len() <= MAX_ENTRIES);
-        calls.clear();
-        assert!(with(rules, (None, None, "1", 0, 0), |facts| calls.find(prices, facts, at(1)).is_none()));
+        assert!(cache.table.len() <= MAX_ENTRIES);
+        cache.clear();
+        assert!(with(rules, (None, None, "1", 0, 0), |request| cache.find(prices, request, at(1)).is_none()));
     }
 }

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_said_as_people_say_them() {
+    fn expiry_accepts_durations_dates_and_timestamps() {
         let now: Zoned = "2026-12-22T10:00:00+00:00[UTC]".parse().unwrap();
         #[rustfmt::skip]
         let rows = [

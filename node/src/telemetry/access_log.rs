@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_counts_before_it_is_kept() {
+    fn a_line_that_exceeds_the_buffer_limit_is_dropped() {
         let mut buffer = Vec::new();
         #[rustfmt::skip]
         let steps = [

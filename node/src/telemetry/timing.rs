@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pace_is_measured_between_tokens() {
+    fn time_per_token_is_measured_between_tokens() {
         let start = Instant::now();
         let at = |ms| Some(start + Duration::from_millis(ms));
         let timing = OutputTiming { first: at(100), last: at(500) };

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_are_known() {
+    fn only_recent_conversations_are_kept() {
         let conversations = Conversations::default();
         for number in 0..=2 * MAX_ENTRIES as u64 {
             conversations.record(&number.to_string(), number);

@@ -37,14 +37,14 @@ pub(crate) fn all() -> Vec<Recorded> {
     for (folder, path, backends) in FOLDERS {
         for (name, body) in golden(folder) {
             for backend in backends {
-                all.extend(both_ways(path, &body).map(|ask| (name.clone(), ask.header(TO, backend))));
+                all.extend(both_ways(path, &body).map(|request| (name.clone(), request.header(TO, backend))));
             }
         }
     }
     for (name, body) in golden("embeddings") {
-        let ask = TestRequest::post("/v1/embeddings", body);
+        let request = TestRequest::post("/v1/embeddings", body);
         for backend in ["openai", name.rsplit('/').next().unwrap()] {
-            all.push((name.clone(), ask.clone().header(TO, backend)));
+            all.push((name.clone(), request.clone().header(TO, backend)));
         }
     }
     all.extend(others());
@@ -78,15 +78,15 @@ fn both_ways(path: &str, body: &str) -> [TestRequest; 2] {
 /// Endpoints without golden files: one request each, and one as a stream where there is such a thing.
 fn others() -> Vec<Recorded> {
     let post = |path: &str, to: &str, body: Value| TestRequest::post(path, body.to_string()).header(TO, to);
-    let sound: &[u8] = &[7; 4_000];
-    let hear = [("model", "m"), ("language", "de")];
+    let audio: &[u8] = &[7; 4_000];
+    let transcription = [("model", "m"), ("language", "de")];
     let edit = [("model", "m"), ("prompt", "red"), ("n", "2")];
     let sent = |path, texts, file| form(path, texts, file).header(TO, "openai");
     let png: (&str, &[u8]) = ("image", b"\x89PNG\r\n\x1a\n and whatever follows");
     let once = json!({"model": "m", "prompt": "Once upon a time"});
     let image = json!({"model": "m", "prompt": "A red fish", "n": 2});
     let choice = json!({"type": "choice", "instructions": "What?", "criteria": {"fish": null, "bird": null}});
-    let said = json!([{"role": "user", "content": "How much is the fish?"}]);
+    let messages = json!([{"role": "user", "content": "How much is the fish?"}]);
     let parts = json!({"contents": [{"role": "user", "parts": [{"text": "How much?"}]}]});
     let all = [
         post("/v1/completions", "openai", once.clone()),
@@ -95,7 +95,7 @@ fn others() -> Vec<Recorded> {
         post("/v1/images/generations", "openai", image).streamed(),
         post("/v1/audio/speech", "openai", json!({"model": "m", "input": "How much?", "voice": "alloy"})),
         post("/v1/responses/input_tokens", "openai", json!({"model": "m", "input": "How much?"})),
-        post("/v1/messages/count_tokens", "anthropic", json!({"model": "m", "messages": said})),
+        post("/v1/messages/count_tokens", "anthropic", json!({"model": "m", "messages": messages})),
         post(&format!("{GEMINI}:countTokens"), "gemini", parts),
         post("/cohere/v2/rerank", "cohere", json!({"model": "m", "query": "fish", "documents": ["a", "b"]})),
         post(
@@ -103,10 +103,10 @@ fn others() -> Vec<Recorded> {
             "typesafe",
             json!({"model": "m", "state": "It swims.", "questions": {"what": choice}}),
         ),
-        sent("/v1/audio/transcriptions", &hear, ("file", sound)),
-        sent("/v1/audio/translations", &hear[..1], ("file", sound)),
+        sent("/v1/audio/transcriptions", &transcription, ("file", audio)),
+        sent("/v1/audio/translations", &transcription[..1], ("file", audio)),
         sent("/v1/images/edits", &edit, png),
         sent("/v1/images/variations", &edit[..1], png),
     ];
-    all.into_iter().map(|ask| (ask.path.clone(), ask)).collect()
+    all.into_iter().map(|request| (request.path.clone(), request)).collect()
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{answered, gateway, gateway_with, route, started};
+use super::{gateway, gateway_with, route, started, wait_for_status};
 use tollgate_harness::kubernetes::Kubernetes;
 use tollgate_harness::manifest::GATEWAY;
 use tollgate_harness::{Simulator, TestRequest, until};
@@ -33,7 +33,7 @@ async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
     let all = GATEWAY.to_owned() + SERVICE + &route("all", ("tollgate", "sim", "models"));
     slice(&kubernetes, "old", (old.port(), true)).await;
     kubernetes.apply(&all);
-    answered(&gateway.client, "sim", 200).await;
+    wait_for_status(&gateway.client, "sim", 200).await;
 
     // A rolling update: the new endpoint is ready, and the old one is terminating but still responds.
     slice(&kubernetes, "new", (new.port(), true)).await;
@@ -59,7 +59,7 @@ async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
     assert!(known.contains("models-new") && !known.contains("others"), "only what is referred to: {known}");
 
     slice(&kubernetes, "new", (new.port(), false)).await;
-    answered(&gateway.client, "sim", 502).await;
+    wait_for_status(&gateway.client, "sim", 502).await;
 }
 
 #[tokio::test]
@@ -77,35 +77,35 @@ async fn a_pool_is_followed_pod_by_pod_and_told_so() {
     let reference = "models, group: inference.networking.k8s.io, kind: InferencePool";
     let all = GATEWAY.to_owned() + &route("all", ("tollgate", "sim", reference)) + &pool("models");
     kubernetes.apply(&(all + &pool("unused")));
-    answered(&gateway.client, "sim", 502).await;
+    wait_for_status(&gateway.client, "sim", 502).await;
     let pod = |name: &str, app: &str| {
         format!(
             "---\napiVersion: v1\nkind: Pod\nmetadata: {{name: {name}, labels: {{app: {app}}}}}\nspec: {{containers: [{{name: c, image: i}}]}}\n"
         )
     };
     kubernetes.apply(&(pod("vllm-0", "vllm") + &pod("web-0", "web")));
-    let is = |status: &str| {
+    let set_ready = |status: &str| {
         let conditions = json!([{"type": "Ready", "status": status}]);
         let status = json!({"status": {"podIP": "127.0.0.1", "phase": "Running", "conditions": conditions}});
         let patch = status.to_string();
         kubernetes
             .kubectl(&["patch", "pod", "vllm-0", "--subresource=status", "--type=merge", "-p", &patch], "");
     };
-    is("True");
-    answered(&gateway.client, "sim", 200).await;
-    is("False");
-    answered(&gateway.client, "sim", 502).await;
+    set_ready("True");
+    wait_for_status(&gateway.client, "sim", 200).await;
+    set_ready("False");
+    wait_for_status(&gateway.client, "sim", 502).await;
 
-    let told = until("the pool's status", async || {
+    let parent = until("the pool's status", async || {
         let parents = kubernetes.object("inferencepool", "models")["status"]["parents"].take();
         parents.as_array().filter(|parents| parents.len() == 1).map(|parents| parents[0].clone())
     })
     .await;
     assert_eq!(
-        (&told["parentRef"]["name"], told["conditions"].as_array().unwrap().len()),
+        (&parent["parentRef"]["name"], parent["conditions"].as_array().unwrap().len()),
         (&json!("tollgate"), 2)
     );
-    assert!(told["conditions"].as_array().unwrap().iter().all(|one| one["status"] == "True"), "{told}");
+    assert!(parent["conditions"].as_array().unwrap().iter().all(|one| one["status"] == "True"), "{parent}");
     assert!(kubernetes.object("inferencepool", "unused")["status"].is_null());
     let known = gateway.admin_json("/v1/resources").await.to_string();
     assert!(known.contains("vllm-0") && !known.contains("web-0"), "{known}");
@@ -117,6 +117,6 @@ async fn a_service_that_may_not_be_looked_into_is_called_by_its_name() {
     let gateway = gateway_with(&kubernetes.kubeconfig_without_secrets()).await;
     kubernetes.apply(&(GATEWAY.to_owned() + SERVICE + &route("all", ("tollgate", "sim", "models"))));
     // The Service's DNS name does not resolve here.
-    answered(&gateway.client, "sim", 502).await;
+    wait_for_status(&gateway.client, "sim", 502).await;
     kubernetes.condition(("aiservicebackend", "models"), ("Accepted", "True")).await;
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{everything, gateway, started};
+use super::{base_manifest, gateway, started};
 use tollgate_harness::{Simulator, TestRequest, until};
 
 fn listener(name: &str, host: &str, more: &str) -> String {
@@ -39,18 +39,18 @@ async fn gateways_are_doors_of_their_own() {
     let finalized = ", finalizers: [aigateway.envoyproxy.io/finalizer]";
     kubernetes.apply(TEAMS);
     kubernetes.apply(
-        &(everything(&simulator)
+        &(base_manifest(&simulator)
             + &own_gateway("red", &listener("http", "red.test", of_red))
             + &own_gateway("twin", &listener("http", "red.test", ""))
             + &route("ours", "red", ("red", finalized))
             + &route("foreign", "blue", ("red", ""))
             + &route("stolen", "default", ("twin", ""))),
     );
-    let ask = async |host: &str, model: &str| {
+    let status_of = async |host: &str, model: &str| {
         gateway.send(&TestRequest::chat(model).header("host", host)).await.status
     };
     until("the route of a namespace with the label", async || {
-        (ask("red.test", "ours").await == 200).then_some(())
+        (status_of("red.test", "ours").await == 200).then_some(())
     })
     .await;
     for (host, model, status, why) in [
@@ -60,18 +60,19 @@ async fn gateways_are_doors_of_their_own() {
         ("red.test", "foreign", 404, "a namespace without the label"),
         ("red.test", "stolen", 404, "a Gateway that came too late for this host"),
     ] {
-        assert_eq!(ask(host, model).await, status, "{host} {model}: {why}");
+        assert_eq!(status_of(host, model).await, status, "{host} {model}: {why}");
     }
-    let condition = |object: &Value, says: &str| {
+    let condition = |object: &Value, condition_type: &str| {
         let mut all = object["status"]["listeners"][0]["conditions"].as_array().into_iter().flatten();
-        all.find(|one| one["type"] == says).map(|one| (one["status"].clone(), one["reason"].clone()))
+        all.find(|one| one["type"] == condition_type)
+            .map(|one| (one["status"].clone(), one["reason"].clone()))
     };
     until("a conflict to be reported", async || {
         let twins = ["red", "twin"].map(|name| condition(&kubernetes.object("gateway", name), "Conflicted"));
-        let mut told: Vec<_> =
+        let mut conflicts: Vec<_> =
             twins.into_iter().flatten().map(|(status, reason)| format!("{status}{reason}")).collect();
-        told.sort();
-        (told == ["\"False\"\"NoConflicts\"", "\"True\"\"HostnameConflict\""]).then_some(())
+        conflicts.sort();
+        (conflicts == ["\"False\"\"NoConflicts\"", "\"True\"\"HostnameConflict\""]).then_some(())
     })
     .await;
     let address = kubernetes.object("gateway", "red")["status"]["addresses"][0].take();
@@ -79,6 +80,6 @@ async fn gateways_are_doors_of_their_own() {
 
     // Another controller's finalizer keeps the object, but the route stops serving.
     kubernetes.kubectl(&["delete", "aigatewayroute", "ours", "-n", "red", "--wait=false"], "");
-    until("it to stop", async || (ask("red.test", "ours").await == 404).then_some(())).await;
-    assert_eq!(ask("other.test", "sim").await, 200);
+    until("it to stop", async || (status_of("red.test", "ours").await == 404).then_some(())).await;
+    assert_eq!(status_of("other.test", "sim").await, 200);
 }

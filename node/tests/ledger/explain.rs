@@ -4,7 +4,7 @@ use crate::ledger::{Company, chat, eventually};
 use tollgate_harness::until;
 
 #[tokio::test]
-async fn any_node_says_why_and_who_also_after_a_restart() {
+async fn explain_and_audit_work_on_any_node_after_a_restart() {
     let mut company = Company::start(&[]).await;
     let failed_over = company.call(1, &chat("alice", "shaky"), 200).await;
     company.call(1, &chat("alice", "assistant").streamed().simulate("cut@2"), 200).await;

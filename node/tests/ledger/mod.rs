@@ -24,8 +24,8 @@ impl Company {
     async fn start(more: &[(&str, &str)]) -> Self {
         let (simulator, parents) = (Simulator::start(&[]).await, Arc::new(Mutex::new(Vec::new())));
         let seen = Arc::clone(&parents);
-        let down = StubServer::start(move |asked| {
-            seen.lock().unwrap().extend(asked.header("traceparent").map(str::to_owned));
+        let down = StubServer::start(move |request| {
+            seen.lock().unwrap().extend(request.header("traceparent").map(str::to_owned));
             (503, "{}".to_owned())
         })
         .await;
@@ -45,26 +45,26 @@ impl Company {
         Self { cluster, _providers: (simulator, down), parents }
     }
 
-    fn node(&self, place: usize) -> &Gateway {
-        self.cluster.nodes[place].as_ref().unwrap()
+    fn node(&self, index: usize) -> &Gateway {
+        self.cluster.nodes[index].as_ref().unwrap()
     }
 
     /// Retries until the response has this status, because a busy machine may briefly leave the cluster without a
     /// leader.
-    async fn call(&self, place: usize, ask: &TestRequest, status: u16) -> TestResponse {
+    async fn call(&self, index: usize, request: &TestRequest, status: u16) -> TestResponse {
         until("an answer", async || {
-            Some(self.node(place).send(ask).await).filter(|answer| answer.status == status)
+            Some(self.node(index).send(request).await).filter(|response| response.status == status)
         })
         .await
     }
 }
 
-fn chat(who: &str, model: &str) -> TestRequest {
-    TestRequest::chat(model).with("max_tokens", 20).header("authorization", &format!("Bearer sk-{who}"))
+fn chat(consumer: &str, model: &str) -> TestRequest {
+    TestRequest::chat(model).with("max_tokens", 20).header("authorization", &format!("Bearer sk-{consumer}"))
 }
 
 /// A command's exit code, and what it printed with single spaces.
-async fn typed(node: &Gateway, command: &str) -> (i32, String) {
+async fn run_cli(node: &Gateway, command: &str) -> (i32, String) {
     let variables = [("TOLLGATE_ADMIN", &*node.admin.address.to_string()), ("USER", "zoë")];
     let (code, text) = Process::run(&command.split(' ').collect::<Vec<_>>(), &variables).await;
     (code, text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "))
@@ -74,7 +74,7 @@ async fn typed(node: &Gateway, command: &str) -> (i32, String) {
 async fn eventually(node: &Gateway, command: &str, words: &str) -> (i32, String) {
     let mut last = String::new();
     until(&format!("`{words}` from `{command}`"), async || {
-        let (code, text) = typed(node, command).await;
+        let (code, text) = run_cli(node, command).await;
         if std::mem::replace(&mut last, text.clone()) != text {
             println!("$ {command}\n{text}");
         }
@@ -87,11 +87,11 @@ async fn eventually(node: &Gateway, command: &str, words: &str) -> (i32, String)
 async fn receiver(refusals: usize) -> (StubServer, impl Fn() -> Vec<Value>) {
     let bodies = Arc::new(Mutex::new(Vec::<Value>::new()));
     let kept = Arc::clone(&bodies);
-    let desk = StubServer::start(move |asked| {
+    let server = StubServer::start(move |request| {
         let mut kept = kept.lock().unwrap();
-        kept.extend(serde_json::from_str(&asked.body).ok());
+        kept.extend(serde_json::from_str(&request.body).ok());
         (if kept.len() > refusals { 200 } else { 503 }, "{}".to_owned())
     })
     .await;
-    (desk, move || bodies.lock().unwrap().iter().skip(refusals).cloned().collect())
+    (server, move || bodies.lock().unwrap().iter().skip(refusals).cloned().collect())
 }

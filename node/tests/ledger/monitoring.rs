@@ -12,12 +12,12 @@ use tollgate_harness::skip::skip;
 use tollgate_harness::until;
 
 #[tokio::test]
-async fn each_crossing_is_one_warning_whoever_leads() {
-    let (hook, taken) = receiver(1).await;
+async fn each_threshold_warns_once_across_leader_changes() {
+    let (hook, received) = receiver(1).await;
     let mut company = Company::start(&[("TOLLGATE_BUDGET_WEBHOOK", &hook.url())]).await;
     let warned = async |budget: &str, want: &[u64]| {
         let all = until("warnings", async || {
-            let mut all: Vec<Value> = taken().into_iter().filter(|one| one["budget"] == budget).collect();
+            let mut all: Vec<Value> = received().into_iter().filter(|one| one["budget"] == budget).collect();
             all.dedup(); // If the leader fails during delivery, the warning is repeated with the same ID.
             (all.len() >= want.len()).then_some(all)
         })
@@ -43,7 +43,7 @@ async fn each_crossing_is_one_warning_whoever_leads() {
     eventually(company.node(0), &format!("apply -f {}", file.display()), "default/words").await;
     until("a refusal that lasts", async || {
         company.node(0).send(&chat("alice", "assistant")).await;
-        taken().iter().any(|one| one["budget"] == "default/words" && one["percent"] == 100).then_some(())
+        received().iter().any(|one| one["budget"] == "default/words" && one["percent"] == 100).then_some(())
     })
     .await;
     warned("default/words", &[50, 80, 100]).await;
@@ -51,15 +51,15 @@ async fn each_crossing_is_one_warning_whoever_leads() {
 
 #[tokio::test]
 async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
-    let (collector, taken) = receiver(0).await;
+    let (collector, received) = receiver(0).await;
     let company = Company::start(&[("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.url())]).await;
     let (trace, parent) = ("ab".repeat(16), "cd".repeat(8));
-    let ask = chat("alice", "shaky").header("traceparent", &format!("00-{trace}-{parent}-01"));
-    let tokens = company.call(0, &ask, 200).await.json()["usage"]["completion_tokens"].to_string();
+    let request = chat("alice", "shaky").header("traceparent", &format!("00-{trace}-{parent}-01"));
+    let tokens = company.call(0, &request, 200).await.json()["usage"]["completion_tokens"].to_string();
     let span = until("the span", async || {
         let spans =
             |body: Value| body["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap().clone();
-        taken().into_iter().flat_map(spans).find(|span| span["status"]["code"] == 0)
+        received().into_iter().flat_map(spans).find(|span| span["status"]["code"] == 0)
     })
     .await;
     assert_eq!(
@@ -80,8 +80,8 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
     company.call(0, &chat("bob", "assistant"), 200).await;
     let left =
         r#"tollgate_budget_left{budget="default/trial",bucket="everybody",unit="requests",kind="quota"} 9"#;
-    let told = until("what is left", async || {
-        Some(company.node(0).metrics().await).filter(|told| told.contains(left))
+    let exported = until("what is left", async || {
+        Some(company.node(0).metrics().await).filter(|exported| exported.contains(left))
     })
     .await;
     let words = |text: &str| -> Vec<String> {
@@ -93,17 +93,17 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
         include_str!("../../../deploy/monitoring/alerts.yaml"),
         include_str!("../../../deploy/monitoring/grafana.json")
     );
-    let (mut named, told) = (words(files), words(&told));
+    let (mut named, exported) = (words(files), words(&exported));
     named.retain(|word| word.starts_with("tollgate_") || word.starts_with("gen_ai_"));
     assert!(named.len() > 20);
     // In a month's first hour there is no forecast.
     let is_early = jiff::Timestamp::now().strftime("%d").to_string() == "01";
-    named.retain(|name| !(told.contains(name) || is_early && name == "tollgate_budget_forecast"));
+    named.retain(|name| !(exported.contains(name) || is_early && name == "tollgate_budget_forecast"));
     assert!(named.is_empty(), "no node exports {named:?}");
 }
 
 #[test]
-fn real_programs_take_what_three_nodes_tell() {
+fn real_programs_accept_the_output_of_three_nodes() {
     const NEEDS: &str = "python3, chromium, and either micromamba or prometheus and rclone 1.65 or newer";
     let (path, venv) = match search_path().and_then(|path| Ok((path, Venv::prepare("observed")?))) {
         Ok(found) => found,

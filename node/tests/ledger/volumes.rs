@@ -11,7 +11,7 @@ use tollgate_harness::{Gateway, until};
 
 const BY_TAG: &str = "ledger --group-by team,tag:app --csv";
 
-async fn questions(node: &Gateway) {
+async fn check_queries(node: &Gateway) {
     #[rustfmt::skip]
     let rows = [
         ("--consumer alice --group-by key",                   0, "default/alice laptop 2 "),
@@ -30,16 +30,16 @@ async fn questions(node: &Gateway) {
 }
 
 #[tokio::test]
-async fn volumes_answer_on_every_node_and_outlive_their_files() {
+async fn volumes_are_queryable_on_every_node_and_survive_file_loss() {
     let export = tempfile::tempdir().unwrap();
     let folder = export.path().to_str().unwrap();
     let mut company = Company::start(&[("TOLLGATE_LEDGER_EXPORT", folder)]).await;
     company.call(0, &chat("alice", "assistant").header("x-app", "=1+1"), 200).await;
     company.call(0, &chat("alice", "assistant").header("x-app", "mail"), 200).await;
     company.call(1, &chat("bob", "shaky"), 200).await;
-    questions(company.node(2)).await;
+    check_queries(company.node(2)).await;
     eventually(company.node(1), "volume close", " 0 rows in memory").await;
-    questions(company.node(2)).await;
+    check_queries(company.node(2)).await;
 
     // A late row is added next to the closed one, and a new leader closes it while the old leader is down.
     company.call(1, &chat("bob", "assistant"), 200).await;
@@ -60,10 +60,10 @@ async fn volumes_answer_on_every_node_and_outlive_their_files() {
         .unwrap()
         .unwrap()
         .path();
-    let whole = fs::read(&file).unwrap();
-    fs::write(&file, &whole[..whole.len() / 2]).unwrap();
+    let complete = fs::read(&file).unwrap();
+    fs::write(&file, &complete[..complete.len() / 2]).unwrap();
     eventually(company.node(other), "ledger --group-by user", "bob 2 ").await;
-    assert!(fs::read(&file).unwrap() == whole, "a damaged file is fetched again");
+    assert!(fs::read(&file).unwrap() == complete, "a damaged file is fetched again");
 
     until("the export", async || {
         let listed = company.node(other).admin_json("/v1/volumes").await;
@@ -82,7 +82,7 @@ async fn volumes_answer_on_every_node_and_outlive_their_files() {
 }
 
 #[tokio::test]
-async fn a_learner_fetches_on_demand_and_a_lost_volume_is_never_a_smaller_sum() {
+async fn a_learner_fetches_on_demand_and_reports_missing_volumes() {
     let mut company = Company::start(&[]).await;
     company.call(0, &chat("alice", "assistant"), 200).await;
     eventually(company.node(0), "ledger --group-by team", "search 1 ").await;
@@ -91,16 +91,16 @@ async fn a_learner_fetches_on_demand_and_a_lost_volume_is_never_a_smaller_sum() 
     for node in company.cluster.running() {
         eventually(node, "ledger --group-by team", "search 1 ").await;
     }
-    (0..3).for_each(|place| company.cluster.kill(place));
+    (0..3).for_each(|index| company.cluster.kill(index));
     let (volumes, backup) =
         (company.cluster.data(3).join("ledger/volumes"), company.cluster.data(3).join("backup"));
     assert_eq!(eventually(company.node(3), "node leave", "no other node has more than 0").await.0, 1);
     fs::rename(&volumes, &backup).unwrap();
-    let (whole, partial) = tokio::join!(
+    let (complete, partial) = tokio::join!(
         eventually(company.node(3), "ledger --replica", "lacks 1 volumes"),
         eventually(company.node(3), "ledger --replica --partial", "1 volumes are excluded"),
     );
-    assert_eq!((whole.0, partial.0), (1, 0));
+    assert_eq!((complete.0, partial.0), (1, 0));
     fs::rename(&backup, &volumes).unwrap();
     eventually(company.node(3), "ledger --replica --group-by team", "search 1 ").await;
 }

@@ -23,7 +23,7 @@ use super::messages::{
 
 /// How the picker responds.
 #[derive(Clone, Debug)]
-pub(crate) enum Says {
+pub(crate) enum Decision {
     Pick(String),
     Refuse(i32),
     Nothing,
@@ -32,8 +32,8 @@ pub(crate) enum Says {
 /// A running picker. It stops on drop.
 pub(crate) struct Picker {
     pub(crate) port: u16,
-    says: Arc<Mutex<Says>>,
-    heard: Arc<Mutex<Vec<ProcessingRequest>>>,
+    decision: Arc<Mutex<Decision>>,
+    received: Arc<Mutex<Vec<ProcessingRequest>>>,
     serving: JoinHandle<()>,
 }
 
@@ -41,8 +41,8 @@ impl Picker {
     pub(crate) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (says, heard) = (Arc::new(Mutex::new(Says::Nothing)), Arc::<Mutex<Vec<_>>>::default());
-        let shared = (Arc::clone(&says), Arc::clone(&heard));
+        let (decision, received) = (Arc::new(Mutex::new(Decision::Nothing)), Arc::<Mutex<Vec<_>>>::default());
+        let shared = (Arc::clone(&decision), Arc::clone(&received));
         let serving = tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
@@ -54,21 +54,21 @@ impl Picker {
                 });
             }
         });
-        Self { port, says, heard, serving }
+        Self { port, decision, received, serving }
     }
 
-    pub(crate) fn says(&self, what: Says) {
-        *self.says.lock().unwrap() = what;
+    pub(crate) fn set_decision(&self, what: Decision) {
+        *self.decision.lock().unwrap() = what;
     }
 
     /// Takes the messages received since the last call.
-    pub(crate) fn heard(&self) -> Vec<ProcessingRequest> {
-        std::mem::take(&mut *self.heard.lock().unwrap())
+    pub(crate) fn take_received(&self) -> Vec<ProcessingRequest> {
+        std::mem::take(&mut *self.received.lock().unwrap())
     }
 
     /// Checks for a matching message without removing it.
-    pub(crate) fn has_heard(&self, what: impl Fn(&ProcessingRequest) -> bool) -> bool {
-        self.heard.lock().unwrap().iter().any(what)
+    pub(crate) fn has_received(&self, what: impl Fn(&ProcessingRequest) -> bool) -> bool {
+        self.received.lock().unwrap().iter().any(what)
     }
 }
 
@@ -78,33 +78,37 @@ impl Drop for Picker {
     }
 }
 
-type Shared = (Arc<Mutex<Says>>, Arc<Mutex<Vec<ProcessingRequest>>>);
-type Answer = StreamBody<stream::BoxStream<'static, Result<Frame<Bytes>, Infallible>>>;
+type Shared = (Arc<Mutex<Decision>>, Arc<Mutex<Vec<ProcessingRequest>>>);
+type ResponseBody = StreamBody<stream::BoxStream<'static, Result<Frame<Bytes>, Infallible>>>;
 
 #[expect(clippy::unused_async, reason = "hyper wants a future")]
-async fn process((says, heard): Shared, request: Request<Incoming>) -> Result<Response<Answer>, Infallible> {
+async fn process(
+    (decision, received): Shared,
+    request: Request<Incoming>,
+) -> Result<Response<ResponseBody>, Infallible> {
     assert_eq!(request.uri().path(), PROCESS);
-    let (tell, told) = mpsc::unbounded_channel();
+    let (sender, receiver) = mpsc::unbounded_channel();
     let mut body = request.into_body();
     tokio::spawn(async move {
-        let (mut read, mut whole) = (BytesMut::new(), BytesMut::new());
+        let (mut read, mut full_body) = (BytesMut::new(), BytesMut::new());
         while let Some(Ok(frame)) = body.frame().await {
             read.extend_from_slice(&frame.into_data().unwrap_or_default());
             while let Some(message) = message(&mut read) {
-                heard.lock().unwrap().push(message.clone());
-                let Some(Told::RequestBody(piece)) = message.request else { continue };
-                whole.extend_from_slice(&piece.body);
-                if piece.end_of_stream {
-                    let says = says.lock().unwrap().clone();
-                    for said in answers(&says, whole.split().freeze()) {
-                        let _the_gateway_may_leave = tell.send(said);
+                received.lock().unwrap().push(message.clone());
+                let Some(Told::RequestBody(chunk)) = message.request else { continue };
+                full_body.extend_from_slice(&chunk.body);
+                if chunk.end_of_stream {
+                    let decision = decision.lock().unwrap().clone();
+                    for reply in responses(&decision, full_body.split().freeze()) {
+                        let _the_gateway_may_leave = sender.send(reply);
                     }
                 }
             }
         }
     });
-    let frames =
-        stream::unfold(told, |mut told| async { told.recv().await.map(|said| (Ok(framed(&said)), told)) });
+    let frames = stream::unfold(receiver, |mut receiver| async {
+        receiver.recv().await.map(|reply| (Ok(framed(&reply)), receiver))
+    });
     let response = Response::builder().header("content-type", "application/grpc");
     Ok(response.body(StreamBody::new(Box::pin(frames) as _)).unwrap())
 }
@@ -119,23 +123,23 @@ fn message(read: &mut BytesMut) -> Option<ProcessingRequest> {
     Some(ProcessingRequest::decode(read.split_to(length)).unwrap())
 }
 
-fn framed(said: &ProcessingResponse) -> Frame<Bytes> {
+fn framed(reply: &ProcessingResponse) -> Frame<Bytes> {
     let mut bytes = BytesMut::new();
     bytes.put_u8(0);
-    bytes.put_u32(u32::try_from(said.encoded_len()).unwrap());
-    said.encode(&mut bytes).unwrap();
+    bytes.put_u32(u32::try_from(reply.encoded_len()).unwrap());
+    reply.encode(&mut bytes).unwrap();
     Frame::data(bytes.freeze())
 }
 
-fn answers(says: &Says, body: Bytes) -> Vec<ProcessingResponse> {
-    let said = |response| ProcessingResponse { response: Some(response), dynamic_metadata: None };
-    match says {
-        Says::Nothing => Vec::new(),
-        Says::Refuse(code) => {
+fn responses(decision: &Decision, body: Bytes) -> Vec<ProcessingResponse> {
+    let reply = |response| ProcessingResponse { response: Some(response), dynamic_metadata: None };
+    match decision {
+        Decision::Nothing => Vec::new(),
+        Decision::Refuse(code) => {
             let status = Some(HttpStatus { code: *code });
-            vec![said(Said::Immediate(ImmediateResponse { status, ..ImmediateResponse::default() }))]
+            vec![reply(Said::Immediate(ImmediateResponse { status, ..ImmediateResponse::default() }))]
         }
-        Says::Pick(addresses) => {
+        Decision::Pick(addresses) => {
             let header = |key: &str, value: &str| HeaderValueOption {
                 header: Some(HeaderValue {
                     key: key.into(),
@@ -151,8 +155,8 @@ fn answers(says: &Says, body: Bytes) -> Vec<ProcessingResponse> {
             let body_mutation = Some(BodyMutation { mutation: Some(Mutation::Streamed(streamed)) });
             let body = CommonResponse { header_mutation: None, body_mutation };
             vec![
-                said(Said::RequestHeaders(PhaseResponse { response: Some(headers) })),
-                said(Said::RequestBody(PhaseResponse { response: Some(body) })),
+                reply(Said::RequestHeaders(PhaseResponse { response: Some(headers) })),
+                reply(Said::RequestBody(PhaseResponse { response: Some(body) })),
             ]
         }
     }

@@ -16,12 +16,12 @@ use tokio::task::{JoinHandle, JoinSet};
 /// A running server. It stops on drop.
 pub(crate) struct Server {
     pub(crate) port: u16,
-    seen: Arc<Seen>,
+    state: Arc<ServerState>,
     serving: JoinHandle<()>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct ServerState {
     waiting: Mutex<u32>,
     chats: Mutex<Vec<(HeaderMap, Value)>>,
 }
@@ -30,31 +30,31 @@ impl Server {
     pub(crate) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let seen = Arc::<Seen>::default();
-        let all = Arc::clone(&seen);
+        let state = Arc::<ServerState>::default();
+        let all = Arc::clone(&state);
         let serving = tokio::spawn(async move {
             let mut connections = JoinSet::new(); // Aborted with this task.
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let seen = Arc::clone(&all);
+                let state = Arc::clone(&all);
                 connections.spawn(async move {
-                    let answer = service_fn(|request| answer(Arc::clone(&seen), request));
+                    let service = service_fn(|request| respond(Arc::clone(&state), request));
                     let http = hyper::server::conn::http1::Builder::new();
-                    let _the_gateway_may_leave = http.serve_connection(TokioIo::new(stream), answer).await;
+                    let _the_gateway_may_leave = http.serve_connection(TokioIo::new(stream), service).await;
                 });
             }
         });
-        Self { port, seen, serving }
+        Self { port, state, serving }
     }
 
     /// Sets the queue length that the server reports.
-    pub(crate) fn is_busy(&self, waiting: u32) {
-        *self.seen.waiting.lock().unwrap() = waiting;
+    pub(crate) fn set_queue_length(&self, waiting: u32) {
+        *self.state.waiting.lock().unwrap() = waiting;
     }
 
     /// Takes the chat requests received since the last call.
     pub(crate) fn chats(&self) -> Vec<(HeaderMap, Value)> {
-        std::mem::take(&mut *self.seen.chats.lock().unwrap())
+        std::mem::take(&mut *self.state.chats.lock().unwrap())
     }
 }
 
@@ -64,16 +64,19 @@ impl Drop for Server {
     }
 }
 
-async fn answer(seen: Arc<Seen>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn respond(
+    state: Arc<ServerState>,
+    request: Request<Incoming>,
+) -> Result<Response<Full<Bytes>>, Infallible> {
     if request.method() == Method::GET {
-        let waiting = *seen.waiting.lock().unwrap();
+        let waiting = *state.waiting.lock().unwrap();
         let text = format!("vllm:num_requests_waiting{{model_name=\"m\"}} {waiting}\n");
         return Ok(Response::new(Full::from(text)));
     }
     let (head, body) = request.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
-    let asked = serde_json::from_slice(&body).unwrap();
-    seen.chats.lock().unwrap().push((head.headers, asked));
+    let parsed = serde_json::from_slice(&body).unwrap();
+    state.chats.lock().unwrap().push((head.headers, parsed));
     let message = json!({"role": "assistant", "content": "It is a cod."});
     let usage = json!({"prompt_tokens": 7, "completion_tokens": 5, "total_tokens": 12});
     let chat = json!({

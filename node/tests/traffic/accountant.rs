@@ -12,7 +12,7 @@ pub(crate) struct Limits {
 
 /// The number of requests served and the tokens spent.
 #[derive(Clone, Debug)]
-pub(crate) struct Books {
+pub(crate) struct Spending {
     pub(crate) limits: Limits,
     pub(crate) served: usize,
     /// Tokens by user.
@@ -21,7 +21,7 @@ pub(crate) struct Books {
 
 impl Limits {
     /// Chooses limits that some users exceed individually, and that all users eventually exceed together.
-    pub(crate) fn that_bind(requests: &[Request], users: usize) -> Self {
+    pub(crate) fn below_demand(requests: &[Request], users: usize) -> Self {
         let mut wanted = vec![0; users];
         for request in requests {
             wanted[request.user] += request.total();
@@ -32,29 +32,28 @@ impl Limits {
     }
 }
 
-impl Books {
+impl Spending {
     pub(crate) fn new(limits: Limits, users: usize) -> Self {
         Self { limits, served: 0, spent: vec![0; users] }
     }
 
     /// Returns the ideal accountant's result for these requests.
     pub(crate) fn ideal(requests: &[Request], limits: Limits, users: usize) -> Self {
-        let mut books = Self::new(limits, users);
+        let mut spending = Self::new(limits, users);
         for request in requests {
-            books.serve(request.user, request.total());
+            spending.serve(request.user, request.total());
         }
-        books
+        spending
     }
 
     /// Spends `tokens` if both budgets allow it, and returns whether they did.
     pub(crate) fn serve(&mut self, user: usize, tokens: u64) -> bool {
-        let has_room =
-            self.spent[user] + tokens <= self.limits.each && self.total() + tokens <= self.limits.all;
-        if has_room {
+        let fits = self.spent[user] + tokens <= self.limits.each && self.total() + tokens <= self.limits.all;
+        if fits {
             self.served += 1;
             self.spent[user] += tokens;
         }
-        has_room
+        fits
     }
 
     fn total(&self) -> u64 {

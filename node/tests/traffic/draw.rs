@@ -38,8 +38,8 @@ pub(crate) const KINDS: [Kind; 3] = [
 /// The maximum input length in tokens.
 const MAX_INPUT: f64 = 200_000.0;
 /// The maximum duration of a response in seconds, so that test clients do not time out.
-const LONGEST_ANSWER_S: u64 = 20;
-const IN_THE_TAIL: f64 = 0.02;
+const MAX_RESPONSE_SECS: u64 = 20;
+const TAIL_PROBABILITY: f64 = 0.02;
 const CAPS: [Option<u64>; 4] = [None, Some(4_096), Some(32_000), Some(64_000)];
 const STREAMED: f64 = 0.6;
 
@@ -70,28 +70,28 @@ pub(crate) struct Request {
 
 impl Request {
     /// Output tokens of the complete response, after applying the cap.
-    pub(crate) fn answer(&self) -> u64 {
+    pub(crate) fn capped_output(&self) -> u64 {
         self.cap.map_or(self.output, |cap| cap.min(self.output))
     }
 
     pub(crate) fn total(&self) -> u64 {
-        self.input + self.answer()
+        self.input + self.capped_output()
     }
 }
 
 /// Generates the plan's requests, sorted by arrival time.
 pub(crate) fn draw(plan: &Plan) -> Vec<Request> {
-    let mut dice = StdRng::seed_from_u64(plan.seed);
+    let mut rng = StdRng::seed_from_u64(plan.seed);
     let Kind { input, output, .. } = &KINDS[plan.kind];
-    let most_output = (plan.speed * LONGEST_ANSWER_S) as f64;
+    let max_output = (plan.speed * MAX_RESPONSE_SECS) as f64;
     let mut all: Vec<Request> = (0..plan.requests)
         .map(|_| Request {
-            at: Duration::from_secs_f64(dice.random::<f64>() * plan.seconds),
-            user: user(&mut dice, plan.users),
-            input: input.draw(&mut dice, MAX_INPUT),
-            output: output.draw(&mut dice, most_output),
-            cap: CAPS[dice.random_range(0..CAPS.len())],
-            is_streamed: dice.random::<f64>() < STREAMED,
+            at: Duration::from_secs_f64(rng.random::<f64>() * plan.seconds),
+            user: user(&mut rng, plan.users),
+            input: input.draw(&mut rng, MAX_INPUT),
+            output: output.draw(&mut rng, max_output),
+            cap: CAPS[rng.random_range(0..CAPS.len())],
+            is_streamed: rng.random::<f64>() < STREAMED,
         })
         .collect();
     all.sort_by_key(|request| request.at);
@@ -99,9 +99,9 @@ pub(crate) fn draw(plan: &Plan) -> Vec<Request> {
 }
 
 /// Picks a user by Zipf's law: user n sends 1/n as many requests as the first.
-fn user(dice: &mut StdRng, users: usize) -> usize {
+fn user(rng: &mut StdRng, users: usize) -> usize {
     let weight = |user: usize| 1.0 / (user + 1) as f64;
-    let mut left = dice.random::<f64>() * (0..users).map(weight).sum::<f64>();
+    let mut left = rng.random::<f64>() * (0..users).map(weight).sum::<f64>();
     (0..users)
         .find(|user| {
             left -= weight(*user);
@@ -111,10 +111,10 @@ fn user(dice: &mut StdRng, users: usize) -> usize {
 }
 
 impl Length {
-    fn draw(&self, dice: &mut StdRng, most: f64) -> u64 {
-        let mut unit = || 1.0 - dice.random::<f64>(); // Above 0.
+    fn draw(&self, rng: &mut StdRng, max: f64) -> u64 {
+        let mut unit = || 1.0 - rng.random::<f64>(); // Above 0.
         let normal = (-2.0 * unit().ln()).sqrt() * (TAU * unit()).cos();
-        let tail = if unit() < IN_THE_TAIL { unit().powf(-1.0 / 1.5) } else { 1.0 };
-        (self.median * (self.sigma * normal).exp() * tail).clamp(1.0, most) as u64
+        let tail = if unit() < TAIL_PROBABILITY { unit().powf(-1.0 / 1.5) } else { 1.0 };
+        (self.median * (self.sigma * normal).exp() * tail).clamp(1.0, max) as u64
     }
 }

@@ -16,9 +16,9 @@ use tollgate_harness::Process;
 use tollgate_harness::kubernetes::{Kubernetes, NEEDS};
 
 /// The API server wrongly accepts an empty list for a string field with a format, and the value is unusable.
-const OWN_SLIPS: [&str; 2] = ["/spec/rules/0/modelsCreatedAt: []", "/spec/apiKeys/0/notAfter: []"];
+const API_SERVER_QUIRKS: [&str; 2] = ["/spec/rules/0/modelsCreatedAt: []", "/spec/apiKeys/0/notAfter: []"];
 /// Number of concurrent requests.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
 #[tokio::test]
 async fn we_take_what_an_api_server_takes_and_nothing_else() {
@@ -27,7 +27,7 @@ async fn we_take_what_an_api_server_takes_and_nothing_else() {
         Err(reason) => return skip::skip("kubernetes::verdicts", &reason, NEEDS),
     };
     let client = kubernetes.client().await;
-    let mut disputed = Vec::new();
+    let mut mismatches = Vec::new();
     for (plural, version, bases) in objects::all() {
         let definition = definition(&kubernetes, plural);
         let spec = &definition["spec"];
@@ -46,29 +46,32 @@ async fn we_take_what_an_api_server_takes_and_nothing_else() {
             bases.iter().flat_map(|base| mutants::mutants(&object(base), schema)).collect();
         let theirs: Vec<Result<(), String>> = stream::iter(&all)
             .map(|one| verdict(&client, &path, &one.object))
-            .buffered(AT_ONCE)
+            .buffered(CONCURRENCY)
             .collect()
             .await;
 
-        let taken = theirs.iter().filter(|verdict| verdict.is_ok()).count();
-        println!("{plural} {version}: {} objects, {taken} accepted", all.len());
-        assert!(taken > 5 && theirs[0].is_ok(), "{plural} {version}: {:?}", theirs[0]);
-        let other = all.iter().zip(&theirs).filter(|(mutant, _)| !OWN_SLIPS.contains(&mutant.done.as_str()));
+        let accepted = theirs.iter().filter(|verdict| verdict.is_ok()).count();
+        println!("{plural} {version}: {} objects, {accepted} accepted", all.len());
+        assert!(accepted > 5 && theirs[0].is_ok(), "{plural} {version}: {:?}", theirs[0]);
+        let other = all
+            .iter()
+            .zip(&theirs)
+            .filter(|(mutant, _)| !API_SERVER_QUIRKS.contains(&mutant.description.as_str()));
         for (mutant, theirs) in other {
             let ours = our_verdict(&mutant.object);
             if ours.is_ok() != theirs.is_ok() {
-                disputed.push(format!(
+                mismatches.push(format!(
                     "{plural} {version} {}\n  they: {theirs:?}\n  we:   {ours:?}",
-                    mutant.done
+                    mutant.description
                 ));
             }
         }
-        let said: String = theirs.iter().filter_map(|verdict| verdict.as_ref().err().cloned()).collect();
+        let output: String = theirs.iter().filter_map(|verdict| verdict.as_ref().err().cloned()).collect();
         for message in messages(schema) {
-            assert!(said.contains(&message), "{plural} {version}: no object broke the rule `{message}`");
+            assert!(output.contains(&message), "{plural} {version}: no object broke the rule `{message}`");
         }
     }
-    assert!(disputed.is_empty(), "{} verdicts differ:\n{}", disputed.len(), disputed.join("\n"));
+    assert!(mismatches.is_empty(), "{} verdicts differ:\n{}", mismatches.len(), mismatches.join("\n"));
 }
 
 /// The CLI reports the same verdicts as the library.
@@ -81,15 +84,15 @@ async fn the_command_refuses_what_a_rule_forbids() {
              window: {window}}}\n"
         )
     };
-    for (window, code, says) in [
+    for (window, code, expected) in [
         ("{every: day}", 0, ""),
         ("{every: day, lifetime: true}", 1, "spec.window"),
         ("{every: dya}", 1, "dya"),
     ] {
         let file = folder.path().join("budget.yaml");
         std::fs::write(&file, budget(window)).unwrap();
-        let (ended, said) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
-        assert!(ended == code && said.contains(says), "{window}: {ended} {said}");
+        let (exit_code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
+        assert!(exit_code == code && output.contains(expected), "{window}: {exit_code} {output}");
     }
 }
 

@@ -4,51 +4,51 @@
 use serde_json::{Map, Value, json};
 
 /// Lists with a larger `maxItems` are not tested at their bound. A shorter list covers that kind of bound.
-const LONGEST_LIST: u64 = 200;
+const MAX_LIST_LEN: u64 = 200;
 /// The longest string bound that is tested.
-const LONGEST_TEXT: u64 = 5_000;
+const MAX_STRING_LEN: u64 = 5_000;
 
 /// A mutated object and a description of the mutation.
 pub(crate) struct Mutant {
-    pub(crate) done: String,
+    pub(crate) description: String,
     pub(crate) object: Value,
 }
 
 /// Returns the unchanged object, followed by all its mutants.
 pub(crate) fn mutants(object: &Value, schema: &Value) -> Vec<Mutant> {
-    let mut all = vec![Mutant { done: "nothing".to_owned(), object: object.clone() }];
+    let mut all = vec![Mutant { description: "nothing".to_owned(), object: object.clone() }];
     let spec = &schema["properties"]["spec"];
     walk(&object["spec"], spec, "/spec", &mut |pointer, change| {
         let mut changed = object.clone();
-        let done = format!("{pointer}: {}", brief(change.as_ref()));
+        let description = format!("{pointer}: {}", brief(change.as_ref()));
         match change {
             Some(value) => *changed.pointer_mut(pointer).unwrap() = value,
             None => remove(&mut changed, pointer),
         }
-        all.push(Mutant { done, object: changed });
+        all.push(Mutant { description, object: changed });
     });
     all
 }
 
 /// Receives each mutation: a JSON pointer and the new value, or `None` to remove the field.
-type Take<'a> = &'a mut dyn FnMut(&str, Option<Value>);
+type Emit<'a> = &'a mut dyn FnMut(&str, Option<Value>);
 
-fn walk(value: &Value, schema: &Value, pointer: &str, take: Take<'_>) {
-    for other in changed(value, schema) {
-        take(pointer, Some(other));
+fn walk(value: &Value, schema: &Value, pointer: &str, emit: Emit<'_>) {
+    for other in replacements(value, schema) {
+        emit(pointer, Some(other));
     }
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
                 let inner = schema["properties"].get(name).unwrap_or(&schema["additionalProperties"]);
                 let pointer = format!("{pointer}/{}", name.replace('~', "~0").replace('/', "~1"));
-                take(&pointer, None);
-                walk(value, inner, &pointer, take);
+                emit(&pointer, None);
+                walk(value, inner, &pointer, emit);
             }
         }
         Value::Array(items) => {
-            for (place, value) in items.iter().enumerate() {
-                walk(value, &schema["items"], &format!("{pointer}/{place}"), take);
+            for (index, value) in items.iter().enumerate() {
+                walk(value, &schema["items"], &format!("{pointer}/{index}"), emit);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
@@ -56,7 +56,7 @@ fn walk(value: &Value, schema: &Value, pointer: &str, take: Take<'_>) {
 }
 
 /// Returns valid and invalid replacements for `value`.
-fn changed(value: &Value, schema: &Value) -> Vec<Value> {
+fn replacements(value: &Value, schema: &Value) -> Vec<Value> {
     let mut others =
         vec![Value::Null, json!(true), json!(false), json!(7), json!("text"), json!([]), json!({})];
     match value {
@@ -72,8 +72,8 @@ fn changed(value: &Value, schema: &Value) -> Vec<Value> {
 fn texts(schema: &Value) -> impl Iterator<Item = String> {
     let choices = schema["enum"].as_array().into_iter().flatten();
     let choices: Vec<String> = choices.map(|one| one.as_str().unwrap_or_default().to_owned()).collect();
-    let most = schema["maxLength"].as_u64().unwrap_or(LONGEST_TEXT).min(LONGEST_TEXT);
-    let long = [most, most + 1].map(|length| "x".repeat(usize::try_from(length).unwrap()));
+    let max = schema["maxLength"].as_u64().unwrap_or(MAX_STRING_LEN).min(MAX_STRING_LEN);
+    let long = [max, max + 1].map(|length| "x".repeat(usize::try_from(length).unwrap()));
     let odd = [
         "",
         " ",
@@ -95,8 +95,8 @@ fn texts(schema: &Value) -> impl Iterator<Item = String> {
 
 fn numbers(schema: &Value) -> impl Iterator<Item = Value> {
     let bound = |name: &str| schema[name].as_i64();
-    let at = [bound("minimum"), bound("minimum").map(|least| least - 1), bound("maximum")];
-    let beyond = bound("maximum").map(|most| most + 1);
+    let at = [bound("minimum"), bound("minimum").map(|min| min - 1), bound("maximum")];
+    let beyond = bound("maximum").map(|max| max + 1);
     let wide = [json!(0), json!(-1), json!(1.5), json!(5_000_000_000_i64)];
     at.into_iter().chain([beyond]).flatten().map(Value::from).chain(wide)
 }
@@ -104,15 +104,15 @@ fn numbers(schema: &Value) -> impl Iterator<Item = Value> {
 fn lists(items: &[Value], schema: &Value) -> Vec<Value> {
     let Some(first) = items.first() else { return Vec::new() };
     let mut others = vec![json!([first]), json!([first, first])];
-    let most = schema["maxItems"].as_u64().filter(|most| *most <= LONGEST_LIST);
-    for length in most.into_iter().flat_map(|most| [most, most + 1]) {
-        others.push((0..length).map(|number| told_apart(first, schema, number)).collect());
+    let max = schema["maxItems"].as_u64().filter(|max| *max <= MAX_LIST_LEN);
+    for length in max.into_iter().flat_map(|max| [max, max + 1]) {
+        others.push((0..length).map(|number| unique_copy(first, schema, number)).collect());
     }
     others
 }
 
 /// Copies `first`, appending `number` to the fields that must be unique in the list.
-fn told_apart(first: &Value, schema: &Value, number: u64) -> Value {
+fn unique_copy(first: &Value, schema: &Value, number: u64) -> Value {
     let mut item = first.clone();
     let keys: Vec<&str> = match schema["x-kubernetes-list-map-keys"].as_array() {
         Some(keys) => keys.iter().filter_map(Value::as_str).collect(),
@@ -142,24 +142,24 @@ fn objects(fields: &Map<String, Value>, schema: &Value) -> Vec<Value> {
     let mut others = vec![with("nonsense", json!(1))];
     if let Some(known) = schema["properties"].as_object() {
         let absent = known.iter().filter(|(name, _)| !fields.contains_key(*name));
-        others.extend(absent.map(|(name, schema)| with(name, least(schema))));
+        others.extend(absent.map(|(name, schema)| with(name, minimal_value(schema))));
     }
-    let most = schema["maxProperties"].as_u64().filter(|_| schema["additionalProperties"].is_object());
-    for count in most.into_iter().flat_map(|most| [most, most + 1]) {
+    let max = schema["maxProperties"].as_u64().filter(|_| schema["additionalProperties"].is_object());
+    for count in max.into_iter().flat_map(|max| [max, max + 1]) {
         others.push((0..count).map(|number| (format!("k{number}"), json!("v"))).collect());
     }
     others
 }
 
 /// Returns the minimal value that satisfies a schema, ignoring rules and patterns.
-fn least(schema: &Value) -> Value {
+fn minimal_value(schema: &Value) -> Value {
     let required = || schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str);
     match schema["type"].as_str() {
         Some("object") => {
-            let fields = required().map(|name| (name.to_owned(), least(&schema["properties"][name])));
+            let fields = required().map(|name| (name.to_owned(), minimal_value(&schema["properties"][name])));
             Value::Object(fields.collect())
         }
-        Some("array") => json!([least(&schema["items"])]),
+        Some("array") => json!([minimal_value(&schema["items"])]),
         Some("boolean") => json!(true),
         Some("integer" | "number") => schema.get("minimum").cloned().unwrap_or(json!(1)),
         Some(_) | None => schema["enum"].get(0).cloned().unwrap_or(json!("x")),

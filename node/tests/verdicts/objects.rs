@@ -75,14 +75,14 @@ fn mcp_routes() -> Vec<Value> {
         "target": {"tools": [{"backend": "one", "tool": "t"}]}}]);
     let with = |backend: Value| json!({"parentRefs": parents, "backendRefs": [backend]});
     let selects = |selector: Value| with(json!({"name": "one", "toolSelector": selector}));
-    let shows = |key: Value| with(json!({"name": "one", "securityPolicy": {"apiKey": key}}));
+    let with_api_key = |key: Value| with(json!({"name": "one", "securityPolicy": {"apiKey": key}}));
     let secures = |policy: Value| json!({"parentRefs": parents, "backendRefs": [{"name": "one"}], "securityPolicy": policy});
     let signed_by = |keys: Value| {
         secures(
             json!({"oauth": {"issuer": "https://a.example", "protectedResourceMetadata": metadata, "jwks": keys}}),
         )
     };
-    let proves = |token: Value| {
+    let with_jwt = |token: Value| {
         secures(json!({"oauth": oauth, "authorization": {"rules": [{"source": {"jwt": token}}]}}))
     };
     vec![
@@ -106,9 +106,9 @@ fn mcp_routes() -> Vec<Value> {
         selects(json!({})),
         selects(json!({"include": ["a"], "includeRegex": ["a"]})),
         selects(json!({"exclude": ["a"], "excludeRegex": ["a"]})),
-        shows(json!({"inline": "k", "queryParam": "key"})),
-        shows(json!({"inline": "k", "secretRef": {"name": "s"}})),
-        shows(json!({"inline": "k", "queryParam": "key", "header": "x-key"})),
+        with_api_key(json!({"inline": "k", "queryParam": "key"})),
+        with_api_key(json!({"inline": "k", "secretRef": {"name": "s"}})),
+        with_api_key(json!({"inline": "k", "queryParam": "key", "header": "x-key"})),
         secures(json!({"authorization": {"rules": rules}})),
         exchanges(json!({"clientAssertionJWT": signed})),
         exchanges(json!({"clientAssertionJWT": signed, "secretRef": {"name": "s"}})),
@@ -118,8 +118,8 @@ fn mcp_routes() -> Vec<Value> {
         ),
         signed_by(json!({})),
         signed_by(json!({"localJWKS": {"type": "Inline"}})),
-        proves(json!({})),
-        proves(json!({"claims": [{"name": "scope", "values": ["a"]}]})),
+        with_jwt(json!({})),
+        with_jwt(json!({"claims": [{"name": "scope", "values": ["a"]}]})),
     ]
 }
 
@@ -253,8 +253,8 @@ fn budgets() -> Vec<Value> {
 fn prices() -> Vec<Value> {
     let tokens = json!({"input": "1.25", "output": "10", "cachedInput": "0.1", "cacheCreationInput": "2", "reasoning": "10"});
     let long = json!([{"overInputTokens": 200_000, "perMillionTokens": tokens}]);
-    let price = |who: &str, value: Value| {
-        json!({"models": ["m"], who: value, "perMillionTokens": tokens, "perRequest": "0.01", "notBefore": "2026-01-01",
+    let price = |field: &str, value: Value| {
+        json!({"models": ["m"], field: value, "perMillionTokens": tokens, "perRequest": "0.01", "notBefore": "2026-01-01",
             "notAfter": "2027-01-01", "tiers": long, "perThousandCalls": {"webSearch": "10"}, "serviceTiers": [
                 {"name": "flex", "factor": "0.5"}, {"name": "priority", "perMillionTokens": tokens, "tiers": long}]})
     };

@@ -160,18 +160,18 @@ impl Breaker {
 mod tests {
     use super::*;
 
-    enum Do {
+    enum Step {
         Fail(u32),
         Succeed,
-        Rest(u64),
+        Pause(u64),
         Probe(bool),
-        Doubt(u64),
+        MarkSuspect(u64),
     }
-    use Do::{Doubt, Fail, Probe, Rest, Succeed};
+    use Step::{Fail, MarkSuspect, Pause, Probe, Succeed};
 
     #[test]
     #[rustfmt::skip]
-    fn opens_rests_probes_and_closes() {
+    fn opens_cools_down_probes_and_closes() {
         let steps = [
             // at    what         health after        why
             (     0, Fail(4),     Health::Closed),   // four in a row may be chance
@@ -188,15 +188,15 @@ mod tests {
             ( 6_007, Fail(30),    Health::Open),     // the cooldown is short again after a success, however many fail at once
             ( 8_006, Probe(false),Health::Open),
             ( 8_007, Succeed,     Health::Closed),   // a late success closes too
-            ( 8_008, Rest(500),   Health::Paused),
-            ( 8_508, Rest(0),     Health::Closed),
-            ( 8_510, Doubt(9_000), Health::Suspect),  // reported by peers, but still usable
+            ( 8_008, Pause(500),   Health::Paused),
+            ( 8_508, Pause(0),     Health::Closed),
+            ( 8_510, MarkSuspect(9_000), Health::Suspect),  // reported by peers, but still usable
             ( 8_511, Succeed,     Health::Closed),   // a success clears it
-            ( 8_512, Doubt(9_000), Health::Suspect),
+            ( 8_512, MarkSuspect(9_000), Health::Suspect),
             ( 8_513, Fail(1),     Health::Open),     // one failure confirms it
             (10_513, Probe(true), Health::Open),
             (10_514, Succeed,     Health::Closed),
-            (10_515, Doubt(11_000), Health::Suspect),
+            (10_515, MarkSuspect(11_000), Health::Suspect),
             (11_000, Fail(4),     Health::Closed),   // an expired report is ignored
         ];
         let breaker = Breaker::default();
@@ -204,8 +204,8 @@ mod tests {
             match what {
                 Fail(times) => (0..times).for_each(|_| breaker.record_failure(at_ms)),
                 Succeed => breaker.record_success(),
-                Rest(pause_ms) => breaker.pause(at_ms, pause_ms),
-                Doubt(until_ms) => breaker.mark_suspect(until_ms),
+                Pause(pause_ms) => breaker.pause(at_ms, pause_ms),
+                MarkSuspect(until_ms) => breaker.mark_suspect(until_ms),
                 Probe(got) => assert_eq!(breaker.probe(at_ms), got, "row {row}"),
             }
             assert_eq!(breaker.check(at_ms), health, "row {row}");
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn rests_are_bounded() {
+    fn cooldowns_are_bounded() {
         let breaker = Breaker::default();
         breaker.pause(0, u64::MAX / 2);
         assert_eq!(breaker.check(MAX_COOLDOWN_MS - 1), Health::Paused);

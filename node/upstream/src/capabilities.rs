@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_refused_is_remembered() {
+    fn rejected_features_are_remembered() {
         let learned = Capabilities::default();
         assert_eq!(
             (learned.rejected_additions(), learned.streaming_support()),

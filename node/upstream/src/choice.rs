@@ -82,21 +82,21 @@ fn pick(
 mod tests {
     use super::*;
 
-    const fn standing(priority: u32, weight: u32, readiness: Readiness, tried: bool) -> CandidateState {
+    const fn candidate(priority: u32, weight: u32, readiness: Readiness, tried: bool) -> CandidateState {
         CandidateState { priority, distance: Distance::Far, weight, readiness, tried }
     }
 
     #[test]
     fn priority_first_then_weight_then_whatever_is_left() {
         use Readiness::{Paused, Ready, Suspect, Unhealthy};
-        const A: CandidateState = standing(0, 3, Ready, false);
-        const B: CandidateState = standing(0, 1, Ready, false);
-        const BROKEN: CandidateState = standing(0, 3, Unhealthy, false);
-        const RESTING: CandidateState = standing(0, 3, Paused, false);
-        const TRIED: CandidateState = standing(0, 3, Ready, true);
-        const DOUBTED: CandidateState = standing(0, 3, Suspect, false);
-        const NEVER: CandidateState = standing(0, 0, Ready, false);
-        const LATER: CandidateState = standing(1, 1, Ready, false);
+        const A: CandidateState = candidate(0, 3, Ready, false);
+        const B: CandidateState = candidate(0, 1, Ready, false);
+        const BROKEN: CandidateState = candidate(0, 3, Unhealthy, false);
+        const RESTING: CandidateState = candidate(0, 3, Paused, false);
+        const TRIED: CandidateState = candidate(0, 3, Ready, true);
+        const DOUBTED: CandidateState = candidate(0, 3, Suspect, false);
+        const NEVER: CandidateState = candidate(0, 0, Ready, false);
+        const LATER: CandidateState = candidate(1, 1, Ready, false);
         let near = |one| CandidateState { distance: Distance::Region, ..one };
         let cases: [(&[CandidateState], u32, Option<usize>, &str); 19] = [
             (&[A, near(B)], 0, Some(1), "the nearest, whatever its weight"),
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn weights_split_traffic() {
-        let ready = |weight| standing(0, weight, Readiness::Ready, false);
+        let ready = |weight| candidate(0, weight, Readiness::Ready, false);
         let candidates = [ready(3), ready(1)];
         let mut counts = [0_u32; 2];
         for step in 0..4_000_u32 {

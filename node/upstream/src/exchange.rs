@@ -120,7 +120,7 @@ mod tests {
 
     use super::*;
 
-    fn made(algorithm: &str, key: &str) -> Result<String, String> {
+    fn signed_token(algorithm: &str, key: &str) -> Result<String, String> {
         let (issuer, subject) = ("https://us".to_owned(), "gateway".to_owned());
         let (key, algorithm) = (Sensitive::new(key), algorithm.to_owned());
         let actor = Actor::Signed { issuer, subject, key, algorithm, lifetime: Duration::from_mins(10) };
@@ -128,8 +128,8 @@ mod tests {
     }
 
     #[test]
-    fn who_acts_says_so_and_signs_it() {
-        let token = made("HS256", "s3cret").unwrap();
+    fn actor_tokens_have_claims_and_a_valid_signature() {
+        let token = signed_token("HS256", "s3cret").unwrap();
         let (text, signature) = token.rsplit_once('.').unwrap();
         let key = hmac::Key::new(hmac::HMAC_SHA256, b"s3cret");
         hmac::verify(&key, text.as_bytes(), &BASE64.decode(signature).unwrap()).unwrap();
@@ -143,12 +143,14 @@ mod tests {
         let document = EcdsaKeyPair::generate_pkcs8(curve, &random).unwrap();
         let pair = EcdsaKeyPair::from_pkcs8(curve, document.as_ref(), &random).unwrap();
         let pem = base64::prelude::BASE64_STANDARD.encode(document.as_ref());
-        let token =
-            made("ES256", &format!("-----BEGIN PRIVATE KEY-----\n{pem}\n-----END PRIVATE KEY-----\n"))
-                .unwrap();
+        let token = signed_token(
+            "ES256",
+            &format!("-----BEGIN PRIVATE KEY-----\n{pem}\n-----END PRIVATE KEY-----\n"),
+        )
+        .unwrap();
         let (text, signature) = token.rsplit_once('.').unwrap();
         let public = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, pair.public_key().as_ref());
         public.verify(text.as_bytes(), &BASE64.decode(signature).unwrap()).unwrap();
-        assert!(made("RS256", "no key").unwrap_err().contains("PKCS #8"));
+        assert!(signed_token("RS256", "no key").unwrap_err().contains("PKCS #8"));
     }
 }

@@ -111,7 +111,7 @@ mod tests {
     use super::error_detail;
 
     #[test]
-    fn only_what_is_an_error_is_told() {
+    fn only_error_fields_are_reported() {
         #[rustfmt::skip]
         let cases = [
             // body                                                                       expected
@@ -122,8 +122,8 @@ mod tests {
             ("client_secret=s3cret was wrong",                                            ""),
             ("[1]",                                                                       ""),
         ];
-        for (body, told) in cases {
-            assert_eq!(error_detail(body, None), told, "{body}");
+        for (body, expected) in cases {
+            assert_eq!(error_detail(body, None), expected, "{body}");
         }
         assert_eq!(error_detail("no keys today", Some("no keys today")), ": no keys today");
     }

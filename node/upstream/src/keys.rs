@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_used_that_does_not_rest() {
+    fn the_least_used_unpaused_key_is_chosen() {
         let keys = ApiKeyPool::new(&[key(1, "a"), key(2, "b"), key(3, "c")], None);
         let choose = |now_ms| keys.choose("m", now_ms).unwrap();
         let [first, second, third] = [choose(0), choose(0), choose(0)];
@@ -199,12 +199,12 @@ mod tests {
     }
 
     #[test]
-    fn an_edit_costs_no_key_its_standing() {
+    fn unchanged_keys_keep_their_state_after_an_edit() {
         let before = ApiKeyPool::new(&[key(1, "a"), key(2, "b")], None);
         before.choose("m", 0).unwrap().record_rejection(0, 1_000);
         let after = ApiKeyPool::new(&[key(1, "a"), key(2, "new")], Some(&before));
-        let standings: Vec<_> = after.stats(0).map(|key| (key.number, key.requests, key.pause_ms)).collect();
-        assert_eq!(standings, [(1, 1, 1_000), (2, 0, 0)]);
+        let states: Vec<_> = after.stats(0).map(|key| (key.number, key.requests, key.pause_ms)).collect();
+        assert_eq!(states, [(1, 1, 1_000), (2, 0, 0)]);
     }
 
     #[test]

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_are_read_as_clients_read_them() {
+    fn retry_after_headers_are_parsed() {
         let cases: [(&str, &str, Option<u64>); 6] = [
             ("retry-after", "2", Some(2_000)),
             ("retry-after-ms", "250", Some(250)),

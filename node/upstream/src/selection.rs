@@ -83,8 +83,8 @@ impl<'u> EndpointSelection<'u> {
         match Box::pin(Self::by_picker(upstream, picker, now_ms, request)).await {
             Ok(selection) => Ok(selection),
             Err(PickError::Refused { status, body }) => Err(SelectionError::PickerRefused { status, body }),
-            Err(PickError::Unavailable(why)) => {
-                tracing::warn!(%why, "the endpoint picker failed");
+            Err(PickError::Unavailable(reason)) => {
+                tracing::warn!(why = %reason, "the endpoint picker failed");
                 match when_silent {
                     PickerFailureMode::FailOpen => Self::by_load(
                         upstream,

@@ -90,10 +90,10 @@ impl Writer {
     pub fn checkpoint(&mut self, state: &JournalState, out: &mut Vec<u8>) -> Result<(), TooLong> {
         let entries = state.entries();
         let chunks = entries.chunks(ENTRIES_PER_CHUNK);
-        let mut pieces_left = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
+        let mut chunks_left = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
         for chunk in chunks {
-            pieces_left -= 1;
-            self.append(&Record::Checkpoint { pieces_left, entries: chunk.to_vec() }, out)?;
+            chunks_left -= 1;
+            self.append(&Record::Checkpoint { chunks_left, entries: chunk.to_vec() }, out)?;
         }
         Ok(())
     }

@@ -84,7 +84,7 @@ pub enum Record<'a> {
     /// One chunk of the state carried over from earlier files. Every file except the first starts with a checkpoint.
     Checkpoint {
         /// The number of chunks that follow.
-        pieces_left: u32,
+        chunks_left: u32,
         /// The entries of this chunk.
         entries: Vec<CheckpointEntry>,
     },
@@ -119,7 +119,7 @@ pub enum FundingSource {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
     /// The source.
-    pub place: FundingSource,
+    pub source: FundingSource,
     /// The amount.
     pub spent: Spent,
 }

@@ -33,7 +33,7 @@ fn key(model: &str) -> RowKey {
 }
 
 fn part(place: FundingSource, leased: u64, overrun: u64) -> Part {
-    Part { place, spent: Spent { leased, overrun } }
+    Part { source: place, spent: Spent { leased, overrun } }
 }
 
 fn reserved(hold: u64, parts: &[Part], model: &str) -> Record<'static> {
@@ -59,13 +59,13 @@ fn sent(sequence: u64, rows: &[(&str, u64, u64)]) -> Record<'static> {
 }
 
 /// The rows in the form that `sent` takes.
-fn said(rows: &RowsByKey) -> Vec<(&str, u64, u64)> {
+fn row_tuples(rows: &RowsByKey) -> Vec<(&str, u64, u64)> {
     let rows = sorted(rows).into_iter();
     rows.map(|(key, row)| (key.model.as_str(), row.requests, row.usage.output)).collect()
 }
 
 /// A session with one record of every kind.
-fn life() -> Vec<Record<'static>> {
+fn session_records() -> Vec<Record<'static>> {
     vec![
         opened(),
         reserved(1, &[part(lease(1), 100, 0), part(lease(2), 3, 0)], "a"),
@@ -102,22 +102,22 @@ fn written(records: &[Record<'_>]) -> Vec<u8> {
     out
 }
 
-fn books(records: &[Record<'_>]) -> JournalState {
-    let mut books = JournalState::default();
+fn state_of(records: &[Record<'_>]) -> JournalState {
+    let mut state = JournalState::default();
     for record in records {
-        books.apply(record.clone()).expect("in order");
+        state.apply(record.clone()).expect("in order");
     }
-    books
+    state
 }
 
 #[test]
-fn what_was_written_is_what_is_read() {
-    let life = life();
-    let replayed = replay(&written(&life), BOOT).expect("whole");
-    assert_eq!(replayed, Replayed { state: books(&life), file: 1, complete: true, truncation: None });
+fn replay_restores_written_state() {
+    let records = session_records();
+    let replayed = replay(&written(&records), BOOT).expect("whole");
+    assert_eq!(replayed, Replayed { state: state_of(&records), file: 1, complete: true, truncation: None });
 
-    let books = replayed.state;
-    let spent: Vec<_> = sorted(&books.spent)
+    let state = replayed.state;
+    let spent: Vec<_> = sorted(&state.spent)
         .into_iter()
         .map(|(place, one)| (place.clone(), one.leased, one.overrun))
         .collect();
@@ -127,21 +127,21 @@ fn what_was_written_is_what_is_read() {
         [(lease(1), 60, 0), (lease(2), 4, 0), (later, 0, 35)],
         "the bucket's share is its lease's, and 6 has ended"
     );
-    let hold = &books.open[&3];
-    assert_eq!(books.open.len(), 1, "settled and released ones are gone");
+    let hold = &state.open[&3];
+    assert_eq!(state.open.len(), 1, "settled and released ones are gone");
     assert_eq!(hold.parts, [part(lease(1), 42, 0), part(lease(9), 1, 1)]);
     assert_eq!((hold.intent.usage.output, hold.intent.usage.total, hold.intent.cost_nano_usd), (24, 34, 7));
-    assert_eq!((books.sent, books.reported), (2, 1));
-    assert_eq!(said(&books.in_flight), [("a", 2, 3)], "what was answered is gone");
-    assert_eq!(said(&books.rows), [("b", 1, 7)], "b is in no batch");
+    assert_eq!((state.sent, state.reported), (2, 1));
+    assert_eq!(row_tuples(&state.in_flight), [("a", 2, 3)], "what was answered is gone");
+    assert_eq!(row_tuples(&state.rows), [("b", 1, 7)], "b is in no batch");
 }
 
 #[test]
-fn a_cut_anywhere_leaves_the_whole_records_before_it() {
-    let life = life();
+fn truncation_keeps_preceding_complete_records() {
+    let records = session_records();
     let mut ends = vec![written(&[]).len()];
-    ends.extend((1..=life.len()).map(|count| written(&life[..count]).len()));
-    let bytes = written(&life);
+    ends.extend((1..=records.len()).map(|count| written(&records[..count]).len()));
+    let bytes = written(&records);
     for length in 0..=bytes.len() {
         let got = replay(&bytes[..length], BOOT);
         if length < ends[0] {
@@ -154,7 +154,7 @@ fn a_cut_anywhere_leaves_the_whole_records_before_it() {
             continue;
         }
         let got = got.expect("begun");
-        assert_eq!(got.state, books(&life[..whole]), "cut at {length}");
+        assert_eq!(got.state, state_of(&records[..whole]), "cut at {length}");
         // A few zero bytes of a length field look the same as preallocated space.
         if let Some(cut) = &got.truncation {
             assert_eq!((cut.at_byte, got.complete), (ends[whole], false), "cut at {length}: {cut:?}");
@@ -166,11 +166,11 @@ fn a_cut_anywhere_leaves_the_whole_records_before_it() {
 
 #[test]
 fn a_flipped_bit_anywhere_cuts_at_its_frame() {
-    let mut life = life();
-    life.push(Record::Clean);
-    let bytes = written(&life);
+    let mut records = session_records();
+    records.push(Record::Clean);
+    let bytes = written(&records);
     let mut ends = vec![written(&[]).len()];
-    ends.extend((1..=life.len()).map(|count| written(&life[..count]).len()));
+    ends.extend((1..=records.len()).map(|count| written(&records[..count]).len()));
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
@@ -181,18 +181,18 @@ fn a_flipped_bit_anywhere_cuts_at_its_frame() {
             continue;
         };
         let got = got.expect("begun");
-        assert_eq!(got.state, books(&life[..whole]), "bit {bit}");
+        assert_eq!(got.state, state_of(&records[..whole]), "bit {bit}");
         assert_eq!(got.truncation.map(|cut| cut.at_byte), Some(ends[whole]), "bit {bit}");
         assert!(!got.complete, "bit {bit}");
     }
 }
 
 #[test]
-fn completeness_is_only_claimed_where_it_is_sure() {
-    let open = life();
-    let mut clean = life();
+fn complete_only_if_no_record_can_be_missing() {
+    let open = session_records();
+    let mut clean = session_records();
     clean.push(Record::Clean);
-    let room = |mut bytes: Vec<u8>, more: &[u8]| {
+    let padded = |mut bytes: Vec<u8>, more: &[u8]| {
         bytes.resize(bytes.len() + 300, 0);
         bytes.extend_from_slice(more);
         bytes
@@ -204,9 +204,9 @@ fn completeness_is_only_claimed_where_it_is_sure() {
         (written(&open),               BOOT,       true,     false), // killed: what was written is there
         (written(&open),               OTHER_BOOT, false,    false), // lost power: what was not flushed left no trace
         (written(&clean),              OTHER_BOOT, true,     false), // the end was flushed: nothing can be behind it
-        (room(written(&open), &[]),    BOOT,       true,     false), // room that was made ahead is no damage
-        (room(written(&open), &[1]),   BOOT,       false,    true),  // but something behind it is
-        (room(written(&clean), &[1]),  BOOT,       true,     true),  // behind the end nothing matters
+        (padded(written(&open), &[]),    BOOT,       true,     false), // room that was made ahead is no damage
+        (padded(written(&open), &[1]),   BOOT,       false,    true),  // but something behind it is
+        (padded(written(&clean), &[1]),  BOOT,       true,     true),  // behind the end nothing matters
         (torn(written(&open)),         BOOT,       false,    true),  // can't be told from damage
         (torn(written(&clean)),        BOOT,       false,    true),  // the end is not there
     ];
@@ -217,25 +217,25 @@ fn completeness_is_only_claimed_where_it_is_sure() {
 }
 
 #[test]
-fn a_new_file_says_all_that_the_one_before_it_said() {
-    let life = life();
-    for at in 1..=life.len() {
-        let before = books(&life[..at]);
+fn rotation_preserves_state() {
+    let records = session_records();
+    for at in 1..=records.len() {
+        let before = state_of(&records[..at]);
         let mut bytes = Vec::new();
         let mut writer = Writer::begin(2, &mut bytes);
         writer.checkpoint(&before, &mut bytes).expect("short");
-        for record in &life[at..] {
+        for record in &records[at..] {
             writer.append(record, &mut bytes).expect("short");
         }
         let got = replay(&bytes, BOOT).expect("whole");
-        assert_eq!(got.state, books(&life), "rotated after record {at}");
+        assert_eq!(got.state, state_of(&records), "rotated after record {at}");
         assert_eq!(got.file, 2);
     }
 }
 
 #[test]
-fn a_checkpoint_of_many_pieces_counts_only_whole() {
-    let mut many = books(&[opened()]);
+fn checkpoint_requires_all_chunks() {
+    let mut many = state_of(&[opened()]);
     for hold in 0..1_000 {
         many.apply(reserved(hold, &[part(lease(1), hold, 0)], "a")).expect("in order");
     }
@@ -247,13 +247,13 @@ fn a_checkpoint_of_many_pieces_counts_only_whole() {
 }
 
 #[test]
-fn a_frame_of_another_file_is_not_believed() {
-    let life = life();
-    let old = written(&life);
+fn frame_from_another_file_fails_checksum() {
+    let records = session_records();
+    let old = written(&records);
     let mut new = Vec::new();
     let mut writer = Writer::begin(2, &mut new);
     let mut at = new.len();
-    for record in &life[..5] {
+    for record in &records[..5] {
         writer.append(record, &mut new).expect("short");
         at = new.len();
     }
@@ -283,33 +283,33 @@ fn records_that_cannot_follow_are_refused_and_change_nothing() {
         (sent(2, &[("a", 2, 4)]),                        RecordOrderError::NotSettled { sequence: 2 }), // nor in its place
         (sent(3, &vec![("b", 0, 0); MAX_BATCH_ROWS + 1]),             RecordOrderError::TooManyRows { sequence: 3 }),
         (Record::Reported { sequence: 3 },               RecordOrderError::Sequence { expected: 2, got: 3 }),
-        (Record::Checkpoint { pieces_left: 0, entries: vec![] }, RecordOrderError::OpenedAgain),
+        (Record::Checkpoint { chunks_left: 0, entries: vec![] }, RecordOrderError::OpenedAgain),
     ];
-    let life = life();
+    let records = session_records();
     for (record, expected) in cases {
-        let mut books = books(&life);
-        let before = books.clone();
-        assert_eq!(books.apply(record.clone()), Err(expected), "{record:?}");
-        assert_eq!(books, before, "{record:?}");
+        let mut state = state_of(&records);
+        let before = state.clone();
+        assert_eq!(state.apply(record.clone()), Err(expected), "{record:?}");
+        assert_eq!(state, before, "{record:?}");
 
-        let at_byte = written(&life).len();
-        let got = replay(&written(&[&life[..], &[record]].concat()), BOOT).expect("begun");
+        let at_byte = written(&records).len();
+        let got = replay(&written(&[&records[..], &[record]].concat()), BOOT).expect("begun");
         assert_eq!(
             (got.truncation, got.complete),
             (Some(Truncation { at_byte, reason: FrameError::OutOfOrder(expected) }), false)
         );
     }
     assert_eq!(JournalState::default().apply(Record::Clean), Err(RecordOrderError::NotOpened));
-    let mut ended = books(&[opened(), Record::Clean]);
+    let mut ended = state_of(&[opened(), Record::Clean]);
     assert_eq!(ended.apply(Record::Released { hold: 1 }), Err(RecordOrderError::AfterEnd));
-    let piece = |pieces_left| Record::Checkpoint { pieces_left, entries: vec![] };
-    let mut restoring = books(&[piece(2)]);
+    let piece = |pieces_left| Record::Checkpoint { chunks_left: pieces_left, entries: vec![] };
+    let mut restoring = state_of(&[piece(2)]);
     assert_eq!(restoring.apply(piece(0)), Err(RecordOrderError::Unfinished { missing_chunks: 2 }));
     assert_eq!(restoring.apply(piece(u32::MAX)), Err(RecordOrderError::Unfinished { missing_chunks: 2 }));
 }
 
 #[test]
-fn a_batch_that_is_sent_again_stands_for_the_one_before() {
+fn resent_batch_replaces_the_original() {
     type Said = &'static [(&'static str, u64, u64)];
     #[rustfmt::skip]
     let cases: [(Said, Said, Said); 3] = [
@@ -319,10 +319,10 @@ fn a_batch_that_is_sent_again_stands_for_the_one_before() {
         (&[("a", 2, 3), ("b", 1, 7)],  &[("a", 2, 3), ("b", 1, 7)],  &[]),                      // or with what came since
     ];
     for (rows, in_flight, in_none) in cases {
-        let mut books = books(&life());
-        books.apply(sent(2, rows)).expect("it was not answered");
-        assert_eq!((books.sent, said(&books.in_flight)), (2, in_flight.to_vec()), "{rows:?}");
-        assert_eq!(said(&books.rows), in_none, "{rows:?}");
+        let mut state = state_of(&session_records());
+        state.apply(sent(2, rows)).expect("it was not answered");
+        assert_eq!((state.sent, row_tuples(&state.in_flight)), (2, in_flight.to_vec()), "{rows:?}");
+        assert_eq!(row_tuples(&state.rows), in_none, "{rows:?}");
     }
 }
 
@@ -341,8 +341,8 @@ fn a_full_batch_of_long_names_is_one_record() {
 }
 
 #[test]
-fn what_is_not_a_journal_is_refused_with_what_was_expected() {
-    let good = written(&life());
+fn invalid_journal_errors_name_the_expected_value() {
+    let good = written(&session_records());
     let with = |at: usize, byte: u8| {
         let mut bad = good.clone();
         bad[at] = byte;
@@ -369,19 +369,14 @@ fn a_record_that_is_too_long_is_not_written() {
 }
 
 #[test]
-fn amounts_and_lengths_beyond_all_bounds_are_taken_as_such() {
-    let most = [part(lease(1), u64::MAX, u64::MAX)];
-    let life = [
-        opened(),
-        reserved(1, &most, "a"),
-        settled(1, &most, 1),
-        reserved(2, &most, "a"),
-        settled(2, &most, 1),
-    ];
-    let spent = books(&life).spent[&lease(1)];
+fn huge_amounts_saturate_and_huge_frames_are_rejected() {
+    let max = [part(lease(1), u64::MAX, u64::MAX)];
+    let records =
+        [opened(), reserved(1, &max, "a"), settled(1, &max, 1), reserved(2, &max, "a"), settled(2, &max, 1)];
+    let spent = state_of(&records).spent[&lease(1)];
     assert_eq!((spent.leased, spent.overrun), (u64::MAX, u64::MAX), "saturates instead of wrapping");
 
-    let mut bytes = written(&life);
+    let mut bytes = written(&records);
     let at_byte = bytes.len();
     bytes.extend_from_slice(&[0xff; 8]);
     let cut = replay(&bytes, BOOT).expect("begun").truncation;

@@ -160,7 +160,7 @@ fn spent_by_source(replayed: &Replayed) -> BTreeMap<FundingSource, Spent> {
         return spent;
     }
     for part in replayed.state.open.values().flat_map(|open| &open.parts) {
-        let source = spent.entry(part.place.clone()).or_default();
+        let source = spent.entry(part.source.clone()).or_default();
         *source = source.plus(part.spent);
     }
     spent

@@ -28,7 +28,7 @@ enum Event {
     /// The ledger applies the in-flight batch.
     Applies,
     /// The response arrives and is journaled.
-    Hears,
+    Acknowledges,
 }
 
 fn writes(record: Record<'static>) -> Event {
@@ -48,7 +48,7 @@ fn row(tokens: u64) -> Row {
 }
 
 fn parts(lease: LeaseId, leased: u64) -> Cow<'static, [Part]> {
-    Cow::Owned(vec![Part { place: FundingSource::Lease(lease), spent: Spent { leased, overrun: 0 } }])
+    Cow::Owned(vec![Part { source: FundingSource::Lease(lease), spent: Spent { leased, overrun: 0 } }])
 }
 
 fn reserves(hold: u64, lease: LeaseId, tokens: u64) -> Event {
@@ -79,7 +79,7 @@ fn sends(sequence: u64, totals: &[(LeaseId, u64, u64)], rows: &[u64]) -> Event {
     Event::Sends(Batch { session: SESSION, sequence, items: items.collect(), rows })
 }
 
-fn life() -> Vec<Event> {
+fn session_events() -> Vec<Event> {
     let opened = Opened { session: SESSION, incarnation: 9, node: NodeId(2), boot: BOOT };
     vec![
         writes(Record::Opened(opened)),
@@ -91,17 +91,17 @@ fn life() -> Vec<Event> {
         reserves(3, FIRST, 7),
         Event::Applies,
         reserves(4, SECOND, 5),
-        Event::Hears,
+        Event::Acknowledges,
         settles(4, SECOND, 3),
         writes(Record::Released { hold: 3 }),
         sends(2, &[(FIRST, 21, 30), (SECOND, 3, 0)], &[9, 3]),
         Event::Applies,
-        Event::Hears,
+        Event::Acknowledges,
         reserves(5, FIRST, 6),
         sends(3, &[(SECOND, 3, 0)], &[]),
         settles(5, FIRST, 6),
         Event::Applies,
-        Event::Hears,
+        Event::Acknowledges,
         reserves(6, SECOND, 2),
     ]
 }
@@ -159,7 +159,7 @@ struct Crash {
     records: Vec<Record<'static>>,
     /// How many of the records are flushed.
     flushed: usize,
-    under_way: Option<Batch>,
+    in_flight: Option<Batch>,
     /// Total spend, counting open reservations in full.
     spent: u64,
     requests: u64,
@@ -170,7 +170,7 @@ fn crash(events: &[Event]) -> Crash {
         ledger: Ledger::new(),
         records: Vec::new(),
         flushed: 1,
-        under_way: None,
+        in_flight: None,
         spent: 0,
         requests: 0,
     };
@@ -182,20 +182,20 @@ fn crash(events: &[Event]) -> Crash {
                 left.records
                     .push(Record::Sent { sequence: batch.sequence, rows: Cow::Owned(batch.rows.clone()) });
                 left.flushed = left.records.len();
-                left.under_way = Some(batch.clone());
+                left.in_flight = Some(batch.clone());
             }
             Event::Applies => {
-                let batch = left.under_way.take().expect("the script sends before");
+                let batch = left.in_flight.take().expect("the script sends before");
                 left.ledger.apply(&batch);
                 applied = batch.sequence;
             }
-            Event::Hears => left.records.push(Record::Reported { sequence: applied }),
+            Event::Acknowledges => left.records.push(Record::Reported { sequence: applied }),
         }
     }
-    let mut books = crate::journal::JournalState::default();
-    left.records.iter().for_each(|record| books.apply(record.clone()).expect("in order"));
-    let open = books.open.values().flat_map(|open| &open.parts).map(|part| part.spent.leased);
-    left.spent = open.chain(books.spent.values().map(|spent| spent.leased)).sum();
+    let mut state = crate::journal::JournalState::default();
+    left.records.iter().for_each(|record| state.apply(record.clone()).expect("in order"));
+    let open = state.open.values().flat_map(|open| &open.parts).map(|part| part.spent.leased);
+    left.spent = open.chain(state.spent.values().map(|spent| spent.leased)).sum();
     let count = |of: fn(&Record<'_>) -> bool| left.records.iter().filter(|record| of(record)).count() as u64;
     left.requests = count(|record| matches!(record, Record::Reserved { .. }))
         - count(|record| matches!(record, Record::Released { .. }));
@@ -204,18 +204,22 @@ fn crash(events: &[Event]) -> Crash {
 
 /// When the in-flight batch reaches the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum BatchArrival {
     Lost,
     BeforeTheRestartAsks,
     BeforeTheFirstBatch,
     AfterTheFirstBatch,
 }
 
-const FATES: [Fate; 4] =
-    [Fate::Lost, Fate::BeforeTheRestartAsks, Fate::BeforeTheFirstBatch, Fate::AfterTheFirstBatch];
+const ARRIVALS: [BatchArrival; 4] = [
+    BatchArrival::Lost,
+    BatchArrival::BeforeTheRestartAsks,
+    BatchArrival::BeforeTheFirstBatch,
+    BatchArrival::AfterTheFirstBatch,
+];
 
 /// Restarts, and gives what closing the session would forfeit.
-fn restart(left: &Crash, kept: usize, boot: BootId, fate: Fate) -> (Ledger, u64) {
+fn restart(left: &Crash, kept: usize, boot: BootId, arrival: BatchArrival) -> (Ledger, u64) {
     let mut bytes = Vec::new();
     let mut writer = Writer::begin(1, &mut bytes);
     for record in &left.records[..kept] {
@@ -223,22 +227,22 @@ fn restart(left: &Crash, kept: usize, boot: BootId, fate: Fate) -> (Ledger, u64)
     }
     let replayed = replay(&bytes, boot).expect("begun");
     let mut ledger = left.ledger.clone();
-    let mut late = left.under_way.clone();
-    let mut arrives = |ledger: &mut Ledger, now: Fate| {
-        if now == fate
+    let mut late = left.in_flight.clone();
+    let mut arrives = |ledger: &mut Ledger, now: BatchArrival| {
+        if now == arrival
             && let Some(batch) = late.take()
             && batch.sequence == ledger.state.last_sequence + 1
         {
             ledger.apply(&batch);
         }
     };
-    arrives(&mut ledger, Fate::BeforeTheRestartAsks);
+    arrives(&mut ledger, BatchArrival::BeforeTheRestartAsks);
     'asks: for _ in 0..3 {
         let (batches, ending) = settle_previous_session(&ledger.state, Some(&replayed)).expect("its journal");
-        arrives(&mut ledger, Fate::BeforeTheFirstBatch);
+        arrives(&mut ledger, BatchArrival::BeforeTheFirstBatch);
         for batch in &batches {
             let answered = ledger.apply(batch);
-            arrives(&mut ledger, Fate::AfterTheFirstBatch);
+            arrives(&mut ledger, BatchArrival::AfterTheFirstBatch);
             if answered != batch.items.len() {
                 continue 'asks;
             }
@@ -252,13 +256,13 @@ fn restart(left: &Crash, kept: usize, boot: BootId, fate: Fate) -> (Ledger, u64)
 }
 
 #[test]
-fn killed_anywhere_each_request_is_booked_once_and_the_rest_comes_back() {
-    let life = life();
-    for point in 1..=life.len() {
-        let left = crash(&life[..point]);
-        for fate in FATES {
-            let (ledger, forfeited) = restart(&left, left.records.len(), BOOT, fate);
-            let case = format!("killed after event {point}, the batch under way: {fate:?}");
+fn crash_records_each_request_once_and_returns_the_rest() {
+    let events = session_events();
+    for point in 1..=events.len() {
+        let left = crash(&events[..point]);
+        for arrival in ARRIVALS {
+            let (ledger, forfeited) = restart(&left, left.records.len(), BOOT, arrival);
+            let case = format!("killed after event {point}, the batch under way: {arrival:?}");
             let total = |of: fn(&Row) -> u64| ledger.rows.values().map(of).sum::<u64>();
             assert_eq!(total(|row| row.requests), left.requests, "{case}");
             assert_eq!(total(|row| row.usage.output), left.spent, "{case}");
@@ -270,18 +274,18 @@ fn killed_anywhere_each_request_is_booked_once_and_the_rest_comes_back() {
 
 /// The restarted node crashes too, after some of its batches were applied, and restarts again.
 #[test]
-fn killed_while_it_settles_each_request_is_booked_once() {
-    let life = life();
-    for point in 1..=life.len() {
-        let left = crash(&life[..point]);
+fn crash_during_recovery_records_each_request_once() {
+    let events = session_events();
+    for point in 1..=events.len() {
+        let left = crash(&events[..point]);
         let mut bytes = Vec::new();
         let mut writer = Writer::begin(1, &mut bytes);
         left.records.iter().for_each(|record| writer.append(record, &mut bytes).expect("short"));
         let journal = replay(&bytes, BOOT).expect("begun");
-        for said in 0..4 {
+        for applied in 0..4 {
             let mut ledger = left.ledger.clone();
             let (batches, _) = settle_previous_session(&ledger.state, Some(&journal)).expect("its journal");
-            for batch in batches.iter().take(said) {
+            for batch in batches.iter().take(applied) {
                 ledger.apply(batch);
             }
             let (batches, ending) =
@@ -289,7 +293,7 @@ fn killed_while_it_settles_each_request_is_booked_once() {
             for batch in &batches {
                 ledger.apply(batch);
             }
-            let case = format!("killed after event {point}, and again after {said} batches");
+            let case = format!("killed after event {point}, and again after {applied} batches");
             let requests: u64 = ledger.rows.values().map(|row| row.requests).sum();
             assert_eq!((requests, ending.forfeited), (left.requests, vec![]), "{case}");
         }
@@ -297,19 +301,20 @@ fn killed_while_it_settles_each_request_is_booked_once() {
 }
 
 #[test]
-fn without_power_nothing_is_booked_twice_and_nothing_spent_comes_back() {
-    let life = life();
-    for point in 1..=life.len() {
-        let left = crash(&life[..point]);
+fn power_loss_neither_double_counts_nor_refunds_spend() {
+    let events = session_events();
+    for point in 1..=events.len() {
+        let left = crash(&events[..point]);
         for kept in left.flushed..=left.records.len() {
-            for fate in FATES {
-                let (ledger, forfeited) = restart(&left, kept, OTHER_BOOT, fate);
-                let case = format!("after event {point} with {kept} records, the batch under way: {fate:?}");
+            for arrival in ARRIVALS {
+                let (ledger, forfeited) = restart(&left, kept, OTHER_BOOT, arrival);
+                let case =
+                    format!("after event {point} with {kept} records, the batch under way: {arrival:?}");
                 let requests: u64 = ledger.rows.values().map(|row| row.requests).sum();
                 // Requests whose release record was lost count as unknown. Nothing else may add to the count.
-                let most =
+                let max =
                     left.records.iter().filter(|record| matches!(record, Record::Reserved { .. })).count();
-                assert!(requests <= most as u64, "{case}: {requests} of {most}");
+                assert!(requests <= max as u64, "{case}: {requests} of {max}");
                 let settled: u64 = ledger.state.leases.iter().map(|lease| lease.settled).sum();
                 assert!(
                     settled + forfeited >= left.spent,
@@ -322,10 +327,10 @@ fn without_power_nothing_is_booked_twice_and_nothing_spent_comes_back() {
 }
 
 #[test]
-fn a_journal_that_lost_what_it_had_flushed_books_nothing_twice() {
-    let life = life();
-    for point in 2..=life.len() {
-        let left = crash(&life[..point]);
+fn losing_flushed_records_does_not_double_count() {
+    let events = session_events();
+    for point in 2..=events.len() {
+        let left = crash(&events[..point]);
         let mut bytes = Vec::new();
         let mut writer = Writer::begin(1, &mut bytes);
         for record in &left.records {
@@ -364,12 +369,12 @@ fn replayed(records: &[Record<'_>], boot: BootId) -> Replayed {
 fn written(event: Event) -> Record<'static> {
     match event {
         Event::Writes(record) => *record,
-        Event::Sends(_) | Event::Applies | Event::Hears => panic!("no record"),
+        Event::Sends(_) | Event::Applies | Event::Acknowledges => panic!("no record"),
     }
 }
 
 #[test]
-fn only_what_is_proven_is_given_back() {
+fn only_provably_unspent_amounts_are_returned() {
     let spent = || vec![written(reserves(1, FIRST, 20)), written(settles(1, FIRST, 12))];
     let all =
         [spent(), vec![Record::Sent { sequence: 1, rows: Cow::Owned(vec![(key("a"), row(12))]) }]].concat();
@@ -394,18 +399,18 @@ fn only_what_is_proven_is_given_back() {
         let (batches, ending) =
             settle_previous_session(&unfinished(last, lease), journal.as_ref()).expect("its journal");
         let items: Vec<_> = batches.iter().flat_map(|batch| &batch.items).collect();
-        let told = items.first().map(|item| (item.settled, item.overrun, item.returned, item.keep));
-        assert_eq!(told, expected, "row {row}");
+        let reported = items.first().map(|item| (item.settled, item.overrun, item.returned, item.keep));
+        assert_eq!(reported, expected, "row {row}");
         let lost: u64 = ending.forfeited.iter().map(|(_, amount)| amount).sum();
         assert_eq!(lost, forfeited, "row {row}");
     }
 }
 
 #[test]
-fn what_was_spent_before_there_was_a_lease_is_told_by_its_bucket() {
+fn spend_without_a_lease_is_reported_by_bucket() {
     let name = BucketName { budget: BudgetId(4), key: Key("bob".into()) };
     let place = FundingSource::Bucket(name.clone());
-    let parts = Cow::Owned(vec![Part { place, spent: Spent { leased: 0, overrun: 9 } }]);
+    let parts = Cow::Owned(vec![Part { source: place, spent: Spent { leased: 0, overrun: 9 } }]);
     let intent = Intent { key: key("a").into(), usage: usage(9), cost_nano_usd: 0, prices: 0 };
     let replayed = replayed(&[Record::Reserved { hold: 1, parts, intent: Cow::Owned(intent) }], BOOT);
     let state = UnfinishedSession { leases: Vec::new(), ..Ledger::new().state };
@@ -418,7 +423,7 @@ fn what_was_spent_before_there_was_a_lease_is_told_by_its_bucket() {
 }
 
 #[test]
-fn batches_have_a_bound_and_are_numbered_on() {
+fn batches_are_bounded_and_numbered_consecutively() {
     let mut records = Vec::new();
     for hold in 0..5_000 {
         let Record::Settled { hold, parts, row, .. } = written(settles(hold, FIRST, 0)) else {

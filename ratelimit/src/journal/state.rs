@@ -139,11 +139,11 @@ impl JournalState {
             Record::Ended { lease } => _ = self.spent.remove(&FundingSource::Lease(lease)),
             Record::Sent { sequence, rows } => self.send(sequence, &rows)?,
             Record::Reported { sequence } => self.report(sequence)?,
-            Record::Checkpoint { pieces_left, entries } => {
+            Record::Checkpoint { chunks_left, entries } => {
                 for entry in entries {
                     self.restore(entry);
                 }
-                self.phase = if pieces_left == 0 { Phase::Open } else { Phase::Restoring(pieces_left) };
+                self.phase = if chunks_left == 0 { Phase::Open } else { Phase::Restoring(chunks_left) };
             }
             Record::Clean => self.phase = Phase::Clean,
         }
@@ -175,7 +175,7 @@ impl JournalState {
         ];
         let spent = sorted(&self.spent).into_iter();
         let spent = spent
-            .map(|(source, spent)| CheckpointEntry::Spent(Part { place: source.clone(), spent: *spent }));
+            .map(|(source, spent)| CheckpointEntry::Spent(Part { source: source.clone(), spent: *spent }));
         let holds = sorted(&self.open).into_iter();
         let holds = holds.map(|(hold, open)| CheckpointEntry::Hold { hold: *hold, open: open.clone() });
         let rows = sorted(&self.rows).into_iter();
@@ -191,12 +191,12 @@ impl JournalState {
         match (self.phase, record) {
             (Phase::Empty, Record::Opened(_) | Record::Checkpoint { .. }) => Ok(()),
             (Phase::Empty, _) => Err(RecordOrderError::NotOpened),
-            (Phase::Restoring(pieces), Record::Checkpoint { pieces_left, .. })
-                if pieces.checked_sub(1) == Some(*pieces_left) =>
+            (Phase::Restoring(chunks), Record::Checkpoint { chunks_left, .. })
+                if chunks.checked_sub(1) == Some(*chunks_left) =>
             {
                 Ok(())
             }
-            (Phase::Restoring(pieces), _) => Err(RecordOrderError::Unfinished { missing_chunks: pieces }),
+            (Phase::Restoring(chunks), _) => Err(RecordOrderError::Unfinished { missing_chunks: chunks }),
             (Phase::Open, Record::Opened(_) | Record::Checkpoint { .. }) => {
                 Err(RecordOrderError::OpenedAgain)
             }
@@ -210,7 +210,7 @@ impl JournalState {
             return Err(RecordOrderError::DuplicateReservation { hold });
         }
         // Most reservations use each source only once.
-        let is_unique = |at: usize| parts[..at].iter().all(|part| part.place != parts[at].place);
+        let is_unique = |at: usize| parts[..at].iter().all(|part| part.source != parts[at].source);
         let parts = if parts.len() <= MAX_PARTS && (1..parts.len()).all(is_unique) {
             parts
         } else {
@@ -224,17 +224,17 @@ impl JournalState {
     fn lease(&mut self, bucket: BucketName, lease: LeaseId) {
         let (from, to) = (FundingSource::Bucket(bucket), FundingSource::Lease(lease));
         if let Some(spent) = self.spent.remove(&from) {
-            self.spend(Part { place: to.clone(), spent });
+            self.spend(Part { source: to.clone(), spent });
         }
         for part in self.open.values_mut().flat_map(|open| &mut open.parts) {
-            if part.place == from {
-                part.place = to.clone();
+            if part.source == from {
+                part.source = to.clone();
             }
         }
     }
 
     fn spend(&mut self, part: Part) {
-        let spent = self.spent.entry(part.place).or_default();
+        let spent = self.spent.entry(part.source).or_default();
         *spent = spent.plus(part.spent);
     }
 
@@ -297,7 +297,7 @@ impl JournalState {
 /// Merges `more` into `parts`, with one part per source. `None` if the result has too many parts.
 fn merge_parts(mut parts: Vec<Part>, more: &[Part]) -> Option<Vec<Part>> {
     for one in more {
-        match parts.iter_mut().find(|part| part.place == one.place) {
+        match parts.iter_mut().find(|part| part.source == one.source) {
             Some(part) => part.spent = part.spent.plus(one.spent),
             None => parts.push(one.clone()),
         }

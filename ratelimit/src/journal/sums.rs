@@ -86,9 +86,9 @@ mod tests {
     const FULL: u64 = u64::MAX;
 
     /// Rows as tuples: consumer, hour, requests, nano-dollars.
-    type Said = &'static [(&'static str, u32, u64, u64)];
+    type RowTuples = &'static [(&'static str, u32, u64, u64)];
 
-    fn rows(said: Said) -> RowsByKey {
+    fn rows(tuples: RowTuples) -> RowsByKey {
         let row = |requests, cost_nano_usd| Row { requests, cost_nano_usd, prices: 3, ..Row::default() };
         let key = |name: &str, hour| match name {
             Rows::OTHER => overflow_key(hour),
@@ -99,14 +99,14 @@ mod tests {
                 hour,
             }),
         };
-        said.iter().map(|&(name, hour, requests, cost)| (key(name, hour), row(requests, cost))).collect()
+        tuples.iter().map(|&(name, hour, requests, cost)| (key(name, hour), row(requests, cost))).collect()
     }
 
     #[test]
     fn a_batch_is_taken_out_exactly_or_not_at_all() {
         const OTHER: &str = Rows::OTHER;
         #[rustfmt::skip]
-        let cases: [(Said, Said, Option<Said>); 14] = [
+        let cases: [(RowTuples, RowTuples, Option<RowTuples>); 14] = [
             // settled                           batch                       left                              why
             (&[("a", 1, 2, 9)],                  &[],                        Some(&[("a", 1, 2, 9)])),         // nothing was sent
             (&[("a", 1, 2, 9)],                  &[("a", 1, 1, 4)],          Some(&[("a", 1, 1, 5)])),         // one of two requests

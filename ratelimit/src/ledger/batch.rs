@@ -27,7 +27,7 @@ impl Ledger {
         let Some(session) = self.sessions.get(&batch.session) else {
             return response(BatchVerdict::NoSession, Vec::new());
         };
-        if session.standing == SessionStatus::Forgotten {
+        if session.status == SessionStatus::Forgotten {
             // The process is alive and will move its unreported usage to a new session. Remove this session, so that
             // nothing more of it, such as a second copy of this batch, is applied as well.
             self.sessions.remove(&batch.session);
@@ -35,7 +35,7 @@ impl Ledger {
         }
         let expected = session.last_sequence + 1;
         if batch.sequence != expected && !fault::planted(PlantedFault::SequenceUnchecked) {
-            return match &session.last_answer {
+            return match &session.last_response {
                 Some(last) if last.sequence == batch.sequence => last.clone(),
                 Some(_) | None => response(BatchVerdict::OutOfSequence { expected }, Vec::new()),
             };
@@ -57,9 +57,9 @@ impl Ledger {
         let now = self.now;
         if let Some(session) = self.sessions.get_mut(&batch.session) {
             session.last_sequence = batch.sequence;
-            session.last_answer = Some(response.clone());
-            session.heard_at = now;
-            session.standing = session.standing.after_batch();
+            session.last_response = Some(response.clone());
+            session.last_seen_at = now;
+            session.status = session.status.after_batch();
         }
         response
     }
@@ -162,8 +162,8 @@ impl Ledger {
         self.cover_overrun(slot);
         let now = self.now;
         let lease = &mut self.leases[slot];
-        if matches!(lease.recall, Recall::Asked(_)) {
-            lease.recall = Recall::Answered(now);
+        if matches!(lease.recall, Recall::Requested(_)) {
+            lease.recall = Recall::Acknowledged(now);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Edge cases: extreme numbers, long strings, unusual timing and lost messages.
 
 use super::command::{Batch, BucketAdjustment, Item, Keep, Target};
-use super::ledger_test::{Bench, ask, budget, minute, name, tell, until, written};
+use super::ledger_test::{Harness, ask, budget, minute, name, report, until, written};
 use super::limits::MAX_ITEMS;
 use super::outcome::{BatchVerdict, ItemResponse, NotificationReason, Rejected, Verdict};
 use super::rows::Change;
@@ -39,99 +39,99 @@ pub(super) fn close(
     overrun: Amount,
     returned: Amount,
 ) -> Item {
-    Item { keep: Keep::Close, ..tell(lease, settled, overrun, returned) }
+    Item { keep: Keep::Close, ..report(lease, settled, overrun, returned) }
 }
 
-pub(super) fn free(bench: &Bench, start: u64) -> i128 {
-    bench.ledger.bucket(&name(), Timestamp(start)).expect("it is open").free
+pub(super) fn free(harness: &Harness, start: u64) -> i128 {
+    harness.ledger.bucket(&name(), Timestamp(start)).expect("it is open").free
 }
 
 #[test]
-fn a_lease_that_went_round_often_is_granted_no_more_than_can_be_counted() {
-    let mut bench = Bench::new(budget(MAX_AMOUNT, Window::Lifetime), 1);
+fn cumulative_grants_stay_within_max_amount() {
+    let mut harness = Harness::new(budget(MAX_AMOUNT, Window::Lifetime), 1);
     for round in 0..20 {
-        let state = bench.ask(round, 1, MAX_AMOUNT, 0);
+        let state = harness.ask(round, 1, MAX_AMOUNT, 0);
         assert!(state.granted <= MAX_AMOUNT, "a wallet takes no more: {state:?}");
-        bench.send(round, 1, tell(state.lease, 0, 0, state.granted));
+        harness.send(round, 1, report(state.lease, 0, 0, state.granted));
     }
-    assert_eq!(free(&bench, 0), i128::from(MAX_AMOUNT), "all of it came back");
+    assert_eq!(free(&harness, 0), i128::from(MAX_AMOUNT), "all of it came back");
 }
 
 #[test]
 fn one_bucket_under_two_names_is_adjusted_within_its_bounds() {
-    let mut bench = Bench::new(budget(100, Window::Lifetime), 1);
-    let most = i64::try_from(MAX_AMOUNT).unwrap();
-    for (id, amount) in [("a", most), ("b", -2 * most), ("c", i64::MAX), ("d", i64::MAX)] {
-        bench.apply(1, &entry(id, vec![change(None, amount), change(Some(0), amount)], Vec::new()));
-        let adjusted = bench.ledger.bucket(&name(), Timestamp(0)).map_or(0, |view| view.adjusted);
+    let mut harness = Harness::new(budget(100, Window::Lifetime), 1);
+    let max = i64::try_from(MAX_AMOUNT).unwrap();
+    for (id, amount) in [("a", max), ("b", -2 * max), ("c", i64::MAX), ("d", i64::MAX)] {
+        harness.apply(1, &entry(id, vec![change(None, amount), change(Some(0), amount)], Vec::new()));
+        let adjusted = harness.ledger.bucket(&name(), Timestamp(0)).map_or(0, |view| view.adjusted);
         assert!(adjusted.unsigned_abs() <= MAX_AMOUNT, "{id}: {adjusted}");
     }
 }
 
 #[test]
 fn debts_of_many_windows_add_up_without_overflow() {
-    let mut bench = Bench::new(budget(100, minute()), 1);
+    let mut harness = Harness::new(budget(100, minute()), 1);
     let mut leases = Vec::new();
     for window in 0..6 {
-        let lease = bench.ask(window * 60, 1, 1, 1).lease;
-        bench.send(window * 60, 1, tell(lease, 0, MAX_AMOUNT, 0));
+        let lease = harness.ask(window * 60, 1, 1, 1).lease;
+        harness.send(window * 60, 1, report(lease, 0, MAX_AMOUNT, 0));
         leases.push(lease);
     }
     for lease in leases {
-        bench.send(400, 1, close(lease, 0, MAX_AMOUNT, 0));
+        harness.send(400, 1, close(lease, 0, MAX_AMOUNT, 0));
     }
-    assert!(free(&bench, 360_000) < 0, "six windows of debt");
+    assert!(free(&harness, 360_000) < 0, "six windows of debt");
 }
 
 #[test]
 fn a_debt_is_carried_until_it_is_paid() {
-    let mut bench = Bench::new(budget(100, minute()), 1);
-    let lease = bench.ask(0, 1, 100, 100).lease;
-    bench.send(1, 1, close(lease, 100, 250, 0));
+    let mut harness = Harness::new(budget(100, minute()), 1);
+    let lease = harness.ask(0, 1, 100, 100).lease;
+    harness.send(1, 1, close(lease, 100, 250, 0));
     for (at, left, why) in [(60, -150, "250 of debt"), (120, -50, "100 were paid"), (180, 50, "paid in full")]
     {
-        bench.apply(at, &Command::Tick);
-        assert_eq!(free(&bench, at * 1000), left, "{why}");
+        harness.apply(at, &Command::Tick);
+        assert_eq!(free(&harness, at * 1000), left, "{why}");
     }
-    bench.apply(240, &Command::Tick);
-    assert_eq!(bench.ledger.buckets().count(), 0, "no debt is left");
+    harness.apply(240, &Command::Tick);
+    assert_eq!(harness.ledger.buckets().count(), 0, "no debt is left");
 }
 
 #[test]
-fn a_member_that_was_restored_does_as_the_others() {
+fn restored_replica_matches_the_original() {
     for adjusted in [0, 5] {
-        let mut bench = Bench::new(rolling(60, 60), 2);
-        let lease = bench.ask(0, 1, 60, 60).lease;
-        bench.send(0, 1, close(lease, 60, 0, 0));
+        let mut harness = Harness::new(rolling(60, 60), 2);
+        let lease = harness.ask(0, 1, 60, 60).lease;
+        harness.send(0, 1, close(lease, 60, 0, 0));
         if adjusted > 0 {
-            bench.apply(0, &entry("credit", vec![change(None, adjusted)], Vec::new()));
+            harness.apply(0, &entry("credit", vec![change(None, adjusted)], Vec::new()));
         } else {
-            bench.ask(1, 1, 30, 30);
+            harness.ask(1, 1, 30, 30);
         }
-        bench.apply(100, &Command::Tick);
+        harness.apply(100, &Command::Tick);
         if adjusted == 0 {
-            bench.ask(101, 2, 60, 60);
-            assert_eq!(bench.ask(101, 1, 10, 10).verdict, Verdict::Wait);
+            harness.ask(101, 2, 60, 60);
+            assert_eq!(harness.ask(101, 1, 10, 10).verdict, Verdict::Wait);
         }
-        let bytes = written(&bench.ledger);
+        let bytes = written(&harness.ledger);
         let mut other = Ledger::read(&mut Reader::begin(bytes.as_slice()).unwrap(), 5).unwrap();
         for at in [170, 230] {
-            let applied = bench.ledger.apply(&Command::Tick, Timestamp(at * 1000));
+            let applied = harness.ledger.apply(&Command::Tick, Timestamp(at * 1000));
             assert_eq!(other.apply(&Command::Tick, Timestamp(at * 1000)), applied, "at {at}");
-            assert_eq!(written(&other), written(&bench.ledger), "at {at}, adjusted by {adjusted}");
+            assert_eq!(written(&other), written(&harness.ledger), "at {at}, adjusted by {adjusted}");
         }
     }
 }
 
 #[test]
 fn buckets_that_come_and_go_leave_nothing_behind() {
-    let mut bench = Bench::new(rolling(1, 100), 1);
+    let mut harness = Harness::new(rolling(1, 100), 1);
     for round in 0..50 {
-        let lease = bench.ask(round, 1, 2, 2).lease;
-        bench.send(round, 1, close(lease, 1, 0, 1));
+        let lease = harness.ask(round, 1, 2, 2).lease;
+        harness.send(round, 1, close(lease, 1, 0, 1));
     }
-    let looks: usize = bench.ledger.due.values().map(BTreeSet::len).sum();
-    assert_eq!(looks, 1, "one bucket is looked at once");
+    let scheduled: usize = harness.ledger.due.values().map(BTreeSet::len).sum();
+    assert_eq!(scheduled, 1, "one bucket is looked at once");
 }
 
 #[test]
@@ -158,98 +158,102 @@ fn whatever_is_accepted_can_be_written() {
 }
 
 #[test]
-fn who_was_refused_is_told_also_after_a_report() {
-    let mut bench = Bench::new(budget(100, Window::Lifetime), 1);
-    let lease = bench.ask(0, 1, 100, 100).lease;
-    bench.send(1, 1, tell(lease, 90, 0, 0));
-    assert_eq!(bench.ask(1, 1, 0, 10).verdict, Verdict::Held);
-    bench.send(2, 1, tell(lease, 100, 0, 0));
-    bench.apply(3, &set(budget(200, Window::Lifetime)));
+fn refused_session_is_notified_even_after_a_report() {
+    let mut harness = Harness::new(budget(100, Window::Lifetime), 1);
+    let lease = harness.ask(0, 1, 100, 100).lease;
+    harness.send(1, 1, report(lease, 90, 0, 0));
+    assert_eq!(harness.ask(1, 1, 0, 10).verdict, Verdict::Held);
+    harness.send(2, 1, report(lease, 100, 0, 0));
+    harness.apply(3, &set(budget(200, Window::Lifetime)));
     assert_eq!(
-        bench.nudges,
+        harness.notifications,
         [(SessionId(1), NotificationReason::Changed)],
         "the node has cached the refusal"
     );
 }
 
 #[test]
-fn a_recall_that_was_lost_is_said_again() {
-    let mut bench = Bench::new(budget(100, Window::Lifetime), 2);
-    bench.ask(0, 1, 100, 100);
-    assert_eq!(bench.ask(1, 2, 10, 10).verdict, Verdict::Wait);
-    assert_eq!(bench.nudges, [(SessionId(1), NotificationReason::Recalled)]);
-    assert_eq!(bench.ask(1, 2, 10, 10).verdict, Verdict::Wait);
-    assert_eq!(bench.nudges, [], "not resent on every request");
-    assert_eq!(bench.ask(2, 2, 10, 10).verdict, Verdict::Wait);
-    assert_eq!(bench.nudges, [(SessionId(1), NotificationReason::Recalled)], "it had time to answer");
+fn lost_recall_is_resent() {
+    let mut harness = Harness::new(budget(100, Window::Lifetime), 2);
+    harness.ask(0, 1, 100, 100);
+    assert_eq!(harness.ask(1, 2, 10, 10).verdict, Verdict::Wait);
+    assert_eq!(harness.notifications, [(SessionId(1), NotificationReason::Recalled)]);
+    assert_eq!(harness.ask(1, 2, 10, 10).verdict, Verdict::Wait);
+    assert_eq!(harness.notifications, [], "not resent on every request");
+    assert_eq!(harness.ask(2, 2, 10, 10).verdict, Verdict::Wait);
+    assert_eq!(
+        harness.notifications,
+        [(SessionId(1), NotificationReason::Recalled)],
+        "it had time to answer"
+    );
 }
 
 #[test]
 fn a_smaller_burst_is_in_force_at_once() {
-    let mut bench = Bench::new(rolling(60, 1_000), 2);
-    bench.ask(0, 1, 100, 100);
-    bench.apply(1, &set(rolling(60, 10)));
-    assert_eq!(free(&bench, 0), -90, "100 are out, and 10 may be");
-    let lease = bench.ask(1, 1, 0, 0).lease;
-    bench.send(1, 1, tell(lease, 0, 0, 100));
-    assert_eq!(free(&bench, 0), 10);
+    let mut harness = Harness::new(rolling(60, 1_000), 2);
+    harness.ask(0, 1, 100, 100);
+    harness.apply(1, &set(rolling(60, 10)));
+    assert_eq!(free(&harness, 0), -90, "100 are out, and 10 may be");
+    let lease = harness.ask(1, 1, 0, 0).lease;
+    harness.send(1, 1, report(lease, 0, 0, 100));
+    assert_eq!(free(&harness, 0), 10);
 }
 
 #[test]
-fn a_rolling_window_in_debt_says_when_and_not_never() {
-    let mut bench = Bench::new(rolling(60, 60), 1);
-    bench.apply(0, &entry("debit", vec![change(None, -100)], Vec::new()));
-    assert_eq!(bench.ask(0, 1, 5, 5).verdict, until(45), "40 of debt and 5, one a second");
-    assert_eq!(bench.ask(45, 1, 5, 5).verdict, Verdict::Granted);
+fn rolling_window_in_debt_returns_a_retry_time() {
+    let mut harness = Harness::new(rolling(60, 60), 1);
+    harness.apply(0, &entry("debit", vec![change(None, -100)], Vec::new()));
+    assert_eq!(harness.ask(0, 1, 5, 5).verdict, until(45), "40 of debt and 5, one a second");
+    assert_eq!(harness.ask(45, 1, 5, 5).verdict, Verdict::Granted);
 }
 
 #[test]
-fn nobody_is_told_of_a_change_that_helps_nobody() {
-    let mut bench = Bench::new(budget(100, Window::Lifetime), 2);
-    let lease = bench.ask(0, 1, 10, 10).lease;
-    bench.apply(1, &Command::DeleteBudget { name: "b".to_owned() });
-    let item = Item { want: 5, need: 5, ..tell(lease, 0, 0, 0) };
-    assert_eq!(bench.lease(2, 1, item).verdict, Verdict::NotKept);
-    assert_eq!(bench.nudges, [], "there is free value, but not to be had");
+fn deleted_budget_sends_no_notifications() {
+    let mut harness = Harness::new(budget(100, Window::Lifetime), 2);
+    let lease = harness.ask(0, 1, 10, 10).lease;
+    harness.apply(1, &Command::DeleteBudget { name: "b".to_owned() });
+    let item = Item { want: 5, need: 5, ..report(lease, 0, 0, 0) };
+    assert_eq!(harness.lease(2, 1, item).verdict, Verdict::NotKept);
+    assert_eq!(harness.notifications, [], "there is free value, but not to be had");
 }
 
 #[test]
-fn a_number_that_was_answered_is_used_up() {
-    let mut bench = Bench::new(budget(100, Window::Lifetime), 1);
+fn rejected_batch_consumes_its_sequence_number() {
+    let mut harness = Harness::new(budget(100, Window::Lifetime), 1);
     let batch = |sequence, items| Batch {
         session: SessionId(1),
         sequence,
         items: vec![ask(Target::Current(name()), 0, 0); items],
         rows: Vec::new(),
     };
-    let refused = bench.batch(1, batch(1, MAX_ITEMS + 1));
+    let refused = harness.batch(1, batch(1, MAX_ITEMS + 1));
     assert_eq!(refused.verdict, BatchVerdict::TooLarge);
-    assert_eq!(bench.batch(1, batch(1, MAX_ITEMS + 1)), refused, "a copy gets the same answer");
-    assert_eq!(bench.batch(2, batch(2, 1)).verdict, BatchVerdict::Applied);
+    assert_eq!(harness.batch(1, batch(1, MAX_ITEMS + 1)), refused, "a copy gets the same answer");
+    assert_eq!(harness.batch(2, batch(2, 1)).verdict, BatchVerdict::Applied);
 }
 
 #[test]
-fn an_absurd_cost_is_booked_as_far_as_it_can_be() {
-    let mut bench = Bench::new(budget(100, Window::Lifetime), 1);
-    let lease = bench.ask(0, 1, 50, 50).lease;
-    bench.send(1, 1, tell(lease, 40, 0, 0));
-    let answer = bench.send(2, 1, tell(lease, 50, MAX_AMOUNT, 0));
+fn huge_overrun_is_accepted() {
+    let mut harness = Harness::new(budget(100, Window::Lifetime), 1);
+    let lease = harness.ask(0, 1, 50, 50).lease;
+    harness.send(1, 1, report(lease, 40, 0, 0));
+    let response = harness.send(2, 1, report(lease, 50, MAX_AMOUNT, 0));
     assert!(
-        matches!(answer, ItemResponse::Lease(_)),
-        "a refused report would leave 10 unsettled: {answer:?}"
+        matches!(response, ItemResponse::Lease(_)),
+        "a refused report would leave 10 unsettled: {response:?}"
     );
-    let answer = bench.send(3, 1, tell(lease, 50, MAX_AMOUNT, 0));
+    let response = harness.send(3, 1, report(lease, 50, MAX_AMOUNT, 0));
     assert!(
-        matches!(answer, ItemResponse::Lease(_)),
-        "nor does it stand in the way of later ones: {answer:?}"
+        matches!(response, ItemResponse::Lease(_)),
+        "nor does it stand in the way of later ones: {response:?}"
     );
 }
 
 #[test]
-fn a_lease_that_is_asked_for_and_let_go_at_once_is_one_of_its_own() {
-    let mut bench = Bench::new(budget(100, minute()), 1);
-    let lease = bench.ask(0, 1, 50, 50).lease;
-    bench.send(1, 1, tell(lease, 50, 0, 0));
+fn lease_opened_and_closed_in_one_item_is_independent() {
+    let mut harness = Harness::new(budget(100, minute()), 1);
+    let lease = harness.ask(0, 1, 50, 50).lease;
+    harness.send(1, 1, report(lease, 50, 0, 0));
     #[rustfmt::skip]
     let steps = [
         // target,                  overrun, answer,                                                           why
@@ -257,42 +261,46 @@ fn a_lease_that_is_asked_for_and_let_go_at_once_is_one_of_its_own() {
         (Target::Current(name()),       20,  Ok(()),                                                           "spent without a lease"),
         (Target::Next(name()),           0,  Err(Rejected::NoWindow),                                          "too early"),
     ];
-    for (target, overrun, answer, why) in steps {
+    for (target, overrun, response, why) in steps {
         let item = Item { overrun, keep: Keep::Close, ..ask(target, 30, 30) };
-        let expected = answer.map_or_else(ItemResponse::Rejected, |()| ItemResponse::Closed);
-        assert_eq!(bench.send(2, 1, item), expected, "{why}");
+        let expected = response.map_or_else(ItemResponse::Rejected, |()| ItemResponse::Closed);
+        assert_eq!(harness.send(2, 1, item), expected, "{why}");
     }
-    let leases = bench.ledger.leases(&name(), Timestamp(0));
+    let leases = harness.ledger.leases(&name(), Timestamp(0));
     let records: Vec<_> = leases.iter().map(|view| (view.record.lease, view.record.settled)).collect();
     assert_eq!(records, [(lease, 50)], "the spent one goes on, and no other is left behind");
-    let view = bench.ledger.bucket(&name(), Timestamp(0)).expect("open");
+    let view = harness.ledger.bucket(&name(), Timestamp(0)).expect("open");
     assert_eq!((view.spent, view.outstanding), (70, 0), "what is closed is granted nothing");
 
     let item = Item { keep: Keep::Close, ..ask(Target::Next(name()), 30, 30) };
-    assert_eq!(bench.send(59, 1, item), ItemResponse::Closed, "the next window's, too");
-    assert_eq!(bench.ledger.buckets().count(), 1, "nothing ever happened in the next window's bucket");
+    assert_eq!(harness.send(59, 1, item), ItemResponse::Closed, "the next window's, too");
+    assert_eq!(harness.ledger.buckets().count(), 1, "nothing ever happened in the next window's bucket");
 }
 
 #[test]
 fn an_item_that_is_refused_leaves_nothing_behind() {
-    let mut bench = Bench::new(budget(100, minute()), 1);
+    let mut harness = Harness::new(budget(100, minute()), 1);
     let impossible = [
         Item { settled: 1, ..ask(Target::Current(name()), 1, 1) },
         Item { returned: 1, ..ask(Target::Current(name()), 1, 1) },
         Item { overrun: u64::MAX, ..ask(Target::Current(name()), 1, 1) },
     ];
     for item in impossible {
-        assert!(matches!(bench.send(1, 1, item.clone()), ItemResponse::Rejected(_)), "{item:?}");
-        assert_eq!(bench.ledger.buckets().count(), 0, "no bucket was opened for {item:?}");
+        assert!(matches!(harness.send(1, 1, item.clone()), ItemResponse::Rejected(_)), "{item:?}");
+        assert_eq!(harness.ledger.buckets().count(), 0, "no bucket was opened for {item:?}");
     }
 }
 
 #[test]
-fn a_budget_that_is_gone_says_so() {
-    let mut bench = Bench::new(budget(100, minute()), 1);
-    let lease = bench.ask(0, 1, 50, 50).lease;
-    bench.apply(1, &Command::DeleteBudget { name: "b".to_owned() });
-    let asks = Item { need: 5, ..tell(lease, 50, 0, 0) };
-    assert_eq!(bench.lease(2, 1, asks).verdict, Verdict::NotKept);
-    assert_eq!(bench.lease(2, 1, tell(lease, 50, 0, 0)).verdict, Verdict::Granted, "a plain report is still accepted");
+fn deleted_budget_returns_not_kept() {
+    let mut harness = Harness::new(budget(100, minute()), 1);
+    let lease = harness.ask(0, 1, 50, 50).lease;
+    harness.apply(1, &Command::DeleteBudget { name: "b".to_owned() });
+    let asks = Item { need: 5, ..report(lease, 50, 0, 0) };
+    assert_eq!(harness.lease(2, 1, asks).verdict, Verdict::NotKept);
+    assert_eq!(
+        harness.lease(2, 1, report(lease, 50, 0, 0)).verdict,
+        Verdict::Granted,
+        "a plain report is still accepted"
+    );
 }

@@ -64,7 +64,7 @@ impl Ledger {
     ) -> LeaseState {
         let lease = &self.leases[slot];
         let (bucket_slot, session) = (lease.bucket, lease.session);
-        let recalled = matches!(lease.recall, Recall::Asked(_));
+        let recalled = matches!(lease.recall, Recall::Requested(_));
         let verdict = match self.decide(slot, request) {
             Decision::Grant(amount) => {
                 self.add_grant(slot, amount);
@@ -185,8 +185,8 @@ impl Ledger {
                 continue;
             }
             match lease.recall {
-                Recall::Answered(at) if self.now.since(at) < RECALL_RETRY_MS => is_held = true,
-                Recall::No | Recall::Asked(_) | Recall::Answered(_) => may_recall = true,
+                Recall::Acknowledged(at) if self.now.since(at) < RECALL_RETRY_MS => is_held = true,
+                Recall::No | Recall::Requested(_) | Recall::Acknowledged(_) => may_recall = true,
             }
         }
         let missing = Amount::try_from(i128::from(request.need) - recoverable).unwrap_or(0);
@@ -213,8 +213,8 @@ impl Ledger {
         let lease = &mut self.leases[slot];
         lease.granted += amount;
         lease.recall = match lease.recall {
-            Recall::Answered(_) | Recall::No => Recall::No,
-            asked @ Recall::Asked(_) => asked,
+            Recall::Acknowledged(_) | Recall::No => Recall::No,
+            requested @ Recall::Requested(_) => requested,
         };
         if !fault::planted(PlantedFault::GrantUncounted) {
             self.buckets[lease.bucket].outstanding += amount;
@@ -237,7 +237,7 @@ impl Ledger {
             let due = match lease.recall {
                 Recall::No => true,
                 // The holder may not have received the last recall.
-                Recall::Asked(at) | Recall::Answered(at) => now.since(at) >= RECALL_RETRY_MS,
+                Recall::Requested(at) | Recall::Acknowledged(at) => now.since(at) >= RECALL_RETRY_MS,
             };
             if !due
                 || lease.outstanding() == 0
@@ -246,12 +246,12 @@ impl Ledger {
             {
                 continue;
             }
-            lease.recall = Recall::Asked(now);
+            lease.recall = Recall::Requested(now);
             let session = lease.session;
             notifications.push(LeaseNotification {
                 session,
                 lease: self.lease_id(slot),
-                why: NotificationReason::Recalled,
+                reason: NotificationReason::Recalled,
             });
         }
     }
@@ -298,7 +298,7 @@ impl Ledger {
                 notifications.push(LeaseNotification {
                     session: lease.session,
                     lease: self.lease_id(slot),
-                    why: NotificationReason::Changed,
+                    reason: NotificationReason::Changed,
                 });
                 self.leases[slot].denied_need = 0;
                 self.buckets[bucket].denied -= 1;

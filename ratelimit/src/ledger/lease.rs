@@ -34,9 +34,9 @@ pub(crate) enum Recall {
     /// Not recalled.
     No,
     /// Recalled at this time, with no reply yet.
-    Asked(Timestamp),
+    Requested(Timestamp),
     /// The holder has replied, and needs what it kept.
-    Answered(Timestamp),
+    Acknowledged(Timestamp),
 }
 
 impl Lease {

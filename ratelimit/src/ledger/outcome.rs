@@ -164,7 +164,7 @@ pub struct LeaseNotification {
     /// The lease.
     pub lease: LeaseId,
     /// What happened.
-    pub why: NotificationReason,
+    pub reason: NotificationReason,
 }
 
 /// The reason for a lease notification.
@@ -212,7 +212,7 @@ pub enum Rejected {
         /// The collection's name.
         what: String,
         /// Its size limit.
-        most: u64,
+        max: u64,
     },
     /// The calendar has no window for this time.
     NoWindow,
@@ -238,7 +238,7 @@ pub enum Field {
 
 impl Rejected {
     pub(crate) fn full(what: &str, max: usize) -> Self {
-        Self::Full { what: what.to_owned(), most: max as u64 }
+        Self::Full { what: what.to_owned(), max: max as u64 }
     }
 
     pub(crate) fn invalid(field: &str, expected: impl Into<String>) -> Self {

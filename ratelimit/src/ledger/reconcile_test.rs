@@ -1,15 +1,15 @@
 //! Budgets that are removed and restored keep their spend for the whole window.
 
-use super::ledger_test::{Bench, budget, minute, tell};
+use super::ledger_test::{Harness, budget, minute, report};
 use super::*;
 use crate::budget::{Enforcement, OnExhausted};
 use crate::selector::{BudgetSelector, Dimension, Matcher};
 use crate::unit::Unit;
 use crate::window::{Fixed, Period, Window};
 
-impl Bench {
+impl Harness {
     /// Reconciles once. Returns one character per command: `+` set, `-` retire, `x` delete, `>` extend calendar.
-    fn want(&mut self, at_s: u64, wanted: &[Budget]) -> String {
+    fn reconcile(&mut self, at_s: u64, wanted: &[Budget]) -> String {
         let commands = self.ledger.reconcile(wanted.to_vec(), Timestamp(at_s * 1000));
         for command in &commands {
             let outcome = self.apply(at_s, command);
@@ -42,7 +42,7 @@ impl Bench {
 type Step<'a> = (u64, Option<Budget>, &'a str, Option<Amount>, &'a str);
 
 #[test]
-fn a_budget_that_was_away_goes_on() {
+fn restored_budget_keeps_its_spend() {
     let first = || budget(100, minute());
     let acme = Matcher { dimension: Dimension::Organization, patterns: vec!["acme".to_owned()] };
     let other = Budget {
@@ -68,34 +68,38 @@ fn a_budget_that_was_away_goes_on() {
         (    10, None,                "x",  None,      "nothing is to be remembered"),
         (    11, Some(first()),       "+",  Some(0),   "one that was never there"),
     ];
-    let mut bench = Bench::new(first(), 1);
-    let lease = bench.ask(0, 1, 30, 30).lease;
-    bench.send(0, 1, tell(lease, 30, 0, 0));
+    let mut harness = Harness::new(first(), 1);
+    let lease = harness.ask(0, 1, 30, 30).lease;
+    harness.send(0, 1, report(lease, 30, 0, 0));
     for (at_s, wanted, done, spent, why) in rows {
         let wanted: Vec<Budget> = wanted.into_iter().collect();
-        assert_eq!((bench.want(at_s, &wanted).as_str(), bench.spent()), (done, spent), "{at_s} s: {why}");
-        assert!(wanted.iter().all(|budget| bench.ledger.check_update(budget).is_ok()), "{at_s} s: {why}");
+        assert_eq!(
+            (harness.reconcile(at_s, &wanted).as_str(), harness.spent()),
+            (done, spent),
+            "{at_s} s: {why}"
+        );
+        assert!(wanted.iter().all(|budget| harness.ledger.check_update(budget).is_ok()), "{at_s} s: {why}");
     }
 }
 
 #[test]
-fn what_is_leased_of_a_budget_that_is_away_counts_until_it_is_back() {
-    let mut bench = Bench::new(budget(100, minute()), 2);
-    let lease = bench.ask(0, 1, 50, 50);
-    assert_eq!(bench.want(1, &[]), "-");
-    assert_eq!(bench.want(2, &[budget(100, minute())]), "+");
-    bench.send(3, 1, tell(lease.lease, lease.granted, 0, 0));
-    let rest = bench.ask(4, 2, 100, 50).granted;
+fn leases_of_a_retired_budget_still_count() {
+    let mut harness = Harness::new(budget(100, minute()), 2);
+    let lease = harness.ask(0, 1, 50, 50);
+    assert_eq!(harness.reconcile(1, &[]), "-");
+    assert_eq!(harness.reconcile(2, &[budget(100, minute())]), "+");
+    harness.send(3, 1, report(lease.lease, lease.granted, 0, 0));
+    let rest = harness.ask(4, 2, 100, 50).granted;
     assert_eq!(lease.granted + rest, 100, "the lease was paid from the same window");
 }
 
 #[test]
-fn budgets_are_the_same_wherever_their_calendar_begins() {
+fn calendar_start_does_not_affect_reconciliation() {
     let calendar = |first: u64, count: u64| {
         let boundaries = (first..first + count).map(|day| Timestamp(day * crate::time::DAY_MS)).collect();
         budget(100, Window::Fixed(Fixed { every: Period::Day, zone: "UTC".to_owned(), boundaries }))
     };
-    let mut bench = Bench::new(calendar(0, 20), 0);
+    let mut harness = Harness::new(calendar(0, 20), 0);
     let day_s = 24 * 3_600;
     #[rustfmt::skip]
     let rows = [
@@ -105,6 +109,6 @@ fn budgets_are_the_same_wherever_their_calendar_begins() {
         (15, Budget { enforcement: Enforcement::Shadow, limit: 5, ..calendar(15, 20) }, "+", "another enforcement"),
     ];
     for (day, wanted, done, why) in rows {
-        assert_eq!(bench.want(day * day_s, &[wanted]), done, "day {day}: {why}");
+        assert_eq!(harness.reconcile(day * day_s, &[wanted]), done, "day {day}: {why}");
     }
 }

@@ -23,16 +23,16 @@ pub(crate) struct Session {
     pub(crate) incarnation: u64,
     pub(crate) last_sequence: u64,
     /// Returned again if the batch is resent.
-    pub(crate) last_answer: Option<BatchResponse>,
-    pub(crate) heard_at: Timestamp,
-    pub(crate) standing: SessionStatus,
+    pub(crate) last_response: Option<BatchResponse>,
+    pub(crate) last_seen_at: Timestamp,
+    pub(crate) status: SessionStatus,
 }
 
 /// What a session is allowed to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SessionStatus {
     /// Active: the session may spend and request more.
-    Speaks,
+    Active,
     /// Unresponsive for so long that it may no longer spend. Its leases stay outstanding, but no request waits for
     /// them. Its next batch reactivates it.
     Fenced,
@@ -49,7 +49,7 @@ impl SessionStatus {
     /// The status after a batch is received.
     pub(super) const fn after_batch(self) -> Self {
         match self {
-            Self::Speaks | Self::Fenced => Self::Speaks,
+            Self::Active | Self::Fenced => Self::Active,
             Self::Superseded | Self::Forgotten => self,
         }
     }
@@ -57,13 +57,13 @@ impl SessionStatus {
 
 /// Whether the session can only settle.
 pub(super) fn is_superseded(session: Option<&Session>) -> bool {
-    session.is_none_or(|session| session.standing == SessionStatus::Superseded)
+    session.is_none_or(|session| session.status == SessionStatus::Superseded)
 }
 
 impl Session {
     /// Whether this is the live session of the given process.
     fn is_live_for(&self, node: NodeId, incarnation: u64) -> bool {
-        let may_speak = matches!(self.standing, SessionStatus::Speaks | SessionStatus::Fenced);
+        let may_speak = matches!(self.status, SessionStatus::Active | SessionStatus::Fenced);
         self.node == node && self.incarnation == incarnation && may_speak
     }
 }
@@ -99,8 +99,7 @@ impl Ledger {
     /// Whether another session fits. If the table is full, first evicts the oldest session of a forgotten node.
     pub(super) fn ensure_session_capacity(&mut self) -> bool {
         if self.sessions.len() >= MAX_SESSIONS {
-            let oldest =
-                self.sessions.iter().find(|(_, session)| session.standing == SessionStatus::Forgotten);
+            let oldest = self.sessions.iter().find(|(_, session)| session.status == SessionStatus::Forgotten);
             if let Some(oldest) = oldest.map(|(id, _)| *id) {
                 self.sessions.remove(&oldest);
             }
@@ -111,7 +110,7 @@ impl Ledger {
     fn begin_session(&mut self, node: NodeId, incarnation: u64) -> SessionId {
         self.incarnations.insert(node, incarnation);
         for earlier in self.sessions.values_mut().filter(|earlier| earlier.node == node) {
-            earlier.standing = SessionStatus::Superseded;
+            earlier.status = SessionStatus::Superseded;
         }
         self.add_session(node, incarnation)
     }
@@ -123,9 +122,9 @@ impl Ledger {
             node,
             incarnation,
             last_sequence: 0,
-            last_answer: None,
-            heard_at: self.now,
-            standing: SessionStatus::Speaks,
+            last_response: None,
+            last_seen_at: self.now,
+            status: SessionStatus::Active,
         };
         self.sessions.insert(session, fresh);
         session
@@ -165,7 +164,7 @@ impl Ledger {
 
     /// Whether a session has sent a batch recently, so that requests may wait for its leases.
     pub fn is_active(&self, session: SessionId) -> bool {
-        self.sessions.get(&session).is_some_and(|session| session.standing == SessionStatus::Speaks)
+        self.sessions.get(&session).is_some_and(|session| session.status == SessionStatus::Active)
     }
 
     /// Ends a session. The balance of its leases is forfeited: it may have been spent, so it counts as spent.
@@ -197,8 +196,8 @@ impl Ledger {
         for id in sessions {
             self.forfeit_all(id);
             if let Some(session) = self.sessions.get_mut(&id) {
-                session.standing = SessionStatus::Forgotten;
-                session.last_answer = None;
+                session.status = SessionStatus::Forgotten;
+                session.last_response = None;
             }
         }
         Outcome::Done
@@ -208,13 +207,13 @@ impl Ledger {
     pub(super) fn fence_silent(&mut self) {
         let now = self.now;
         let silent = |session: &Session| {
-            session.standing == SessionStatus::Speaks && now.since(session.heard_at) > FENCED_AFTER_MS
+            session.status == SessionStatus::Active && now.since(session.last_seen_at) > FENCED_AFTER_MS
         };
         let fenced: Vec<SessionId> =
             self.sessions.iter().filter(|(_, session)| silent(session)).map(|(id, _)| *id).collect();
         for id in fenced {
             if let Some(session) = self.sessions.get_mut(&id) {
-                session.standing = SessionStatus::Fenced;
+                session.status = SessionStatus::Fenced;
             }
             if fault::planted(PlantedFault::ReclaimedByTimeout) {
                 let leases: Vec<u32> = self.leases_of(id).collect();

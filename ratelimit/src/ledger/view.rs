@@ -114,13 +114,13 @@ impl Ledger {
     pub fn recalled(&self, session: SessionId) -> Vec<LeaseNotification> {
         let is_due = |slot: &u32| {
             let lease = &self.leases[*slot];
-            matches!(lease.recall, Recall::Asked(_)) && lease.outstanding() > 0
+            matches!(lease.recall, Recall::Requested(_)) && lease.outstanding() > 0
         };
         let due = self.leases_of(session).filter(is_due);
         due.map(|slot| LeaseNotification {
             session,
             lease: self.lease_id(slot),
-            why: NotificationReason::Recalled,
+            reason: NotificationReason::Recalled,
         })
         .collect()
     }
@@ -193,14 +193,14 @@ impl Ledger {
 
     /// Open sessions, as (session, node, incarnation, last sequence number, is inactive).
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64, bool)> {
-        let open = self.sessions.iter().filter(|(_, session)| session.standing != SessionStatus::Forgotten);
+        let open = self.sessions.iter().filter(|(_, session)| session.status != SessionStatus::Forgotten);
         open.map(|(id, session)| {
             (
                 *id,
                 session.node,
                 session.incarnation,
                 session.last_sequence,
-                session.standing != SessionStatus::Speaks,
+                session.status != SessionStatus::Active,
             )
         })
     }
@@ -209,7 +209,7 @@ impl Ledger {
     /// unreported usage is missing from the rows, but buckets count their whole leases as spent.
     pub fn forgotten(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64)> {
         let forgotten =
-            self.sessions.iter().filter(|(_, session)| session.standing == SessionStatus::Forgotten);
+            self.sessions.iter().filter(|(_, session)| session.status == SessionStatus::Forgotten);
         forgotten.map(|(id, session)| (*id, session.node, session.incarnation, session.last_sequence))
     }
 }

@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn more_is_held_before_it_is_needed() {
+    fn reservation_grows_ahead_of_output() {
         let steps = [
             // ms   arrived  what to do   then        why
             (0,     0,       Reserve(430),   Grow(430),  "a second's worth of lead, and as much again"),
@@ -203,33 +203,33 @@ mod tests {
     }
 
     #[test]
-    fn a_provider_that_does_not_keep_to_its_bound_is_paid_while_there_is_something() {
+    fn output_past_the_limit_is_reserved_until_refused() {
         let mut growth = Growth::with_output_limit(20, 100);
-        let look = |growth: &mut Growth, tokens| {
+        let poll = |growth: &mut Growth, tokens| {
             growth.poll(StreamProgress { tokens, largest_chunk: 1 }, NodeTime(1))
         };
-        assert_eq!(look(&mut growth, 20), GrowthAction::Continue, "it keeps to it");
-        assert_eq!(look(&mut growth, 21), GrowthAction::Reserve(233), "it does not");
-        assert_eq!(look(&mut growth, 22), GrowthAction::Wait, "an answer is on its way");
+        assert_eq!(poll(&mut growth, 20), GrowthAction::Continue, "it keeps to it");
+        assert_eq!(poll(&mut growth, 21), GrowthAction::Reserve(233), "it does not");
+        assert_eq!(poll(&mut growth, 22), GrowthAction::Wait, "an answer is on its way");
         growth.grown(233);
-        assert_eq!(look(&mut growth, 233), GrowthAction::Continue);
-        assert_eq!(look(&mut growth, 234), GrowthAction::Reserve(446));
+        assert_eq!(poll(&mut growth, 233), GrowthAction::Continue);
+        assert_eq!(poll(&mut growth, 234), GrowthAction::Reserve(446));
         growth.refused(NodeTime(1));
-        assert_eq!(look(&mut growth, 235), GrowthAction::Reserve(247));
+        assert_eq!(poll(&mut growth, 235), GrowthAction::Reserve(247));
         growth.refused(NodeTime(1));
-        assert_eq!(look(&mut growth, 236), GrowthAction::Truncate);
+        assert_eq!(poll(&mut growth, 236), GrowthAction::Truncate);
     }
 
     #[test]
-    fn a_slow_question_does_not_use_up_the_hold() {
+    fn stream_waits_for_a_slow_extension() {
         let mut growth = Growth::new(500, 10_000, 1_000);
-        let mut look = |tokens| growth.poll(StreamProgress { tokens, largest_chunk: 1 }, NodeTime(1));
-        assert!(matches!(look(300), Reserve(_)));
-        assert_eq!((look(450), look(451)), (Continue, GrowthAction::Wait));
+        let mut poll = |tokens| growth.poll(StreamProgress { tokens, largest_chunk: 1 }, NodeTime(1));
+        assert!(matches!(poll(300), Reserve(_)));
+        assert_eq!((poll(450), poll(451)), (Continue, GrowthAction::Wait));
     }
 
     #[test]
-    fn a_short_hold_is_no_end_before_somebody_was_asked() {
+    fn short_reservation_is_extended_before_truncating() {
         let mut growth = Growth::new(40, 10_000, 100);
         let progress = StreamProgress { tokens: 20, largest_chunk: 20 };
         assert_eq!(growth.poll(progress, NodeTime(1)), GrowthAction::Reserve(270));
@@ -238,20 +238,20 @@ mod tests {
     }
 
     #[test]
-    fn who_gets_longer_than_it_may_is_paid_while_there_is_something() {
+    fn output_past_the_maximum_extends_the_reservation() {
         let mut growth = Growth::new(50, 100, 100);
-        let look = |growth: &mut Growth, tokens| {
+        let poll = |growth: &mut Growth, tokens| {
             growth.poll(StreamProgress { tokens, largest_chunk: 1 }, NodeTime(1))
         };
-        assert_eq!(look(&mut growth, 40), GrowthAction::Reserve(100), "the longest that it may be");
+        assert_eq!(poll(&mut growth, 40), GrowthAction::Reserve(100), "the longest that it may be");
         growth.grown(100);
-        assert_eq!(look(&mut growth, 100), GrowthAction::Continue);
-        assert_eq!(look(&mut growth, 101), GrowthAction::Reserve(313));
-        assert_eq!(look(&mut growth, 102), GrowthAction::Wait);
+        assert_eq!(poll(&mut growth, 100), GrowthAction::Continue);
+        assert_eq!(poll(&mut growth, 101), GrowthAction::Reserve(313));
+        assert_eq!(poll(&mut growth, 102), GrowthAction::Wait);
     }
 
     #[test]
-    fn what_can_not_get_longer_is_left_alone() {
+    fn full_length_reservation_is_not_extended() {
         let mut growth = Growth::new(20, 20, 1_000);
         assert_eq!(
             growth.poll(StreamProgress { tokens: 20, largest_chunk: 20 }, NodeTime(1)),

@@ -64,10 +64,10 @@ mod tests {
 
     #[test]
     fn the_same_size_gets_the_same_length() {
-        let alike = LengthCache::default();
-        alike.record(7, 540, 16);
-        assert_eq!(alike.max_tokens(7, 540), None, "one sample is not enough");
-        alike.record(7, 541, 24);
+        let cache = LengthCache::default();
+        cache.record(7, 540, 16);
+        assert_eq!(cache.max_tokens(7, 540), None, "one sample is not enough");
+        cache.record(7, 541, 24);
         #[rustfmt::skip]
         let rows = [
             (7, 540,   Some(24), "the longest"),
@@ -78,9 +78,9 @@ mod tests {
             (7, 0,     None,     "nothing"),
         ];
         for (model, bytes, longest, why) in rows {
-            assert_eq!(alike.max_tokens(model, bytes), longest, "{why}");
+            assert_eq!(cache.max_tokens(model, bytes), longest, "{why}");
         }
-        (0..20).for_each(|_| alike.record(7, 540, 3));
-        assert_eq!(alike.max_tokens(7, 540), Some(7), "the others are long ago");
+        (0..20).for_each(|_| cache.record(7, 540, 3));
+        assert_eq!(cache.max_tokens(7, 540), Some(7), "the others are long ago");
     }
 }

@@ -206,11 +206,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_count_that_was_too_high_lowers_only_its_like() {
-        let typical = ModelProfile::default();
-        typical.record_input_tokens(12, 24);
+    fn overestimate_lowers_only_similar_inputs() {
+        let profile = ModelProfile::default();
+        profile.record_input_tokens(12, 24);
         assert_eq!(
-            [24, 20, 5_000].map(|estimated| typical.calibrate_input(estimated, 1_500)),
+            [24, 20, 5_000].map(|estimated| profile.calibrate_input(estimated, 1_500)),
             [12, 20, 5_000]
         );
     }
@@ -218,67 +218,67 @@ mod tests {
     #[test]
     fn quantiles_are_never_below_the_truth_and_near_it() {
         for tokens in (0..2_000).chain([4_095, 4_096, 16_384, 100_000]) {
-            let typical = ModelProfile::default();
-            (0..MIN_SAMPLES).for_each(|_| typical.record_length(tokens, false));
-            let length = typical.length_quantile(900).unwrap();
+            let profile = ModelProfile::default();
+            (0..MIN_SAMPLES).for_each(|_| profile.record_length(tokens, false));
+            let length = profile.length_quantile(900).unwrap();
             assert!(length >= tokens && length <= tokens + tokens / 4, "{tokens}: {length}");
         }
     }
 
     #[test]
-    fn what_answers_take_is_learned() {
-        let typical = ModelProfile::default();
-        assert_eq!(typical.length_quantile(500), None, "nothing was seen");
-        (0..90).for_each(|_| typical.record_length(100, false));
-        (0..10).for_each(|_| typical.record_length(3_000, false));
-        let lengths = [500, 900, 950].map(|thousandths| typical.length_quantile(thousandths).unwrap());
+    fn response_lengths_are_learned() {
+        let profile = ModelProfile::default();
+        assert_eq!(profile.length_quantile(500), None, "nothing was seen");
+        (0..90).for_each(|_| profile.record_length(100, false));
+        (0..10).for_each(|_| profile.record_length(3_000, false));
+        let lengths = [500, 900, 950].map(|thousandths| profile.length_quantile(thousandths).unwrap());
         assert_eq!(lengths, [111, 111, 3_071]);
-        (0..5_000).for_each(|_| typical.record_length(7, true));
+        (0..5_000).for_each(|_| profile.record_length(7, true));
         assert_eq!(
-            typical.length_quantile(990),
+            profile.length_quantile(990),
             Some(15),
             "old ones are forgotten, and a cut one would have been longer"
         );
     }
 
     #[test]
-    fn figures_go_up_at_once_and_down_slowly() {
-        let typical = ModelProfile::default();
+    fn estimates_rise_at_once_and_decay_slowly() {
+        let profile = ModelProfile::default();
         assert_eq!(
-            (typical.rate(), typical.tokens(1_024), typical.calibrate_input(100, 1_500)),
+            (profile.rate(), profile.tokens(1_024), profile.calibrate_input(100, 1_500)),
             (100, 320, 150),
             "guesses"
         );
-        typical.record_rate(2, 5);
-        assert_eq!((typical.rate(), typical.has_rate()), (100, false), "a short, slow sample is ignored");
-        typical.record_rate(100, 400);
-        assert!(typical.has_rate());
-        typical.record_density(256, 1_024);
-        typical.record_input_tokens(110, 100);
+        profile.record_rate(2, 5);
+        assert_eq!((profile.rate(), profile.has_rate()), (100, false), "a short, slow sample is ignored");
+        profile.record_rate(100, 400);
+        assert!(profile.has_rate());
+        profile.record_density(256, 1_024);
+        profile.record_input_tokens(110, 100);
         assert_eq!(
-            (typical.rate(), typical.tokens(1_024), typical.calibrate_input(100, 1_500)),
+            (profile.rate(), profile.tokens(1_024), profile.calibrate_input(100, 1_500)),
             (250, 256, 110)
         );
-        typical.record_rate(1, 1_000);
-        assert_eq!(typical.rate(), 243);
-        typical.record_rate(1_000, 5);
-        assert_eq!(typical.rate(), 4_000, "a short, fast sample counts");
-        assert_eq!(typical.tokens(0), 0);
-        typical.record_density(9, 1);
-        assert_eq!(typical.tokens(10), 10, "no byte is more than one token");
+        profile.record_rate(1, 1_000);
+        assert_eq!(profile.rate(), 243);
+        profile.record_rate(1_000, 5);
+        assert_eq!(profile.rate(), 4_000, "a short, fast sample counts");
+        assert_eq!(profile.tokens(0), 0);
+        profile.record_density(9, 1);
+        assert_eq!(profile.tokens(10), 10, "no byte is more than one token");
     }
 
     #[test]
-    fn answers_take_what_the_last_ones_took() {
-        let typical = ModelProfile::default();
-        assert_eq!(typical.average_duration(), Duration::ZERO);
-        typical.record_duration(Duration::from_millis(800));
-        assert_eq!(typical.average_duration(), Duration::from_millis(800));
-        (0..50).for_each(|_| typical.record_duration(Duration::from_secs(8)));
+    fn average_duration_follows_recent_responses() {
+        let profile = ModelProfile::default();
+        assert_eq!(profile.average_duration(), Duration::ZERO);
+        profile.record_duration(Duration::from_millis(800));
+        assert_eq!(profile.average_duration(), Duration::from_millis(800));
+        (0..50).for_each(|_| profile.record_duration(Duration::from_secs(8)));
         assert!(
-            (7_900..=8_000).contains(&typical.average_duration().as_millis()),
+            (7_900..=8_000).contains(&profile.average_duration().as_millis()),
             "{:?}",
-            typical.average_duration()
+            profile.average_duration()
         );
     }
 }

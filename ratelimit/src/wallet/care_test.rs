@@ -19,32 +19,32 @@ fn terms(enforcement: Enforcement) -> Terms {
 }
 
 #[test]
-fn what_is_spent_all_the_time_is_told_once_a_period() {
+fn steady_spend_is_reported_once_per_period() {
     let mut pair = Pair::new(&budget(1_000_000, Window::Lifetime, Enforcement::Strict), 1);
     let mut before = 0;
     for at in 0..2_000 {
         if at == 1_000 {
             before = pair.batches;
         }
-        pair.hold(0, 1).expect("plenty").settle(&[1], row());
+        pair.acquire(0, 1).expect("plenty").settle(&[1], row());
         pair.now += 10;
         drop(pair.wallets[0].tick(pair.now()));
         let Some(batch) = pair.wallets[0].poll(pair.now()) else { continue };
         pair.reserve(0, 1).expect("plenty").settle(&[1], row()); // While the batch is in flight.
-        let answer = pair.answer(batch);
-        drop(pair.wallets[0].handle(&answer, pair.now()));
+        let response = pair.respond(batch);
+        drop(pair.wallets[0].handle(&response, pair.now()));
     }
-    let told = pair.batches - before;
-    assert!((10..=14).contains(&told), "{told} batches in ten seconds");
+    let report_count = pair.batches - before;
+    assert!((10..=14).contains(&report_count), "{report_count} batches in ten seconds");
 }
 
 #[test]
-fn what_is_next_to_nothing_of_the_limit_is_told_seldom() {
+fn small_spend_is_reported_less_often() {
     // Spend per second, and the expected number of reports per minute.
-    for (amount, told) in [(100, 55..=60), (99, 28..=32), (1, 2..=3)] {
+    for (amount, report_count) in [(100, 55..=60), (99, 28..=32), (1, 2..=3)] {
         let mut pair = Pair::new(&budget(1_000_000, Window::Lifetime, Enforcement::Strict), 1);
-        let (mut heard, mut times) = (0, 0);
-        pair.hold(0, amount).expect("plenty").settle(&[amount], row());
+        let (mut reported, mut times) = (0, 0);
+        pair.acquire(0, amount).expect("plenty").settle(&[amount], row());
         for step in 0..600 {
             pair.now += 100;
             if step % 10 == 0 {
@@ -53,21 +53,21 @@ fn what_is_next_to_nothing_of_the_limit_is_told_seldom() {
             drop(pair.wallets[0].tick(pair.now()));
             let Some(batch) = pair.wallets[0].poll(pair.now()) else { continue };
             for item in &batch.items {
-                times += u32::from(item.settled > heard);
-                heard = item.settled;
+                times += u32::from(item.settled > reported);
+                reported = item.settled;
             }
-            let answer = pair.answer(batch);
-            drop(pair.wallets[0].handle(&answer, pair.now()));
+            let response = pair.respond(batch);
+            drop(pair.wallets[0].handle(&response, pair.now()));
         }
-        assert!(told.contains(&times), "{amount} a second: told {times} times");
+        assert!(report_count.contains(&times), "{amount} a second: told {times} times");
     }
 }
 
 #[test]
-fn a_little_that_was_spent_once_is_told_in_the_end() {
+fn small_one_off_spend_is_eventually_reported() {
     let mut pair = Pair::new(&budget(1_000_000, Window::Lifetime, Enforcement::Strict), 1);
-    pair.hold(0, 1).expect("plenty").settle(&[1], row());
-    let mut heard = Vec::new();
+    pair.acquire(0, 1).expect("plenty").settle(&[1], row());
+    let mut reported = Vec::new();
     for step in 0..600 {
         if step == 50 {
             pair.reserve(0, 1).expect("plenty").settle(&[1], row());
@@ -75,41 +75,42 @@ fn a_little_that_was_spent_once_is_told_in_the_end() {
         pair.now += 100;
         drop(pair.wallets[0].tick(pair.now()));
         let Some(batch) = pair.wallets[0].poll(pair.now()) else { continue };
-        heard.extend(batch.items.iter().map(|item| (step, item.settled)).filter(|(_, settled)| *settled > 1));
-        let answer = pair.answer(batch);
-        drop(pair.wallets[0].handle(&answer, pair.now()));
+        reported
+            .extend(batch.items.iter().map(|item| (step, item.settled)).filter(|(_, settled)| *settled > 1));
+        let response = pair.respond(batch);
+        drop(pair.wallets[0].handle(&response, pair.now()));
     }
-    let (step, settled) = heard[0];
+    let (step, settled) = reported[0];
     assert_eq!(settled, 2);
     assert!((200..=350).contains(&step), "told {} ms after it was spent", (step - 50) * 100);
 }
 
 #[test]
-fn rows_of_many_users_are_told_less_often_and_none_is_lost() {
+fn rows_of_many_users_are_reported_less_often_without_loss() {
     // Users that call every second, and the expected number of batches with rows in 30 s.
-    for (users, told) in [(50, 28..=30), (1_000, 5..=7)] {
+    for (users, report_count) in [(50, 28..=30), (1_000, 5..=7)] {
         let mut pair = Pair::new(&budget(MAX_AMOUNT, Window::Lifetime, Enforcement::Strict), 1);
         let (mut requests, mut times) = (0, 0);
         for step in 0..300 {
             for user in (0..users).filter(|user| user % 10 == step % 10) {
                 let (key, row) = row();
                 let key = RowKey { consumer: user.to_string(), ..key };
-                pair.hold(0, 1).expect("plenty").settle(&[1], (key, row));
+                pair.acquire(0, 1).expect("plenty").settle(&[1], (key, row));
             }
             pair.now += 100;
             drop(pair.wallets[0].tick(pair.now()));
             let Some(batch) = pair.wallets[0].poll(pair.now()) else { continue };
             times += u32::from(!batch.rows.is_empty());
             requests += batch.rows.iter().map(|(_, row)| row.requests).sum::<u64>();
-            let answer = pair.answer(batch);
-            drop(pair.wallets[0].handle(&answer, pair.now()));
+            let response = pair.respond(batch);
+            drop(pair.wallets[0].handle(&response, pair.now()));
         }
-        assert!(told.contains(&times), "{users} users: told {times} times");
+        assert!(report_count.contains(&times), "{users} users: told {times} times");
         drop(pair.wallets[0].drain(pair.now()));
         while let Some(batch) = pair.wallets[0].poll(pair.now()) {
             requests += batch.rows.iter().map(|(_, row)| row.requests).sum::<u64>();
-            let answer = pair.answer(batch);
-            drop(pair.wallets[0].handle(&answer, pair.now()));
+            let response = pair.respond(batch);
+            drop(pair.wallets[0].handle(&response, pair.now()));
         }
         assert_eq!(requests, 30 * users, "{users} users");
     }
@@ -120,19 +121,19 @@ fn a_prefetch_that_was_refused_is_tried_again() {
     let mut pair = Pair::new(&budget(1_000, minute(), Enforcement::Strict), 1);
     let mut refused = 0;
     while pair.now < 59_900 {
-        pair.hold(0, 1).expect("plenty").settle(&[1], row());
+        pair.acquire(0, 1).expect("plenty").settle(&[1], row());
         pair.now += 100;
         drop(pair.wallets[0].tick(pair.now()));
         let Some(batch) = pair.wallets[0].poll(pair.now()) else { continue };
-        let mut answer = pair.answer(batch.clone());
-        for (item, said) in batch.items.iter().zip(&mut answer.items) {
+        let mut response = pair.respond(batch.clone());
+        for (item, item_response) in batch.items.iter().zip(&mut response.items) {
             // The ledger has no capacity for another bucket until 5 s before the window ends.
             if matches!(item.target, Target::Next(_)) && pair.now < 55_000 {
-                *said = ItemResponse::Rejected(Rejected::full("buckets", 1));
+                *item_response = ItemResponse::Rejected(Rejected::full("buckets", 1));
                 refused += 1;
             }
         }
-        drop(pair.wallets[0].handle(&answer, pair.now()));
+        drop(pair.wallets[0].handle(&response, pair.now()));
     }
     assert!((1..=2).contains(&refused), "not at every look: {refused}");
     pair.now = 60_000;
@@ -141,7 +142,7 @@ fn a_prefetch_that_was_refused_is_tried_again() {
 }
 
 #[test]
-fn a_allotment_is_not_forgotten_while_its_lease_is_on_the_way() {
+fn allotment_is_kept_while_its_lease_request_is_in_flight() {
     let pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let wallet = Arc::clone(&pair.wallets[0]);
     let first = wallet.allotment(&named("first"), &terms(Enforcement::Strict)).unwrap();
@@ -156,14 +157,14 @@ fn a_allotment_is_not_forgotten_while_its_lease_is_on_the_way() {
     drop(first);
     lock(&wallet.reporter).sweep();
     let second = wallet.allotment(&named("second"), &terms(Enforcement::Strict)).unwrap();
-    let answer = pair.answer(batch);
-    drop(wallet.handle(&answer, pair.now()));
+    let response = pair.respond(batch);
+    drop(wallet.handle(&response, pair.now()));
     assert_eq!(second.avail(pair.now()), 0, "what came was the first one's");
     assert_eq!(wallet.stats().leases, 1);
 }
 
 #[test]
-fn allotments_that_nobody_needs_are_forgotten_and_no_others() {
+fn only_unused_allotments_are_evicted() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let wallet = Arc::clone(&pair.wallets[0]);
     let known = || wallet.stats().allotments;
@@ -175,13 +176,13 @@ fn allotments_that_nobody_needs_are_forgotten_and_no_others() {
     sweep();
     assert_eq!(known(), before + 1, "one that nobody keeps");
     pair.allotments[0] = kept;
-    pair.hold(0, 5).expect("plenty").settle(&[5], row());
+    pair.acquire(0, 5).expect("plenty").settle(&[5], row());
     let name = pair.allotments[0].name().clone();
     pair.allotments[0] = wallet.allotment(&named("other"), &terms(Enforcement::Strict)).unwrap();
     sweep();
     assert_eq!(known(), before + 1, "one with a lease is kept, one without is not");
     for _ in 0..130 {
-        pair.pass(1_000);
+        pair.advance(1_000);
     }
     sweep();
     assert_eq!((known(), wallet.stats().leases), (before, 0), "its lease went back unused");
@@ -190,26 +191,26 @@ fn allotments_that_nobody_needs_are_forgotten_and_no_others() {
 }
 
 #[test]
-fn a_lease_that_the_ledger_does_not_know_any_more_takes_no_allowance_along() {
+fn unknown_lease_rejection_keeps_the_allowance() {
     for enforcement in [Enforcement::Shadow, Enforcement::Bounded { per_node: 50 }] {
         let mut pair = Pair::new(&budget(1_000, Window::Lifetime, enforcement), 1);
-        let held = pair.hold(0, 30).expect("lent");
-        pair.pass(10);
-        pair.pass(10);
+        let held = pair.acquire(0, 30).expect("lent");
+        pair.advance(10);
+        pair.advance(10);
         held.settle(&[30], row());
         pair.now += 1_000;
         let batch = pair.wallets[0].poll(pair.now()).expect("a report is due");
         assert!(!batch.items.is_empty());
         let items = batch.items.iter().map(|_| ItemResponse::Rejected(Rejected::UnknownLease)).collect();
         let (session, sequence, verdict) = (batch.session, batch.sequence, BatchVerdict::Applied);
-        let answer = BatchResponse { session, sequence, at: Timestamp(pair.now), verdict, items };
-        drop(pair.wallets[0].handle(&answer, pair.now()));
+        let response = BatchResponse { session, sequence, at: Timestamp(pair.now), verdict, items };
+        drop(pair.wallets[0].handle(&response, pair.now()));
         pair.reserve(0, 20).expect("what was not lent before can be lent still").release();
     }
 }
 
 #[test]
-fn terms_that_change_again_and_again_leave_a_shadow_its_shade() {
+fn shadow_allowance_survives_repeated_mode_changes() {
     let pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Shadow), 1);
     let name = pair.allotments[0].name().clone();
     for _ in 0..20 {
@@ -221,21 +222,21 @@ fn terms_that_change_again_and_again_leave_a_shadow_its_shade() {
 }
 
 #[test]
-fn a_machine_that_slept_does_not_wait_for_hours_before_it_speaks_again() {
+fn system_suspend_does_not_inflate_the_retry_delay() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let parts = [Part { allotment: &pair.allotments[0], amount: 1 }];
     assert!(matches!(pair.wallets[0].enqueue(&parts, NodeTime(9_000), pair.now()), Enqueued::Pending(_)));
     let batch = pair.wallets[0].poll(pair.now()).expect("somebody waits");
-    let answer = pair.answer(batch);
+    let response = pair.respond(batch);
     pair.now += 8 * 60 * 60 * 1_000;
-    drop(pair.wallets[0].handle(&answer, pair.now()));
+    drop(pair.wallets[0].handle(&response, pair.now()));
     let lost = pair.wallets[0].poll(pair.now()).expect("a heartbeat is overdue");
     pair.now += 10_000;
     assert_eq!(pair.wallets[0].poll(pair.now()), Some(lost), "once more");
 }
 
 #[test]
-fn what_the_budget_could_pay_for_may_be_lent_again() {
+fn covered_overrun_restores_the_allowance() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Bounded { per_node: 50 }), 1);
     pair.apply(&Command::SetBudget(Box::new(budget(
         60,
@@ -245,13 +246,13 @@ fn what_the_budget_could_pay_for_may_be_lent_again() {
     let allowance = |pair: &Pair| pair.allotments[0].current.load().balance.allowance.avail();
     // Leases pay for all 60. The next 50 come from the allowance and cannot be covered.
     let mut spent = 0;
-    while let Ok(hold) = pair.hold(0, 10) {
+    while let Ok(hold) = pair.acquire(0, 10) {
         hold.settle(&[10], row());
         spent += 10;
-        pair.pass(1_000);
+        pair.advance(1_000);
     }
     assert_eq!((spent, allowance(&pair)), (110, 0), "60 and the allowance, to the last");
-    pair.pass(1_000);
+    pair.advance(1_000);
     assert_eq!(allowance(&pair), 0, "nothing made it whole");
     // The limit is raised: 30 of the 50 can be paid for now.
     let raised = budget(90, Window::Lifetime, Enforcement::Bounded { per_node: 50 });
@@ -261,32 +262,32 @@ fn what_the_budget_could_pay_for_may_be_lent_again() {
         for _ in 0..24 {
             let parts = [Part { allotment: &pair.allotments[0], amount: 50 }];
             drop(pair.wallets[0].enqueue(&parts, pair.now().plus(100), pair.now()));
-            drop(pair.pass(500));
+            drop(pair.advance(500));
         }
     };
     asked(&mut pair);
     assert_eq!(allowance(&pair), 30, "as much as was covered, and no more");
     asked(&mut pair);
     assert_eq!(allowance(&pair), 30, "and only once");
-    pair.hold(0, 30).expect("it may be lent again").settle(&[30], row());
-    assert!(pair.hold(0, 1).is_err(), "never more than 50 beyond the limit");
+    pair.acquire(0, 30).expect("it may be lent again").settle(&[30], row());
+    assert!(pair.acquire(0, 1).is_err(), "never more than 50 beyond the limit");
 }
 
 #[test]
-fn a_hint_about_a_lease_that_nobody_knows_is_nothing() {
+fn notification_for_an_unknown_lease_is_ignored() {
     let pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let lease = LeaseId { slot: 9, generation: 9 };
     for why in [
         crate::ledger::outcome::NotificationReason::Recalled,
         crate::ledger::outcome::NotificationReason::Changed,
     ] {
-        pair.wallets[0].notify(&LeaseNotification { session: SessionId(1), lease, why }, pair.now());
+        pair.wallets[0].notify(&LeaseNotification { session: SessionId(1), lease, reason: why }, pair.now());
     }
     assert!(!pair.wallets[0].is_urgent());
 }
 
 #[test]
-fn what_is_nearly_spent_is_told_sooner() {
+fn nearly_exhausted_budget_is_reported_more_often() {
     #[rustfmt::skip]
     let cases = [
         // enforcement                           spent  told   why
@@ -296,26 +297,26 @@ fn what_is_nearly_spent_is_told_sooner() {
         (Enforcement::Bounded { per_node: 1 },   910,   9..=11, "the same"),
         (Enforcement::Shadow,                    910,   1..=2, "nobody waits for it"),
     ];
-    for (enforcement, spent, told, why) in cases {
+    for (enforcement, spent, report_count, why) in cases {
         let mut pair = Pair::new(&budget(1_000, Window::Lifetime, enforcement), 1);
         // The whole budget is leased, so batches carry only reports.
-        let all = pair.hold(0, 1_000).expect("all of it");
+        let all = pair.acquire(0, 1_000).expect("all of it");
         all.settle(&[spent], row());
         for _ in 0..30 {
-            drop(pair.pass(100));
+            drop(pair.advance(100));
         }
         let mut reports = 0;
         for _ in 0..100 {
             if pair.now.is_multiple_of(50) {
-                pair.hold(0, 1).expect("on the lease").settle(&[1], row());
+                pair.acquire(0, 1).expect("on the lease").settle(&[1], row());
             }
             pair.now += 10;
             drop(pair.wallets[0].tick(pair.now()));
             let Some(batch) = pair.wallets[0].poll(pair.now()) else { continue };
             reports += usize::from(batch.items.iter().any(|item| item.settled + item.overrun > 0));
-            let answer = pair.answer(batch);
-            drop(pair.wallets[0].handle(&answer, pair.now()));
+            let response = pair.respond(batch);
+            drop(pair.wallets[0].handle(&response, pair.now()));
         }
-        assert!(told.contains(&reports), "{why}: told {reports} times in a second");
+        assert!(report_count.contains(&reports), "{why}: told {reports} times in a second");
     }
 }

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_worth_something_to_others() {
+    fn cached_denials_apply_to_other_needs() {
         #[rustfmt::skip]
         let cases: [Case<'_>; 19] = [
             (&[(0, 10, HELD)],                 1,     10,  Some(HELD),  "the same again"),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lacks_counts_and_not_how_large_the_request_is() {
+    fn lookup_uses_the_shortfall_not_the_request_size() {
         let denials = denials(&[(0, 10, SPENT)]);
         let of = |amount, need| denials.lookup(DenialQuery { amount, need }, 100, NodeTime(1));
         assert_eq!(of(50, 10), Some(SPENT));
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_ends_refusals_of_as_much_and_shortens_others() {
+    fn grant_clears_covered_denials_and_shortens_others() {
         let mut denials = denials(&[(0, 10, SPENT)]);
         denials.granted(5, NodeTime(100));
         let of =
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn however_many_needs_are_refused_few_are_remembered() {
+    fn denial_cache_is_bounded() {
         let refused: Vec<_> = (1..100).map(|need| (0, 100 - need, HELD)).collect();
         let denials = denials(&refused);
         assert!(denials.needs.len() <= MAX_DENIALS);

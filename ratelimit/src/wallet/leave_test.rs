@@ -6,18 +6,18 @@ use crate::budget::{BudgetId, Enforcement};
 use crate::window::Window;
 
 #[test]
-fn a_node_has_not_left_while_a_request_has_no_row() {
+fn drain_waits_for_every_request_row() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let wallet = Arc::clone(&pair.wallets[0]);
     let uncovered = wallet.reserve(&[], pair.now()).expect("no budget covers it");
-    let spending = pair.hold(0, 10).expect("plenty").spend(&[10]);
-    let dropped = pair.hold(0, 10).expect("plenty");
-    let mut absorbing = pair.hold(0, 10).expect("plenty");
-    absorbing.merge(pair.hold(0, 10).expect("plenty"));
+    let spending = pair.acquire(0, 10).expect("plenty").spend(&[10]);
+    let dropped = pair.acquire(0, 10).expect("plenty");
+    let mut absorbing = pair.acquire(0, 10).expect("plenty");
+    absorbing.merge(pair.acquire(0, 10).expect("plenty"));
     let _ =
         wallet.reserve(&[Part { allotment: &pair.allotments[0], amount: 5_000 }], pair.now()).unwrap_err();
     drop(wallet.drain(pair.now()));
-    let mut pass = || (0..5).for_each(|_| drop(pair.pass(10)));
+    let mut pass = || (0..5).for_each(|_| drop(pair.advance(10)));
     dropped.release();
     absorbing.settle(&[20], row());
     pass();
@@ -32,23 +32,23 @@ fn a_node_has_not_left_while_a_request_has_no_row() {
 }
 
 #[test]
-fn answers_that_get_lost_delay_a_node_that_leaves_and_no_more() {
+fn lost_responses_only_delay_draining() {
     for lost_each in 1..=3 {
         for enforcement in [Enforcement::Strict, Enforcement::Bounded { per_node: 50 }] {
             let mut pair = Pair::new(&budget(1_000, Window::Lifetime, enforcement), 1);
             let wallet = Arc::clone(&pair.wallets[0]);
-            let open = pair.hold(0, 40).expect("plenty");
-            drop(pair.hold(0, 10).expect("plenty").spend(&[10]));
+            let open = pair.acquire(0, 40).expect("plenty");
+            drop(pair.acquire(0, 10).expect("plenty").spend(&[10]));
             drop(wallet.drain(pair.now()));
             let mut open = Some(open);
             for at in 0..200 {
                 pair.now += 100;
                 drop(wallet.tick(pair.now()));
                 let Some(batch) = wallet.poll(pair.now()) else { continue };
-                let answer = pair.answer(batch);
+                let response = pair.respond(batch);
                 if at % (lost_each + 1) == 0 {
-                    drop(wallet.handle(&answer, pair.now()));
-                    drop(wallet.handle(&answer, pair.now()));
+                    drop(wallet.handle(&response, pair.now()));
+                    drop(wallet.handle(&response, pair.now()));
                 }
                 if at > 20
                     && let Some(open) = open.take()

@@ -41,10 +41,10 @@ pub(super) struct Pair {
     pub(super) wallets: Vec<Arc<Wallet>>,
     pub(super) allotments: Vec<Arc<Allotment>>,
     /// Undelivered notifications.
-    nudges: Vec<LeaseNotification>,
+    notifications: Vec<LeaseNotification>,
     pub(super) now: u64,
     /// Cluster time stops here, as if there were no leader or its clock were behind.
-    stands_at: u64,
+    clock_stops_at: u64,
     /// The number of batches that the ledger received.
     pub(super) batches: u64,
 }
@@ -56,9 +56,9 @@ impl Pair {
             ledger: Ledger::new(3),
             wallets: vec![],
             allotments: vec![],
-            nudges: vec![],
+            notifications: vec![],
             now: 1_000,
-            stands_at: u64::MAX,
+            clock_stops_at: u64::MAX,
             batches: 0,
         };
         pair.apply(&Command::SetBudget(Box::new(budget.clone())));
@@ -77,42 +77,42 @@ impl Pair {
     }
 
     pub(super) fn apply(&mut self, command: &Command) -> Outcome {
-        let applied = self.ledger.apply(command, Timestamp(self.now.min(self.stands_at)));
+        let applied = self.ledger.apply(command, Timestamp(self.now.min(self.clock_stops_at)));
         assert_eq!(self.ledger.check(), Ok(()), "after {command:?}");
-        self.nudges.extend(applied.notifications);
+        self.notifications.extend(applied.notifications);
         applied.outcome
     }
 
-    pub(super) fn answer(&mut self, batch: Batch) -> BatchResponse {
+    pub(super) fn respond(&mut self, batch: Batch) -> BatchResponse {
         self.batches += 1;
-        let Outcome::Answers(mut answers) = self.apply(&Command::Batches(vec![batch])) else {
+        let Outcome::Answers(mut responses) = self.apply(&Command::Batches(vec![batch])) else {
             panic!("answers were expected")
         };
-        let answer = answers.remove(0);
-        for item in &answer.items {
+        let response = responses.remove(0);
+        for item in &response.items {
             // A node may think that a window is nearly over when it is not.
             let is_taken = !matches!(item, ItemResponse::Rejected(why) if *why != Rejected::NoWindow);
             assert!(is_taken, "nothing impossible was said: {item:?}");
         }
-        answer
+        response
     }
 
     pub(super) fn deliver(&mut self) {
-        for nudge in std::mem::take(&mut self.nudges) {
-            self.wallets[nudge.session.0 as usize - 1].notify(&nudge, self.now());
+        for notification in std::mem::take(&mut self.notifications) {
+            self.wallets[notification.session.0 as usize - 1].notify(&notification, self.now());
         }
     }
 
     /// Advances time and lets every node exchange one batch.
-    pub(super) fn pass(&mut self, ms: u64) -> Vec<WaitResult> {
+    pub(super) fn advance(&mut self, ms: u64) -> Vec<WaitResult> {
         self.now += ms;
         let mut woken = Vec::new();
         for node in 0..self.wallets.len() {
             let wallet = Arc::clone(&self.wallets[node]);
             woken.extend(wallet.tick(self.now()));
             if let Some(batch) = wallet.poll(self.now()) {
-                let answer = self.answer(batch);
-                woken.extend(wallet.handle(&answer, self.now()));
+                let response = self.respond(batch);
+                woken.extend(wallet.handle(&response, self.now()));
             }
             self.deliver();
         }
@@ -125,7 +125,11 @@ impl Pair {
     }
 
     /// Reserves, waiting for a lease if necessary.
-    pub(super) fn hold(&mut self, node: usize, amount: Amount) -> Result<WalletReservation, RefusalReason> {
+    pub(super) fn acquire(
+        &mut self,
+        node: usize,
+        amount: Amount,
+    ) -> Result<WalletReservation, RefusalReason> {
         match self.reserve(node, amount) {
             Err(RefusalReason::NeedsLease) => {}
             known @ (Ok(_) | Err(_)) => return known,
@@ -136,7 +140,7 @@ impl Pair {
             Enqueued::Pending(_) => {}
         }
         for _ in 0..110 {
-            if let Some(woken) = self.pass(10).pop() {
+            if let Some(woken) = self.advance(10).pop() {
                 return woken.result.map_err(|refused| refused.reason);
             }
         }
@@ -145,12 +149,12 @@ impl Pair {
 }
 
 #[test]
-fn a_budget_that_was_taken_away_is_asked_about_no_more() {
+fn deleted_budget_is_not_requested_again() {
     let mut pair = Pair::new(&budget(100, minute(), Enforcement::Strict), 1);
-    let hold = pair.hold(0, 60).unwrap();
+    let hold = pair.acquire(0, 60).unwrap();
     pair.apply(&Command::DeleteBudget { name: "b".to_owned() });
     assert_eq!(
-        pair.hold(0, 30).err(),
+        pair.acquire(0, 30).err(),
         Some(RefusalReason::NoBucket { budget: BudgetId(1) }),
         "not spent: gone"
     );
@@ -161,25 +165,25 @@ fn a_budget_that_was_taken_away_is_asked_about_no_more() {
             Some(RefusalReason::NoBucket { budget: BudgetId(1) }),
             "after {second} s, without a question"
         );
-        pair.pass(1_000);
+        pair.advance(1_000);
     }
     hold.settle(&[60], row());
-    pair.pass(1_000);
-    pair.pass(121_000);
-    pair.pass(1_000);
+    pair.advance(1_000);
+    pair.advance(121_000);
+    pair.advance(1_000);
     assert_eq!((pair.ledger.total_spent(BudgetId(1)), pair.ledger.buckets().count()), (60, 0), "it settled");
 }
 
 #[test]
-fn a_lease_is_not_laid_down_under_a_request_that_only_borrowed() {
+fn lease_stays_open_while_a_request_uses_the_allowance() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Bounded { per_node: 50 }), 1);
-    let stream = pair.hold(0, 50).expect("the allowance has it");
-    pair.hold(0, 10).expect("a lease").release();
+    let stream = pair.acquire(0, 50).expect("the allowance has it");
+    pair.acquire(0, 10).expect("a lease").release();
     for _ in 0..60 {
-        pair.pass(1_000);
+        pair.advance(1_000);
     }
     for _ in 0..3 {
-        pair.hold(0, 50).expect("950 are free, whatever else is running").settle(&[50], row());
+        pair.acquire(0, 50).expect("950 are free, whatever else is running").settle(&[50], row());
     }
     stream.settle(&[50], row());
 }
@@ -189,17 +193,17 @@ fn a_budget_that_became_strict_lends_nothing_in_the_next_window() {
     let mut pair = Pair::new(&budget(100, minute(), Enforcement::Bounded { per_node: 50 }), 1);
     pair.now = 50_000;
     for _ in 0..40 {
-        pair.hold(0, 1).expect("plenty").settle(&[1], row());
-        pair.pass(200);
+        pair.acquire(0, 1).expect("plenty").settle(&[1], row());
+        pair.advance(200);
     }
     let terms = Terms { unit: Unit::TotalTokens, enforcement: Enforcement::Strict, limit: 100 };
     let name = pair.allotments[0].name().clone();
     pair.wallets[0].allotment(&name, &terms).unwrap();
     pair.apply(&Command::SetBudget(Box::new(budget(100, minute(), Enforcement::Strict))));
     pair.now = 60_500;
-    pair.pass(1);
+    pair.advance(1);
     let mut spent = 0;
-    while let Ok(hold) = pair.hold(0, 10) {
+    while let Ok(hold) = pair.acquire(0, 10) {
         hold.settle(&[10], row());
         spent += 10;
     }
@@ -224,25 +228,25 @@ fn an_allowance_that_shrank_and_grew_is_no_larger_than_it_was() {
 }
 
 #[test]
-fn a_refusal_is_not_believed_past_a_change_that_overtook_it() {
+fn stale_refusal_is_ignored_after_a_limit_change() {
     for first in [0, 10] {
         let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 2);
-        pair.hold(1, 100).expect("all of it").settle(&[100], row());
-        pair.pass(2_000);
+        pair.acquire(1, 100).expect("all of it").settle(&[100], row());
+        pair.advance(2_000);
         if first > 0 {
-            assert!(pair.hold(0, first).is_err(), "spent");
+            assert!(pair.acquire(0, first).is_err(), "spent");
             pair.now += 10_100; // The cached refusal has expired.
         }
         let parts = [Part { allotment: &pair.allotments[0], amount: 10 }];
-        let asked = pair.wallets[0].enqueue(&parts, pair.now().plus(20_000), pair.now());
-        assert!(matches!(asked, Enqueued::Pending(_)), "{asked:?}");
+        let enqueued = pair.wallets[0].enqueue(&parts, pair.now().plus(20_000), pair.now());
+        assert!(matches!(enqueued, Enqueued::Pending(_)), "{enqueued:?}");
         let batch = pair.wallets[0].poll(pair.now()).expect("somebody waits");
-        pair.answer(batch); // Lost.
+        pair.respond(batch); // Lost.
         pair.apply(&Command::SetBudget(Box::new(budget(200, Window::Lifetime, Enforcement::Strict))));
         pair.deliver();
         let mut woken = Vec::new();
         for _ in 0..60 {
-            woken.extend(pair.pass(20));
+            woken.extend(pair.advance(20));
         }
         let result = woken.pop().expect("answered by now").result;
         assert!(result.is_ok(), "100 are free: {result:?}");
@@ -250,44 +254,44 @@ fn a_refusal_is_not_believed_past_a_change_that_overtook_it() {
 }
 
 #[test]
-fn a_refusal_is_forgotten_with_the_lease_that_would_be_told() {
+fn cached_refusal_is_dropped_with_its_lease() {
     let mut pair = Pair::new(&budget(6_000, Window::Lifetime, Enforcement::Strict), 1);
-    while let Ok(hold) = pair.hold(0, 10) {
+    while let Ok(hold) = pair.acquire(0, 10) {
         hold.settle(&[10], row());
-        pair.pass(10);
+        pair.advance(10);
     }
     let before = pair.now;
     while pair.wallets[0].stats().leases > 0 {
-        pair.pass(100);
+        pair.advance(100);
     }
     assert!(pair.now < before + 9_000, "a refusal is believed for ten seconds: {}", pair.now - before);
     pair.apply(&Command::SetBudget(Box::new(budget(7_000, Window::Lifetime, Enforcement::Strict))));
     pair.deliver();
-    pair.hold(0, 10).expect("there is more now").release();
+    pair.acquire(0, 10).expect("there is more now").release();
 }
 
 #[test]
 fn a_refusal_ends_with_the_window_it_is_about() {
     let mut pair = Pair::new(&budget(100, minute(), Enforcement::Strict), 2);
-    let other = pair.hold(0, 80).expect("there is enough");
-    pair.hold(1, 20).expect("the rest").settle(&[20], row());
+    let other = pair.acquire(0, 80).expect("there is enough");
+    pair.acquire(1, 20).expect("the rest").settle(&[20], row());
     while pair.now < 59_600 {
-        pair.pass(200); // The ledger does not wait for a node that stays silent.
+        pair.advance(200); // The ledger does not wait for a node that stays silent.
     }
     assert!(
-        matches!(pair.hold(1, 20), Err(RefusalReason::Contended { .. })),
+        matches!(pair.acquire(1, 20), Err(RefusalReason::Contended { .. })),
         "the other one was asked, and needs it"
     );
     pair.now = 59_990;
     let parts = [Part { allotment: &pair.allotments[1], amount: 20 }];
-    let asked = pair.wallets[1].enqueue(&parts, pair.now().plus(1_000), pair.now());
-    assert!(matches!(asked, Enqueued::Pending(_)), "a refusal is not believed for long: {asked:?}");
+    let enqueued = pair.wallets[1].enqueue(&parts, pair.now().plus(1_000), pair.now());
+    assert!(matches!(enqueued, Enqueued::Pending(_)), "a refusal is not believed for long: {enqueued:?}");
     let batch = pair.wallets[1].poll(pair.now()).expect("somebody waits");
-    let answer = pair.answer(batch);
+    let response = pair.respond(batch);
     pair.now = 60_010; // The window ends while the response is in flight.
-    let mut woken = pair.wallets[1].handle(&answer, pair.now());
+    let mut woken = pair.wallets[1].handle(&response, pair.now());
     for _ in 0..10 {
-        woken.extend(pair.pass(10));
+        woken.extend(pair.advance(10));
     }
     let result = woken.pop().expect("answered by now").result;
     assert!(result.is_ok(), "a new window is whole: {result:?}");
@@ -295,9 +299,9 @@ fn a_refusal_ends_with_the_window_it_is_about() {
 }
 
 #[test]
-fn what_is_spent_is_told_once_a_period_however_much_is_spent() {
+fn spend_is_reported_once_per_period() {
     let mut pair = Pair::new(&budget(1_000_000, Window::Lifetime, Enforcement::Strict), 1);
-    pair.hold(0, 10).expect("there is enough").settle(&[10], row());
+    pair.acquire(0, 10).expect("there is enough").settle(&[10], row());
     let mut items = 0;
     for _ in 0..200 {
         pair.now += 10;
@@ -307,21 +311,21 @@ fn what_is_spent_is_told_once_a_period_however_much_is_spent() {
         pair.reserve(0, 10).expect("a twentieth of the limit serves them all").settle(&[10], row());
         if let Some(batch) = batch {
             items += batch.items.len();
-            let answer = pair.answer(batch);
-            pair.wallets[0].handle(&answer, pair.now());
+            let response = pair.respond(batch);
+            pair.wallets[0].handle(&response, pair.now());
         }
     }
     assert!((1..=4).contains(&items), "two seconds, and a report in each: {items} items");
 }
 
 #[test]
-fn what_is_spent_is_told_once_a_period_also_while_a_request_of_the_window_before_runs() {
+fn report_rate_is_unaffected_by_a_previous_window_request() {
     let mut pair = Pair::new(&budget(1_000_000, minute(), Enforcement::Strict), 1);
-    let long = pair.hold(0, 10).expect("there is enough");
+    let long = pair.acquire(0, 10).expect("there is enough");
     while pair.now < 60_500 {
-        pair.pass(500);
+        pair.advance(500);
     }
-    pair.hold(0, 100_000).expect("a new window").settle(&[10], row());
+    pair.acquire(0, 100_000).expect("a new window").settle(&[10], row());
     let mut items = 0;
     for _ in 0..200 {
         pair.now += 10;
@@ -331,8 +335,8 @@ fn what_is_spent_is_told_once_a_period_also_while_a_request_of_the_window_before
         pair.reserve(0, 10).expect("what was held is there").settle(&[10], row());
         if let Some(batch) = batch {
             items += batch.items.len();
-            let answer = pair.answer(batch);
-            pair.wallets[0].handle(&answer, pair.now());
+            let response = pair.respond(batch);
+            pair.wallets[0].handle(&response, pair.now());
         }
     }
     long.settle(&[10], row());
@@ -340,36 +344,36 @@ fn what_is_spent_is_told_once_a_period_also_while_a_request_of_the_window_before
 }
 
 #[test]
-fn scraps_that_serve_nobody_where_they_are_serve_somebody_together() {
+fn lease_remainders_are_pooled_for_one_request() {
     let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 2);
     for node in [0, 1] {
-        pair.hold(node, 50).expect("half each").settle(&[20], row());
+        pair.acquire(node, 50).expect("half each").settle(&[20], row());
     }
     for node in [0, 1] {
         let parts = [Part { allotment: &pair.allotments[node], amount: 50 }];
-        let asked = pair.wallets[node].enqueue(&parts, pair.now().plus(200), pair.now());
-        assert!(matches!(asked, Enqueued::Pending(_)), "30 are there: {asked:?}");
+        let enqueued = pair.wallets[node].enqueue(&parts, pair.now().plus(200), pair.now());
+        assert!(matches!(enqueued, Enqueued::Pending(_)), "30 are there: {enqueued:?}");
     }
     let mut woken = Vec::new();
     for _ in 0..30 {
-        woken.extend(pair.pass(10));
+        woken.extend(pair.advance(10));
     }
     let served = woken.iter().filter(|woken| woken.result.is_ok()).count();
     assert_eq!((woken.len(), served), (2, 1), "60 are enough for one: {woken:?}");
 }
 
 #[test]
-fn what_comes_back_after_a_recall_goes_on_to_who_was_refused() {
+fn recalled_amount_goes_to_the_refused_node() {
     let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 2);
-    let holds = [0, 1].map(|_| pair.hold(0, 50).expect("all of it"));
-    assert!(matches!(pair.hold(1, 50), Err(RefusalReason::Contended { .. })), "requests hold it");
+    let holds = [0, 1].map(|_| pair.acquire(0, 50).expect("all of it"));
+    assert!(matches!(pair.acquire(1, 50), Err(RefusalReason::Contended { .. })), "requests hold it");
     for hold in holds {
         hold.settle(&[10], row());
     }
     for _ in 0..10 {
-        pair.pass(10);
+        pair.advance(10);
     }
-    pair.hold(1, 50).expect("80 came back, and nobody needs them elsewhere").release();
+    pair.acquire(1, 50).expect("80 came back, and nobody needs them elsewhere").release();
 }
 
 #[test]
@@ -377,22 +381,22 @@ fn a_recall_ends_with_its_window() {
     let second = Fixed { every: Period::Second, zone: "UTC".to_owned(), boundaries: Vec::new() };
     let mut pair = Pair::new(&budget(1_000, Window::Fixed(second), Enforcement::Strict), 2);
     pair.now = 1_600;
-    pair.hold(0, 10).expect("there is enough").settle(&[10], row());
-    pair.hold(1, 960).expect("the other one has 40 to give back").settle(&[960], row());
+    pair.acquire(0, 10).expect("there is enough").settle(&[10], row());
+    pair.acquire(1, 960).expect("the other one has 40 to give back").settle(&[960], row());
     pair.now = 2_010;
-    pair.hold(0, 10).expect("a new window").settle(&[10], row());
+    pair.acquire(0, 10).expect("a new window").settle(&[10], row());
     for _ in 0..10 {
-        pair.pass(10);
+        pair.advance(10);
     }
     let left = pair.allotments[0].avail(pair.now());
     assert!(left > 0, "nobody is short of anything in this window, and all was given back");
 }
 
 #[test]
-fn an_allowance_is_lent_once_a_window_however_often_its_node_comes_back_to_it() {
+fn allowance_is_available_once_per_window() {
     let mut pair = Pair::new(&budget(10, minute(), Enforcement::Bounded { per_node: 10 }), 1);
     let name = pair.allotments[0].name().clone();
-    (pair.now, pair.stands_at) = (50_000, 59_950);
+    (pair.now, pair.clock_stops_at) = (50_000, 59_950);
     for tenth in 0..700 {
         // Two a second until nothing is left, then nothing for so long that the next window's lease goes back unused.
         if tenth % 5 == 0
@@ -401,31 +405,31 @@ fn an_allowance_is_lent_once_a_window_however_often_its_node_comes_back_to_it() 
         {
             hold.settle(&[1], row());
         }
-        pair.pass(100);
+        pair.advance(100);
     }
     let spent = pair.ledger.bucket(&name, Timestamp(0)).map(|bucket| bucket.spent);
     assert_eq!(spent, Some(20), "all of its limit and its allowance, and no more");
-    pair.stands_at = u64::MAX;
-    pair.hold(0, 10).expect("this is another minute").release();
+    pair.clock_stops_at = u64::MAX;
+    pair.acquire(0, 10).expect("this is another minute").release();
 }
 
 #[test]
-fn what_was_lent_while_no_window_was_open_is_told_once_there_is_one() {
+fn allowance_spent_without_a_window_is_reported_later() {
     let boundaries = vec![Timestamp(0), Timestamp(60_000)];
     let calendar =
         Window::Fixed(Fixed { every: Period::Month, zone: "Europe/Berlin".to_owned(), boundaries });
     let mut pair = Pair::new(&budget(100, calendar, Enforcement::Bounded { per_node: 10 }), 1);
     pair.now = 70_000;
-    pair.pass(0);
+    pair.advance(0);
     pair.reserve(0, 10).expect("the allowance has it").settle(&[10], row());
-    pair.pass(5_000);
+    pair.advance(5_000);
     pair.wallets[0].drain(pair.now());
-    pair.pass(5_000);
+    pair.advance(5_000);
     assert!(!pair.wallets[0].drained(), "it owes 10");
     let boundaries = vec![Timestamp(120_000)];
     pair.apply(&Command::ExtendCalendar { name: "b".to_owned(), boundaries });
     for _ in 0..20 {
-        pair.pass(200);
+        pair.advance(200);
     }
     let name = pair.allotments[0].name().clone();
     assert_eq!(pair.ledger.bucket(&name, Timestamp(60_000)).map(|bucket| bucket.spent), Some(10));
@@ -433,9 +437,9 @@ fn what_was_lent_while_no_window_was_open_is_told_once_there_is_one() {
 }
 
 #[test]
-fn a_lease_that_was_laid_down_while_somebody_took_from_it_stands_in_nobodys_way() {
+fn retired_lease_in_use_does_not_block_new_requests() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
-    pair.hold(0, 10).expect("plenty").release();
+    pair.acquire(0, 10).expect("plenty").release();
     let leased = pair.allotments[0].current.load();
     for _ in 0..60 {
         pair.now += 1_000;
@@ -443,11 +447,11 @@ fn a_lease_that_was_laid_down_while_somebody_took_from_it_stands_in_nobodys_way(
         if !Arc::ptr_eq(&pair.allotments[0].current.load(), &leased) {
             break;
         }
-        pair.pass(0);
+        pair.advance(0);
     }
     let taken = leased.take(10, Precedence::New, pair.now()).expect("a request that had loaded it before");
     for _ in 0..5 {
-        pair.hold(0, 50).expect("900 are free").settle(&[50], row());
+        pair.acquire(0, 50).expect("900 are free").settle(&[50], row());
     }
     leased.settle(taken, 10);
 }
@@ -455,13 +459,13 @@ fn a_lease_that_was_laid_down_while_somebody_took_from_it_stands_in_nobodys_way(
 /// A random walk over three nodes and one budget. `settled` is the true spend.
 struct Walk {
     pair: Pair,
-    dice: TestRng,
+    rng: TestRng,
     holds: Vec<(usize, WalletReservation)>,
     /// Responses to applied batches, kept for late or duplicate delivery.
-    answers: Vec<(usize, BatchResponse)>,
+    responses: Vec<(usize, BatchResponse)>,
     limit: Amount,
     /// The highest limit so far.
-    most: Amount,
+    max_limit: Amount,
     credits: Amount,
     entries: u64,
     settled: u64,
@@ -471,15 +475,15 @@ struct Walk {
 impl Walk {
     fn new(seed: u64, window: Window) -> Self {
         let pair = Pair::new(&budget(1_000, window, Enforcement::Strict), 3);
-        let (holds, answers) = (Vec::new(), Vec::new());
-        let dice = TestRng(seed);
+        let (holds, responses) = (Vec::new(), Vec::new());
+        let rng = TestRng(seed);
         Self {
             pair,
-            dice,
+            rng,
             holds,
-            answers,
+            responses,
             limit: 1_000,
-            most: 1_000,
+            max_limit: 1_000,
             credits: 0,
             entries: 0,
             settled: 0,
@@ -489,7 +493,7 @@ impl Walk {
 
     fn step(&mut self) {
         let node = self.pick(3);
-        match self.dice.below(20) {
+        match self.rng.below(20) {
             0..=5 => self.reserve(node),
             6..=9 if !self.holds.is_empty() => self.settle(),
             10 if !self.holds.is_empty() => {
@@ -497,18 +501,18 @@ impl Walk {
                 self.holds.swap_remove(at).1.release();
             }
             11..=13 => self.send(node),
-            14 if !self.answers.is_empty() => {
-                let at = self.pick(self.answers.len() as u64);
-                let (node, answer) = self.answers[at].clone();
-                let woken = self.pair.wallets[node].handle(&answer, self.pair.now());
+            14 if !self.responses.is_empty() => {
+                let at = self.pick(self.responses.len() as u64);
+                let (node, response) = self.responses[at].clone();
+                let woken = self.pair.wallets[node].handle(&response, self.pair.now());
                 self.keep(node, woken);
             }
             15 => self.pair.deliver(),
-            16 if self.dice.below(4) == 0 => self.change_limit(),
-            17 if self.dice.below(4) == 0 => self.adjust(),
+            16 if self.rng.below(4) == 0 => self.change_limit(),
+            17 if self.rng.below(4) == 0 => self.adjust(),
             18 => drop(self.pair.apply(&Command::Tick)),
             _ => {
-                self.pair.now += self.dice.below(400);
+                self.pair.now += self.rng.below(400);
                 let woken = self.pair.wallets[node].tick(self.pair.now());
                 self.keep(node, woken);
             }
@@ -516,7 +520,7 @@ impl Walk {
     }
 
     fn pick(&mut self, of: u64) -> usize {
-        usize::try_from(self.dice.below(of)).unwrap()
+        usize::try_from(self.rng.below(of)).unwrap()
     }
 
     fn keep(&mut self, node: usize, woken: Vec<WaitResult>) {
@@ -524,7 +528,7 @@ impl Walk {
     }
 
     fn reserve(&mut self, node: usize) {
-        let amount = 1 + self.dice.below(120);
+        let amount = 1 + self.rng.below(120);
         let now = self.pair.now();
         let parts = [Part { allotment: &self.pair.allotments[node], amount }];
         match self.pair.wallets[node].reserve(&parts, now) {
@@ -539,7 +543,7 @@ impl Walk {
     fn settle(&mut self) {
         let at = self.pick(self.holds.len() as u64);
         let (_, hold) = self.holds.swap_remove(at);
-        let actual = self.dice.below(hold.amount(0) + 1);
+        let actual = self.rng.below(hold.amount(0) + 1);
         self.settled += actual;
         self.requests += 1;
         hold.settle(&[actual], row());
@@ -548,21 +552,21 @@ impl Walk {
     /// Sends a batch once or twice. Each response arrives now, later or never.
     fn send(&mut self, node: usize) {
         let Some(batch) = self.pair.wallets[node].poll(self.pair.now()) else { return };
-        for _ in 0..=self.dice.below(2) {
-            let answer = self.pair.answer(batch.clone());
-            self.answers.push((node, answer.clone()));
-            if self.dice.below(3) > 0 {
-                let woken = self.pair.wallets[node].handle(&answer, self.pair.now());
+        for _ in 0..=self.rng.below(2) {
+            let response = self.pair.respond(batch.clone());
+            self.responses.push((node, response.clone()));
+            if self.rng.below(3) > 0 {
+                let woken = self.pair.wallets[node].handle(&response, self.pair.now());
                 self.keep(node, woken);
             }
         }
-        let old = self.answers.len().saturating_sub(8);
-        self.answers.drain(..old);
+        let old = self.responses.len().saturating_sub(8);
+        self.responses.drain(..old);
     }
 
     fn change_limit(&mut self) {
-        self.limit = 200 + self.dice.below(1_500);
-        self.most = self.most.max(self.limit);
+        self.limit = 200 + self.rng.below(1_500);
+        self.max_limit = self.max_limit.max(self.limit);
         let window = self.pair.ledger.budget("b").map(|(_, budget)| budget.window.clone()).unwrap();
         let command = Command::SetBudget(Box::new(budget(self.limit, window, Enforcement::Strict)));
         self.pair.apply(&command);
@@ -570,7 +574,7 @@ impl Walk {
 
     fn adjust(&mut self) {
         self.entries += 1;
-        let amount = i64::try_from(self.dice.below(200)).unwrap() - 100;
+        let amount = i64::try_from(self.rng.below(200)).unwrap() - 100;
         self.credits += amount.max(0).unsigned_abs();
         let bucket = self.pair.allotments[0].name().clone();
         let entry = Adjustment {
@@ -587,8 +591,8 @@ impl Walk {
     fn check(&self, seed: u64) {
         for bucket in self.pair.ledger.buckets() {
             let gone = bucket.spent + bucket.outstanding;
-            let most = self.most + self.credits;
-            assert!(gone <= most, "seed {seed}: {gone} of {most}: {bucket:?}");
+            let max = self.max_limit + self.credits;
+            assert!(gone <= max, "seed {seed}: {gone} of {max}: {bucket:?}");
         }
         let open: Amount = self.pair.ledger.buckets().map(|bucket| bucket.outstanding).sum();
         let stats = self.pair.wallets.iter().map(|wallet| wallet.stats());
@@ -603,7 +607,7 @@ impl Walk {
             drop(wallet.drain(self.pair.now()));
         }
         for _ in 0..60 {
-            drop(self.pair.pass(700));
+            drop(self.pair.advance(700));
         }
         for wallet in &self.pair.wallets {
             assert!(wallet.drained(), "seed {seed}: {:?}", wallet.stats());
@@ -616,7 +620,7 @@ impl Walk {
 }
 
 #[test]
-fn true_spend_is_what_the_ledger_says_and_never_more_than_it_allows() {
+fn ledger_matches_true_spend_and_enforces_the_limit() {
     for seed in 0..150 {
         let window = if seed % 2 == 0 { minute() } else { Window::Lifetime };
         let mut walk = Walk::new(seed, window);

@@ -9,7 +9,7 @@ use crate::window::Window;
 fn a_large_request_is_not_starved_by_small_ones() {
     let mut pair = Pair::new(&budget(2_000, Window::Lifetime, Enforcement::Strict), 1);
     // 100 are on the lease and 700 are free: as much as is needed is granted, and no stock.
-    pair.hold(0, 1_300).expect("more than half of it").settle(&[1_200], row());
+    pair.acquire(0, 1_300).expect("more than half of it").settle(&[1_200], row());
     let parts = [Part { allotment: &pair.allotments[0], amount: 500 }];
     let deadline = pair.now().plus(1_000);
     let Enqueued::Pending(ticket) = pair.wallets[0].enqueue(&parts, deadline, pair.now()) else {
@@ -26,8 +26,8 @@ fn a_large_request_is_not_starved_by_small_ones() {
         pair.now += 10;
         let mut woken = pair.wallets[0].tick(pair.now());
         if let Some(batch) = batch {
-            let answer = pair.answer(batch);
-            woken.extend(pair.wallets[0].handle(&answer, pair.now()));
+            let response = pair.respond(batch);
+            woken.extend(pair.wallets[0].handle(&response, pair.now()));
         }
         if let Some(woken) = woken.pop() {
             assert_eq!(woken.ticket, ticket);
@@ -44,7 +44,7 @@ fn a_large_request_is_not_starved_by_small_ones() {
 }
 
 #[test]
-fn a_wait_in_vain_ends_with_its_reason() {
+fn timed_out_wait_reports_its_reason() {
     let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 2);
     let late = |pair: &Pair| {
         let mut woken = pair.wallets[0].tick(pair.now());
@@ -52,36 +52,36 @@ fn a_wait_in_vain_ends_with_its_reason() {
     };
     let ask = |pair: &Pair, amount| {
         let parts = [Part { allotment: &pair.allotments[0], amount }];
-        let asked = pair.wallets[0].enqueue(&parts, pair.now().plus(250), pair.now());
-        assert!(matches!(asked, Enqueued::Pending(_)), "{asked:?}");
+        let enqueued = pair.wallets[0].enqueue(&parts, pair.now().plus(250), pair.now());
+        assert!(matches!(enqueued, Enqueued::Pending(_)), "{enqueued:?}");
     };
     ask(&pair, 60);
     let lost = pair.wallets[0].poll(pair.now()).expect("somebody waits");
     pair.now += 250;
     assert_eq!(late(&pair), RefusalReason::Unreachable, "no answer came");
-    let answer = pair.answer(lost);
-    drop(pair.wallets[0].handle(&answer, pair.now()));
-    pair.hold(1, 1).expect("40 are left").settle(&[1], row());
+    let response = pair.respond(lost);
+    drop(pair.wallets[0].handle(&response, pair.now()));
+    pair.acquire(1, 1).expect("40 are left").settle(&[1], row());
     // The other node has some of the rest and does not hear that it should give it back.
     ask(&pair, 99);
     let batch = pair.wallets[0].poll(pair.now()).expect("somebody waits");
-    let answer = pair.answer(batch);
-    assert!(pair.wallets[0].handle(&answer, pair.now()).is_empty(), "{answer:?}");
+    let response = pair.respond(batch);
+    assert!(pair.wallets[0].handle(&response, pair.now()).is_empty(), "{response:?}");
     pair.now += 250;
     assert!(matches!(late(&pair), RefusalReason::Contended { .. }), "others have it");
 }
 
 #[test]
-fn whoever_waits_is_known_before_the_answer_comes() {
+fn waiter_is_registered_before_any_response() {
     let pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 1);
     let parts = [Part { allotment: &pair.allotments[0], amount: 10 }];
-    let mut told = None;
-    let asked = pair.wallets[0].enqueue_with(&parts, pair.now().plus(250), pair.now(), |ticket| {
-        told = Some(ticket);
+    let mut registered = None;
+    let enqueued = pair.wallets[0].enqueue_with(&parts, pair.now().plus(250), pair.now(), |ticket| {
+        registered = Some(ticket);
         assert!(pair.wallets[0].reporter.try_lock().is_err(), "nobody can be answered yet");
     });
-    assert!(matches!(asked, Enqueued::Pending(ticket) if Some(ticket) == told));
-    pair.wallets[0].cancel(told.expect("it waits"));
+    assert!(matches!(enqueued, Enqueued::Pending(ticket) if Some(ticket) == registered));
+    pair.wallets[0].cancel(registered.expect("it waits"));
     assert_eq!(pair.wallets[0].stats().waiting, 0);
     assert!(pair.wallets[0].tick(pair.now().plus(1_000)).is_empty(), "nobody is woken who went away");
 }

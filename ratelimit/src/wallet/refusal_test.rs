@@ -6,15 +6,15 @@ use crate::budget::Enforcement;
 use crate::window::Window;
 
 #[test]
-fn others_hold_it_is_told_from_never() {
+fn contended_is_distinguished_from_too_large() {
     let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 2);
-    let other = pair.hold(1, 80).expect("most of it");
+    let other = pair.acquire(1, 80).expect("most of it");
     let held = |why| matches!(why, RefusalReason::Contended { .. });
-    assert!(held(pair.hold(0, 50).unwrap_err()), "what is held by others comes back");
+    assert!(held(pair.acquire(0, 50).unwrap_err()), "what is held by others comes back");
     let asked = pair.batches;
     assert!(held(pair.reserve(0, 50).unwrap_err()), "the same again");
     assert_eq!(
-        pair.hold(0, 101).unwrap_err(),
+        pair.acquire(0, 101).unwrap_err(),
         RefusalReason::TooLarge { limit: 100 },
         "a larger one is told its own"
     );
@@ -25,19 +25,19 @@ fn others_hold_it_is_told_from_never() {
     );
     assert!(held(pair.reserve(0, 50).unwrap_err()), "which changes nothing for smaller ones");
     assert!(pair.batches <= asked + 2, "{} batches", pair.batches - asked);
-    pair.hold(0, 20).expect("a smaller one passes").release();
+    pair.acquire(0, 20).expect("a smaller one passes").release();
     other.settle(&[80], row());
 }
 
 #[test]
 fn a_spent_budget_costs_no_round_trip_whatever_the_size() {
     let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 1);
-    pair.hold(0, 100).expect("all of it").settle(&[100], row());
+    pair.acquire(0, 100).expect("all of it").settle(&[100], row());
     for _ in 0..3 {
-        pair.pass(1_000);
+        pair.advance(1_000);
     }
     for amount in [7, 2_000, 1] {
-        assert!(pair.hold(0, amount).is_err(), "spent");
+        assert!(pair.acquire(0, amount).is_err(), "spent");
     }
     let before = pair.batches;
     for amount in (1..=100).chain((1..100).rev()) {

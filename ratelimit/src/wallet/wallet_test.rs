@@ -56,7 +56,7 @@ impl SmallLedger {
     }
 
     fn apply(&mut self, batch: &Batch, at: Timestamp) -> BatchResponse {
-        let answer =
+        let response =
             |verdict, items| BatchResponse { session: SESSION, sequence: batch.sequence, at, verdict, items };
         if let Some(last) = self.last.as_ref().filter(|last| last.sequence == batch.sequence) {
             return last.clone();
@@ -67,7 +67,7 @@ impl SmallLedger {
         }
         let items = batch.items.iter().map(|item| self.item(item, at)).collect();
         self.applied += 1;
-        self.last = Some(answer(BatchVerdict::Applied, items));
+        self.last = Some(response(BatchVerdict::Applied, items));
         self.last.clone().expect("just set")
     }
 
@@ -131,14 +131,14 @@ impl SmallLedger {
 }
 
 /// A wallet, its ledger, and the time.
-struct Bench {
+struct Harness {
     wallet: Arc<Wallet>,
     ledger: SmallLedger,
     now: u64,
     woken: Vec<WaitResult>,
 }
 
-impl Bench {
+impl Harness {
     fn new(limit: Amount, window_ms: u64) -> Self {
         let wallet = Wallet::new(SESSION, Settings::default());
         Self { wallet, ledger: SmallLedger::new(limit, window_ms), now: 1_000, woken: Vec::new() }
@@ -153,17 +153,17 @@ impl Bench {
     }
 
     /// Advances time and exchanges one batch with the ledger, if one is due.
-    fn pass(&mut self, ms: u64) -> Option<Batch> {
+    fn advance(&mut self, ms: u64) -> Option<Batch> {
         self.now += ms;
         self.woken.extend(self.wallet.tick(self.now()));
         let batch = self.wallet.poll(self.now())?;
-        let answer = self.ledger.apply(&batch, self.at());
-        self.woken.extend(self.wallet.handle(&answer, self.now()));
+        let response = self.ledger.apply(&batch, self.at());
+        self.woken.extend(self.wallet.handle(&response, self.now()));
         Some(batch)
     }
 
     /// Reserves one part, waiting for a lease if necessary.
-    fn hold(
+    fn acquire(
         &mut self,
         allotment: &Arc<Allotment>,
         amount: Amount,
@@ -179,7 +179,7 @@ impl Bench {
             Enqueued::Pending(_) => {}
         }
         for _ in 0..20 {
-            self.pass(5);
+            self.advance(5);
             if let Some(woken) = self.woken.pop() {
                 return woken.result.map_err(|refused| refused.reason);
             }
@@ -218,23 +218,23 @@ fn check(wallet: &Wallet, holds: &[WalletReservation]) {
 
 #[test]
 fn a_lease_is_asked_for_once_and_then_spent_without_asking() {
-    let mut bench = Bench::new(1_000, 0);
-    let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    let first = bench.hold(&allotment, 10).expect("there is plenty");
-    assert_eq!(allotment.avail(bench.now()), 40, "a first lease is a twentieth of the limit");
-    let second = bench.wallet.reserve(&[Part { allotment: &allotment, amount: 40 }], bench.now());
+    let mut sim = Harness::new(1_000, 0);
+    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let first = sim.acquire(&allotment, 10).expect("there is plenty");
+    assert_eq!(allotment.avail(sim.now()), 40, "a first lease is a twentieth of the limit");
+    let second = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 40 }], sim.now());
     let second = second.expect("it lies on the lease");
-    assert_eq!(bench.wallet.stats().held, 50);
+    assert_eq!(sim.wallet.stats().held, 50);
     first.settle(&[4], row());
     second.release();
-    assert_eq!((allotment.avail(bench.now()), bench.wallet.stats().held), (46, 0));
-    bench.pass(1_000);
-    assert_eq!(bench.ledger.leases[0].settled, 4);
-    assert_eq!(bench.ledger.rows.values().map(|row| row.requests).sum::<u64>(), 1);
+    assert_eq!((allotment.avail(sim.now()), sim.wallet.stats().held), (46, 0));
+    sim.advance(1_000);
+    assert_eq!(sim.ledger.leases[0].settled, 4);
+    assert_eq!(sim.ledger.rows.values().map(|row| row.requests).sum::<u64>(), 1);
 }
 
 #[test]
-fn what_a_settlement_costs_beyond_its_hold() {
+fn settlement_splits_cost_between_lease_and_overrun() {
     #[rustfmt::skip]
     let cases = [
         // allowance  lease  hold  actual  spent overrun  why
@@ -261,74 +261,69 @@ fn what_a_settlement_costs_beyond_its_hold() {
 
 #[test]
 fn all_parts_or_none() {
-    let mut bench = Bench::new(1_000, 0);
-    let rich = bench.wallet.allotment(&name("rich"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    let poor = bench.wallet.allotment(&name("poor"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    bench.hold(&rich, 10).expect("there is plenty").release();
+    let mut sim = Harness::new(1_000, 0);
+    let rich = sim.wallet.allotment(&name("rich"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let poor = sim.wallet.allotment(&name("poor"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    sim.acquire(&rich, 10).expect("there is plenty").release();
     let parts = [Part { allotment: &rich, amount: 5 }, Part { allotment: &poor, amount: 5 }];
-    let refused = bench.wallet.reserve(&parts, bench.now()).unwrap_err();
+    let refused = sim.wallet.reserve(&parts, sim.now()).unwrap_err();
     assert_eq!(refused, Refused { part: 1, reason: RefusalReason::NeedsLease });
-    assert_eq!(
-        (bench.wallet.stats().held, rich.avail(bench.now())),
-        (0, 50),
-        "nothing is held after a refusal"
-    );
+    assert_eq!((sim.wallet.stats().held, rich.avail(sim.now())), (0, 50), "nothing is held after a refusal");
 }
 
 #[test]
 fn all_parts_that_lack_something_are_asked_for_in_one_batch() {
-    let mut bench = Bench::new(1_000, 0);
+    let mut sim = Harness::new(1_000, 0);
     let [other, one, two] = ["other", "one", "two"]
-        .map(|key| bench.wallet.allotment(&name(key), &terms(Enforcement::Strict, 1_000)).unwrap());
+        .map(|key| sim.wallet.allotment(&name(key), &terms(Enforcement::Strict, 1_000)).unwrap());
     let deadline = NodeTime(9_000);
     assert!(matches!(
-        bench.wallet.enqueue(&[Part { allotment: &other, amount: 5 }], deadline, bench.now()),
+        sim.wallet.enqueue(&[Part { allotment: &other, amount: 5 }], deadline, sim.now()),
         Enqueued::Pending(_)
     ));
-    let in_flight = bench.wallet.poll(bench.now()).expect("somebody waits");
+    let in_flight = sim.wallet.poll(sim.now()).expect("somebody waits");
     let parts = [Part { allotment: &one, amount: 5 }, Part { allotment: &two, amount: 5 }];
-    assert!(matches!(bench.wallet.enqueue(&parts, deadline, bench.now()), Enqueued::Pending(_)));
-    bench.now += 5;
-    assert!(bench.wallet.tick(bench.now()).is_empty(), "time alone brings nothing");
-    let answer = bench.ledger.apply(&in_flight, bench.at());
-    bench.wallet.handle(&answer, bench.now());
-    let batch = bench.wallet.poll(bench.now()).expect("somebody waits");
+    assert!(matches!(sim.wallet.enqueue(&parts, deadline, sim.now()), Enqueued::Pending(_)));
+    sim.now += 5;
+    assert!(sim.wallet.tick(sim.now()).is_empty(), "time alone brings nothing");
+    let response = sim.ledger.apply(&in_flight, sim.at());
+    sim.wallet.handle(&response, sim.now());
+    let batch = sim.wallet.poll(sim.now()).expect("somebody waits");
     let asked: Vec<_> = batch.items.iter().map(|item| (item.target.clone(), item.need)).collect();
     assert_eq!(asked, [(Target::Current(name("one")), 5), (Target::Current(name("two")), 5)]);
 }
 
 #[test]
 fn refusals_are_remembered_until_something_changes() {
-    let mut bench = Bench::new(100, 0);
-    let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
+    let mut sim = Harness::new(100, 0);
+    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
     let budget = BudgetId(1);
-    assert_eq!(bench.hold(&allotment, 101).unwrap_err(), RefusalReason::TooLarge { limit: 100 });
-    let again =
-        bench.wallet.reserve(&[Part { allotment: &allotment, amount: 101 }], bench.now()).unwrap_err();
+    assert_eq!(sim.acquire(&allotment, 101).unwrap_err(), RefusalReason::TooLarge { limit: 100 });
+    let again = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 101 }], sim.now()).unwrap_err();
     assert_eq!(again.reason, RefusalReason::TooLarge { limit: 100 }, "from the cache");
-    bench.hold(&allotment, 100).expect("all of it").settle(&[100], row());
-    assert!(matches!(bench.hold(&allotment, 1).unwrap_err(), RefusalReason::Exhausted { .. }));
-    let before = bench.ledger.applied;
+    sim.acquire(&allotment, 100).expect("all of it").settle(&[100], row());
+    assert!(matches!(sim.acquire(&allotment, 1).unwrap_err(), RefusalReason::Exhausted { .. }));
+    let before = sim.ledger.applied;
     for _ in 0..10 {
-        let why = bench.hold(&allotment, 1).unwrap_err();
+        let why = sim.acquire(&allotment, 1).unwrap_err();
         assert!(matches!(why, RefusalReason::Exhausted { budget: of, .. } if of == budget), "{why:?}");
     }
-    assert_eq!(bench.ledger.applied, before, "nobody was asked");
-    bench.ledger.limit = 200;
+    assert_eq!(sim.ledger.applied, before, "nobody was asked");
+    sim.ledger.limit = 200;
     let lease = LeaseId { slot: 0, generation: 1 };
-    let nudge = LeaseNotification {
+    let notification = LeaseNotification {
         session: SESSION,
         lease,
-        why: crate::ledger::outcome::NotificationReason::Changed,
+        reason: crate::ledger::outcome::NotificationReason::Changed,
     };
-    bench.wallet.notify(&nudge, bench.now());
-    bench.hold(&allotment, 1).expect("the limit was raised").release();
+    sim.wallet.notify(&notification, sim.now());
+    sim.acquire(&allotment, 1).expect("the limit was raised").release();
 }
 
 #[test]
 fn enforcement_beyond_the_lease() {
-    let mut bench = Bench::new(100, 0);
-    let wallet = Arc::clone(&bench.wallet);
+    let mut sim = Harness::new(100, 0);
+    let wallet = Arc::clone(&sim.wallet);
     let bounded = wallet.allotment(&name("b"), &terms(Enforcement::Bounded { per_node: 30 }, 100)).unwrap();
     let shadow = wallet.allotment(&name("s"), &terms(Enforcement::Shadow, 100)).unwrap();
     let reserve = |allotment, amount, now| wallet.reserve(&[Part { allotment, amount }], NodeTime(now));
@@ -340,219 +335,214 @@ fn enforcement_beyond_the_lease() {
     );
     reserve(&shadow, 5_000, 1_000).expect("a shadow never refuses").settle(&[5_000], row());
     first.settle(&[30], row());
-    bench.pass(1_000);
-    bench.pass(1_000);
-    bench.pass(1_000);
-    let mut overruns: Vec<_> = bench.ledger.leases.iter().map(|lease| lease.overrun).collect();
+    sim.advance(1_000);
+    sim.advance(1_000);
+    sim.advance(1_000);
+    let mut overruns: Vec<_> = sim.ledger.leases.iter().map(|lease| lease.overrun).collect();
     overruns.sort_unstable();
     assert_eq!(overruns, [30, 5_000]);
-    let cut_off = bench.now + 31_000;
+    let cut_off = sim.now + 31_000;
     assert_eq!(reserve(&bounded, 1, cut_off).unwrap_err().reason, RefusalReason::Unreachable);
     reserve(&shadow, 1, cut_off).expect("not even then").release();
 }
 
 #[test]
-fn what_was_spent_before_the_first_lease_is_named_by_it_once_it_is_there() {
-    let mut bench = Bench::new(100, 0);
+fn spend_before_the_first_lease_is_attributed_to_it() {
+    let mut sim = Harness::new(100, 0);
     let bounded = terms(Enforcement::Bounded { per_node: 30 }, 100);
-    let allotment = bench.wallet.allotment(&name("b"), &bounded).unwrap();
-    let hold = bench.wallet.reserve(&[Part { allotment: &allotment, amount: 30 }], bench.now());
+    let allotment = sim.wallet.allotment(&name("b"), &bounded).unwrap();
+    let hold = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 30 }], sim.now());
     let spending = hold.expect("no lease is needed within the allowance").spend(&[20]);
     let leases = |spending: &PendingSettlement| spending.parts().map(|part| part.lease).collect::<Vec<_>>();
     assert_eq!(leases(&spending), [None]);
-    bench.pass(1_000);
+    sim.advance(1_000);
     assert!(leases(&spending)[0].is_some(), "the journal would count it under both names");
     spending.record(row());
 }
 
 #[test]
 fn leases_are_not_spent_when_the_ledger_is_silent_for_too_long() {
-    let mut bench = Bench::new(1_000, 0);
-    let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    bench.hold(&allotment, 1).expect("there is plenty").release();
-    let sent = bench.now;
-    let reserve = |at| bench.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], NodeTime(at));
+    let mut sim = Harness::new(1_000, 0);
+    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    sim.acquire(&allotment, 1).expect("there is plenty").release();
+    let sent = sim.now;
+    let reserve = |at| sim.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], NodeTime(at));
     reserve(sent + 29_999).expect("still valid").release();
     assert_eq!(reserve(sent + 30_000).unwrap_err().reason, RefusalReason::Unreachable);
 }
 
 #[test]
-fn a_lost_answer_is_asked_for_again_with_the_same_words() {
-    let mut bench = Bench::new(1_000, 0);
-    let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    let asked =
-        bench.wallet.enqueue(&[Part { allotment: &allotment, amount: 5 }], NodeTime(9_000), bench.now());
+fn lost_response_causes_an_identical_resend() {
+    let mut sim = Harness::new(1_000, 0);
+    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let asked = sim.wallet.enqueue(&[Part { allotment: &allotment, amount: 5 }], NodeTime(9_000), sim.now());
     assert!(matches!(asked, Enqueued::Pending(Ticket(1))));
-    let first = bench.wallet.poll(bench.now()).expect("somebody waits");
-    let lost = bench.ledger.apply(&first, bench.at());
-    assert_eq!(bench.wallet.poll(bench.now().plus(10)), None, "not yet");
-    let again = bench.wallet.poll(bench.now().plus(500)).expect("no answer came");
+    let first = sim.wallet.poll(sim.now()).expect("somebody waits");
+    let lost = sim.ledger.apply(&first, sim.at());
+    assert_eq!(sim.wallet.poll(sim.now().plus(10)), None, "not yet");
+    let again = sim.wallet.poll(sim.now().plus(500)).expect("no answer came");
     assert_eq!(again, first);
-    let answer = bench.ledger.apply(&again, bench.at());
-    assert_eq!(answer, lost);
-    let woken = bench.wallet.handle(&answer, bench.now().plus(500));
+    let response = sim.ledger.apply(&again, sim.at());
+    assert_eq!(response, lost);
+    let woken = sim.wallet.handle(&response, sim.now().plus(500));
     assert!(woken[0].result.is_ok());
-    assert_eq!(bench.wallet.handle(&lost, bench.now().plus(500)).len(), 0, "handled once");
-    let next = bench.wallet.poll(bench.now().plus(20_000)).expect("a heartbeat is due");
-    bench.wallet.handle(&lost, bench.now().plus(20_000));
-    let again = bench.wallet.poll(bench.now().plus(21_000));
+    assert_eq!(sim.wallet.handle(&lost, sim.now().plus(500)).len(), 0, "handled once");
+    let next = sim.wallet.poll(sim.now().plus(20_000)).expect("a heartbeat is due");
+    sim.wallet.handle(&lost, sim.now().plus(20_000));
+    let again = sim.wallet.poll(sim.now().plus(21_000));
     assert_eq!(again, Some(next), "the answer to an earlier batch is none to this one");
-    assert_eq!(allotment.avail(bench.now().plus(500)), 45);
+    assert_eq!(allotment.avail(sim.now().plus(500)), 45);
 }
 
 #[test]
-fn waiters_are_served_in_their_order_and_let_go_at_their_deadlines() {
-    let mut bench = Bench::new(100, 0);
-    let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
+fn waiters_are_served_in_order_and_time_out() {
+    let mut sim = Harness::new(100, 0);
+    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
     let ask = |amount, deadline| {
-        bench.wallet.enqueue(&[Part { allotment: &allotment, amount }], NodeTime(deadline), NodeTime(1_000))
+        sim.wallet.enqueue(&[Part { allotment: &allotment, amount }], NodeTime(deadline), NodeTime(1_000))
     };
     for (amount, deadline) in [(60, 1_050), (30, 1_020), (10, 1_050)] {
         assert!(matches!(ask(amount, deadline), Enqueued::Pending(_)));
     }
-    let late = bench.wallet.tick(NodeTime(1_020));
+    let late = sim.wallet.tick(NodeTime(1_020));
     assert_eq!(
         (late[0].ticket, late[0].result.as_ref().unwrap_err().reason),
         (Ticket(2), RefusalReason::Unreachable)
     );
-    assert_eq!(bench.wallet.stats().waiting, 2);
-    bench.pass(25);
-    bench.pass(1);
-    let served: Vec<_> = bench.woken.iter().map(|woken| (woken.ticket.0, woken.result.is_ok())).collect();
+    assert_eq!(sim.wallet.stats().waiting, 2);
+    sim.advance(25);
+    sim.advance(1);
+    let served: Vec<_> = sim.woken.iter().map(|woken| (woken.ticket.0, woken.result.is_ok())).collect();
     assert_eq!(served, [(1, true), (3, true)]);
-    assert_eq!(bench.wallet.stats().waiting, 0);
+    assert_eq!(sim.wallet.stats().waiting, 0);
 }
 
 #[test]
-fn a_window_ends_and_holds_settle_into_the_old_one() {
-    let mut bench = Bench::new(1_000, 60_000);
-    let start = bench.ledger.window(bench.at()).end.0 - START;
-    let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    let old = bench.hold(&allotment, 30).expect("there is plenty");
-    while bench.now < start - 1_000 {
-        bench.hold(&allotment, 1).expect("there is plenty").settle(&[1], row());
-        bench.pass(500);
+fn reservations_settle_into_their_original_window() {
+    let mut sim = Harness::new(1_000, 60_000);
+    let start = sim.ledger.window(sim.at()).end.0 - START;
+    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let old = sim.acquire(&allotment, 30).expect("there is plenty");
+    while sim.now < start - 1_000 {
+        sim.acquire(&allotment, 1).expect("there is plenty").settle(&[1], row());
+        sim.advance(500);
     }
-    assert_eq!(bench.ledger.leases.len(), 2, "the next window's lease is there before it begins");
-    bench.pass(start - bench.now);
-    let applied = bench.ledger.applied;
-    let new = bench.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], bench.now());
+    assert_eq!(sim.ledger.leases.len(), 2, "the next window's lease is there before it begins");
+    sim.advance(start - sim.now);
+    let applied = sim.ledger.applied;
+    let new = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], sim.now());
     let new = new.expect("the new window's lease is spent from the first moment on, without asking");
-    assert_eq!(bench.ledger.applied, applied);
+    assert_eq!(sim.ledger.applied, applied);
     old.settle(&[20], row());
     new.settle(&[1], row());
     for _ in 0..5 {
-        bench.pass(1_000);
+        sim.advance(1_000);
     }
-    assert!(bench.ledger.leases[0].closed, "and nothing is left of the old one");
-    assert!(bench.ledger.leases[0].settled >= 20);
-    assert_eq!(bench.ledger.leases[1].settled, 1);
+    assert!(sim.ledger.leases[0].closed, "and nothing is left of the old one");
+    assert!(sim.ledger.leases[0].settled >= 20);
+    assert_eq!(sim.ledger.leases[1].settled, 1);
 }
 
 #[test]
-fn a_window_that_ended_is_not_spent_from_unless_the_ledger_says_that_it_goes_on() {
-    let mut bench = Bench::new(1_000, 60_000);
-    let end = bench.ledger.window(bench.at()).end.0 - START;
-    bench.now = end - 10_000;
-    let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    bench.hold(&allotment, 1).expect("there is plenty").release();
+fn ended_window_is_usable_only_if_the_ledger_confirms_it() {
+    let mut sim = Harness::new(1_000, 60_000);
+    let end = sim.ledger.window(sim.at()).end.0 - START;
+    sim.now = end - 10_000;
+    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    sim.acquire(&allotment, 1).expect("there is plenty").release();
     let parts = [Part { allotment: &allotment, amount: 1 }];
-    let reserve = |at| bench.wallet.reserve(&parts, NodeTime(at));
+    let reserve = |at| sim.wallet.reserve(&parts, NodeTime(at));
     reserve(end - 1).expect("the window's last moment").release();
     assert_eq!(reserve(end).unwrap_err().reason, RefusalReason::NeedsLease);
-    bench.now = end;
-    assert!(matches!(bench.wallet.enqueue(&parts, NodeTime(end + 1_000), bench.now()), Enqueued::Pending(_)));
-    let batch = bench.wallet.poll(bench.now()).expect("somebody waits");
+    sim.now = end;
+    assert!(matches!(sim.wallet.enqueue(&parts, NodeTime(end + 1_000), sim.now()), Enqueued::Pending(_)));
+    let batch = sim.wallet.poll(sim.now()).expect("somebody waits");
     // The leader's clock is 40 ms behind this node's estimate.
-    let answer = bench.ledger.apply(&batch, Timestamp(bench.at().0 - 40));
-    let woken = bench.wallet.handle(&answer, bench.now());
+    let response = sim.ledger.apply(&batch, Timestamp(sim.at().0 - 40));
+    let woken = sim.wallet.handle(&response, sim.now());
     assert!(woken[0].result.is_ok(), "the old window goes on: {woken:?}");
-    assert_eq!(bench.ledger.leases.len(), 1);
+    assert_eq!(sim.ledger.leases.len(), 1);
     assert_eq!(reserve(end + 40).unwrap_err().reason, RefusalReason::NeedsLease);
 }
 
 #[test]
 fn idle_leases_go_back_and_recalled_ones_at_once() {
-    let mut bench = Bench::new(1_000, 0);
-    let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    bench.hold(&allotment, 5).expect("there is plenty").settle(&[5], row());
+    let mut sim = Harness::new(1_000, 0);
+    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    sim.acquire(&allotment, 5).expect("there is plenty").settle(&[5], row());
     let lease = LeaseId { slot: 0, generation: 1 };
-    let nudge = LeaseNotification {
+    let notification = LeaseNotification {
         session: SESSION,
         lease,
-        why: crate::ledger::outcome::NotificationReason::Recalled,
+        reason: crate::ledger::outcome::NotificationReason::Recalled,
     };
-    bench.wallet.notify(&nudge, bench.now());
-    assert!(bench.wallet.is_urgent());
-    bench.pass(1);
-    assert_eq!((bench.ledger.leases[0].returned, bench.ledger.leases[0].closed), (45, false));
-    bench.hold(&allotment, 5).expect("there is plenty").settle(&[5], row());
+    sim.wallet.notify(&notification, sim.now());
+    assert!(sim.wallet.is_urgent());
+    sim.advance(1);
+    assert_eq!((sim.ledger.leases[0].returned, sim.ledger.leases[0].closed), (45, false));
+    sim.acquire(&allotment, 5).expect("there is plenty").settle(&[5], row());
     for _ in 0..110 {
-        bench.pass(1_000);
+        sim.advance(1_000);
     }
-    assert!(!bench.ledger.leases[0].closed, "who calls again within two minutes finds it");
+    assert!(!sim.ledger.leases[0].closed, "who calls again within two minutes finds it");
     for _ in 0..20 {
-        bench.pass(1_000);
+        sim.advance(1_000);
     }
-    assert!(bench.ledger.leases[0].closed, "nobody used it for two minutes");
-    assert_eq!(bench.wallet.stats().leases, 0);
-    bench.hold(&allotment, 5).expect("and it is had again").release();
+    assert!(sim.ledger.leases[0].closed, "nobody used it for two minutes");
+    assert_eq!(sim.wallet.stats().leases, 0);
+    sim.acquire(&allotment, 5).expect("and it is had again").release();
 }
 
 #[test]
 fn a_node_that_leaves_gives_everything_back() {
-    let mut bench = Bench::new(1_000, 0);
-    let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    let open = bench.hold(&allotment, 5).expect("there is plenty");
-    let _ = bench.wallet.enqueue(
-        &[Part { allotment: &allotment, amount: 900 }],
-        NodeTime(9_000_000),
-        bench.now(),
-    );
-    let woken = bench.wallet.drain(bench.now());
+    let mut sim = Harness::new(1_000, 0);
+    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let open = sim.acquire(&allotment, 5).expect("there is plenty");
+    let _ =
+        sim.wallet.enqueue(&[Part { allotment: &allotment, amount: 900 }], NodeTime(9_000_000), sim.now());
+    let woken = sim.wallet.drain(sim.now());
     assert_eq!(woken[0].result.as_ref().unwrap_err().reason, RefusalReason::Draining);
-    bench.pass(10);
-    bench.pass(10);
-    assert!(!bench.wallet.drained(), "a request is running");
+    sim.advance(10);
+    sim.advance(10);
+    assert!(!sim.wallet.drained(), "a request is running");
     open.settle(&[3], row());
     for _ in 0..3 {
-        bench.pass(10);
+        sim.advance(10);
     }
-    assert!(bench.wallet.drained());
-    assert_eq!((bench.ledger.leases[0].settled, bench.ledger.leases[0].returned), (3, 47));
-    assert!(bench.ledger.leases[0].closed);
-    assert_eq!(bench.ledger.rows.len(), 1);
+    assert!(sim.wallet.drained());
+    assert_eq!((sim.ledger.leases[0].settled, sim.ledger.leases[0].returned), (3, 47));
+    assert!(sim.ledger.leases[0].closed);
+    assert_eq!(sim.ledger.rows.len(), 1);
 }
 
 #[test]
-fn a_session_that_is_gone_is_left_behind() {
-    let mut bench = Bench::new(1_000, 0);
-    let allotment = bench.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    let open = bench.hold(&allotment, 5).expect("there is plenty");
-    let mut other = bench.hold(&allotment, 5).expect("there is plenty");
-    bench.now += 20_000;
-    let batch = bench.wallet.poll(bench.now()).expect("a heartbeat is due");
+fn wallet_resumes_after_losing_its_session() {
+    let mut sim = Harness::new(1_000, 0);
+    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let open = sim.acquire(&allotment, 5).expect("there is plenty");
+    let mut other = sim.acquire(&allotment, 5).expect("there is plenty");
+    sim.now += 20_000;
+    let batch = sim.wallet.poll(sim.now()).expect("a heartbeat is due");
     let verdict = BatchVerdict::NoSession;
-    let answer =
-        BatchResponse { session: SESSION, sequence: batch.sequence, at: bench.at(), verdict, items: vec![] };
-    bench.wallet.handle(&answer, bench.now());
-    assert!(bench.wallet.session_is_lost());
-    let refused =
-        bench.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], bench.now()).unwrap_err();
+    let response =
+        BatchResponse { session: SESSION, sequence: batch.sequence, at: sim.at(), verdict, items: vec![] };
+    sim.wallet.handle(&response, sim.now());
+    assert!(sim.wallet.session_is_lost());
+    let refused = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 1 }], sim.now()).unwrap_err();
     assert_eq!(refused.reason, RefusalReason::Unreachable);
     open.settle(&[5], row());
-    bench.wallet.resume(SessionId(8), bench.now());
-    let batch = bench.wallet.poll(bench.now().plus(1_000)).expect("it speaks again");
+    sim.wallet.resume(SessionId(8), sim.now());
+    let batch = sim.wallet.poll(sim.now().plus(1_000)).expect("it speaks again");
     assert_eq!((batch.session, batch.sequence, batch.rows.len()), (SessionId(8), 1, 1));
     let verdict = BatchVerdict::Applied;
-    let answer = BatchResponse { session: SessionId(8), sequence: 1, at: bench.at(), verdict, items: vec![] };
-    bench.wallet.handle(&answer, bench.now().plus(1_000));
-    let refused = other.extend(&[1], bench.now().plus(1_000)).unwrap_err();
+    let response = BatchResponse { session: SessionId(8), sequence: 1, at: sim.at(), verdict, items: vec![] };
+    sim.wallet.handle(&response, sim.now().plus(1_000));
+    let refused = other.extend(&[1], sim.now().plus(1_000)).unwrap_err();
     assert_eq!(refused.reason, RefusalReason::NeedsLease, "what was leased to the old session is gone");
 }
 
 #[test]
-fn random_walks_keep_every_lease_whole() {
+fn random_walks_preserve_lease_invariants() {
     for seed in 1..=200 {
         walk(seed);
     }
@@ -560,19 +550,19 @@ fn random_walks_keep_every_lease_whole() {
 
 #[test]
 fn many_threads_spend_what_was_granted_and_not_one_more() {
-    let mut bench = Bench::new(50_000, 0);
+    let mut sim = Harness::new(50_000, 0);
     let strict = terms(Enforcement::Strict, 50_000);
-    let allotments = ["team", "user"].map(|key| bench.wallet.allotment(&name(key), &strict).unwrap());
-    let wallet = Arc::clone(&bench.wallet);
+    let allotments = ["team", "user"].map(|key| sim.wallet.allotment(&name(key), &strict).unwrap());
+    let wallet = Arc::clone(&sim.wallet);
     let worker = |seed| {
-        let mut dice = Dice(seed);
+        let mut rng = SplitMix64(seed);
         let parts: Vec<_> = allotments.iter().map(|allotment| Part { allotment, amount: 20 }).collect();
         let (mut spent, mut done) = (0, 0);
         for _ in 0..200_000 {
             match wallet.reserve(&parts, NodeTime(1_000)) {
-                Ok(hold) if dice.below(3) == 0 => hold.release(),
+                Ok(hold) if rng.below(3) == 0 => hold.release(),
                 Ok(hold) => {
-                    let actual = dice.below(20);
+                    let actual = rng.below(20);
                     spent += actual;
                     done += 1;
                     hold.settle(&[actual, actual], row());
@@ -591,20 +581,20 @@ fn many_threads_spend_what_was_granted_and_not_one_more() {
     let spent: Amount = std::thread::scope(|scope| {
         let threads: Vec<_> = (1..=4).map(|seed| scope.spawn(move || worker(seed))).collect();
         while threads.iter().any(|thread| !thread.is_finished()) {
-            bench.pass(0);
-            bench.woken.clear();
+            sim.advance(0);
+            sim.woken.clear();
         }
         threads.into_iter().map(|thread| thread.join().unwrap()).sum()
     });
-    bench.woken.clear();
-    bench.wallet.drain(bench.now());
+    sim.woken.clear();
+    sim.wallet.drain(sim.now());
     for _ in 0..10 {
-        bench.pass(1_000);
+        sim.advance(1_000);
     }
     assert!(spent > 0, "something was done");
-    assert!(bench.wallet.drained());
+    assert!(sim.wallet.drained());
     for allotment in ["team", "user"] {
-        let of_allotment = bench
+        let of_allotment = sim
             .ledger
             .leases
             .iter()
@@ -618,83 +608,83 @@ fn many_threads_spend_what_was_granted_and_not_one_more() {
 }
 
 /// A deterministic random number generator (SplitMix64).
-struct Dice(u64);
+struct SplitMix64(u64);
 
-impl Dice {
-    fn below(&mut self, most: u64) -> u64 {
+impl SplitMix64 {
+    fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % most
+        (mixed ^ (mixed >> 31)) % bound
     }
 }
 
 fn walk(seed: u64) {
-    let mut dice = Dice(seed);
-    let window_ms = [0, 2_000, 60_000][usize::try_from(dice.below(3)).unwrap()];
-    let mut bench = Bench::new(2_000, window_ms);
+    let mut rng = SplitMix64(seed);
+    let window_ms = [0, 2_000, 60_000][usize::try_from(rng.below(3)).unwrap()];
+    let mut sim = Harness::new(2_000, window_ms);
     let enforcements = [Enforcement::Strict, Enforcement::Bounded { per_node: 50 }, Enforcement::Shadow];
     let allotments: Vec<_> = (0..3)
-        .map(|at| bench.wallet.allotment(&name(&at.to_string()), &terms(enforcements[at], 2_000)).unwrap())
+        .map(|at| sim.wallet.allotment(&name(&at.to_string()), &terms(enforcements[at], 2_000)).unwrap())
         .collect();
     let (mut holds, mut spent, mut settled) = (Vec::new(), [0; 3], 0);
     let mut lost: Option<BatchResponse> = None;
     for _ in 0..600 {
-        match dice.below(10) {
+        match rng.below(10) {
             0..=3 => {
-                let amount = 1 + dice.below(60);
+                let amount = 1 + rng.below(60);
                 let parts: Vec<_> = allotments.iter().map(|allotment| Part { allotment, amount }).collect();
-                match bench.wallet.reserve(&parts, bench.now()) {
+                match sim.wallet.reserve(&parts, sim.now()) {
                     Ok(hold) => holds.push(hold),
-                    Err(_) => match bench.wallet.enqueue(&parts, bench.now().plus(50), bench.now()) {
+                    Err(_) => match sim.wallet.enqueue(&parts, sim.now().plus(50), sim.now()) {
                         Enqueued::Ready(Ok(hold)) => holds.push(hold),
                         Enqueued::Ready(Err(_)) | Enqueued::Pending(_) => {}
                     },
                 }
             }
             4..=5 if !holds.is_empty() => {
-                let hold = holds.swap_remove(usize::try_from(dice.below(holds.len() as u64)).unwrap());
-                let actual = [0, 1, 2].map(|part| dice.below(2 * hold.amount(part)));
+                let hold = holds.swap_remove(usize::try_from(rng.below(holds.len() as u64)).unwrap());
+                let actual = [0, 1, 2].map(|part| rng.below(2 * hold.amount(part)));
                 (0..3).for_each(|part| spent[part] += actual[part]);
                 hold.settle(&actual, row());
                 settled += 1;
             }
             6 if !holds.is_empty() => drop(holds.pop()),
             7 if !holds.is_empty() => {
-                let more = [dice.below(20), dice.below(20), dice.below(20)];
-                let _ = holds[0].extend(&more, bench.now());
+                let more = [rng.below(20), rng.below(20), rng.below(20)];
+                let _ = holds[0].extend(&more, sim.now());
             }
             8 => {
-                bench.ledger.recall = dice.below(4) == 0;
-                if let Some(answer) = lost.take() {
-                    bench.woken.extend(bench.wallet.handle(&answer, NodeTime(bench.now)));
+                sim.ledger.recall = rng.below(4) == 0;
+                if let Some(response) = lost.take() {
+                    sim.woken.extend(sim.wallet.handle(&response, NodeTime(sim.now)));
                 }
-                if let Some(batch) = bench.wallet.poll(bench.now()) {
-                    lost = Some(bench.ledger.apply(&batch, bench.at()));
+                if let Some(batch) = sim.wallet.poll(sim.now()) {
+                    lost = Some(sim.ledger.apply(&batch, sim.at()));
                 }
             }
             _ => {
-                bench.pass(dice.below(300));
+                sim.advance(rng.below(300));
             }
         }
-        holds.extend(bench.woken.drain(..).filter_map(|woken| woken.result.ok()));
-        check(&bench.wallet, &holds);
+        holds.extend(sim.woken.drain(..).filter_map(|woken| woken.result.ok()));
+        check(&sim.wallet, &holds);
     }
     holds.clear();
-    bench.wallet.drain(bench.now());
+    sim.wallet.drain(sim.now());
     for _ in 0..40 {
-        bench.pass(600);
-        bench.woken.clear();
+        sim.advance(600);
+        sim.woken.clear();
     }
-    assert!(bench.wallet.drained(), "seed {seed}: {:?}", bench.wallet.stats());
-    assert_eq!(bench.wallet.stats().rejected, 0, "seed {seed}: nothing impossible was said");
+    assert!(sim.wallet.drained(), "seed {seed}: {:?}", sim.wallet.stats());
+    assert_eq!(sim.wallet.stats().rejected, 0, "seed {seed}: nothing impossible was said");
     for (part, spent) in spent.into_iter().enumerate() {
         let of_allotment =
             |lease: &&Lease| lease.bucket.as_ref().map(|bucket| &bucket.0) == Some(allotments[part].name());
-        let told: Amount =
-            bench.ledger.leases.iter().filter(of_allotment).map(|lease| lease.settled + lease.overrun).sum();
-        assert_eq!(told, spent, "seed {seed}: every unit of part {part} is in the ledger once");
+        let reported: Amount =
+            sim.ledger.leases.iter().filter(of_allotment).map(|lease| lease.settled + lease.overrun).sum();
+        assert_eq!(reported, spent, "seed {seed}: every unit of part {part} is in the ledger once");
     }
-    assert!(bench.ledger.leases.iter().all(|lease| lease.closed), "seed {seed}: nothing is stranded");
-    assert_eq!(bench.ledger.rows.values().map(|row| row.requests).sum::<u64>(), settled, "seed {seed}");
+    assert!(sim.ledger.leases.iter().all(|lease| lease.closed), "seed {seed}: nothing is stranded");
+    assert_eq!(sim.ledger.rows.values().map(|row| row.requests).sum::<u64>(), settled, "seed {seed}");
 }

@@ -13,7 +13,7 @@ fn written(boundaries: &[Timestamp]) -> Vec<String> {
 
 #[test]
 #[rustfmt::skip]
-fn windows_begin_with_the_first_moment_of_what_they_are_named_after() {
+fn windows_start_at_the_first_instant_of_their_period() {
     use Period::{Day, Hour, Month, Week, Year};
     let rows: [(Period, &str, &str, &[&str], &str); 25] = [
         // every, zone,                 from,                        boundaries, why
@@ -51,14 +51,14 @@ fn windows_begin_with_the_first_moment_of_what_they_are_named_after() {
 }
 
 /// Every, start, zone, from, boundaries, why.
-type Chosen<'a> = (Period, Start, &'a str, &'a str, &'a [&'a str], &'a str);
+type CustomStartCase<'a> = (Period, Start, &'a str, &'a str, &'a [&'a str], &'a str);
 
 #[test]
 #[rustfmt::skip]
 fn windows_begin_on_the_day_and_at_the_hour_that_were_chosen() {
     use Period::{Day, Month, Week, Year};
     let start = |month, day, hour| Start { month, day, hour };
-    let rows: [Chosen<'_>; 17] = [
+    let rows: [CustomStartCase<'_>; 17] = [
         // every, start,       zone,               from,                        boundaries, why
         (Day,   start(1, 1, 9),   "Europe/Berlin",  "2025-06-02T08:59:59+02:00", &["2025-06-01T09:00:00+02:00", "2025-06-02T09:00:00+02:00"], "before nine it is still yesterday's"),
         (Day,   start(1, 1, 9),   "Europe/Berlin",  "2025-06-02T09:00:00+02:00", &["2025-06-02T09:00:00+02:00", "2025-06-03T09:00:00+02:00"], "a boundary begins its own window"),
@@ -147,7 +147,7 @@ fn clocks_that_skip_midnight_do_so_from_midnight_on() {
 }
 
 #[test]
-fn what_can_not_be_told_is_said() {
+fn unknown_zones_and_out_of_range_inputs_are_handled() {
     let starts =
         ["UTC@", "UTC@13-1T0", "UTC@1-32T0", "UTC@1-1T24", "UTC@1-1T0", "UTC@01-2T0", "UTC@1-2T3@1-2T3"];
     for zone in

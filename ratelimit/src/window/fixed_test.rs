@@ -73,7 +73,7 @@ fn a_calendar_runs_out_with_its_last_boundary() {
 
 #[test]
 #[rustfmt::skip]
-fn a_window_that_can_not_be_kept_is_refused_by_field() {
+fn invalid_window_errors_name_the_field() {
     use super::super::{Rolling, Window};
     let fixed = |every, zone: &str, boundaries: &[u64]| {
         Window::Fixed(Fixed { every, zone: zone.to_owned(), boundaries: stamps(boundaries) })

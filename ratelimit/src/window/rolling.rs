@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn it_fills_steadily_and_not_beyond_its_room() {
+    fn refills_steadily_up_to_capacity() {
         let rows = [
             // limit, remainder, after_ms, room, minted, left, why
             (    100,         0,        0,   30,      0,    0, "no time, nothing"),
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn when_is_the_first_moment_and_not_one_before() {
+    fn available_at_is_the_earliest_instant() {
         let rows = [
             // limit, remainder, missing, when, why
             (    100,         0,       0,    5, "nothing is missing"),
@@ -138,15 +138,15 @@ mod tests {
     }
 
     #[test]
-    fn looking_often_or_seldom_mints_the_same() {
-        let mut dice = TestRng(1);
+    fn refill_is_independent_of_polling_frequency() {
+        let mut rng = TestRng(1);
         for round in 0..300 {
-            let rolling = Rolling { period_ms: 1 + dice.below(100_000), burst: MAX_AMOUNT };
-            let limit = 1 + dice.below(1 << (round % 40));
+            let rolling = Rolling { period_ms: 1 + rng.below(100_000), burst: MAX_AMOUNT };
+            let limit = 1 + rng.below(1 << (round % 40));
             let (mut often, mut once) = (Minted::default(), Minted::default());
             let (mut at, mut minted) = (0, 0);
             for _ in 0..50 {
-                at += dice.below(2_000);
+                at += rng.below(2_000);
                 minted += rolling.mint(limit, &mut often, Timestamp(at), u64::MAX);
             }
             assert_eq!(minted, rolling.mint(limit, &mut once, Timestamp(at), u64::MAX), "round {round}");
@@ -161,16 +161,16 @@ mod tests {
     /// The token bucket guarantee: spend in any interval is at most the burst plus the refill.
     #[test]
     fn in_any_interval_no_more_is_spent_than_burst_and_rate_allow() {
-        let mut dice = TestRng(2);
+        let mut rng = TestRng(2);
         for round in 0..200 {
-            let rolling = Rolling { period_ms: 1 + dice.below(5_000), burst: 1 + dice.below(50) };
-            let limit = 1 + dice.below(200);
+            let rolling = Rolling { period_ms: 1 + rng.below(5_000), burst: 1 + rng.below(50) };
+            let limit = 1 + rng.below(200);
             let (mut at, mut free, mut state) = (0, rolling.burst, Minted::default());
             let mut spends = Vec::new();
             for _ in 0..60 {
-                at += dice.below(400);
+                at += rng.below(400);
                 free += rolling.mint(limit, &mut state, Timestamp(at), rolling.burst - free);
-                let spent = dice.below(free + 1);
+                let spent = rng.below(free + 1);
                 free -= spent;
                 spends.push((at, spent));
             }

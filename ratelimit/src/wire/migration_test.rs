@@ -18,7 +18,7 @@ mod v0 {
 
     impl From<Nudge> for super::LeaseNotification {
         fn from(old: Nudge) -> Self {
-            Self { session: old.session, lease: old.lease, why: NotificationReason::Recalled }
+            Self { session: old.session, lease: old.lease, reason: NotificationReason::Recalled }
         }
     }
 }
@@ -35,7 +35,7 @@ fn an_old_version_is_read_as_the_new_one() {
     let (session, lease) = (SessionId(7), LeaseId { slot: 300, generation: 2 });
     let mut old = vec![b'N', 0];
     bytes::append(&v0::Nudge { session, lease }, &mut old);
-    let new = LeaseNotification { session, lease, why: NotificationReason::Recalled };
+    let new = LeaseNotification { session, lease, reason: NotificationReason::Recalled };
 
     assert_eq!(BOTH.decode(&old), Ok(new));
     assert_eq!(BOTH.encode(&new).map(|out| out[1]), Ok(1), "the newest version is written");
@@ -48,13 +48,13 @@ fn an_old_version_is_read_as_the_new_one() {
 }
 
 #[test]
-fn what_is_not_one_is_refused_with_what_was_expected() {
-    let nudge = LeaseNotification {
+fn decode_errors_name_the_expected_value() {
+    let notification = LeaseNotification {
         session: SessionId(1),
         lease: LeaseId { slot: 1, generation: 1 },
-        why: NotificationReason::Changed,
+        reason: NotificationReason::Changed,
     };
-    let good = encode_notification(&nudge).expect("short");
+    let good = encode_notification(&notification).expect("short");
     let with = |change: fn(&mut Vec<u8>)| {
         let mut bad = good.clone();
         change(&mut bad);
@@ -76,7 +76,7 @@ fn what_is_not_one_is_refused_with_what_was_expected() {
 }
 
 #[test]
-fn a_value_that_nobody_could_read_is_not_written() {
+fn oversized_value_is_not_encoded() {
     let name = "x".repeat(MAX_COMMAND_BYTES);
     let bytes = MAX_COMMAND_BYTES + 2 + 1 + 4;
     assert_eq!(

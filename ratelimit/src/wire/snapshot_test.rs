@@ -32,7 +32,7 @@ fn read(input: &[u8]) -> Result<(Vec<Small>, Vec<Vec<u8>>), SnapshotError> {
 }
 
 #[test]
-fn what_was_written_is_read_in_chunks_that_have_a_bound() {
+fn round_trips_in_bounded_chunks() {
     let bytes = written(200_000, 7);
     let (small, large) = read(&bytes).expect("whole");
     assert_eq!(small.len(), 200_000);
@@ -123,7 +123,7 @@ fn errors_say_what_was_expected_and_what_came() {
 }
 
 #[test]
-fn a_full_disk_is_said() {
+fn full_disk_is_reported() {
     struct Full(usize);
     impl Write for Full {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {

@@ -63,9 +63,9 @@ fn every_variant_has_a_sample() {
     check_variants(&samples::keeps());
     check_variants(&samples::outcomes());
     check_variants(&samples::batch_verdicts());
-    check_variants(&samples::item_answers());
+    check_variants(&samples::item_responses());
     check_variants(&samples::verdicts());
-    check_variants(&samples::whys());
+    check_variants(&samples::notification_reasons());
     check_variants(&samples::rejections());
     check_variants(&samples::fields());
     check_variants(&samples::units());
@@ -102,15 +102,20 @@ fn part<T: Serialize + Debug>(text: &mut String, samples: &[T]) {
 }
 
 #[test]
-fn what_is_sent_keeps_its_bytes() {
+fn wire_encodings_are_stable() {
     check_form("wire/commands.txt", &samples::commands(), wire::encode_command, wire::decode_command);
     check_form("wire/outcomes.txt", &samples::outcomes(), wire::encode_outcome, wire::decode_outcome);
-    check_form("wire/answers.txt", &samples::answers(), wire::encode_response, wire::decode_response);
-    check_form("wire/nudges.txt", &samples::nudges(), wire::encode_notification, wire::decode_notification);
+    check_form("wire/answers.txt", &samples::responses(), wire::encode_response, wire::decode_response);
+    check_form(
+        "wire/nudges.txt",
+        &samples::notifications(),
+        wire::encode_notification,
+        wire::decode_notification,
+    );
 
     let mut text = String::new();
     part(&mut text, &samples::items());
-    part(&mut text, &samples::item_answers());
+    part(&mut text, &samples::item_responses());
     part(&mut text, &samples::lease_states());
     part(&mut text, &samples::rejections());
     part(&mut text, &samples::fields());
@@ -139,9 +144,9 @@ fn opened() -> Opened {
 /// One of each kind, in their order.
 fn records() -> Vec<Record<'static>> {
     let lease = LeaseId { slot: 300, generation: 2 };
-    let taken = Part { place: FundingSource::Lease(lease), spent: Spent { leased: 100, overrun: 0 } };
+    let taken = Part { source: FundingSource::Lease(lease), spent: Spent { leased: 100, overrun: 0 } };
     let allowed =
-        Part { place: FundingSource::Bucket(samples::bucket()), spent: Spent { leased: 0, overrun: 40 } };
+        Part { source: FundingSource::Bucket(samples::bucket()), spent: Spent { leased: 0, overrun: 40 } };
     let parts = || Cow::Owned(vec![taken.clone(), allowed.clone()]);
     let usage = Usage { input: 10, output: 20, total: 30, ..Usage::default() };
     let intent = Intent { key: samples::row_key().into(), usage, cost_nano_usd: 5, prices: 7 };
@@ -153,14 +158,14 @@ fn records() -> Vec<Record<'static>> {
         key: None,
         row: samples::row(),
     };
-    let mut books = JournalState::default();
+    let mut state = JournalState::default();
     let sent = Record::Sent { sequence: 1, rows: Cow::Owned(vec![(samples::row_key(), samples::row())]) };
     for record in
         [Record::Opened(opened()), reserved(1), reserved(2), reserved(3), settled(2), sent, settled(3)]
     {
-        books.apply(record).unwrap();
+        state.apply(record).unwrap();
     }
-    let entries = books.entries();
+    let entries = state.entries();
     check_variants(&entries);
     vec![
         Record::Opened(opened()),
@@ -177,7 +182,7 @@ fn records() -> Vec<Record<'static>> {
         Record::Ended { lease },
         Record::Sent { sequence: 1, rows: Cow::Owned(vec![(other, samples::row())]) },
         Record::Reported { sequence: 1 },
-        Record::Checkpoint { pieces_left: 0, entries },
+        Record::Checkpoint { chunks_left: 0, entries },
         Record::Clean,
     ]
 }

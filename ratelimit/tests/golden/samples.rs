@@ -166,7 +166,7 @@ pub(super) fn outcomes() -> Vec<Outcome> {
         Outcome::Done,
         Outcome::BudgetSet { budget: BudgetId(4) },
         Outcome::SessionOpened { session: SessionId(3), earlier: vec![unfinished] },
-        Outcome::Answers(answers()),
+        Outcome::Answers(responses()),
         Outcome::Rejected(Rejected::UnknownBudget),
     ]
 }
@@ -181,16 +181,16 @@ pub(super) fn batch_verdicts() -> Vec<BatchVerdict> {
 }
 
 /// One response per batch verdict.
-pub(super) fn answers() -> Vec<BatchResponse> {
+pub(super) fn responses() -> Vec<BatchResponse> {
     let (session, at) = (SessionId(3), Timestamp(1_727_800_000_000));
-    let answer = |verdict| {
-        let items = if verdict == BatchVerdict::Applied { item_answers() } else { Vec::new() };
+    let response = |verdict| {
+        let items = if verdict == BatchVerdict::Applied { item_responses() } else { Vec::new() };
         BatchResponse { session, sequence: 12, at, verdict, items }
     };
-    batch_verdicts().into_iter().map(answer).collect()
+    batch_verdicts().into_iter().map(response).collect()
 }
 
-pub(super) fn item_answers() -> Vec<ItemResponse> {
+pub(super) fn item_responses() -> Vec<ItemResponse> {
     let state = lease_states().remove(0);
     vec![ItemResponse::Lease(state), ItemResponse::Closed, ItemResponse::Rejected(Rejected::NotYours)]
 }
@@ -222,12 +222,12 @@ pub(super) fn verdicts() -> Vec<Verdict> {
     ]
 }
 
-pub(super) fn nudges() -> Vec<LeaseNotification> {
-    let nudge = |why| LeaseNotification { session: SessionId(3), lease: LEASE, why };
-    whys().into_iter().map(nudge).collect()
+pub(super) fn notifications() -> Vec<LeaseNotification> {
+    let notification = |why| LeaseNotification { session: SessionId(3), lease: LEASE, reason: why };
+    notification_reasons().into_iter().map(notification).collect()
 }
 
-pub(super) fn whys() -> Vec<NotificationReason> {
+pub(super) fn notification_reasons() -> Vec<NotificationReason> {
     vec![NotificationReason::Recalled, NotificationReason::Changed]
 }
 
@@ -244,7 +244,7 @@ pub(super) fn rejections() -> Vec<Rejected> {
         Rejected::NotYours,
         Rejected::Impossible { field: Field::SettledAndReturned, bound: 100, got: 101 },
         Rejected::Invalid { field: name("limit"), expected: name("at most 2^61") },
-        Rejected::Full { what: name("budgets"), most: 10_000 },
+        Rejected::Full { what: name("budgets"), max: 10_000 },
         Rejected::NoWindow,
         Rejected::OldIncarnation { newest: 9 },
     ]

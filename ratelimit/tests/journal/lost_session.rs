@@ -5,14 +5,16 @@ use tollgate_ratelimit::journal::{BootId, JournalState, LastBatch, Opened};
 use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::BatchVerdict;
 
-use crate::journal::world::{AT, Flight, NODE, Seen, Who, World, check, deliver, key, open_session};
+use crate::journal::world::{
+    AT, Actor, BatchState, NODE, VisitedStates, World, check, deliver, key, open_session,
+};
 
 /// The first request is settled, and its batch is sent; then the session is lost, and the node goes on with another.
 fn lose_session(world: &mut World, last: LastBatch) {
-    for who in [Who::Request(0), Who::Request(0), Who::Reporter, Who::Reporter] {
-        world.step(who);
+    for actor in [Actor::Request(0), Actor::Request(0), Actor::Reporter, Actor::Reporter] {
+        world.step(actor);
     }
-    let Flight::Sent(mut batch) = std::mem::replace(&mut world.flight, Flight::None) else {
+    let BatchState::Sent(mut batch) = std::mem::replace(&mut world.flight, BatchState::None) else {
         panic!("a batch is sent")
     };
     if last == LastBatch::Unknown {
@@ -22,28 +24,28 @@ fn lose_session(world: &mut World, last: LastBatch) {
         world.append_sent(&batch);
     }
     world.ledger.apply(&Command::CloseSession { session: batch.session }, AT);
-    let answer = deliver(&mut world.ledger, &batch);
-    assert_eq!(answer.verdict, BatchVerdict::NoSession);
-    world.wallet.handle(&answer, world.now);
+    let response = deliver(&mut world.ledger, &batch);
+    assert_eq!(response.verdict, BatchVerdict::NoSession);
+    world.wallet.handle(&response, world.now);
 
     let (session, _) = open_session(&mut world.ledger, 2);
     let opened = Opened { session, incarnation: 2, node: NODE, boot: BootId::default() };
-    let mut books = JournalState::default();
-    world.records.drain(..).for_each(|record| books.apply(record).unwrap());
-    world.begun = Some(books.resumed(opened, last));
+    let mut state = JournalState::default();
+    world.records.drain(..).for_each(|record| state.apply(record).unwrap());
+    world.begun = Some(state.resumed(opened, last));
     world.wallet.resume(session, world.now);
 }
 
 #[test]
-fn rows_that_move_to_a_new_session_are_told_once() {
-    let (request, reporter) = ([Who::Request(1); 2], [Who::Reporter; 4]);
+fn rows_moved_to_a_new_session_are_reported_once() {
+    let (request, reporter) = ([Actor::Request(1); 2], [Actor::Reporter; 4]);
     let orders =
         [[&reporter[..], &request, &reporter].concat(), [&request[..], &reporter, &reporter].concat()];
     for last in [LastBatch::Refused, LastBatch::Unknown] {
         for order in &orders {
             let mut world = World::new([key("a"), key("a")]);
             lose_session(&mut world, last);
-            let mut seen = Seen::new();
+            let mut seen = VisitedStates::new();
             check(&world, &[], &mut seen);
             for steps in 1..=order.len() {
                 world.step(order[steps - 1]);

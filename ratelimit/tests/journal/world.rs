@@ -20,7 +20,7 @@ const RESERVED: [u64; 2] = [1_000, 2_000];
 const ACTUAL: [u64; 2] = [10, 1];
 /// The actor that takes the next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Who {
+pub(crate) enum Actor {
     /// A request: appends `Settled`, then settles its reservation.
     Request(usize),
     /// The reporter: polls, appends `Sent`, sends and handles the response.
@@ -41,7 +41,7 @@ fn usage(tokens: u64) -> Usage {
 }
 
 /// The state of the current batch.
-pub(crate) enum Flight {
+pub(crate) enum BatchState {
     None,
     Polled(Batch),
     /// It may have left the node.
@@ -59,7 +59,7 @@ pub(crate) struct World {
     /// The checkpoint that starts the journal file, if any.
     pub(crate) begun: Option<JournalState>,
     pub(crate) records: Vec<Record<'static>>,
-    pub(crate) flight: Flight,
+    pub(crate) flight: BatchState,
     pub(crate) now: NodeTime,
 }
 
@@ -79,7 +79,7 @@ impl World {
             records.push(Record::Reserved { hold: hold.id(), parts: Cow::Owned(Vec::new()), intent });
         }
         let settled = [false; 2];
-        Self { keys, ledger, wallet, holds, settled, begun: None, records, flight: Flight::None, now }
+        Self { keys, ledger, wallet, holds, settled, begun: None, records, flight: BatchState::None, now }
     }
 
     fn request(&mut self, at: usize) {
@@ -95,20 +95,20 @@ impl World {
     }
 
     fn reporter(&mut self) {
-        self.flight = match std::mem::replace(&mut self.flight, Flight::None) {
-            Flight::None => {
+        self.flight = match std::mem::replace(&mut self.flight, BatchState::None) {
+            BatchState::None => {
                 self.now = self.now.plus(1_000);
-                self.wallet.poll(self.now).map_or(Flight::None, Flight::Polled)
+                self.wallet.poll(self.now).map_or(BatchState::None, BatchState::Polled)
             }
-            Flight::Polled(batch) => {
+            BatchState::Polled(batch) => {
                 self.append_sent(&batch);
-                Flight::Sent(batch)
+                BatchState::Sent(batch)
             }
-            Flight::Sent(batch) => Flight::Applied(deliver(&mut self.ledger, &batch)),
-            Flight::Applied(answer) => {
-                self.wallet.handle(&answer, self.now);
-                self.records.push(Record::Reported { sequence: answer.sequence });
-                Flight::None
+            BatchState::Sent(batch) => BatchState::Applied(deliver(&mut self.ledger, &batch)),
+            BatchState::Applied(response) => {
+                self.wallet.handle(&response, self.now);
+                self.records.push(Record::Reported { sequence: response.sequence });
+                BatchState::None
             }
         };
     }
@@ -118,10 +118,10 @@ impl World {
         self.records.push(Record::Sent { sequence: batch.sequence, rows });
     }
 
-    pub(crate) fn step(&mut self, who: Who) {
-        match who {
-            Who::Request(at) => self.request(at),
-            Who::Reporter => self.reporter(),
+    pub(crate) fn step(&mut self, actor: Actor) {
+        match actor {
+            Actor::Request(at) => self.request(at),
+            Actor::Reporter => self.reporter(),
         }
     }
 }
@@ -134,8 +134,8 @@ pub(crate) fn open_session(ledger: &mut Ledger, incarnation: u64) -> (SessionId,
 
 pub(crate) fn deliver(ledger: &mut Ledger, batch: &Batch) -> BatchResponse {
     let outcome = ledger.apply(&Command::Batches(vec![batch.clone()]), AT).outcome;
-    let Outcome::Answers(answers) = outcome else { panic!("{outcome:?}") };
-    answers.into_iter().next().unwrap()
+    let Outcome::Answers(responses) = outcome else { panic!("{outcome:?}") };
+    responses.into_iter().next().unwrap()
 }
 
 /// Arrival points of the in-flight batch: before the restart opens its session, or around one of its batches.
@@ -170,9 +170,9 @@ impl Restart<'_> {
             self.moment();
             let mut is_other = false;
             for batch in &batches {
-                let answer = deliver(&mut self.ledger, batch);
-                assert_eq!(answer.verdict, BatchVerdict::Applied, "{batch:?}");
-                is_other |= answer.items.len() != batch.items.len();
+                let response = deliver(&mut self.ledger, batch);
+                assert_eq!(response.verdict, BatchVerdict::Applied, "{batch:?}");
+                is_other |= response.items.len() != batch.items.len();
                 self.moment();
                 batches_left -= 1;
                 if batches_left == 0 {
@@ -189,19 +189,19 @@ impl Restart<'_> {
 }
 
 /// Crash states already checked: the journal, and whether its last batch is in flight.
-pub(crate) type Seen = BTreeSet<(Vec<u8>, bool)>;
+pub(crate) type VisitedStates = BTreeSet<(Vec<u8>, bool)>;
 
 /// Crashes the node at this point and checks the ledger after every possible restart.
-pub(crate) fn check(world: &World, steps: &[Who], seen: &mut Seen) {
+pub(crate) fn check(world: &World, steps: &[Actor], seen: &mut VisitedStates) {
     let mut journal = Vec::new();
     let mut writer = Writer::begin(1, &mut journal);
-    if let Some(books) = &world.begun {
-        writer.checkpoint(books, &mut journal).unwrap();
+    if let Some(state) = &world.begun {
+        writer.checkpoint(state, &mut journal).unwrap();
     }
     world.records.iter().for_each(|record| writer.append(record, &mut journal).unwrap());
     let late = match &world.flight {
-        Flight::Sent(batch) => Some(batch),
-        Flight::None | Flight::Polled(_) | Flight::Applied(_) => None,
+        BatchState::Sent(batch) => Some(batch),
+        BatchState::None | BatchState::Polled(_) | BatchState::Applied(_) => None,
     };
     if !seen.insert((journal.clone(), late.is_some())) {
         return;

@@ -10,14 +10,14 @@ use tollgate_ratelimit::ledger::regions::{MANDATE_MS, Phase, RegionCommand};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
-use crate::regions::bench::{Bench, LIMIT, Node, ROLLING, WORLD, bucket, minutes};
+use crate::regions::harness::{GLOBAL, Harness, LIMIT, Node, ROLLING, bucket, minutes};
 use crate::regions::test_rng::TestRng;
 
 const STEPS: u64 = 600;
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a campaign is asked for from outside")]
-fn nothing_is_overspent_and_the_books_close() {
+fn nothing_is_overspent_and_totals_match() {
     let seeds = std::env::var("SEEDS").map_or(600, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         let (steady, restarted) = (Run::through(seed, STEPS), Run::through(seed, 97));
@@ -28,9 +28,9 @@ fn nothing_is_overspent_and_the_books_close() {
 struct Run {
     seed: u64,
     rng: TestRng,
-    bench: Bench,
+    sim: Harness,
     nodes: Vec<Node>,
-    under_way: Vec<(SessionId, RegionCommand)>,
+    in_flight: Vec<(SessionId, RegionCommand)>,
     open: Vec<(Node, String, LeaseState)>,
     /// The time and amount of each true spend, by user and window.
     spent: BTreeMap<(String, Timestamp), Vec<(Timestamp, u64)>>,
@@ -40,14 +40,14 @@ struct Run {
 impl Run {
     fn through(seed: u64, restart_every: u64) -> Vec<Vec<u8>> {
         let mut rng = TestRng(seed);
-        let bench = Bench::new(pick(&mut rng, &[minutes(), Window::Lifetime, ROLLING]));
-        let nodes = bench.direct.clone();
+        let sim = Harness::new(pick(&mut rng, &[minutes(), Window::Lifetime, ROLLING]));
+        let nodes = sim.direct.clone();
         let mut run = Self {
             seed,
             rng,
-            bench,
+            sim,
             nodes,
-            under_way: vec![],
+            in_flight: vec![],
             open: vec![],
             spent: BTreeMap::new(),
             has_lost: false,
@@ -55,15 +55,15 @@ impl Run {
         for step in 0..STEPS {
             run.step(step);
             if step % restart_every == 0 {
-                run.bench.restart();
+                run.sim.restart();
             }
         }
         run.end();
-        run.bench.restart()
+        run.sim.restart()
     }
 
     fn step(&mut self, step: u64) {
-        let Self { rng, bench, .. } = self;
+        let Self { rng, sim, .. } = self;
         let node = pick(rng, &self.nodes);
         let group = node.ledger;
         match rng.below(200) {
@@ -71,28 +71,28 @@ impl Run {
                 // Users rotate, so that lifetime budgets run out repeatedly.
                 let (user, need) =
                     (format!("u{}", step / 150 + rng.below(2)), pick(rng, &[1, 20, 50, 100, 100, 200]));
-                self.open.extend(bench.ask(node, &user, need).map(|lease| (node, user.clone(), lease)));
+                self.open.extend(sim.ask(node, &user, need).map(|lease| (node, user.clone(), lease)));
                 self.check();
             }
             60..115 if !self.open.is_empty() => self.settle(),
-            115..130 => self.under_way.extend(bench.report(group).map(|report| (WORLD, report))),
-            130..140 => self.under_way.extend(bench.notices(group).map(|notices| (group, notices))),
-            140..150 if !self.under_way.is_empty() => {
-                let (to, message) = pick(rng, &self.under_way[self.under_way.len().saturating_sub(4)..]);
-                bench.apply(to, message);
+            115..130 => self.in_flight.extend(sim.report(group).map(|report| (GLOBAL, report))),
+            130..140 => self.in_flight.extend(sim.notices(group).map(|notices| (group, notices))),
+            140..150 if !self.in_flight.is_empty() => {
+                let (to, message) = pick(rng, &self.in_flight[self.in_flight.len().saturating_sub(4)..]);
+                sim.apply(to, message);
             }
-            150..160 => bench.down(group),
-            160..170 => bench.up(group),
-            170..176 => bench.talk(&self.nodes, 1),
-            176..186 => bench.pass(pick(rng, &[300, 300, 1_000, 11_000, 35_000])),
-            186..192 => self.nodes.extend([bench.found(pick(rng, &[0, 1, 2])); 2].into_iter().flatten()),
-            192..197 => bench.reserve([0; 3].map(|_| pick(rng, &[0, 0, 100, 500]))),
-            197 if rng.below(3) == 0 => bench.pass(MANDATE_MS),
-            198 if rng.below(3) == 0 => drop(bench.apply(WORLD, RegionCommand::Close { group })),
+            150..160 => sim.deliver_notices(group),
+            160..170 => sim.deliver_report(group),
+            170..176 => sim.sync(&self.nodes, 1),
+            176..186 => sim.advance(pick(rng, &[300, 300, 1_000, 11_000, 35_000])),
+            186..192 => self.nodes.extend([sim.create_group(pick(rng, &[0, 1, 2])); 2].into_iter().flatten()),
+            192..197 => sim.reserve([0; 3].map(|_| pick(rng, &[0, 0, 100, 500]))),
+            197 if rng.below(3) == 0 => sim.advance(MANDATE_MS),
+            198 if rng.below(3) == 0 => drop(sim.apply(GLOBAL, RegionCommand::Close { group })),
             // A rolling budget refills forfeited amounts, which is correct only if their holder is gone.
-            199 if self.seed.is_multiple_of(4) && bench.budget.window != ROLLING => {
+            199 if self.seed.is_multiple_of(4) && sim.budget.window != ROLLING => {
                 self.has_lost = true;
-                bench.apply(WORLD, RegionCommand::GiveUp { group });
+                sim.apply(GLOBAL, RegionCommand::GiveUp { group });
             }
             _ => {}
         }
@@ -101,21 +101,21 @@ impl Run {
     fn settle(&mut self) {
         let (node, user, lease) = self.open.remove(0);
         let amount = pick(&mut self.rng, &[lease.granted, lease.granted, lease.granted / 2, 0]);
-        self.bench.settle(node, &lease, (amount, 0));
-        self.spent.entry((user, lease.window.start)).or_default().push((self.bench.now, amount));
+        self.sim.settle(node, &lease, (amount, 0));
+        self.spent.entry((user, lease.window.start)).or_default().push((self.sim.now, amount));
     }
 
     /// Checks that spending all open leases of the latest bucket now would stay within the budget over any interval.
     fn check(&self) {
         let Some((_, user, last)) = self.open.last() else { return };
         let same = self.open.iter().filter(|(_, of, lease)| of == user && lease.window == last.window);
-        let (mut sum, now): (u64, _) = (same.map(|(.., lease)| lease.granted).sum(), self.bench.now);
+        let (mut sum, now): (u64, _) = (same.map(|(.., lease)| lease.granted).sum(), self.sim.now);
         let spent = self.spent.get(&(user.clone(), last.window.start)).into_iter().flatten().rev();
         for (at, amount) in [&(now, 0)].into_iter().chain(spent) {
             sum += amount;
             // Each of four ledgers may have had nearly a whole unit at the start.
             let refilled =
-                if self.bench.budget.window == ROLLING { 4 + now.since(*at) * LIMIT / 60_000 } else { 0 };
+                if self.sim.budget.window == ROLLING { 4 + now.since(*at) * LIMIT / 60_000 } else { 0 };
             assert!(
                 sum <= LIMIT + refilled,
                 "seed {}: {user} has {sum} of {LIMIT} and {refilled}",
@@ -129,11 +129,11 @@ impl Run {
             self.settle();
         }
         for Node { ledger, session } in self.nodes.clone() {
-            self.bench.apply(ledger, Command::CloseSession { session });
-            self.bench.apply(WORLD, RegionCommand::Close { group: ledger });
+            self.sim.apply(ledger, Command::CloseSession { session });
+            self.sim.apply(GLOBAL, RegionCommand::Close { group: ledger });
         }
-        self.bench.talk(&self.nodes, 8);
-        let (world, seed) = (self.bench.world(), self.seed);
+        self.sim.sync(&self.nodes, 8);
+        let (world, seed) = (self.sim.global(), self.seed);
         assert!(
             world.groups().values().all(|group| group.phase == Phase::Lost),
             "seed {seed}: {:?}",

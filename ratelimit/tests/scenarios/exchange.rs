@@ -7,7 +7,7 @@ use tollgate_ratelimit::journal::Record;
 use tollgate_ratelimit::ledger::command::{Batch, Command, Target};
 use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, Outcome};
 
-use crate::scenarios::words::Words;
+use crate::scenarios::words::Args;
 use crate::scenarios::world::{World, restored, written};
 
 /// The maximum number of batches in one exchange. More indicate a loop.
@@ -25,7 +25,7 @@ impl World {
             if self.node(node)?.wire.answer.is_none() {
                 return Ok(());
             }
-            self.hear(node)?;
+            self.receive(node)?;
         }
         Err("the node and the ledger go round in a circle".to_owned())
     }
@@ -37,7 +37,7 @@ impl World {
         let Some(batch) = one.life()?.wallet.poll(now) else { return Ok(false) };
         let is_new = !one.wire.sent.contains(&(batch.session, batch.sequence));
         if is_new {
-            if let Err(why) = one.note_sent(&batch) {
+            if let Err(why) = one.journal_sent(&batch) {
                 self.say(format!("{why}: {node} says nothing"));
                 return Ok(false);
             }
@@ -50,7 +50,7 @@ impl World {
         Ok(true)
     }
 
-    pub(crate) fn ledger_does(&mut self, mut words: Words) -> Result<(), String> {
+    pub(crate) fn ledger_does(&mut self, mut words: Args) -> Result<(), String> {
         if words.takes("takes") {
             let node = words.next("a node")?;
             words.done()?;
@@ -74,7 +74,7 @@ impl World {
             self.say(format!("... {} does not get there", batch.sequence));
             return Ok(());
         }
-        let answer = self.tell(&batch)?;
+        let answer = self.apply_batch(&batch)?;
         let wire = &mut self.node(node)?.wire;
         wire.taken.push(batch);
         wire.answer = Some(answer);
@@ -82,7 +82,7 @@ impl World {
     }
 
     /// Applies one batch to the ledger.
-    pub(crate) fn tell(&mut self, batch: &Batch) -> Result<BatchResponse, String> {
+    pub(crate) fn apply_batch(&mut self, batch: &Batch) -> Result<BatchResponse, String> {
         let outcome = self.apply(&Command::Batches(vec![batch.clone()]))?;
         let Outcome::Answers(mut answers) = outcome else { return Err(format!("no answer: {outcome:?}")) };
         let answer = answers.pop().ok_or("no answer")?;
@@ -92,13 +92,13 @@ impl World {
                 self.lease_names.insert(state.lease, name.trim_start_matches("next ").to_owned());
             }
         }
-        let text = self.answer_text(batch, &answer);
+        let text = self.response_text(batch, &answer);
         self.say(format!("{} < {}: {text}", self.session_name(batch.session), answer.sequence));
         Ok(answer)
     }
 
     /// Delivers the pending response to the node.
-    pub(crate) fn hear(&mut self, node: &str) -> Result<(), String> {
+    pub(crate) fn receive(&mut self, node: &str) -> Result<(), String> {
         let now = self.clock(node)?;
         let one = self.node(node)?;
         let answer = one.wire.answer.take().ok_or_else(|| format!("no answer to {node} is on its way"))?;
@@ -110,7 +110,7 @@ impl World {
         if answer.verdict == BatchVerdict::Applied
             && let Some(batch) = batch
         {
-            self.note_answer(node, &batch, &answer)?;
+            self.journal_response(node, &batch, &answer)?;
         }
         let wallet = Arc::clone(&self.node(node)?.life()?.wallet);
         let woken = wallet.handle(&answer, now);
@@ -120,7 +120,7 @@ impl World {
         self.wake(node, woken)
     }
 
-    fn note_answer(&mut self, node: &str, batch: &Batch, answer: &BatchResponse) -> Result<(), String> {
+    fn journal_response(&mut self, node: &str, batch: &Batch, answer: &BatchResponse) -> Result<(), String> {
         let one = self.node(node)?;
         one.append(&Record::Reported { sequence: answer.sequence })?;
         for (item, said) in batch.items.iter().zip(&answer.items) {
@@ -137,7 +137,7 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn lose(&mut self, mut words: Words) -> Result<(), String> {
+    pub(crate) fn lose(&mut self, mut words: Args) -> Result<(), String> {
         let what = words.next("batch or answer")?;
         let node = words.next("a node")?;
         words.done()?;
@@ -151,7 +151,7 @@ impl World {
     }
 
     /// Redelivers a batch that the ledger has already applied.
-    pub(crate) fn again(&mut self, mut words: Words) -> Result<(), String> {
+    pub(crate) fn again(&mut self, mut words: Args) -> Result<(), String> {
         let node = words.next("a node")?;
         let wire = &self.node(&node)?.wire;
         let batch = if words.is_empty() {
@@ -162,7 +162,7 @@ impl World {
         };
         words.done()?;
         let batch = batch.ok_or_else(|| format!("the ledger has taken no such batch of {node}"))?;
-        let answer = self.tell(&batch)?;
+        let answer = self.apply_batch(&batch)?;
         self.node(&node)?.wire.answer = Some(answer);
         Ok(())
     }

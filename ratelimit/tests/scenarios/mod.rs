@@ -10,6 +10,7 @@
 //!                                └─ node: wallet, holds ─ disk: journal ─ recovery: after a crash
 //! ```
 
+mod batch_text;
 mod disk;
 mod exchange;
 mod node;
@@ -17,7 +18,6 @@ mod operator;
 mod recovery;
 mod script;
 mod show;
-mod spoken;
 mod texts;
 mod traffic;
 mod usage;
@@ -113,7 +113,7 @@ fn scenarios() -> BTreeMap<String, String> {
 }
 
 #[test]
-fn every_scenario_tells_what_happens() {
+fn every_scenario_matches_its_expected_output() {
     let mut wrong = Vec::new();
     for (name, text) in scenarios() {
         match Script::parse(&text).and_then(|script| script.run(&mut World::new())) {
@@ -151,7 +151,7 @@ fn the_index_names_every_scenario_and_every_rule_has_one() {
 
 /// A script error is reported with its line number and stops the run.
 #[test]
-fn mistakes_are_told_with_their_line() {
+fn script_errors_report_their_line() {
     let rows = [
         ("node A\nA flies", 6, "unknown command \"flies\"", "a command that is none"),
         ("A syncs", 5, "no node A", "a node that is none"),

@@ -29,15 +29,15 @@ pub(crate) struct Node {
     pub(crate) boots: u8,
     pub(crate) is_cut_off: bool,
     pub(crate) disk: Disk,
-    pub(crate) life: Option<Life>,
+    pub(crate) life: Option<Process>,
     pub(crate) wire: Wire,
 }
 
 /// A running process.
-pub(crate) struct Life {
+pub(crate) struct Process {
     pub(crate) session: SessionId,
     pub(crate) wallet: Arc<Wallet>,
-    pub(crate) holds: BTreeMap<String, Held>,
+    pub(crate) holds: BTreeMap<String, AdmittedRequest>,
     pub(crate) waits: BTreeMap<Ticket, Waiting>,
 }
 
@@ -55,13 +55,13 @@ pub(crate) struct Wire {
 /// What a request asks for.
 #[derive(Clone)]
 pub(crate) struct Request {
-    pub(crate) parts: Vec<Asked>,
+    pub(crate) parts: Vec<RequestPart>,
     pub(crate) key: RowKey,
 }
 
 /// One part of a request.
 #[derive(Clone)]
-pub(crate) struct Asked {
+pub(crate) struct RequestPart {
     pub(crate) text: String,
     pub(crate) bucket: BucketName,
     pub(crate) unit: Unit,
@@ -70,7 +70,7 @@ pub(crate) struct Asked {
 }
 
 /// An admitted request.
-pub(crate) struct Held {
+pub(crate) struct AdmittedRequest {
     pub(crate) request: Request,
     pub(crate) hold: WalletReservation,
     /// The session that made the reservation.
@@ -106,7 +106,7 @@ impl Node {
         BootId([self.boots; 16])
     }
 
-    pub(crate) fn life(&mut self) -> Result<&mut Life, String> {
+    pub(crate) fn life(&mut self) -> Result<&mut Process, String> {
         self.life.as_mut().ok_or_else(|| "the node does not run".to_owned())
     }
 
@@ -116,21 +116,26 @@ impl Node {
     }
 
     /// Journals a new reservation.
-    pub(crate) fn note_reserved(
+    pub(crate) fn journal_reserved(
         &mut self,
         request: &Request,
         hold: &WalletReservation,
     ) -> Result<(), String> {
         let amounts: Vec<(&Unit, Amount)> =
             request.parts.iter().enumerate().map(|(at, part)| (&part.unit, hold.amount(at))).collect();
-        let (usage, cost_nano_usd) = usage::most(&amounts);
+        let (usage, cost_nano_usd) = usage::max_usage(&amounts);
         let intent = Intent { key: request.key.clone().into(), usage, cost_nano_usd, prices: 0 };
-        let parts = hold.reserved_parts().map(|held| noted(&held, request, held_spent(&held))).collect();
+        let parts =
+            hold.reserved_parts().map(|held| journal_part(&held, request, held_spent(&held))).collect();
         self.append(&Record::Reserved { hold: hold.id(), parts, intent: Cow::Owned(intent) })
     }
 
     /// Journals the growth of a reservation since `before`.
-    pub(crate) fn note_extended(&mut self, held: &Held, before: &[ReservedPart]) -> Result<(), String> {
+    pub(crate) fn journal_extended(
+        &mut self,
+        held: &AdmittedRequest,
+        before: &[ReservedPart],
+    ) -> Result<(), String> {
         let mut parts = Vec::new();
         let mut amounts = Vec::new();
         for now in held.hold.reserved_parts() {
@@ -138,17 +143,17 @@ impl Node {
             let leased = now.leased - was.map_or(0, |was| was.leased);
             let overrun = now.allowance - was.map_or(0, |was| was.allowance);
             if leased + overrun > 0 {
-                parts.push(noted(&now, &held.request, Spent { leased, overrun }));
+                parts.push(journal_part(&now, &held.request, Spent { leased, overrun }));
                 amounts.push((&held.request.parts[now.part].unit, leased + overrun));
             }
         }
-        let (usage, cost_nano_usd) = usage::most(&amounts);
+        let (usage, cost_nano_usd) = usage::max_usage(&amounts);
         let record_of = held.hold.id();
         self.append(&Record::Extended { hold: record_of, parts: Cow::Owned(parts), usage, cost_nano_usd })
     }
 
     /// Journals and flushes a batch before it is sent.
-    pub(crate) fn note_sent(&mut self, batch: &Batch) -> Result<(), String> {
+    pub(crate) fn journal_sent(&mut self, batch: &Batch) -> Result<(), String> {
         self.append(&Record::Sent { sequence: batch.sequence, rows: Cow::Borrowed(&batch.rows) })?;
         self.disk.flush()
     }
@@ -159,16 +164,16 @@ fn held_spent(held: &ReservedPart) -> Spent {
 }
 
 /// Converts a reserved part to its journal form.
-pub(crate) fn noted(held: &ReservedPart, request: &Request, spent: Spent) -> journal::Part {
+pub(crate) fn journal_part(held: &ReservedPart, request: &Request, spent: Spent) -> journal::Part {
     let place = match held.lease {
         Some(lease) => FundingSource::Lease(lease),
         None => FundingSource::Bucket(request.parts[held.part].bucket.clone()),
     };
-    journal::Part { place, spent }
+    journal::Part { source: place, spent }
 }
 
 /// Splits the actual cost over the reserved pieces of each part in order. The last piece pays the rest.
-pub(crate) fn pays(held: &[ReservedPart], actual: &[Amount]) -> Vec<Spent> {
+pub(crate) fn split_cost(held: &[ReservedPart], actual: &[Amount]) -> Vec<Spent> {
     let mut left = actual.to_vec();
     let pay = |(at, piece): (usize, &ReservedPart)| {
         let is_last = !held[at + 1..].iter().any(|later| later.part == piece.part);

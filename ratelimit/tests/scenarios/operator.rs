@@ -10,14 +10,14 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window, upcoming};
 
-use crate::scenarios::words::{Words, duration, number, signed};
+use crate::scenarios::words::{Args, duration, number, signed};
 use crate::scenarios::world::World;
 
 /// The default number of calendar boundaries of a new budget.
 const KNOWN: u64 = 60;
 
 impl World {
-    pub(crate) fn operate(&mut self, first: &str, mut words: Words) -> Result<(), String> {
+    pub(crate) fn operate(&mut self, first: &str, mut words: Args) -> Result<(), String> {
         match first {
             "budget" => self.make_budget(words),
             "limit" => {
@@ -50,7 +50,7 @@ impl World {
         }
     }
 
-    fn make_budget(&mut self, mut words: Words) -> Result<(), String> {
+    fn make_budget(&mut self, mut words: Args) -> Result<(), String> {
         let name = words.next("a budget's name")?;
         let limit = words.named_number("limit")?.unwrap_or_default();
         let window = self.window(&mut words, limit)?;
@@ -90,7 +90,7 @@ impl World {
         Ok(())
     }
 
-    fn window(&self, words: &mut Words, limit: u64) -> Result<Window, String> {
+    fn window(&self, words: &mut Args, limit: u64) -> Result<Window, String> {
         let every = match words.named("window").as_deref() {
             None | Some("lifetime") => return Ok(Window::Lifetime),
             Some("rolling") => {
@@ -127,7 +127,7 @@ impl World {
         self.set_budget(budget)
     }
 
-    fn extend_calendar(&mut self, mut words: Words) -> Result<(), String> {
+    fn extend_calendar(&mut self, mut words: Args) -> Result<(), String> {
         let (name, more) = (words.next("a budget")?, words.number("how many windows")?);
         words.done()?;
         let (_, budget) = self.ledger.budget(&name).ok_or_else(|| format!("no budget {name}"))?;
@@ -139,7 +139,7 @@ impl World {
         Ok(())
     }
 
-    fn credit(&mut self, mut words: Words) -> Result<(), String> {
+    fn credit(&mut self, mut words: Args) -> Result<(), String> {
         let bucket = self.bucket(&words.next("a bucket")?)?;
         let amount = signed("amount", &words.next("an amount")?)?;
         let (id, reason) = (words.named("id"), words.next("why")?);
@@ -147,7 +147,7 @@ impl World {
         self.adjust(id, reason, vec![BucketAdjustment { bucket, window: None, amount }], Vec::new())
     }
 
-    fn correct(&mut self, mut words: Words) -> Result<(), String> {
+    fn correct(&mut self, mut words: Args) -> Result<(), String> {
         let consumer = words.next("a consumer")?;
         let mut change = Change::default();
         for (name, field) in [

@@ -8,8 +8,8 @@ use tollgate_ratelimit::ledger::command::{Command, SessionId};
 use tollgate_ratelimit::ledger::outcome::{BatchVerdict, Outcome, UnfinishedSession};
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 
-use crate::scenarios::node::{Life, Node, Wire};
-use crate::scenarios::words::Words;
+use crate::scenarios::node::{Node, Process, Wire};
+use crate::scenarios::words::Args;
 use crate::scenarios::world::World;
 
 /// The maximum number of retries caused by late batches of the previous session.
@@ -26,7 +26,7 @@ impl World {
         self.run_process(name)
     }
 
-    pub(crate) fn node_lives(&mut self, name: &str, verb: &str, mut words: Words) -> Result<(), String> {
+    pub(crate) fn node_lives(&mut self, name: &str, verb: &str, mut words: Args) -> Result<(), String> {
         match verb {
             "crashes" => {
                 let torn = words.takes("writing");
@@ -81,7 +81,7 @@ impl World {
         one.run += 1;
         let Some((session, earlier)) = self.open_session(name)? else { return Ok(()) };
         let wallet = Wallet::new(session, Settings::default());
-        let life = Life { session, wallet, holds: BTreeMap::new(), waits: BTreeMap::new() };
+        let life = Process { session, wallet, holds: BTreeMap::new(), waits: BTreeMap::new() };
         let one = self.node(name)?;
         let sent = std::mem::take(&mut one.wire);
         one.wire = Wire { batch: sent.batch, taken: sent.taken, ..Wire::default() };
@@ -145,7 +145,7 @@ impl World {
             for batch in &batches {
                 let text = self.batch_text(batch);
                 self.say(format!("{name} > {} (for session {}): {text}", batch.sequence, session.0));
-                let answer = self.tell(batch)?;
+                let answer = self.apply_batch(batch)?;
                 let as_told = answer.items.len() == batch.items.len();
                 was_first &= answer.verdict == BatchVerdict::Applied && as_told;
             }

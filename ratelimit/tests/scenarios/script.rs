@@ -3,7 +3,7 @@
 use crate::scenarios::world::World;
 
 /// A line number and an error message.
-pub(crate) type Mistake = (usize, String);
+pub(crate) type ScriptError = (usize, String);
 
 /// A scenario.
 pub(crate) struct Script {
@@ -22,7 +22,7 @@ enum Block {
 
 impl Script {
     /// Parses a file. A paragraph without a `----` line is prose.
-    pub(crate) fn parse(text: &str) -> Result<Self, Mistake> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ScriptError> {
         let lines: Vec<(usize, &str)> = text.lines().enumerate().map(|(at, line)| (at + 1, line)).collect();
         let mut paragraphs =
             lines.split(|(_, line)| line.trim().is_empty()).filter(|lines| !lines.is_empty());
@@ -40,7 +40,7 @@ impl Script {
     }
 
     /// Runs the script and returns its text with the actual output.
-    pub(crate) fn run(&self, world: &mut World) -> Result<String, Mistake> {
+    pub(crate) fn run(&self, world: &mut World) -> Result<String, ScriptError> {
         let mut paragraphs = vec![self.head.clone()];
         for block in &self.blocks {
             paragraphs.push(match block {
@@ -58,7 +58,7 @@ impl Script {
     }
 }
 
-fn block(lines: &[(usize, &str)]) -> Result<Block, Mistake> {
+fn block(lines: &[(usize, &str)]) -> Result<Block, ScriptError> {
     let last = lines.last().map_or((1, ""), |last| *last);
     Ok(match lines.iter().position(|(_, line)| *line == "----") {
         Some(end) => {
@@ -71,7 +71,7 @@ fn block(lines: &[(usize, &str)]) -> Result<Block, Mistake> {
     })
 }
 
-fn outcome(commands: &[(usize, String)], world: &mut World) -> Result<Vec<String>, Mistake> {
+fn outcome(commands: &[(usize, String)], world: &mut World) -> Result<Vec<String>, ScriptError> {
     let mut lines: Vec<String> = commands.iter().map(|(_, command)| command.clone()).collect();
     lines.push("----".to_owned());
     for (at, command) in commands {

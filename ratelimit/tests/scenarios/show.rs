@@ -8,11 +8,11 @@ use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::{Row, Usage};
 
 use crate::scenarios::texts;
-use crate::scenarios::words::Words;
+use crate::scenarios::words::Args;
 use crate::scenarios::world::World;
 
 impl World {
-    pub(crate) fn show(&mut self, mut words: Words) -> Result<(), String> {
+    pub(crate) fn show(&mut self, mut words: Args) -> Result<(), String> {
         let what = words.next("what to show")?;
         if self.nodes.contains_key(&what) {
             return self.show_node(&what, words);
@@ -85,7 +85,7 @@ impl World {
         Ok(())
     }
 
-    fn show_leases(&mut self, mut words: Words) -> Result<(), String> {
+    fn show_leases(&mut self, mut words: Args) -> Result<(), String> {
         let text = words.next("a bucket")?;
         words.done()?;
         let name = self.bucket(&text)?;
@@ -118,7 +118,7 @@ impl World {
         Ok(())
     }
 
-    fn show_node(&mut self, node: &str, mut words: Words) -> Result<(), String> {
+    fn show_node(&mut self, node: &str, mut words: Args) -> Result<(), String> {
         let now = self.clock(node)?;
         if words.is_empty() {
             let stats = self.node(node)?.life()?.wallet.stats();
@@ -144,7 +144,7 @@ impl World {
         Ok(())
     }
 
-    fn show_rows(&mut self, mut words: Words) -> Result<(), String> {
+    fn show_rows(&mut self, mut words: Args) -> Result<(), String> {
         let mut query =
             Query { consumer: words.named("consumer"), model: words.named("model"), ..Query::default() };
         if words.takes("by") {
@@ -170,7 +170,7 @@ impl World {
         Ok(())
     }
 
-    fn show_closed(&mut self, mut words: Words) -> Result<(), String> {
+    fn show_closed(&mut self, mut words: Args) -> Result<(), String> {
         let name = words.next("a budget")?;
         words.done()?;
         let (earlier, closed) = self.ledger.closed(self.bucket(&name)?.budget);
@@ -195,7 +195,7 @@ impl World {
     }
 
     /// Shows the spend according to buckets and according to rows.
-    fn show_books(&mut self, mut words: Words) -> Result<(), String> {
+    fn show_books(&mut self, mut words: Args) -> Result<(), String> {
         let name = words.next("a budget")?;
         words.done()?;
         let id = self.bucket(&name)?.budget;

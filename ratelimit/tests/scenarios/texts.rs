@@ -12,7 +12,7 @@ use tollgate_ratelimit::wallet::RefusalReason;
 const AGES_MS: u64 = 1_000 * 365 * DAY_MS;
 
 /// `1d 2h 30m`.
-pub(crate) fn lasting(ms: u64) -> String {
+pub(crate) fn duration_text(ms: u64) -> String {
     if ms > AGES_MS {
         return "for ever".to_owned();
     }
@@ -41,7 +41,7 @@ pub(crate) fn window(span: Span) -> String {
     if span.end == Timestamp::NEVER {
         return "always".to_owned();
     }
-    format!("{} to {} ({})", moment(span.start), moment(span.end), lasting(span.end.since(span.start)))
+    format!("{} to {} ({})", moment(span.start), moment(span.end), duration_text(span.end.since(span.start)))
 }
 
 /// An amount in its unit.
@@ -76,7 +76,9 @@ pub(crate) fn refusal(why: RefusalReason) -> String {
         RefusalReason::NeedsLease => "no lease, or too little on it".to_owned(),
         RefusalReason::Contended { .. } => "wait: others hold what is left".to_owned(),
         RefusalReason::Exhausted { until_ms, .. } if until_ms > AGES_MS => "spent for good".to_owned(),
-        RefusalReason::Exhausted { until_ms, .. } => format!("spent; come back in {}", lasting(until_ms)),
+        RefusalReason::Exhausted { until_ms, .. } => {
+            format!("spent; come back in {}", duration_text(until_ms))
+        }
         RefusalReason::TooLarge { limit } => format!("never: more than the {limit} there ever are"),
         RefusalReason::NoBucket { .. } => "the ledger does not keep it now".to_owned(),
         RefusalReason::Unreachable => "the ledger does not answer in time".to_owned(),

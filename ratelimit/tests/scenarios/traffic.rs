@@ -9,16 +9,16 @@ use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{self, Part, Refused, Terms, WaitResult, WalletReservation};
 
-use crate::scenarios::node::{Asked, Held, Request, Waiting, noted, pays};
-use crate::scenarios::words::{Words, duration};
+use crate::scenarios::node::{AdmittedRequest, Request, RequestPart, Waiting, journal_part, split_cost};
+use crate::scenarios::words::{Args, duration};
 use crate::scenarios::world::World;
 use crate::scenarios::{texts, usage};
 
 /// The default time that a request waits for a lease.
-const PATIENCE_MS: u64 = 10_000;
+const WAIT_TIMEOUT_MS: u64 = 10_000;
 
 impl World {
-    pub(crate) fn node_does(&mut self, node: &str, verb: &str, mut words: Words) -> Result<(), String> {
+    pub(crate) fn node_does(&mut self, node: &str, verb: &str, mut words: Args) -> Result<(), String> {
         match verb {
             "reserve" => return self.reserve(node, words),
             "settle" => return self.settle(node, words),
@@ -43,7 +43,7 @@ impl World {
                 }
                 Ok(())
             }
-            "hears" => self.hear(node),
+            "hears" => self.receive(node),
             "ticks" => self.tick_node(node),
             "drains" => {
                 let now = self.clock(node)?;
@@ -54,14 +54,14 @@ impl World {
         }
     }
 
-    fn reserve(&mut self, node: &str, mut words: Words) -> Result<(), String> {
-        let within_ms = words.named("within").map_or(Ok(PATIENCE_MS), |text| duration(&text))?;
+    fn reserve(&mut self, node: &str, mut words: Args) -> Result<(), String> {
+        let within_ms = words.named("within").map_or(Ok(WAIT_TIMEOUT_MS), |text| duration(&text))?;
         let mut parts = Vec::new();
         while !words.takes("as") {
             words.takes("+");
             let text = words.next("a bucket")?;
             let amount = words.number("how much")?;
-            parts.push(self.asked(node, text, amount)?);
+            parts.push(self.request_part(node, text, amount)?);
         }
         let name = words.next("the request's name")?;
         let first = parts.first().ok_or("expected a bucket")?;
@@ -88,13 +88,13 @@ impl World {
         }
     }
 
-    fn asked(&mut self, node: &str, text: String, amount: Amount) -> Result<Asked, String> {
+    fn request_part(&mut self, node: &str, text: String, amount: Amount) -> Result<RequestPart, String> {
         let bucket = self.bucket(&text)?;
         let rule = self.rule(bucket.budget);
         let terms = Terms { unit: rule.unit.clone(), enforcement: rule.enforcement, limit: rule.limit };
         let allotment = self.node(node)?.life()?.wallet.allotment(&bucket, &terms);
         let allotment = allotment.map_err(|full| format!("{} allotments are known already", full.max))?;
-        Ok(Asked { text, bucket, unit: terms.unit, allotment, amount })
+        Ok(RequestPart { text, bucket, unit: terms.unit, allotment, amount })
     }
 
     /// Handles the result of a reservation. The request proceeds only after it is journaled.
@@ -125,14 +125,14 @@ impl World {
             let was: Vec<_> = before.hold.reserved_parts().collect();
             before.hold.merge(got);
             let held = one.life()?.holds.remove(name).expect("it was just there");
-            one.note_extended(&held, &was)?;
+            one.journal_extended(&held, &was)?;
             one.life()?.holds.insert(name.to_owned(), held);
-        } else if let Err(why) = one.note_reserved(&request, &got) {
+        } else if let Err(why) = one.journal_reserved(&request, &got) {
             got.release();
             self.say(format!("{name} is refused: {why}"));
             return Ok(());
         } else {
-            one.life()?.holds.insert(name.to_owned(), Held { request, hold: got, session });
+            one.life()?.holds.insert(name.to_owned(), AdmittedRequest { request, hold: got, session });
         }
         self.say_held(node, name)
     }
@@ -154,7 +154,7 @@ impl World {
         Ok(())
     }
 
-    fn held(&mut self, node: &str, name: &str) -> Result<&mut Held, String> {
+    fn held(&mut self, node: &str, name: &str) -> Result<&mut AdmittedRequest, String> {
         self.node(node)?
             .life()?
             .holds
@@ -162,12 +162,12 @@ impl World {
             .ok_or_else(|| format!("no request {name} runs at {node}"))
     }
 
-    fn take_held(&mut self, node: &str, name: &str) -> Result<Held, String> {
+    fn take_held(&mut self, node: &str, name: &str) -> Result<AdmittedRequest, String> {
         self.held(node, name)?;
         Ok(self.node(node)?.life()?.holds.remove(name).expect("it was just there"))
     }
 
-    fn extend(&mut self, node: &str, mut words: Words) -> Result<(), String> {
+    fn extend(&mut self, node: &str, mut words: Args) -> Result<(), String> {
         let name = words.next("a request")?;
         let mut more = Vec::new();
         while !words.is_empty() {
@@ -182,7 +182,7 @@ impl World {
         let request = held.request.clone();
         let one = self.node(node)?;
         if result.is_ok() {
-            one.note_extended(&held, &before)?;
+            one.journal_extended(&held, &before)?;
         }
         one.life()?.holds.insert(name.clone(), held);
         let refused = match result {
@@ -194,7 +194,7 @@ impl World {
         let wallet = Arc::clone(&self.node(node)?.life()?.wallet);
         if refused.reason.needs_lease()
             && let wallet::Enqueued::Pending(ticket) =
-                wallet.enqueue(&wallet_parts(&request), now.plus(PATIENCE_MS), now)
+                wallet.enqueue(&wallet_parts(&request), now.plus(WAIT_TIMEOUT_MS), now)
         {
             self.node(node)?.life()?.waits.insert(ticket, Waiting { name: name.clone(), request });
             self.say(format!("{name} waits for more"));
@@ -205,7 +205,7 @@ impl World {
         Ok(())
     }
 
-    fn settle(&mut self, node: &str, mut words: Words) -> Result<(), String> {
+    fn settle(&mut self, node: &str, mut words: Args) -> Result<(), String> {
         let name = words.next("a request")?;
         let now = self.clock(node)?;
         let mut held = self.take_held(node, &name)?;
@@ -216,9 +216,12 @@ impl World {
             hold_more(&mut held.hold, part, *actual, now);
         }
         let pieces: Vec<_> = held.hold.reserved_parts().collect();
-        let paid = pays(&pieces, &actual);
-        let parts =
-            pieces.iter().zip(&paid).map(|(piece, spent)| noted(piece, &held.request, *spent)).collect();
+        let paid = split_cost(&pieces, &actual);
+        let parts = pieces
+            .iter()
+            .zip(&paid)
+            .map(|(piece, spent)| journal_part(piece, &held.request, *spent))
+            .collect();
         let record = Record::Settled { hold: held.hold.id(), parts: Cow::Owned(parts), key: None, row };
         let one = self.node(node)?;
         let is_ours = one.life()?.session == held.session;
@@ -242,7 +245,7 @@ impl World {
         Ok(())
     }
 
-    fn release(&mut self, node: &str, mut words: Words) -> Result<(), String> {
+    fn release(&mut self, node: &str, mut words: Args) -> Result<(), String> {
         let name = words.next("a request")?;
         words.done()?;
         let held = self.take_held(node, &name)?;
@@ -252,7 +255,7 @@ impl World {
         Ok(())
     }
 
-    fn cancel(&mut self, node: &str, mut words: Words) -> Result<(), String> {
+    fn cancel(&mut self, node: &str, mut words: Args) -> Result<(), String> {
         let name = words.next("a request")?;
         words.done()?;
         let life = self.node(node)?.life()?;

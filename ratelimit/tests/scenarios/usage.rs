@@ -4,10 +4,10 @@ use tollgate_ratelimit::unit::{Amount, Measured, Unit};
 use tollgate_ratelimit::{Row, Usage};
 
 use crate::scenarios::node::Request;
-use crate::scenarios::words::Words;
+use crate::scenarios::words::Args;
 
 /// The maximum usage and cost that a reservation of these amounts represents.
-pub(crate) fn most(amounts: &[(&Unit, Amount)]) -> (Usage, Amount) {
+pub(crate) fn max_usage(amounts: &[(&Unit, Amount)]) -> (Usage, Amount) {
     let (mut usage, mut cost_nano_usd) = (Usage::default(), 0);
     for (unit, amount) in amounts {
         match unit {
@@ -25,7 +25,7 @@ pub(crate) fn most(amounts: &[(&Unit, Amount)]) -> (Usage, Amount) {
 }
 
 /// Parses a request's actual cost: the amount per part, and the ledger row.
-pub(crate) fn actual(words: &mut Words, request: &Request) -> Result<(Vec<Amount>, Row), String> {
+pub(crate) fn actual(words: &mut Args, request: &Request) -> Result<(Vec<Amount>, Row), String> {
     if !words.is_empty() {
         return by_amounts(words, request);
     }
@@ -58,7 +58,7 @@ pub(crate) fn actual(words: &mut Words, request: &Request) -> Result<(Vec<Amount
     Ok((amounts.ok_or("an expression that nobody evaluated")?, row))
 }
 
-fn by_amounts(words: &mut Words, request: &Request) -> Result<(Vec<Amount>, Row), String> {
+fn by_amounts(words: &mut Args, request: &Request) -> Result<(Vec<Amount>, Row), String> {
     let mut amounts = Vec::new();
     while !words.is_empty() {
         amounts.push(words.number("what it did cost")?);
@@ -72,6 +72,6 @@ fn by_amounts(words: &mut Words, request: &Request) -> Result<(Vec<Amount>, Row)
     }
     let units: Vec<(&Unit, Amount)> =
         request.parts.iter().map(|part| &part.unit).zip(amounts.iter().copied()).collect();
-    let (usage, cost_nano_usd) = most(&units);
+    let (usage, cost_nano_usd) = max_usage(&units);
     Ok((amounts, Row { requests: 1, usage, cost_nano_usd, ..Row::default() }))
 }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 use tollgate_ratelimit::money::parse_usd;
 
 /// The remaining arguments of a command.
-pub(crate) struct Words {
+pub(crate) struct Args {
     placed: VecDeque<String>,
     named: BTreeMap<String, String>,
 }
 
-impl Words {
+impl Args {
     /// Splits at blanks that are not within quotes.
     pub(crate) fn of(line: &str) -> Self {
         let (mut placed, mut named) = (VecDeque::new(), BTreeMap::new());

@@ -11,7 +11,7 @@ use tollgate_ratelimit::wire::{self, snapshot};
 
 use crate::scenarios::node::Node;
 use crate::scenarios::texts;
-use crate::scenarios::words::{Words, duration};
+use crate::scenarios::words::{Args, duration};
 
 /// 2026-03-02 00:00, a Monday.
 pub(crate) const START: Timestamp = Timestamp(1_772_409_600_000);
@@ -58,7 +58,7 @@ impl World {
     /// Runs one command and returns its output or an error.
     pub(crate) fn run(&mut self, line: &str) -> Result<Vec<String>, String> {
         self.out.clear();
-        let mut words = Words::of(line);
+        let mut words = Args::of(line);
         let first = words.next("a command")?;
         if self.nodes.contains_key(&first) {
             let verb = words.next("what the node does")?;
@@ -72,7 +72,7 @@ impl World {
         Ok(std::mem::take(&mut self.out))
     }
 
-    fn happens(&mut self, first: &str, mut words: Words) -> Result<(), String> {
+    fn happens(&mut self, first: &str, mut words: Args) -> Result<(), String> {
         if let Some(ms) = first.strip_prefix('+') {
             self.now = self.now.plus(duration(ms)?);
             return words.done();
@@ -102,7 +102,7 @@ impl World {
                     words.expect("delivered")?;
                 }
                 words.done()?;
-                self.nudge(are_lost);
+                self.notify(are_lost);
                 Ok(())
             }
             "cut" | "heal" => {
@@ -159,7 +159,7 @@ impl World {
         self.log.push((command, stamp));
         for nudge in &applied.notifications {
             let node = self.session_name(nudge.session);
-            let what = match nudge.why {
+            let what = match nudge.reason {
                 NotificationReason::Recalled => "give back what you can",
                 NotificationReason::Changed => "there is more to be had",
             };
@@ -170,7 +170,7 @@ impl World {
         Ok(applied.outcome)
     }
 
-    fn nudge(&mut self, are_lost: bool) {
+    fn notify(&mut self, are_lost: bool) {
         for nudge in std::mem::take(&mut self.nudges) {
             let name = self.session_name(nudge.session);
             let now = self.now;

@@ -146,7 +146,7 @@ mod tests {
     use crate::canonical::{Effort, Reasoning, ReasoningMode};
 
     #[test]
-    fn thinking_fits_under_the_bound() {
+    fn thinking_budget_fits_within_max_tokens() {
         use Effort::{High, Low, Max, Medium, Minimal, Xhigh};
         use ReasoningMode::{Adaptive, Budget as Tokens, Off};
         const OLD: &str = "us.anthropic.claude-sonnet-4-5-20250929-v1:0";
@@ -186,10 +186,10 @@ mod tests {
             (EVER, None,                  None,          None,         None,         20_480, None,                 None),         // thinking is on by default
             (BOTH, None,                  Some(Xhigh),   None,         None,         20_480, Some(Adaptive),       Some(High)),   // only later models accept xhigh
         ];
-        for (model, mode, effort, max_output, cap, max_tokens, fitted, said) in cases {
+        for (model, mode, effort, max_output, cap, max_tokens, expected_mode, expected_effort) in cases {
             let reasoning = Reasoning { mode, effort, display: None };
             let budget = fit(&reasoning, OutputLimits { model, max_output, cap });
-            let expected = Budget { max_tokens, mode: fitted, effort: said };
+            let expected = Budget { max_tokens, mode: expected_mode, effort: expected_effort };
             assert_eq!(budget, expected, "{model} {reasoning:?} {max_output:?} {cap:?}");
         }
     }

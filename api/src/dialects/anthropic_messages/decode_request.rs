@@ -81,8 +81,8 @@ fn tool(mut fields: Fields<'_>) -> Result<Option<Tool>, Untranslatable> {
         return Ok(None);
     }
     if let Some(kind) = kind.filter(|kind| kind != "custom") {
-        let why = format!("tools of type `{kind}` are supported only by Anthropic.");
-        return Err(fields.refuse("type", &why));
+        let reason = format!("tools of type `{kind}` are supported only by Anthropic.");
+        return Err(fields.refuse("type", &reason));
     }
     fields.allow_only("allowed_callers", &[r#"["direct"]"#], "only direct tool calls are supported.")?;
     let tool = Tool {

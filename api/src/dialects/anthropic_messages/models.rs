@@ -135,7 +135,7 @@ mod tests {
     use super::{SamplingSupport, ThinkingSupport, sampling_support, thinking_support};
 
     #[test]
-    fn models_are_told_apart() {
+    fn detects_thinking_and_sampling_support_from_model_id() {
         use SamplingSupport::{All, None, TemperatureOrTopP as One};
         use ThinkingSupport::{Adaptive, Always, Any, Budget};
         #[rustfmt::skip]

@@ -385,7 +385,7 @@ fn references(schema: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn fitted(schema: &str) -> Result<(String, usize, usize), UnsupportedSchema> {
+    fn adapt_text(schema: &str) -> Result<(String, usize, usize), UnsupportedSchema> {
         let schema = Json(RawValue::from_string(schema.to_owned()).unwrap());
         adapt(&schema).map(|AdaptedSchema { schema, optional_properties: optional, unions }| {
             (schema.0.get().to_owned(), optional, unions)
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_is_said_in_words() {
+    fn unsupported_keywords_move_to_the_description() {
         #[rustfmt::skip]
         let rows = [
             (r#"{"type":"object","properties":{"b":{"type":"integer","minimum":0,"maximum":9},"a":{"type":"string","maxLength":9,"description":"A name."}},"required":["b"]}"#,
@@ -408,18 +408,18 @@ mod tests {
              r##"{"properties":{"a":{"$ref":"#/$defs/x"}},"required":["a"],"$defs":{"x":{"type":"object","properties":{},"additionalProperties":false}},"additionalProperties":false}"##, 0, 0),
         ];
         for (schema, expected, optional, unions) in rows {
-            let adapted = fitted(schema).unwrap();
+            let adapted = adapt_text(schema).unwrap();
             assert_eq!(adapted, (expected.to_owned(), optional, unions), "{schema}");
         }
     }
 
     #[test]
-    fn a_request_has_so_much_room() {
+    fn strict_schemas_are_limited_per_request() {
         let strict = r#"{"type":"function","function":{"name":"f","strict":true,"parameters":{"type":"object","properties":{"a":{}}}}}"#;
         let open = r#"{"type":"object","additionalProperties":{}}"#;
-        let asked = |strict_answer: &str| {
+        let adapt_request = |strict_format: &str| {
             let format = format!(
-                r#"{{"type":"json_schema","json_schema":{{"name":"x","schema":{open},"strict":{strict_answer}}}}}"#
+                r#"{{"type":"json_schema","json_schema":{{"name":"x","schema":{open},"strict":{strict_format}}}}}"#
             );
             let tools = [strict; 22].join(",");
             let body =
@@ -427,14 +427,14 @@ mod tests {
             let mut request = (crate::dialects::openai_chat::CODEC.decode_request)(body.as_bytes()).unwrap();
             adapt_schemas(&mut request).map(|()| request)
         };
-        let request = asked("false").unwrap();
+        let request = adapt_request("false").unwrap();
         assert!(request.format.is_none() && format!("{:?}", request.turns).contains("additionalProperties"));
         assert_eq!(request.tools.iter().filter(|tool| tool.strict.is_some()).count(), 20);
-        assert_eq!(asked("true").unwrap_err().param.as_deref(), Some("response_format"));
+        assert_eq!(adapt_request("true").unwrap_err().param.as_deref(), Some("response_format"));
     }
 
     #[test]
-    fn what_cannot_be_said_is_told() {
+    fn reports_why_a_schema_is_unsupported() {
         #[rustfmt::skip]
         let rows = [
             (r##"{"properties":{"next":{"$ref":"#"}}}"##,                                                                          UnsupportedSchema::Recursive),
@@ -445,9 +445,9 @@ mod tests {
             ("[]",                                                                                                                 UnsupportedSchema::Invalid),
         ];
         for (schema, reason) in rows {
-            assert_eq!(fitted(schema).unwrap_err(), reason, "{schema}");
+            assert_eq!(adapt_text(schema).unwrap_err(), reason, "{schema}");
         }
         let deep = format!("{}{{}}{}", r#"{"items":"#.repeat(100), "}".repeat(100));
-        assert_eq!(fitted(&deep).unwrap_err(), UnsupportedSchema::Invalid);
+        assert_eq!(adapt_text(&deep).unwrap_err(), UnsupportedSchema::Invalid);
     }
 }

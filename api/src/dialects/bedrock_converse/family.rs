@@ -60,7 +60,7 @@ mod tests {
     use super::Family::{self, Claude, GptOss, Nova, Nova2, Other, Unknown};
 
     #[test]
-    fn vendors_are_told_apart() {
+    fn detects_family_from_model_id() {
         #[rustfmt::skip]
         let cases = [
             ("anthropic.claude-3-haiku-20240307-v1:0",                                                  Claude),

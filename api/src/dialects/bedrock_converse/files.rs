@@ -90,7 +90,7 @@ mod tests {
     use super::DocumentNames;
 
     #[test]
-    fn names_are_plain_and_differ() {
+    fn document_names_are_sanitized_and_unique() {
         let mut names = DocumentNames::default();
         #[rustfmt::skip]
         let cases = [

@@ -69,7 +69,7 @@ mod tests {
     use super::{camel_case, matches_camel_case};
 
     #[test]
-    fn names() {
+    fn converts_field_names_to_camel_case() {
         #[rustfmt::skip]
         let cases = [
             ("system_instruction",   Some("systemInstruction")),

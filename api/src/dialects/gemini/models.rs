@@ -109,9 +109,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_tell() {
+    fn detects_thinking_and_signature_rules_from_model_name() {
         use SignaturePolicy::{Optional, Required};
-        let budget = |least, most, off| ThinkingSupport::Budget(BudgetRange { min: least, max: most, off });
+        let budget = |min_tokens, max_tokens, off| {
+            ThinkingSupport::Budget(BudgetRange { min: min_tokens, max: max_tokens, off })
+        };
         let level = |medium| ThinkingSupport::Level { medium };
         #[rustfmt::skip]
         let cases = [

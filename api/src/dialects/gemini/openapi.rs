@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_deep_is_cut_off() {
+    fn schemas_are_truncated_at_max_depth() {
         let schema = [r#"{"items":"#.repeat(1_000), "1".to_owned(), "}".repeat(1_000)].concat();
         let cut = [r#"{"items":"#.repeat(MAX_DEPTH), "{}".to_owned(), "}".repeat(MAX_DEPTH)].concat();
         assert_eq!(json_schema(Slice::of(&schema).unwrap()), cut);

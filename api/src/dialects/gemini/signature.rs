@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signatures_come_back_to_whom_they_belong() {
+    fn signatures_round_trip_to_their_provider() {
         let claudes = "EqQBCgIYAhIM1gbcDa9GJwZA2b3hGgxB/+djrw==";
         let to_client = encode(claudes);
         assert_eq!(decode(&to_client), SignatureData::Signature(claudes.to_owned()));
@@ -45,9 +45,9 @@ mod tests {
         assert!(signature_envelope::is_anthropic_signature(claudes));
 
         for googles in ["CsUB/2Yp+w==", "skip_thought_signature_validator", "not base64!"] {
-            let SignatureData::Signature(held) = decode(googles) else { panic!("{googles}") };
-            assert_eq!((as_google(&held), &*encode(&held)), (Some(googles), googles));
-            assert!(!signature_envelope::is_anthropic_signature(&held));
+            let SignatureData::Signature(stored) = decode(googles) else { panic!("{googles}") };
+            assert_eq!((as_google(&stored), &*encode(&stored)), (Some(googles), googles));
+            assert!(!signature_envelope::is_anthropic_signature(&stored));
         }
         assert_eq!(
             decode(&signature_envelope::wrap_redacted("d+/=")),

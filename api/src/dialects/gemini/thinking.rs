@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wishes_are_said_in_the_models_words() {
+    fn reasoning_options_map_to_each_models_thinking_config() {
         use Effort::{High, Low, Max, Medium, Minimal};
         use ReasoningMode::{Adaptive, Budget, Off};
         const NEVER: &str = "gemini-2.0-flash";
@@ -172,10 +172,10 @@ mod tests {
             let expected = ThinkingConfig { include_thoughts, thinking_budget, thinking_level };
             assert_eq!(config(&reasoning, model, max_output), Some(expected), "{model} {reasoning:?}");
         }
-        let wish = Reasoning { effort: Some(High), ..Reasoning::default() };
-        assert_eq!(config(&wish, NEVER, None), None, "the model rejects a thinking config");
+        let requested = Reasoning { effort: Some(High), ..Reasoning::default() };
+        assert_eq!(config(&requested, NEVER, None), None, "the model rejects a thinking config");
         assert_eq!(config(&Reasoning::default(), PRO, None), None);
-        let hidden = Reasoning { display: Some(OMITTED.to_owned()), ..wish };
+        let hidden = Reasoning { display: Some(OMITTED.to_owned()), ..requested };
         assert_eq!(config(&hidden, PRO, None).map(|config| config.include_thoughts), Some(false));
     }
 }

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn models_are_asked_in_words_that_they_take() {
+    fn effort_maps_to_the_closest_supported_level() {
         #[rustfmt::skip]
         let rows = [
             // model                 requested       expected        reasons
@@ -161,9 +161,9 @@ mod tests {
             ("gpt-4o",               Some(High),     None,           false),
             ("deepseek-v4",          Some(Max),      Some(Max),      false), // not an OpenAI model
         ];
-        for (model, requested, asked, thinks) in rows {
-            let said = closest_effort(model, requested);
-            assert_eq!((said, is_reasoning(model, said)), (asked, thinks), "{model} {requested:?}");
+        for (model, requested, expected, thinks) in rows {
+            let effort = closest_effort(model, requested);
+            assert_eq!((effort, is_reasoning(model, effort)), (expected, thinks), "{model} {requested:?}");
         }
     }
 }

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_some_say_in_their_own_way_is_read() {
+    fn decodes_vendor_specific_chunks() {
         #[rustfmt::skip]
         let rows = [
             // the chunk's members                                                                                       read as
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_told_apart_as_their_upstream_means_them() {
+    fn groups_tool_call_deltas_into_calls() {
         let call = |index: u64, id: &str, name: &str, arguments: &str| {
             let mut function = json!({"arguments": arguments});
             if !name.is_empty() {

@@ -32,14 +32,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signatures_come_back_to_whom_they_belong() {
+    fn signatures_round_trip_to_their_provider() {
         for others in ["EqQBCgIYAhIM1gbcDa9GJwZA2b3hGgxB/+djrw==", "google:CsUB/2Yp+w=="] {
             assert_eq!(decode("rs_1", &encode(others)), SignatureData::Signature(others.to_owned()));
             assert_eq!(as_openai(others), None);
         }
-        let SignatureData::Signature(held) = decode("rs_1", "gAAAAABo-_=") else { panic!("a signature") };
-        assert_eq!((as_openai(&held), &*encode(&held)), (Some(("rs_1", "gAAAAABo-_=")), "gAAAAABo-_="));
-        assert!(!signature_envelope::is_anthropic_signature(&held));
+        let SignatureData::Signature(stored) = decode("rs_1", "gAAAAABo-_=") else { panic!("a signature") };
+        assert_eq!((as_openai(&stored), &*encode(&stored)), (Some(("rs_1", "gAAAAABo-_=")), "gAAAAABo-_="));
+        assert!(!signature_envelope::is_anthropic_signature(&stored));
         assert_eq!(
             decode("rs_1", &signature_envelope::wrap_redacted("d+/=")),
             SignatureData::Redacted("d+/=".to_owned())

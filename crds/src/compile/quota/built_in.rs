@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn tiers_of_service_have_prices_of_their_own() {
+    fn service_tiers_have_their_own_prices() {
         let rows = read(TEXT).unwrap();
         let table = PriceTable::new(rows, None);
         #[rustfmt::skip]
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn searches_cost_what_the_makers_ask_and_nobody_knows_for_azure() {
+    fn search_prices_match_published_prices_and_are_zero_for_azure() {
         let rows = read(TEXT).unwrap();
         #[rustfmt::skip]
         let cases = [
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_who_pays_what_from_when() {
+    fn price_lines_are_parsed_with_scope_rates_and_start_date() {
         let text = "# Not this.\nsource a table, 2026-12-18\n\nfor Anthropic AWSAnthropic\n\
                     a*,b from=2027-01-01 input=3 output=15 read=0.3 written=3.75 hour=6 over=200000 input=6 reasoning=0.0375\n";
         let rows = read(text).unwrap();

@@ -115,20 +115,20 @@ fn report_unused_model(
     (path, model): (&str, &str),
     problems: &mut Vec<Problem>,
 ) {
-    let asked = context.routed.rules.iter().any(|rule| {
+    let requested = context.routed.rules.iter().any(|rule| {
         let mut candidates =
             rule.candidates.iter().filter(|candidate| candidate.backend.name == scope.backend);
         candidates.any(|candidate| match candidate.fixed_model() {
-            Some(asked) => asked == model,
+            Some(requested) => requested == model,
             // A rule that names no model can send any model.
             None => {
                 rule.models.is_empty()
                     || rule.any_model
-                    || rule.models.iter().any(|asked| candidate.model(asked) == model)
+                    || rule.models.iter().any(|requested| candidate.model(requested) == model)
             }
         })
     });
-    if !asked {
+    if !requested {
         let expected = format!(
             "a model that a route rule sends to {} (a matched model or a modelNameOverride)",
             scope.backend

@@ -138,7 +138,7 @@ mod tests {
     use super::well_known;
 
     #[test]
-    fn an_issuers_path_stands_behind_the_well_known_name() {
+    fn the_issuer_path_follows_the_well_known_prefix() {
         let rows = [
             ("https://a.example", "https://a.example/.well-known/oauth-authorization-server"),
             (

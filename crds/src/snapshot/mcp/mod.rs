@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_excluded_is_so_although_it_is_included() {
+    fn exclude_overrides_include() {
         let exact =
             |names: &[&str]| Some(NameList::Exact(names.iter().map(|name| (*name).to_owned()).collect()));
         let pattern = |text: &str| Some(NameList::Patterns(vec![Regex::new(text).unwrap()]));

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_fits_counts() {
+    fn the_first_matching_rule_decides() {
         let claims = json!({"sub": "ann", "scope": "read write", "groups": ["dev"]});
         let (method, path, headers) = ("POST", "/mcp", HeaderMap::new());
         let caller = McpCaller { claims: &claims, method, path, headers: &headers };

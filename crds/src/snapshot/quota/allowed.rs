@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_pattern_has_to_fit() {
+    fn a_model_must_match_one_pattern() {
         let only = |models: &[&str]| Allowlist {
             models: models.iter().map(|model| (*model).to_owned()).collect(),
             ..Allowlist::default()

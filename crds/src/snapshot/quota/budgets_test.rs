@@ -53,7 +53,7 @@ fn matchers(of: &[(Dimension, &[&str])]) -> Vec<Matcher> {
     of.iter().map(matcher).collect()
 }
 
-fn kept(name: &str, of: &[(Dimension, &[&str])], per: &[Dimension]) -> CompiledBudget {
+fn compiled_budget(name: &str, of: &[(Dimension, &[&str])], per: &[Dimension]) -> CompiledBudget {
     let budget = Budget {
         name: name.to_owned(),
         covers: BudgetSelector { matchers: matchers(of) },
@@ -111,7 +111,7 @@ fn covering(
     let rule = &snapshot.routes.rules()[rule];
     let mut headers = HeaderMap::new();
     headers.insert("x-project", "search".parse().unwrap());
-    let facts = BudgetRequest {
+    let request = BudgetRequest {
         consumer,
         api_key: consumer.map(|_| "default/alice/laptop"),
         model: "gpt-4o",
@@ -123,7 +123,7 @@ fn covering(
         source: Some("10.0.0.1".parse().unwrap()),
     };
     let (mut buffer, mut found) = (String::new(), Vec::new());
-    table.for_request(&facts, &mut buffer, |budget, key| {
+    table.for_request(&request, &mut buffer, |budget, key| {
         found.push(format!("{}={}", budget.budget.name, key.unwrap_or("too long")));
     });
     found.sort();
@@ -132,7 +132,7 @@ fn covering(
 
 #[test]
 #[rustfmt::skip]
-fn a_request_is_covered_by_what_matches_it() {
+fn matching_budgets_cover_a_request() {
     use Dimension::{ApiKey, Backend, Consumer, Header, Label, Model, Organization, Route, Source, Team, User};
     let snapshot = routes();
     let header = |name: &str| Header(name.to_owned());
@@ -140,52 +140,55 @@ fn a_request_is_covered_by_what_matches_it() {
     let long = "x".repeat(300);
     let rows: Vec<(CompiledBudget, Option<&str>, Option<&str>, &str)> = vec![
         // budget                                                              alice's               a stranger's   why
-        (kept("b", &[], &[]),                                                  Some(""),             Some(""),      "everybody"),
-        (kept("b", &[(Organization, &["acme"])], &[User]),                     Some("alice"),        None,          "a bucket a user"),
-        (kept("b", &[(Organization, &["other", "a*", "*"])], &[]),             Some(""),             None,          "several of its patterns fit, and it is found once"),
-        (kept("b", &[(Model, &["gpt-*"])], &[Team]),                           Some(""),             Some(""),      "callers without a team share a bucket"),
-        (kept("b", &[(Team, &["*"])], &[]),                                    None,                 None,          "no team is no match"),
-        (kept("b", &[(Consumer, &["default/alice"])], &[Consumer]),            Some("default%2Falice"), None,       "by the resource"),
-        (kept("b", &[(ApiKey, &["*/laptop"])], &[ApiKey]),                     Some("default%2Falice%2Flaptop"), None, "a key's name is its consumer's"),
-        (kept("b", &[(label("tier"), &["gold"])], &[label("tier")]),           Some("gold"),         None,          "a label"),
-        (kept("b", &[(header("x-project"), &["s*"])], &[header("x-none")]),    Some(""),             Some(""),      "leaving a header out opens no way around it"),
-        (kept("b", &[(header("x-ai-eg-model"), &["gpt-4o"])], &[]),            Some(""),             Some(""),      "the model's header is what the gateway read"),
-        (kept("b", &[(Route, &["default/chat"])], &[Route, Model]),            Some("default%2Fchat/gpt-4o"), Some("default%2Fchat/gpt-4o"), "a route"),
-        (kept("b", &[(Backend, &["default/b"])], &[]),                         None,                 None,          "another backend"),
-        (kept("b", &[(Source, &["10.*"])], &[Source]),                         Some("10.0.0.1"),     Some("10.0.0.1"), "where it came from"),
-        (kept("b", &[(Model, &["gpt-4o"]), (User, &["bob"])], &[]),            None,                 None,          "all conditions"),
-        (CompiledBudget { rules: Some([1].into()), ..kept("b", &[], &[]) },        None,                 None,          "another rule"),
-        (CompiledBudget { rules: Some([0].into()), ..kept("b", &[], &[]) },        Some(""),             Some(""),      "this rule"),
-        (CompiledBudget { missing_dimension: MissingDimension::Skip, ..kept("b", &[], &[User]) }, Some("alice"),       None,          "distinct values, of those who have one"),
-        (CompiledBudget { conditions: vec![Condition::UpstreamModel("house".into())], ..kept("b", &[], &[]) }, None, None, "not what the upstream is asked for"),
-        (CompiledBudget { rules: Some([0].into()), ..kept("b", &[(User, &["alice"])], &[]) }, Some(""), None,           "a rule and a user"),
-        (kept("b", &[(User, &[&long, "alice"])], &[]),                         Some(""),             None,          "the last of its patterns"),
+        (compiled_budget("b", &[], &[]),                                                  Some(""),             Some(""),      "everybody"),
+        (compiled_budget("b", &[(Organization, &["acme"])], &[User]),                     Some("alice"),        None,          "a bucket a user"),
+        (compiled_budget("b", &[(Organization, &["other", "a*", "*"])], &[]),             Some(""),             None,          "several of its patterns fit, and it is found once"),
+        (compiled_budget("b", &[(Model, &["gpt-*"])], &[Team]),                           Some(""),             Some(""),      "callers without a team share a bucket"),
+        (compiled_budget("b", &[(Team, &["*"])], &[]),                                    None,                 None,          "no team is no match"),
+        (compiled_budget("b", &[(Consumer, &["default/alice"])], &[Consumer]),            Some("default%2Falice"), None,       "by the resource"),
+        (compiled_budget("b", &[(ApiKey, &["*/laptop"])], &[ApiKey]),                     Some("default%2Falice%2Flaptop"), None, "a key's name is its consumer's"),
+        (compiled_budget("b", &[(label("tier"), &["gold"])], &[label("tier")]),           Some("gold"),         None,          "a label"),
+        (compiled_budget("b", &[(header("x-project"), &["s*"])], &[header("x-none")]),    Some(""),             Some(""),      "leaving a header out opens no way around it"),
+        (compiled_budget("b", &[(header("x-ai-eg-model"), &["gpt-4o"])], &[]),            Some(""),             Some(""),      "the model's header is what the gateway read"),
+        (compiled_budget("b", &[(Route, &["default/chat"])], &[Route, Model]),            Some("default%2Fchat/gpt-4o"), Some("default%2Fchat/gpt-4o"), "a route"),
+        (compiled_budget("b", &[(Backend, &["default/b"])], &[]),                         None,                 None,          "another backend"),
+        (compiled_budget("b", &[(Source, &["10.*"])], &[Source]),                         Some("10.0.0.1"),     Some("10.0.0.1"), "where it came from"),
+        (compiled_budget("b", &[(Model, &["gpt-4o"]), (User, &["bob"])], &[]),            None,                 None,          "all conditions"),
+        (CompiledBudget { rules: Some([1].into()), ..compiled_budget("b", &[], &[]) },        None,                 None,          "another rule"),
+        (CompiledBudget { rules: Some([0].into()), ..compiled_budget("b", &[], &[]) },        Some(""),             Some(""),      "this rule"),
+        (CompiledBudget { missing_dimension: MissingDimension::Skip, ..compiled_budget("b", &[], &[User]) }, Some("alice"),       None,          "distinct values, of those who have one"),
+        (CompiledBudget { conditions: vec![Condition::UpstreamModel("house".into())], ..compiled_budget("b", &[], &[]) }, None, None, "not what the upstream is asked for"),
+        (CompiledBudget { rules: Some([0].into()), ..compiled_budget("b", &[(User, &["alice"])], &[]) }, Some(""), None,           "a rule and a user"),
+        (compiled_budget("b", &[(User, &[&long, "alice"])], &[]),                         Some(""),             None,          "the last of its patterns"),
     ];
-    for (budget, hers, strangers, why) in rows {
+    for (budget, alice_key, anonymous_key, why) in rows {
         let table = table(&snapshot, vec![budget]);
         let want = |key: Option<&str>| key.map(|key| format!("b={key}")).into_iter().collect::<Vec<_>>();
-        assert_eq!(covering(&table, &snapshot, 0, Some(&alice())), want(hers), "{why}");
-        assert_eq!(covering(&table, &snapshot, 0, None), want(strangers), "a stranger: {why}");
+        assert_eq!(covering(&table, &snapshot, 0, Some(&alice())), want(alice_key), "{why}");
+        assert_eq!(covering(&table, &snapshot, 0, None), want(anonymous_key), "a stranger: {why}");
     }
-    let upstream = CompiledBudget { conditions: vec![Condition::UpstreamModel("house".into())], ..kept("b", &[], &[]) };
+    let upstream = CompiledBudget { conditions: vec![Condition::UpstreamModel("house".into())], ..compiled_budget("b", &[], &[]) };
     assert_eq!(covering(&table(&snapshot, vec![upstream]), &snapshot, 1, None), ["b="], "by its override");
 }
 
 #[test]
-fn end_users_are_told_apart_where_a_consumer_names_them() {
+fn end_users_get_separate_buckets() {
     let snapshot = routes();
-    let for_whom = |name: &str| Arc::new(Consumer { end_user: Some(name.to_owned()), ..(*alice()).clone() });
+    let with_end_user =
+        |name: &str| Arc::new(Consumer { end_user: Some(name.to_owned()), ..(*alice()).clone() });
     let long = "x".repeat(300);
     #[rustfmt::skip]
     let rows = [
-        (Some(for_whom("u-1")),  vec!["each=u-1", "one="],          "two budgets"),
-        (Some(for_whom("u-2")),  vec!["each=u-2"],                  "another one"),
+        (Some(with_end_user("u-1")),  vec!["each=u-1", "one="],          "two budgets"),
+        (Some(with_end_user("u-2")),  vec!["each=u-2"],                  "another one"),
         (Some(alice()),          vec!["each=default%2Falice"],      "defaults to the consumer"),
         (None,                   vec!["each="],                     "anonymous callers share a bucket"),
-        (Some(for_whom(&long)),  vec!["each=too long"],             "names are never truncated"),
+        (Some(with_end_user(&long)),  vec!["each=too long"],             "names are never truncated"),
     ];
-    let budgets =
-        vec![kept("each", &[], &[Dimension::EndUser]), kept("one", &[(Dimension::EndUser, &["u-1"])], &[])];
+    let budgets = vec![
+        compiled_budget("each", &[], &[Dimension::EndUser]),
+        compiled_budget("one", &[(Dimension::EndUser, &["u-1"])], &[]),
+    ];
     let table = table(&snapshot, budgets);
     assert!(table.uses_end_user() && !table.uses_request_attributes());
     for (consumer, want, why) in rows {
@@ -194,57 +197,65 @@ fn end_users_are_told_apart_where_a_consumer_names_them() {
 }
 
 #[test]
-fn budgets_that_look_at_requests_are_known() {
+fn use_of_request_attributes_is_detected() {
     let snapshot = routes();
     let header = Dimension::Header("x-project".into());
-    let of = |condition: Condition| CompiledBudget { conditions: vec![condition], ..kept("b", &[], &[]) };
+    let of = |condition: Condition| CompiledBudget {
+        conditions: vec![condition],
+        ..compiled_budget("b", &[], &[])
+    };
     #[rustfmt::skip]
     let rows = [
-        (kept("b", &[(Dimension::User, &["a*"])], &[Dimension::Model, Dimension::Backend]), false, "user, model and backend"),
-        (kept("b", &[(Dimension::Source, &["10.*"])], &[]),      true,  "where it came from"),
-        (kept("b", &[(header.clone(), &["s*"])], &[]),           true,  "a header is matched"),
-        (kept("b", &[], &[Dimension::User, header]),             true,  "it is divided by one"),
+        (compiled_budget("b", &[(Dimension::User, &["a*"])], &[Dimension::Model, Dimension::Backend]), false, "user, model and backend"),
+        (compiled_budget("b", &[(Dimension::Source, &["10.*"])], &[]),      true,  "where it came from"),
+        (compiled_budget("b", &[(header.clone(), &["s*"])], &[]),           true,  "a header is matched"),
+        (compiled_budget("b", &[], &[Dimension::User, header]),             true,  "it is divided by one"),
         (of(Condition::UpstreamModel("house".into())),           false, "the candidate's model"),
         (of(Condition::Methods(vec![(Method::POST, false)])),    true,  "the method"),
     ];
     for (budget, want, why) in rows {
-        let table = table(&snapshot, vec![kept("a", &[], &[]), budget, kept("c", &[], &[])]);
+        let table =
+            table(&snapshot, vec![compiled_budget("a", &[], &[]), budget, compiled_budget("c", &[], &[])]);
         assert_eq!(table.uses_request_attributes(), want, "{why}");
     }
 }
 
 #[test]
-fn a_key_that_is_too_long_is_told() {
+fn an_overlong_key_is_reported() {
     let snapshot = routes();
-    let table = table(&snapshot, vec![kept("b", &[], &[Dimension::User])]);
+    let table = table(&snapshot, vec![compiled_budget("b", &[], &[Dimension::User])]);
     let long = Arc::new(Consumer { user: Some("x".repeat(300)), ..(*alice()).clone() });
     assert_eq!(covering(&table, &snapshot, 0, Some(&long)), ["b=too long"]);
 }
 
 #[test]
-fn ten_thousand_budgets_are_not_walked() {
+fn lookup_does_not_scan_ten_thousand_budgets() {
     let snapshot = routes();
     let mut budgets: Vec<CompiledBudget> = Vec::new();
     for number in 0..2_500 {
         let (user, team) = (format!("user-{number}"), format!("team-{number}*"));
         let (model, org) = (format!("model-{number}"), format!("org-{number}"));
-        budgets.push(kept("u", &[(Dimension::User, &[&user])], &[]));
-        budgets.push(kept("t", &[(Dimension::Team, &[&team])], &[]));
-        budgets.push(kept("m", &[(Dimension::Model, &[&model])], &[Dimension::User]));
-        budgets.push(kept("o", &[(Dimension::Organization, &[&org]), (Dimension::Model, &["*"])], &[]));
+        budgets.push(compiled_budget("u", &[(Dimension::User, &[&user])], &[]));
+        budgets.push(compiled_budget("t", &[(Dimension::Team, &[&team])], &[]));
+        budgets.push(compiled_budget("m", &[(Dimension::Model, &[&model])], &[Dimension::User]));
+        budgets.push(compiled_budget(
+            "o",
+            &[(Dimension::Organization, &[&org]), (Dimension::Model, &["*"])],
+            &[],
+        ));
     }
-    budgets.push(kept("alice", &[(Dimension::User, &["alice"])], &[]));
-    budgets.push(kept("all", &[], &[]));
+    budgets.push(compiled_budget("alice", &[(Dimension::User, &["alice"])], &[]));
+    budgets.push(compiled_budget("all", &[], &[]));
     let table = table(&snapshot, budgets);
     assert_eq!(covering(&table, &snapshot, 0, Some(&alice())), ["alice=", "all="]);
     assert_eq!(table.checked_count.load(Ordering::Relaxed), 2, "those that cover her, and no other");
 }
 
 #[test]
-fn a_definition_carries_its_calendar() {
+fn a_definition_includes_window_boundaries() {
     let window =
         Window::Fixed(Fixed { every: Period::Day, zone: "Europe/Berlin".to_owned(), boundaries: Vec::new() });
-    let kept = kept("b", &[], &[]);
+    let kept = compiled_budget("b", &[], &[]);
     let daily = CompiledBudget { budget: Budget { window, ..kept.budget.clone() }, ..kept };
     let noon = Timestamp(1_795_345_200_000); // 2026-11-22T11:00:00Z, which is noon in Berlin.
     let budget = daily.definition(noon, 3).unwrap();

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_is_one_issuers() {
+    fn subjects_are_scoped_to_their_issuer() {
         let mut builder = ConsumerBuilder::default();
         builder.add_subject(("https://a", "1"), &consumer("alice")).unwrap();
         builder.add_subject(("https://b", "1"), &consumer("bob")).unwrap();

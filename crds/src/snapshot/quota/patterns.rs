@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_found_is_what_fits() {
+    fn the_index_agrees_with_a_linear_scan() {
         let patterns = ["gpt-4o", "gpt-*", "*", "gpt-4*-mini", "ä*", "a*z", "gpt-4o*"];
         let mut index = PatternIndex::default();
         for (at, pattern) in patterns.iter().enumerate() {

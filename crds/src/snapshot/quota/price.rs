@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn terms_add_up() {
+    fn tier_and_geo_overrides_combine() {
         let costs = |dollars: u64| Prices {
             rates: Rates { input: dollars * NANO_USD, ..Rates::default() },
             ..Prices::default()

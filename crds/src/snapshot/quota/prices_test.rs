@@ -39,7 +39,7 @@ fn row(version: &str, model: &str, of: PriceScope) -> PriceRow {
 
 #[test]
 #[rustfmt::skip]
-fn the_most_exact_price_in_force_counts() {
+fn the_most_specific_valid_price_wins() {
     let at = |namespace: &str, name: &str| PriceScope::Backends(vec![(namespace.to_owned(), name.to_owned())]);
     let provider = || PriceScope::Providers(vec![Schema::OpenAi]);
     let built_in = PriceTable::new(vec![row("built in", "gpt-5", provider()), row("built in", "only-built-in", provider())], None);
@@ -79,7 +79,7 @@ fn the_most_exact_price_in_force_counts() {
 }
 
 #[test]
-fn amazons_longer_names_have_the_price_of_the_model() {
+fn bedrock_profiles_and_arns_use_the_model_price() {
     let of = || PriceScope::Providers(vec![Schema::AwsBedrock, Schema::OpenAi]);
     let rows = vec![row("global", "global.amazon.nova*", of()), row("nova", "amazon.nova*", of())];
     let table = PriceTable::new(
@@ -148,7 +148,7 @@ fn claude_costs_more_in_a_region_of_google() {
 }
 
 #[test]
-fn an_answer_tells_what_a_deployment_is() {
+fn the_response_model_identifies_a_deployment() {
     let of = || PriceScope::Providers(vec![Schema::AzureOpenAi, Schema::OpenAi]);
     let built_in = PriceTable::new(vec![row("gpt-4", "gpt-4", of()), row("gpt-4o", "gpt-4o*", of())], None);
     let table = PriceTable::new(vec![row("own", "ours", of())], Some(Arc::new(built_in)));
@@ -162,9 +162,9 @@ fn an_answer_tells_what_a_deployment_is() {
         (Schema::OpenAi,      "our-name", "gpt-4o",             Some("gpt-4o"), "unknown alias"),
         (Schema::OpenAi,      "a",        "b",                  None,           "both unknown"),
     ];
-    for (schema, asked, answered, want, why) in rows {
+    for (schema, requested, reported, want, why) in rows {
         let backend = backend("a", schema);
-        let found = table.find_for_response(&backend, (asked, answered), 0);
+        let found = table.find_for_response(&backend, (requested, reported), 0);
         assert_eq!(found.map(|price| price.version.as_str()), want, "{why}");
     }
 }

@@ -16,27 +16,27 @@ fn ours() -> Key {
     key(SECRET, "cluster-a")
 }
 
-fn sealer() -> Encryptor {
+fn encryptor() -> Encryptor {
     Encryptor::new(&ours(), 7, [7; 16])
 }
 
-fn opener() -> Decryptor {
+fn decryptor() -> Decryptor {
     Decryptor::new(Keyring::single(ours()), [1; 16])
 }
 
 #[test]
-fn what_is_sealed_opens_and_cannot_be_read() {
+fn encryption_round_trips_and_hides_the_plaintext() {
     for message in [vec![], b"hello".to_vec(), vec![9; 60_000]] {
-        let datagram = sealer().encrypt(&message, NOW);
+        let datagram = encryptor().encrypt(&message, NOW);
         assert!(message.len() < 5 || !datagram.windows(message.len()).any(|window| window == message));
-        assert_eq!(opener().decrypt(&datagram, PEER, NOW), Ok(message));
+        assert_eq!(decryptor().decrypt(&datagram, PEER, NOW), Ok(message));
     }
 }
 
 #[test]
 #[rustfmt::skip]
-fn a_datagram_is_dropped_for_its_reason() {
-    let good = sealer().encrypt(b"hello", NOW);
+fn invalid_datagrams_report_the_drop_reason() {
+    let good = encryptor().encrypt(b"hello", NOW);
     let foreign = |secret, cluster| Encryptor::new(&key(secret, cluster), 7, [7; 16]).encrypt(b"hello", NOW);
     let mut other_version = good.clone();
     other_version[0] = 2;
@@ -60,36 +60,36 @@ fn a_datagram_is_dropped_for_its_reason() {
         (own,                                 NOW,                     Err(DropReason::Reflected)),   // our own, sent back
     ];
     for (number, (datagram, at, outcome)) in cases.into_iter().enumerate() {
-        assert_eq!(opener().decrypt(&datagram, PEER, at).map(|_message| ()), outcome, "case {number}");
+        assert_eq!(decryptor().decrypt(&datagram, PEER, at).map(|_message| ()), outcome, "case {number}");
     }
 }
 
 #[test]
-fn no_flipped_bit_goes_unseen() {
-    let good = sealer().encrypt(b"hello", NOW);
+fn every_flipped_bit_is_detected() {
+    let good = encryptor().encrypt(b"hello", NOW);
     for bit in 0..good.len() * 8 {
-        let mut bent = good.clone();
-        bent[bit / 8] ^= 1 << (bit % 8);
-        assert!(opener().decrypt(&bent, PEER, NOW).is_err(), "bit {bit} was flipped");
+        let mut corrupted = good.clone();
+        corrupted[bit / 8] ^= 1 << (bit % 8);
+        assert!(decryptor().decrypt(&corrupted, PEER, NOW).is_err(), "bit {bit} was flipped");
     }
     // Repeat within an established session.
-    let mut opener = opener();
-    let mut sealer = sealer();
+    let mut opener = decryptor();
+    let mut sealer = encryptor();
     opener.decrypt(&sealer.encrypt(b"first", NOW), PEER, NOW).unwrap();
     let good = sealer.encrypt(b"hello", NOW);
     for bit in 0..good.len() * 8 {
-        let mut bent = good.clone();
-        bent[bit / 8] ^= 1 << (bit % 8);
-        assert!(opener.decrypt(&bent, PEER, NOW).is_err(), "bit {bit} was flipped in a known session");
+        let mut corrupted = good.clone();
+        corrupted[bit / 8] ^= 1 << (bit % 8);
+        assert!(opener.decrypt(&corrupted, PEER, NOW).is_err(), "bit {bit} was flipped in a known session");
     }
     assert_eq!(opener.decrypt(&good, PEER, NOW), Ok(b"hello".to_vec()), "the counter is still unused");
 }
 
 #[test]
-fn a_datagram_opens_once() {
-    let mut sealer = sealer();
+fn replayed_datagrams_are_dropped() {
+    let mut sealer = encryptor();
     let sent: Vec<_> = (0..400_u32).map(|n| sealer.encrypt(&n.to_be_bytes(), NOW)).collect();
-    let mut opener = opener();
+    let mut opener = decryptor();
     let mut open = |n: usize| opener.decrypt(&sent[n], PEER, NOW).map(|_message| ());
     #[rustfmt::skip]
     let steps = [
@@ -116,8 +116,8 @@ fn a_datagram_opens_once() {
 
 #[test]
 fn a_forgotten_session_cannot_be_replayed() {
-    let mut opener = opener();
-    let old = sealer().encrypt(b"old", NOW);
+    let mut opener = decryptor();
+    let old = encryptor().encrypt(b"old", NOW);
     opener.decrypt(&old, PEER, NOW).unwrap();
     let later = NOW + MAX_SKEW_MS + 1;
     let mut other = Encryptor::new(&ours(), 8, [8; 16]);
@@ -128,7 +128,7 @@ fn a_forgotten_session_cannot_be_replayed() {
 
 #[test]
 #[rustfmt::skip]
-fn a_key_is_exchanged_without_a_gap() {
+fn key_rotation_loses_no_datagrams() {
     let (old, new) = (ours(), key(OTHER_SECRET, "cluster-a"));
     let rings = [
         Keyring::single(old.clone()),
@@ -136,20 +136,20 @@ fn a_key_is_exchanged_without_a_gap() {
         Keyring { send: new.clone(), also: Some(old) },
         Keyring::single(new),
     ];
-    let hears = |sender: usize, receiver: usize| {
+    let can_decrypt = |sender: usize, receiver: usize| {
         let datagram = Encryptor::new(&rings[sender].send, 7, [7; 16]).encrypt(b"hello", NOW);
         Decryptor::new(rings[receiver].clone(), [1; 16]).decrypt(&datagram, PEER, NOW).is_ok()
     };
     for step in 0..3 {
-        assert!(hears(step, step + 1) && hears(step + 1, step), "nodes one step apart can communicate, step {step}");
+        assert!(can_decrypt(step, step + 1) && can_decrypt(step + 1, step), "nodes one step apart can communicate, step {step}");
     }
-    assert!(!hears(0, 3) && !hears(3, 0), "a replaced key is rejected");
+    assert!(!can_decrypt(0, 3) && !can_decrypt(3, 0), "a replaced key is rejected");
 }
 
 #[test]
-fn renewed_keys_close_the_sessions_of_those_that_are_gone() {
-    let mut opener = opener();
-    let mut sealer = sealer();
+fn key_rotation_closes_sessions_of_removed_keys() {
+    let mut opener = decryptor();
+    let mut sealer = encryptor();
     opener.decrypt(&sealer.encrypt(b"hello", NOW), PEER, NOW).unwrap();
     opener.rotate(Keyring::single(key(OTHER_SECRET, "cluster-a")), [2; 16]);
     assert_eq!(opener.decrypt(&sealer.encrypt(b"hello", NOW), PEER, NOW), Err(DropReason::UnknownKey));
@@ -157,9 +157,9 @@ fn renewed_keys_close_the_sessions_of_those_that_are_gone() {
 }
 
 #[test]
-fn floods_are_cut_off() {
-    let mut opener = opener();
-    let mut sealer = sealer();
+fn floods_are_rate_limited() {
+    let mut opener = decryptor();
+    let mut sealer = encryptor();
     opener.decrypt(&sealer.encrypt(b"hello", NOW), PEER, NOW).unwrap();
     // An attacker at the peer's address who knows the key id.
     let forged = |n: u8| {
@@ -174,13 +174,17 @@ fn floods_are_cut_off() {
     assert_eq!(opener.sessions.len(), 1, "forged datagrams create no sessions");
     assert!(opener.decrypt(&sealer.encrypt(b"still heard", NOW), PEER, NOW).is_ok());
     // A member that floods the node.
-    let heard = (0..2_000).filter(|_| opener.decrypt(&sealer.encrypt(b"", NOW), PEER, NOW).is_ok()).count();
-    assert!(heard < 1_000, "{heard} datagrams were accepted in one second");
-    assert!(opener.decrypt(&sealer.encrypt(b"", NOW), PEER, NOW + 1_000).is_ok(), "the limit resets each second");
+    let accepted =
+        (0..2_000).filter(|_| opener.decrypt(&sealer.encrypt(b"", NOW), PEER, NOW).is_ok()).count();
+    assert!(accepted < 1_000, "{accepted} datagrams were accepted in one second");
+    assert!(
+        opener.decrypt(&sealer.encrypt(b"", NOW), PEER, NOW + 1_000).is_ok(),
+        "the limit resets each second"
+    );
 }
 
 #[test]
-fn a_secret_has_a_length() {
+fn short_secrets_are_rejected_and_keys_are_redacted() {
     assert_eq!(Key::derive(b"", "cluster-a").unwrap_err(), ShortSecret { len: 0 });
     assert!(Key::derive(&[1; 15], "cluster-a").unwrap_err().to_string().contains("15 bytes"));
     let shown = format!("{:?}", ours());

@@ -61,7 +61,7 @@ mod tests {
     use super::super::view::{NodeInfo, NodeStatus, Peer, ServingState};
     use super::*;
 
-    fn view(said: &[(NodeId, u64)]) -> View {
+    fn view(announced: &[(NodeId, u64)]) -> View {
         let peer = |until_ms| Peer {
             info: NodeInfo::default(),
             status: NodeStatus {
@@ -73,16 +73,16 @@ mod tests {
             generation: 1,
             gossip: ([127, 0, 0, 1], 1).into(),
         };
-        said.iter().map(|(node, until_ms)| (*node, peer(*until_ms))).collect()
+        announced.iter().map(|(node, until_ms)| (*node, peer(*until_ms))).collect()
     }
 
     #[test]
     #[rustfmt::skip]
-    fn a_verdict_ends_by_itself() {
+    fn health_reports_expire() {
         /// The current time, the announced reports (node, expiry), and the expected expiry and reporters.
         type Step = (u64, &'static [(NodeId, u64)], Option<(u64, &'static [NodeId])>);
         const FAR: u64 = u64::MAX;
-        let mut heard = ReportTracker::default();
+        let mut tracker = ReportTracker::default();
         let steps: [Step; 9] = [
             // now   reporter, until         expected until, reporters       why
             (  1_000, &[],                   None),                          // no reports
@@ -95,12 +95,12 @@ mod tests {
             ( 70_000, &[(2, FAR)],           None),
             ( 70_000, &[(2, 80_000)],        Some((80_000, &[2]))),          // announced again
         ];
-        for (step, (now_ms, said, expected)) in steps.into_iter().enumerate() {
-            let reports = heard.reports(&view(said), 1, now_ms);
+        for (step, (now_ms, announced, expected)) in steps.into_iter().enumerate() {
+            let reports = tracker.reports(&view(announced), 1, now_ms);
             let expected = expected.map(|(until_ms, by)| HealthReport { until_ms, reporters: by.iter().copied().collect() });
             assert_eq!(reports.get("b"), expected.as_ref(), "step {step}");
         }
-        assert!(heard.reports(&view(&[]), 1, 70_000).is_empty(), "a dead node has no reports");
-        assert!(heard.first_seen.is_empty(), "and is forgotten");
+        assert!(tracker.reports(&view(&[]), 1, 70_000).is_empty(), "a dead node has no reports");
+        assert!(tracker.first_seen.is_empty(), "and is forgotten");
     }
 }

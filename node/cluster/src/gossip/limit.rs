@@ -36,27 +36,27 @@ impl NewSessionLimiter {
 mod tests {
     use super::*;
 
-    fn admitted(strangers: &mut NewSessionLimiter, from: IpAddr, tries: u32) -> u32 {
-        (0..tries).map(|_| u32::from(strangers.admit(from, 5_000))).sum()
+    fn admitted(limiter: &mut NewSessionLimiter, from: IpAddr, tries: u32) -> u32 {
+        (0..tries).map(|_| u32::from(limiter.admit(from, 5_000))).sum()
     }
 
     #[test]
-    fn one_source_does_not_take_the_place_of_another() {
-        let mut strangers = NewSessionLimiter::default();
-        assert_eq!(admitted(&mut strangers, [10, 0, 0, 1].into(), 1_000), MAX_ATTEMPTS_PER_SOURCE);
-        assert_eq!(admitted(&mut strangers, [10, 0, 0, 2].into(), 1), 1, "another source is admitted");
-        assert!(strangers.admit([10, 0, 0, 1].into(), 6_000), "and the first one again in the next second");
+    fn sources_are_limited_independently() {
+        let mut limiter = NewSessionLimiter::default();
+        assert_eq!(admitted(&mut limiter, [10, 0, 0, 1].into(), 1_000), MAX_ATTEMPTS_PER_SOURCE);
+        assert_eq!(admitted(&mut limiter, [10, 0, 0, 2].into(), 1), 1, "another source is admitted");
+        assert!(limiter.admit([10, 0, 0, 1].into(), 6_000), "and the first one again in the next second");
     }
 
     #[test]
-    fn the_table_has_a_bound() {
-        let mut strangers = NewSessionLimiter::default();
+    fn source_table_is_bounded() {
+        let mut limiter = NewSessionLimiter::default();
         for number in 0..10_000_u32 {
-            strangers.admit(IpAddr::V4(number.into()), 5_000);
+            limiter.admit(IpAddr::V4(number.into()), 5_000);
         }
-        assert_eq!(strangers.attempts.len(), MAX_SOURCES);
+        assert_eq!(limiter.attempts.len(), MAX_SOURCES);
         assert!(
-            strangers.admit(IpAddr::V4(9_999.into()), 6_000),
+            limiter.admit(IpAddr::V4(9_999.into()), 6_000),
             "a rejected source is admitted in the next second"
         );
     }

@@ -14,26 +14,26 @@ use super::super::{Gossip, start, start_with_transport};
 use super::*;
 
 /// A transport whose socket fails once on demand. The next socket works.
-struct Brittle {
-    sealed: EncryptedTransport,
+struct FaultyTransport {
+    encrypted: EncryptedTransport,
     broken: Arc<AtomicBool>,
 }
 
-struct BrittleSocket {
+struct FaultySocket {
     socket: Box<dyn Socket>,
     broken: Arc<AtomicBool>,
 }
 
 #[async_trait]
-impl Transport for Brittle {
+impl Transport for FaultyTransport {
     async fn open(&self, listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        let socket = self.sealed.open(listen).await?;
-        Ok(Box::new(BrittleSocket { socket, broken: Arc::clone(&self.broken) }))
+        let socket = self.encrypted.open(listen).await?;
+        Ok(Box::new(FaultySocket { socket, broken: Arc::clone(&self.broken) }))
     }
 }
 
 #[async_trait]
-impl Socket for BrittleSocket {
+impl Socket for FaultySocket {
     fn local_addr(&self) -> anyhow::Result<SocketAddr> {
         self.socket.local_addr()
     }
@@ -68,12 +68,14 @@ async fn until(what: &str, gossip: &Gossip, condition: impl FnMut(&View) -> bool
 }
 
 #[tokio::test]
-async fn gossip_goes_on_after_its_socket_failed() {
+async fn gossip_restarts_after_a_socket_failure() {
     let broken = Arc::new(AtomicBool::new(false));
     let breaks = Arc::clone(&broken);
-    let first = start_with_transport(config(1, &[]), |sealed| Box::new(Brittle { sealed, broken: breaks }))
-        .await
-        .unwrap();
+    let first = start_with_transport(config(1, &[]), |encrypted| {
+        Box::new(FaultyTransport { encrypted, broken: breaks })
+    })
+    .await
+    .unwrap();
     let second = start(config(2, &[first.address()])).await.unwrap();
     until("both", &second, |view| view.len() == 2).await;
     first.announce_unhealthy("b", SystemTime::now() + Duration::from_millis(MAX_REPORT_AGE_MS));
@@ -81,10 +83,10 @@ async fn gossip_goes_on_after_its_socket_failed() {
     let generation = second.peers().borrow()[&1].generation;
 
     broken.store(true, Ordering::Relaxed);
-    let anew = |view: &View| view.get(&1).is_some_and(|peer| peer.generation > generation);
-    until("the restart", &second, anew).await;
+    let has_restarted = |view: &View| view.get(&1).is_some_and(|peer| peer.generation > generation);
+    until("the restart", &second, has_restarted).await;
     assert!(!broken.load(Ordering::Relaxed));
-    let said = |view: &View| view.get(&1).is_some_and(|peer| peer.status.unhealthy.contains_key("b"));
-    until("the earlier health report", &second, said).await;
+    let has_report = |view: &View| view.get(&1).is_some_and(|peer| peer.status.unhealthy.contains_key("b"));
+    until("the earlier health report", &second, has_report).await;
     until("node 1 sees node 2", &first, |view| view.contains_key(&2)).await;
 }

@@ -13,21 +13,21 @@ use super::*;
 struct Node {
     chitchat: ChitchatHandle,
     address: SocketAddr,
-    tally: Arc<SocketStats>,
+    stats: Arc<SocketStats>,
 }
 
-async fn node(number: u64, seeds: &[SocketAddr], said: Vec<(String, String)>) -> Node {
-    let outside = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
-    let address = outside.local_addr().unwrap();
-    let tally = Arc::new(SocketStats::default());
+async fn node(number: u64, seeds: &[SocketAddr], key_values: Vec<(String, String)>) -> Node {
+    let udp = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
+    let address = udp.local_addr().unwrap();
+    let stats = Arc::new(SocketStats::default());
     let key = Key::derive(&[5; 32], "cluster-a").unwrap();
-    let (keys, kept) = watch::channel(Keyring::single(key));
+    let (keys, keys_rx) = watch::channel(Keyring::single(key));
     drop(keys);
     let transport = EncryptedTransport {
-        udp: outside,
-        keys: kept,
+        udp: udp,
+        keys: keys_rx,
         node: number,
-        stats: Arc::clone(&tally),
+        stats: Arc::clone(&stats),
         throttle: Arc::default(),
     };
     let config = ChitchatConfig {
@@ -42,26 +42,26 @@ async fn node(number: u64, seeds: &[SocketAddr], said: Vec<(String, String)>) ->
         extra_liveness_predicate: None,
         protocol_version: ProtocolVersion::V1,
     };
-    let chitchat = spawn_chitchat(config, said, &transport).await.unwrap();
-    Node { chitchat, address, tally }
+    let chitchat = spawn_chitchat(config, key_values, &transport).await.unwrap();
+    Node { chitchat, address, stats }
 }
 
 /// A new node receives the full state in maximum-size UDP messages, which encryption makes longer.
 #[tokio::test]
-async fn state_that_fills_datagrams_arrives() {
+async fn large_state_is_delivered() {
     let incompressible = || (0..100).map(|_| rand::random_range('!'..='~')).collect::<String>();
-    let said = (0..5_000).map(|n| (format!("key-{n}"), incompressible())).collect();
-    let first = node(1, &[], said).await;
+    let key_values = (0..5_000).map(|n| (format!("key-{n}"), incompressible())).collect();
+    let first = node(1, &[], key_values).await;
     let second = node(2, &[first.address], vec![]).await;
     let mut live = second.chitchat.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
     let all = live.wait_for(|live| live.values().any(|state| state.key_values().count() == 5_000));
     timeout(Duration::from_mins(2), all).await.expect("half a megabyte arrives").unwrap();
-    assert_eq!(first.tally.unsent.load(Ordering::Relaxed), 0, "no datagram was too long");
+    assert_eq!(first.stats.unsent.load(Ordering::Relaxed), 0, "no datagram was too long");
 }
 
 /// The codec recovers after bytes that chitchat cannot decode.
 #[tokio::test]
-async fn bytes_that_are_no_message_are_passed_over() {
+async fn codec_skips_invalid_messages() {
     let mut codec = Codec::open().await.unwrap();
     for _ in 0..2 {
         codec.feed(b"sealed by a member, but no message").await.unwrap();
@@ -78,7 +78,7 @@ async fn bytes_that_are_no_message_are_passed_over() {
 
 /// Datagrams that another local process sends to the codec are ignored.
 #[tokio::test]
-async fn the_codec_hears_only_its_own_socket() {
+async fn codec_accepts_only_its_own_socket() {
     let mut codec = Codec::open().await.unwrap();
     let message =
         ChitchatEnvelope { version: ProtocolVersion::V1, message: chitchat::ChitchatMessage::BadCluster };

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn about() -> NodeInfo {
+fn node_info() -> NodeInfo {
     let member = Member { name: "n1".into(), address: "n1:1".into(), region: "eu".into(), zone: "a".into() };
     NodeInfo {
         member,
@@ -13,9 +13,9 @@ fn about() -> NodeInfo {
     }
 }
 
-fn state(said: &BTreeMap<String, String>) -> NodeState {
+fn state(encoded: &BTreeMap<String, String>) -> NodeState {
     let mut state = NodeState::for_test();
-    for (key, value) in said {
+    for (key, value) in encoded {
         state.set(key, value);
     }
     state
@@ -26,21 +26,21 @@ fn id(node: &str, generation: u64) -> ChitchatId {
 }
 
 #[test]
-fn what_is_said_is_understood() {
+fn gossip_state_round_trips() {
     let unhealthy = [("eu/openai".to_owned(), 5), ("eu/azure/2".to_owned(), 6)].into();
-    let news = NodeStatus { serving_state: ServingState::Draining, unhealthy, groups: [(4, 2)].into() };
-    let live: BTreeMap<_, _> = [(id("3", 7), state(&encode_state(&about(), &news, 42)))].into();
+    let status = NodeStatus { serving_state: ServingState::Draining, unhealthy, groups: [(4, 2)].into() };
+    let live: BTreeMap<_, _> = [(id("3", 7), state(&encode_state(&node_info(), &status, 42)))].into();
     let gossip = ([127, 0, 0, 1], 9).into();
-    let peer = Peer { info: about(), status: news, applied: 42, generation: 7, gossip };
+    let peer = Peer { info: node_info(), status: status, applied: 42, generation: 7, gossip };
     assert_eq!(build_view(&live), [(3, peer)].into());
 }
 
 #[test]
 #[rustfmt::skip]
-fn who_does_not_say_enough_does_not_count() {
-    let full = encode_state(&about(), &NodeStatus::default(), 1);
-    let without = |key: &str| { let mut said = full.clone(); said.remove(key); said };
-    let with = |key: &str, value: &str| { let mut said = full.clone(); said.insert(key.into(), value.into()); said };
+fn nodes_with_incomplete_state_are_excluded() {
+    let full = encode_state(&node_info(), &NodeStatus::default(), 1);
+    let without = |key: &str| { let mut encoded = full.clone(); encoded.remove(key); encoded };
+    let with = |key: &str, value: &str| { let mut encoded = full.clone(); encoded.insert(key.into(), value.into()); encoded };
     let cases = [
         // node        state                     counts  why
         ("3",          full.clone(),             true),
@@ -58,43 +58,47 @@ fn who_does_not_say_enough_does_not_count() {
         ("3",          with("duty", "sleeping"), false),
         ("3",          with("applied", "many"),  false),
     ];
-    for (number, (node, said, counts)) in cases.into_iter().enumerate() {
-        assert_eq!(build_view([(&id(node, 1), &state(&said))]).len(), usize::from(counts), "case {number}");
+    for (number, (node, encoded, counts)) in cases.into_iter().enumerate() {
+        assert_eq!(build_view([(&id(node, 1), &state(&encoded))]).len(), usize::from(counts), "case {number}");
     }
 }
 
 #[test]
-fn the_last_start_of_a_node_is_the_node() {
-    let said = |applied| state(&encode_state(&about(), &NodeStatus::default(), applied));
+fn newest_generation_of_a_node_wins() {
+    let encoded = |applied| state(&encode_state(&node_info(), &NodeStatus::default(), applied));
     let applied = |live: &[(ChitchatId, NodeState)]| -> Vec<_> {
         build_view(&live.iter().cloned().collect::<BTreeMap<_, _>>())
             .into_iter()
             .map(|(node, peer)| (node, peer.applied))
             .collect()
     };
-    let starts =
-        [(id("3", 9), said(9)), (id("3", 10), said(10)), (id("3", 8), said(8)), (id("4", 1), said(1))];
+    let starts = [
+        (id("3", 9), encoded(9)),
+        (id("3", 10), encoded(10)),
+        (id("3", 8), encoded(8)),
+        (id("4", 1), encoded(1)),
+    ];
     assert_eq!(applied(&starts), [(3, 10), (4, 1)]);
-    let spelled_otherwise = [(id("03", 10), said(10)), (id("3", 9), said(9))];
+    let spelled_otherwise = [(id("03", 10), encoded(10)), (id("3", 9), encoded(9))];
     assert_eq!(applied(&spelled_otherwise), [(3, 10)], "the order does not matter");
 }
 
 #[test]
-fn a_node_says_little() {
+fn gossip_state_size_is_bounded() {
     let unhealthy = (0..100_u64).map(|n| (format!("region/backend-{n:03}"), 1_700_000_000_000 + n)).collect();
-    let mut longest = about();
+    let mut longest = node_info();
     longest.member.name = "n".repeat(480);
-    let crowded = longest.check().unwrap_err();
-    assert!(crowded.to_string().contains(&crowded.len.to_string()));
+    let too_large = longest.check().unwrap_err();
+    assert!(too_large.to_string().contains(&too_large.len.to_string()));
     longest.member.name = "n".repeat(440);
     longest.check().unwrap();
-    let said = encode_state(
+    let encoded = encode_state(
         &longest,
         &NodeStatus { serving_state: ServingState::Draining, unhealthy, groups: [(4_000, 9_000)].into() },
         u64::MAX,
     );
-    let len: usize = said.iter().map(|(key, value)| key.len() + value.len()).sum();
+    let len: usize = encoded.iter().map(|(key, value)| key.len() + value.len()).sum();
     assert!(len <= MAX_STATE_BYTES, "{len} bytes");
-    assert!(said.contains_key("health/region/backend-099"), "the latest expiry has priority");
-    assert!(!said.contains_key("health/region/backend-000"));
+    assert!(encoded.contains_key("health/region/backend-099"), "the latest expiry has priority");
+    assert!(!encoded.contains_key("health/region/backend-000"));
 }

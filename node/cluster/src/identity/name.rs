@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_has_one_spelling() {
+    fn only_canonical_names_parse() {
         let cluster = "c0000000000000000000000000000001";
         #[rustfmt::skip]
         let cases = [
@@ -92,13 +92,13 @@ mod tests {
             ("node-7".to_owned(),                     false), // of no cluster
             (String::new(),                           false), // nothing
         ];
-        for (text, right) in cases {
-            assert_eq!(text.parse::<NodeName>().is_ok(), right, "{text}");
+        for (text, valid) in cases {
+            assert_eq!(text.parse::<NodeName>().is_ok(), valid, "{text}");
         }
     }
 
     #[test]
-    fn every_id_makes_a_host_name() {
+    fn every_id_forms_a_valid_host_name() {
         for _ in 0..200 {
             let name = NodeName { node: u64::MAX, cluster: ClusterId::random() };
             assert_eq!(name.server_name().to_str(), name.to_string());

@@ -60,7 +60,7 @@ struct StoredIdentity {
     secret: ClusterSecret,
     authority: Vec<u8>,
     /// The encrypted CA key, on the bootstrap node only. It is needed until the cluster's first entry is committed.
-    sealed_authority: Option<Vec<u8>>,
+    encrypted_authority_key: Option<Vec<u8>>,
     certificate: Vec<u8>,
     key: Vec<u8>,
     issued_s: u64,
@@ -98,10 +98,10 @@ impl NodeIdentity {
         let certificate = issue_certificate(&authority, node, &key, now);
         // Write the token first, so that it exists whenever the identity does.
         write_token(&folder, &JoinToken::new(cluster, authority.fingerprint(), None))?;
-        let sealed_authority = Some(authority.encrypted_key(&secret));
+        let encrypted_authority_key = Some(authority.encrypted_key(&secret));
         let authority = authority.certificate().to_vec();
         let admission = JoinGrant { node, certificate: certificate.to_vec(), authority, secret };
-        Self::create(folder, Admitted { cluster, grant: admission, key }, sealed_authority, now)
+        Self::create(folder, Admitted { cluster, grant: admission, key }, encrypted_authority_key, now)
     }
 
     /// Stores the identity of a node that has just joined.
@@ -114,7 +114,7 @@ impl NodeIdentity {
     fn create(
         folder: Folder,
         admitted: Admitted,
-        sealed_authority: Option<Vec<u8>>,
+        encrypted_authority_key: Option<Vec<u8>>,
         now: SystemTime,
     ) -> Result<Self, FolderError> {
         let Admitted { cluster, grant: admission, key } = admitted;
@@ -128,7 +128,7 @@ impl NodeIdentity {
             boot,
             secret,
             authority,
-            sealed_authority,
+            encrypted_authority_key,
             certificate,
             key,
             issued_s,
@@ -177,7 +177,7 @@ impl NodeIdentity {
 
     /// The encrypted CA key for the cluster's first entry, if this node bootstrapped the cluster.
     pub fn encrypted_authority_key(&self) -> Option<&[u8]> {
-        self.stored.sealed_authority.as_deref()
+        self.stored.encrypted_authority_key.as_deref()
     }
 
     /// The node's certificate from the cluster CA, with its private key.

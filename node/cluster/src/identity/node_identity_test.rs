@@ -14,21 +14,21 @@ fn now() -> SystemTime {
     UNIX_EPOCH + NOW
 }
 
-fn founded(path: &Path) -> NodeIdentity {
+fn bootstrapped(path: &Path) -> NodeIdentity {
     NodeIdentity::bootstrap(Folder::open(path).unwrap(), 1, now()).unwrap()
 }
 
 fn reopened(path: &Path) -> NodeIdentity {
     match NodeIdentity::open(Folder::open(path).unwrap()).unwrap() {
-        OpenedFolder::Existing(home) => *home,
+        OpenedFolder::Existing(identity) => *identity,
         OpenedFolder::Empty(_) => panic!("the folder forgot its node"),
     }
 }
 
 #[test]
-fn a_node_comes_back_as_itself_in_another_incarnation() {
+fn restart_keeps_the_identity_and_increments_the_incarnation() {
     let data = tempfile::tempdir().unwrap();
-    let first = founded(data.path());
+    let first = bootstrapped(data.path());
     let (name, leaf, secret) = (first.name(), first.leaf(), first.secret().clone());
     assert_eq!((first.incarnation(), first.restart_kind()), (1, RestartKind::FirstRun));
     drop(first);
@@ -41,29 +41,29 @@ fn a_node_comes_back_as_itself_in_another_incarnation() {
 }
 
 #[test]
-fn another_boot_of_the_machine_is_noticed() {
+fn reboot_is_detected() {
     let data = tempfile::tempdir().unwrap();
-    let mut home = founded(data.path());
-    home.stored.boot = "another".to_owned();
-    FILE.replace(&home.folder, &home.stored).unwrap();
-    drop(home);
+    let mut identity = bootstrapped(data.path());
+    identity.stored.boot = "another".to_owned();
+    FILE.replace(&identity.folder, &identity.stored).unwrap();
+    drop(identity);
     let expected = if read_boot_id().is_empty() { RestartKind::Unknown } else { RestartKind::Reboot };
     assert_eq!(reopened(data.path()).restart_kind(), expected);
 }
 
 #[test]
-fn a_folder_that_is_damaged_or_newer_is_refused_and_left_as_it_is() {
+fn corrupt_or_newer_folder_is_rejected_unchanged() {
     let data = tempfile::tempdir().unwrap();
-    drop(founded(data.path()));
+    drop(bootstrapped(data.path()));
     let file = data.path().join("identity");
-    let whole = fs::read(&file).unwrap();
-    let newer = [&whole[..4], &9_u32.to_le_bytes(), &whole[8..]].concat();
-    let longer = [whole.as_slice(), &[0]].concat();
+    let intact = fs::read(&file).unwrap();
+    let newer = [&intact[..4], &9_u32.to_le_bytes(), &intact[8..]].concat();
+    let longer = [intact.as_slice(), &[0]].concat();
     let mut cases = vec![(newer, "has format 9, but this version supports up to 1"), (longer, "checksum")];
-    cases.extend((0..whole.len()).step_by(7).map(|length| (whole[..length].to_vec(), "is corrupt")));
+    cases.extend((0..intact.len()).step_by(7).map(|length| (intact[..length].to_vec(), "is corrupt")));
     // Skip the format bytes: changing them would indicate a newer format.
-    for at in (0..4).chain(8..whole.len()).step_by(5) {
-        let mut flipped = whole.clone();
+    for at in (0..4).chain(8..intact.len()).step_by(5) {
+        let mut flipped = intact.clone();
         flipped[at] ^= 4;
         cases.push((flipped, "is corrupt"));
     }
@@ -76,9 +76,9 @@ fn a_folder_that_is_damaged_or_newer_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn a_newcomer_asks_with_the_same_key_until_it_is_in() {
+fn joining_node_reuses_its_key_until_admitted() {
     let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let founder = founded(first.path());
+    let founder = bootstrapped(first.path());
     let token = founder.token().unwrap().unwrap();
     let authority = Authority::open(
         founder.name().cluster,
@@ -89,9 +89,9 @@ fn a_newcomer_asks_with_the_same_key_until_it_is_in() {
     .unwrap();
 
     let folder = Folder::open(second.path()).unwrap();
-    let (asked, again) =
+    let (initial, again) =
         (JoiningNode::load_or_create(&folder).unwrap(), JoiningNode::load_or_create(&folder).unwrap());
-    assert_eq!((asked.request, asked.public_key()), (again.request, again.public_key()));
+    assert_eq!((initial.request, initial.public_key()), (again.request, again.public_key()));
 
     let (key, stranger) = (again.public_key().to_vec(), KeyPair::generate().unwrap());
     let admission = |named, key: &[u8], authority: &Authority| JoinGrant {
@@ -111,47 +111,49 @@ fn a_newcomer_asks_with_the_same_key_until_it_is_in() {
         assert!(error.contains(expected), "{error}");
     }
     let admitted = again.accept(&token, admission(7, &key, &authority)).unwrap();
-    let home = NodeIdentity::joined(folder, admitted, now()).unwrap();
-    assert_eq!(home.name(), NodeName { node: 7, cluster: token.cluster });
+    let identity = NodeIdentity::joined(folder, admitted, now()).unwrap();
+    assert_eq!(identity.name(), NodeName { node: 7, cluster: token.cluster });
     assert!(!second.path().join("joining").exists());
-    drop(home);
+    drop(identity);
     assert!(matches!(reopened(second.path()).token(), Ok(None)));
 }
 
 #[test]
 fn a_certificate_is_renewed_before_two_thirds_of_its_life() {
     let data = tempfile::tempdir().unwrap();
-    let mut home = founded(data.path());
+    let mut identity = bootstrapped(data.path());
     let day = Duration::from_hours(24);
-    assert!(!home.renewal_is_due(now()));
-    assert!(!home.renewal_is_due(now() + 200 * day));
-    assert!(home.renewal_is_due(now() + 243 * day), "two thirds of a year have passed");
+    assert!(!identity.renewal_is_due(now()));
+    assert!(!identity.renewal_is_due(now() + 200 * day));
+    assert!(identity.renewal_is_due(now() + 243 * day), "two thirds of a year have passed");
 
-    let sealed = home.encrypted_authority_key().unwrap().to_vec();
-    let authority = Authority::open(home.name().cluster, &home.authority(), &sealed, home.secret()).unwrap();
-    let before = home.leaf();
-    home.renew(&authority, now() + 243 * day).unwrap();
-    assert!(!home.renewal_is_due(now() + 243 * day));
-    assert_ne!(home.leaf().chain[0], before.chain[0]);
-    assert_ne!(home.leaf().key, before.key);
-    let renewed = home.leaf().chain;
-    drop(home);
+    let encrypted_key = identity.encrypted_authority_key().unwrap().to_vec();
+    let authority =
+        Authority::open(identity.name().cluster, &identity.authority(), &encrypted_key, identity.secret())
+            .unwrap();
+    let before = identity.leaf();
+    identity.renew(&authority, now() + 243 * day).unwrap();
+    assert!(!identity.renewal_is_due(now() + 243 * day));
+    assert_ne!(identity.leaf().chain[0], before.chain[0]);
+    assert_ne!(identity.leaf().key, before.key);
+    let renewed = identity.leaf().chain;
+    drop(identity);
     assert_eq!(reopened(data.path()).leaf().chain, renewed);
 }
 
 #[test]
 fn a_token_is_replaced() {
     let data = tempfile::tempdir().unwrap();
-    let home = founded(data.path());
-    let (old, new) = (home.token().unwrap().unwrap(), home.new_token(None));
-    home.save_token(&new).unwrap();
-    assert_eq!(home.token().unwrap().unwrap(), new);
+    let identity = bootstrapped(data.path());
+    let (old, new) = (identity.token().unwrap().unwrap(), identity.new_token(None));
+    identity.save_token(&new).unwrap();
+    assert_eq!(identity.token().unwrap().unwrap(), new);
     assert_eq!((old.cluster, old.fingerprint), (new.cluster, new.fingerprint));
     assert_eq!(new.hash().verify(&old.secret, new.cluster, now()), Err(TokenRejection::Unknown));
 }
 
 #[test]
-fn an_authority_opens_with_its_own_key_only() {
+fn authority_requires_its_own_key() {
     let (cluster, secret) = (ClusterId::random(), ClusterSecret::random());
     let (one, other) = (Authority::create(cluster, now()), Authority::create(cluster, now()));
     let opened = Authority::open(cluster, one.certificate(), &one.encrypted_key(&secret), &secret).unwrap();

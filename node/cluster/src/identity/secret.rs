@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_key_opens() {
+    fn decryption_requires_the_same_key() {
         let (secret, cluster) = (ClusterSecret::random(), ClusterId::random());
         let encrypted = secret.encrypt(cluster, Purpose::Authority, b"key");
         assert_eq!(secret.decrypt(cluster, Purpose::Authority, &encrypted).unwrap(), b"key");
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_for_a_name_opens_under_no_other() {
+    fn named_ciphertext_requires_the_same_name() {
         let (secret, cluster) = (ClusterSecret::random(), ClusterId::random());
         let encrypted = secret.encrypt_named(cluster, Purpose::Resources, (b"key", "default/a"));
         let open = |name| secret.decrypt_named(cluster, Purpose::Resources, (&encrypted, name));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_seal_is_named() {
+    fn newer_ciphertext_format_is_reported() {
         let opened = ClusterSecret::random().decrypt(ClusterId::random(), Purpose::Resources, &[9; 40]);
         assert_eq!(opened, Err(DecryptError::UnsupportedFormat { supported: 1, got: 9 }));
     }

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_read_as_it_was_written() {
+    fn token_round_trips() {
         let token = token(Some(NOON));
         let text = token.to_string();
         assert_eq!(format!("{text}\n").parse::<JoinToken>().unwrap(), token, "a file ends with a line break");
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_given_by_a_file_or_a_variable() {
+    fn token_loads_from_a_file_or_a_variable() {
         let folder = tempfile::tempdir().unwrap();
         let (one, other, path) = (token(None), token(None), folder.path().join("token"));
         fs::write(&path, format!("{one}\n")).unwrap();
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_let_in() {
+    fn only_matching_unexpired_tokens_verify() {
         let (ours, other) = (token(Some(NOON)), token(None));
         let at = |since| UNIX_EPOCH + since;
         let moved = JoinSecret { expires_s: 0, ..ours.secret.clone() };
@@ -247,8 +247,8 @@ mod tests {
             (&ours.secret,  other.cluster, at(NOON),          Err(TokenRejection::Unknown)), // for another cluster
             (&moved,      ours.cluster,  at(NOON),          Err(TokenRejection::Unknown)), // its expiry was removed
         ];
-        for (pass, cluster, now, result) in cases {
-            assert_eq!(ours.hash().verify(pass, cluster, now), result);
+        for (secret, cluster, now, result) in cases {
+            assert_eq!(ours.hash().verify(secret, cluster, now), result);
         }
     }
 }

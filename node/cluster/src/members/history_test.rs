@@ -7,12 +7,12 @@ use crate::gossip::view::{NodeInfo, NodeStatus, Peer};
 const NODE: NodeId = 2;
 
 /// One observation of a node: the age of its last response, its lag, and its serving state in gossip.
-type Seen = (Option<u64>, u64, Option<ServingState>);
+type Sample = (Option<u64>, u64, Option<ServingState>);
 
-fn peer(about: NodeInfo, duty: ServingState) -> Peer {
+fn peer(info: NodeInfo, serving_state: ServingState) -> Peer {
     Peer {
-        info: about,
-        status: NodeStatus { serving_state: duty, ..NodeStatus::default() },
+        info: info,
+        status: NodeStatus { serving_state: serving_state, ..NodeStatus::default() },
         applied: 0,
         generation: 1,
         gossip: ([127, 0, 0, 1], 1).into(),
@@ -23,7 +23,7 @@ struct Cluster {
     history: History,
     membership: Membership,
     leaving: BTreeSet<NodeId>,
-    about: NodeInfo,
+    info: NodeInfo,
 }
 
 impl Cluster {
@@ -35,25 +35,33 @@ impl Cluster {
             nodes: [(1, Location::default()), (NODE, Location::default())].into(),
         };
         let history = History::new(Thresholds::default());
-        Self { history, membership, leaving: BTreeSet::new(), about: NodeInfo::default() }
+        Self { history, membership, leaving: BTreeSet::new(), info: NodeInfo::default() }
     }
 
-    fn observe(&mut self, at_s: u64, (answered, lag, duty): Seen) -> BTreeMap<NodeId, MemberStatus> {
-        let follower = Follower { matched: 1_000 - lag, last_response: answered.map(Duration::from_secs) };
+    fn observe(
+        &mut self,
+        at_s: u64,
+        (response_age, lag, serving_state): Sample,
+    ) -> BTreeMap<NodeId, MemberStatus> {
+        let follower =
+            Follower { matched: 1_000 - lag, last_response: response_age.map(Duration::from_secs) };
         let replication = Replication { leader: 1, last: 1_000, followers: [(NODE, follower)].into() };
-        let view = duty.map(|duty| (NODE, peer(self.about.clone(), duty))).into_iter().collect();
-        let Self { history, membership, leaving, about: _ } = self;
-        let sight = Observation { view: &view, membership, replication: &replication, leaving };
-        history.observe(sight, Duration::from_secs(at_s))
+        let view = serving_state
+            .map(|serving_state| (NODE, peer(self.info.clone(), serving_state)))
+            .into_iter()
+            .collect();
+        let Self { history, membership, leaving, info: _ } = self;
+        let observation = Observation { view: &view, membership, replication: &replication, leaving };
+        history.observe(observation, Duration::from_secs(at_s))
     }
 }
 
 #[test]
 #[rustfmt::skip]
-fn health_takes_time() {
+fn health_changes_after_thresholds() {
     use ServingState::Serving;
     use Health::{Behind, Lost, Ready, Unresponsive};
-    let steps: [(u64, Seen, Health); 22] = [
+    let steps: [(u64, Sample, Health); 22] = [
         //  at  response    lag  by gossip        health    why
         (    0, (None,       0,  None),           Unresponsive),  // nothing is known yet
         (    1, (Some(0),  900,  Some(Serving)),  Behind),  // just joined
@@ -80,15 +88,15 @@ fn health_takes_time() {
     ];
     let mut cluster = Cluster::new();
     for (step, (at_s, seen, health)) in steps.into_iter().enumerate() {
-        let standings = cluster.observe(at_s, seen);
-        assert_eq!(standings[&NODE].health, health, "step {step}");
-        assert_eq!(standings[&1].health, Ready, "the leader follows itself");
+        let statuses = cluster.observe(at_s, seen);
+        assert_eq!(statuses[&NODE].health, health, "step {step}");
+        assert_eq!(statuses[&1].health, Ready, "the leader follows itself");
     }
 }
 
 #[test]
 #[rustfmt::skip]
-fn a_drain_counts_when_it_is_no_restart() {
+fn drain_counts_only_if_it_outlasts_a_restart() {
     use ServingState::{Draining, Serving};
     let steps: [(u64, Option<ServingState>, Intent); 8] = [
         // at  by gossip         intent            why
@@ -102,25 +110,25 @@ fn a_drain_counts_when_it_is_no_restart() {
         (  71, Some(Serving),    Intent::Stay),   // the drain was cancelled
     ];
     let mut cluster = Cluster::new();
-    for (step, (at_s, duty, course)) in steps.into_iter().enumerate() {
-        assert_eq!(cluster.observe(at_s, (Some(0), 0, duty))[&NODE].intent, course, "step {step}");
+    for (step, (at_s, serving_state, intent)) in steps.into_iter().enumerate() {
+        assert_eq!(cluster.observe(at_s, (Some(0), 0, serving_state))[&NODE].intent, intent, "step {step}");
     }
-    cluster.about.stays_learner = true;
+    cluster.info.stays_learner = true;
     assert_eq!(cluster.observe(71, (Some(0), 0, Some(Serving)))[&NODE].intent, Intent::LearnerOnly, "restarted as a learner");
     cluster.leaving.insert(NODE);
     assert_eq!(cluster.observe(72, (Some(0), 0, Some(Serving)))[&NODE].intent, Intent::Leave, "removal was requested");
 }
 
 #[test]
-fn who_is_no_member_is_forgotten() {
+fn history_of_a_removed_member_is_dropped() {
     let mut cluster = Cluster::new();
     cluster.observe(0, (Some(0), 0, Some(ServingState::Serving)));
-    let place = cluster.membership.nodes.remove(&NODE).unwrap();
+    let location = cluster.membership.nodes.remove(&NODE).unwrap();
     assert_eq!(
         cluster.observe(1, (Some(0), 0, Some(ServingState::Serving))).keys().collect::<Vec<_>>(),
         [&1]
     );
-    cluster.membership.nodes.insert(NODE, place);
-    let standings = cluster.observe(9, (Some(0), 0, Some(ServingState::Serving)));
-    assert_eq!(standings[&NODE].health, Health::Behind, "the timer restarts");
+    cluster.membership.nodes.insert(NODE, location);
+    let statuses = cluster.observe(9, (Some(0), 0, Some(ServingState::Serving)));
+    assert_eq!(statuses[&NODE].health, Health::Behind, "the timer restarts");
 }

@@ -7,10 +7,10 @@ use Intent::{Drain, LearnerOnly, Leave, Stay};
 
 /// A simulated cluster that applies the controller's changes.
 #[derive(Clone, Debug)]
-struct World {
+struct SimulatedCluster {
     leader: NodeId,
     membership: Membership,
-    standings: BTreeMap<NodeId, MemberStatus>,
+    statuses: BTreeMap<NodeId, MemberStatus>,
     wanted: usize,
     preferred: Vec<NodeId>,
 }
@@ -25,33 +25,33 @@ use Role::{Learner, Voter};
 type Node = (NodeId, Role, Health, Intent, &'static str);
 
 /// Node 1 is the leader. A location is `region` or `region/zone`.
-fn world(nodes: &[Node], wanted: usize) -> World {
-    let place = |text: &str| {
+fn simulated_cluster(nodes: &[Node], wanted: usize) -> SimulatedCluster {
+    let location = |text: &str| {
         let (region, zone) = text.split_once('/').unwrap_or((text, ""));
         Location { region: region.into(), zone: zone.into() }
     };
     let voters = nodes.iter().filter(|node| node.1 == Voter).map(|node| node.0).collect();
-    World {
+    SimulatedCluster {
         leader: 1,
         membership: Membership {
             revision: Revision { term: 1, index: 1 },
             phase: Phase::Committed,
             voters: vec![voters],
-            nodes: nodes.iter().map(|node| (node.0, place(node.4))).collect(),
+            nodes: nodes.iter().map(|node| (node.0, location(node.4))).collect(),
         },
-        standings: nodes
+        statuses: nodes
             .iter()
-            .map(|node| (node.0, MemberStatus { location: place(node.4), health: node.2, intent: node.3 }))
+            .map(|node| (node.0, MemberStatus { location: location(node.4), health: node.2, intent: node.3 }))
             .collect(),
         wanted,
         preferred: Vec::new(),
     }
 }
 
-impl World {
-    fn scene(&self) -> PlanInput<'_> {
-        let Self { leader, membership, standings, wanted, preferred } = self;
-        PlanInput { leader: *leader, membership, statuses: standings, voter_count: *wanted, preferred }
+impl SimulatedCluster {
+    fn input(&self) -> PlanInput<'_> {
+        let Self { leader, membership, statuses, wanted, preferred } = self;
+        PlanInput { leader: *leader, membership, statuses: statuses, voter_count: *wanted, preferred }
     }
 
     fn voters(&self) -> &BTreeSet<NodeId> {
@@ -60,37 +60,40 @@ impl World {
 
     /// Applies one change. Returns an error if it should not have been proposed.
     fn step(&mut self, change: Change) -> Result<(), String> {
-        let scene = self.scene();
-        let sound = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
-        sound(change.based_on == self.membership.revision, "for another membership")?;
-        sound(self.membership.voters.iter().all(|voters| scene.has_quorum(voters)), "no majority responds")?;
+        let input = self.input();
+        let require = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
+        require(change.based_on == self.membership.revision, "for another membership")?;
+        require(
+            self.membership.voters.iter().all(|voters| input.has_quorum(voters)),
+            "no majority responds",
+        )?;
         match change.step {
             Step::SetVoters(next) => {
-                sound(scene.has_quorum(&next), "no majority of the new voters responds")?;
-                sound(next.contains(&self.leader), "the leader votes itself out")?;
+                require(input.has_quorum(&next), "no majority of the new voters responds")?;
+                require(next.contains(&self.leader), "the leader votes itself out")?;
                 let new = |node: &&NodeId| !self.membership.voters.iter().any(|voters| voters.contains(node));
-                let fit = |node: &NodeId| scene.health(*node) == Ready && scene.intent(*node) == Stay;
-                sound(next.iter().filter(new).all(fit), "an unready node becomes a voter")?;
-                let answers =
-                    |node: &&NodeId| scene.health(**node).is_responsive() && scene.intent(**node) == Stay;
-                let before = self.voters().iter().filter(answers).count().min(scene.target_count());
-                sound(next.iter().filter(answers).count() >= before, "good voters are lost")?;
-                let grows = next.len() > self.voters().len() && scene.intent(self.leader) == Stay;
-                sound(!grows || next.len() % 2 == 1, "it grows to an even number")?;
+                let fit = |node: &NodeId| input.health(*node) == Ready && input.intent(*node) == Stay;
+                require(next.iter().filter(new).all(fit), "an unready node becomes a voter")?;
+                let responsive =
+                    |node: &&NodeId| input.health(**node).is_responsive() && input.intent(**node) == Stay;
+                let before = self.voters().iter().filter(responsive).count().min(input.target_count());
+                require(next.iter().filter(responsive).count() >= before, "good voters are lost")?;
+                let grows = next.len() > self.voters().len() && input.intent(self.leader) == Stay;
+                require(!grows || next.len() % 2 == 1, "it grows to an even number")?;
                 self.membership.voters = vec![next];
             }
             Step::TransferLeader(node) => {
-                sound(self.voters().contains(&node), "a non-voter cannot lead")?;
-                sound(scene.health(node) == Ready, "a lagging node cannot lead at once")?;
-                sound(scene.intent(self.leader) != Stay, "the leader need not go")?;
-                sound(node != self.leader, "it leads already")?;
+                require(self.voters().contains(&node), "a non-voter cannot lead")?;
+                require(input.health(node) == Ready, "a lagging node cannot lead at once")?;
+                require(input.intent(self.leader) != Stay, "the leader need not go")?;
+                require(node != self.leader, "it leads already")?;
                 self.leader = node;
             }
             Step::Remove(node) => {
-                sound(!self.membership.voters.iter().any(|voters| voters.contains(&node)), "it votes")?;
-                sound(scene.intent(node) == Leave, "nobody asked for it")?;
+                require(!self.membership.voters.iter().any(|voters| voters.contains(&node)), "it votes")?;
+                require(input.intent(node) == Leave, "nobody asked for it")?;
                 self.membership.nodes.remove(&node);
-                self.standings.remove(&node);
+                self.statuses.remove(&node);
             }
         }
         self.membership.revision.index += 1;
@@ -100,9 +103,9 @@ impl World {
     /// Applies changes until the planner proposes none.
     fn settle(&mut self) -> Result<(), String> {
         for _ in 0..12 {
-            let Some(change) = plan(self.scene()) else { return self.has_arrived() };
-            let said = change.step.to_string();
-            self.step(change).map_err(|why| format!("{said}: {why}"))?;
+            let Some(change) = plan(self.input()) else { return self.check_converged() };
+            let description = change.step.to_string();
+            self.step(change).map_err(|why| format!("{description}: {why}"))?;
         }
         Err("it never ends".to_owned())
     }
@@ -112,61 +115,61 @@ impl World {
     }
 
     /// Checks the invariants of the final state.
-    fn has_arrived(&self) -> Result<(), String> {
-        let scene = self.scene();
+    fn check_converged(&self) -> Result<(), String> {
+        let input = self.input();
         let voters = self.voters();
-        if !self.membership.voters.iter().all(|voters| scene.has_quorum(voters)) {
+        if !self.membership.voters.iter().all(|voters| input.has_quorum(voters)) {
             return Ok(()); // Nothing could be done.
         }
-        let sound = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
-        let ready = |node: &NodeId| scene.health(*node) == Ready && scene.intent(*node) == Stay;
+        let require = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
+        let ready = |node: &NodeId| input.health(*node) == Ready && input.intent(*node) == Stay;
         let spare = |node: &NodeId| ready(node) && !voters.contains(node);
-        let going = |node: &NodeId| scene.intent(*node) != Stay;
-        if self.count(ready) >= scene.target_count() {
-            sound(voters.len() == scene.target_count(), "not as many voters as are wanted")?;
-            sound(
-                !voters.iter().any(|node| scene.health(*node) == Lost),
-                "a lost voter was not replaced",
-            )?;
-            sound(!voters.iter().any(going), "a leaving voter was not replaced")?;
+        let going = |node: &NodeId| input.intent(*node) != Stay;
+        if self.count(ready) >= input.target_count() {
+            require(voters.len() == input.target_count(), "not as many voters as are wanted")?;
+            require(!voters.iter().any(|node| input.health(*node) == Lost), "a lost voter was not replaced")?;
+            require(!voters.iter().any(going), "a leaving voter was not replaced")?;
             let left_out = |node: &&NodeId| spare(node);
-            sound(!self.preferred.iter().any(|node| left_out(&node)), "a preferred node does not vote")?;
+            require(!self.preferred.iter().any(|node| left_out(&node)), "a preferred node does not vote")?;
         }
-        let leader_goes = scene.intent(self.leader) != Stay;
-        sound(!leader_goes || !voters.iter().any(ready), "a leaving leader did not transfer leadership")?;
-        let staying = |node: &&NodeId| **node == self.leader || scene.intent(**node) == Stay;
+        let leader_goes = input.intent(self.leader) != Stay;
+        require(!leader_goes || !voters.iter().any(ready), "a leaving leader did not transfer leadership")?;
+        let staying = |node: &&NodeId| **node == self.leader || input.intent(**node) == Stay;
         let others = voters.iter().filter(staying).copied().collect();
-        sound(*voters == others || !scene.has_quorum(&others), "an unneeded leaving voter still votes")?;
+        require(*voters == others || !input.has_quorum(&others), "an unneeded leaving voter still votes")?;
         let settled = !voters.iter().any(going);
         if settled {
-            sound(voters.len() <= scene.target_count(), "more voters than are wanted")?;
-            sound(voters.len() % 2 == 1 || self.count(spare) == 0, "an even number though it could be odd")?;
-            sound(self.crowding_is_least(), "voters could be spread better")?;
+            require(voters.len() <= input.target_count(), "more voters than are wanted")?;
+            require(
+                voters.len() % 2 == 1 || self.count(spare) == 0,
+                "an even number though it could be odd",
+            )?;
+            require(self.is_optimally_spread(), "voters could be spread better")?;
         }
-        let leaves = |node: &NodeId| scene.intent(*node) == Leave && !voters.contains(node);
-        sound(self.count(leaves) == 0, "a node that left is still a member")
+        let leaves = |node: &NodeId| input.intent(*node) == Leave && !voters.contains(node);
+        require(self.count(leaves) == 0, "a node that left is still a member")
     }
 
     /// Compares the voters with every set that swapping voters for ready learners could produce.
-    fn crowding_is_least(&self) -> bool {
-        let scene = self.scene();
+    fn is_optimally_spread(&self) -> bool {
+        let input = self.input();
         let eligible: Vec<NodeId> = self
             .membership
             .nodes
             .keys()
             .copied()
             .filter(|node| {
-                self.voters().contains(node) || scene.health(*node) == Ready && scene.intent(*node) == Stay
+                self.voters().contains(node) || input.health(*node) == Ready && input.intent(*node) == Stay
             })
             .collect();
-        let now = Concentration::of(self.voters(), &self.standings);
+        let now = Concentration::of(self.voters(), &self.statuses);
         (0_u32..1 << eligible.len())
             .map(|mask| {
                 let chosen = eligible.iter().enumerate().filter(|(bit, _)| mask >> bit & 1 == 1);
                 chosen.map(|(_, node)| *node).collect::<BTreeSet<_>>()
             })
             .filter(|set| set.len() == self.voters().len() && set.contains(&self.leader))
-            .all(|set| now <= Concentration::of(&set, &self.standings))
+            .all(|set| now <= Concentration::of(&set, &self.statuses))
     }
 }
 
@@ -176,7 +179,7 @@ fn vote(nodes: &[NodeId]) -> Step {
 
 #[test]
 #[rustfmt::skip]
-fn the_next_step() {
+fn plans_the_expected_step() {
     use Step::{TransferLeader, Remove};
     const L: Node = (1, Voter, Ready, Stay, "eu");
     let cases: [(&[Node], usize, Option<Step>, &str); 31] = [
@@ -213,7 +216,7 @@ fn the_next_step() {
         (&[L, (2, Voter, Ready, Stay, "eu"), (3, Voter, Ready, Stay, "us"), (4, Voter, Unresponsive, Stay, "ap"), (5, Voter, Ready, Stay, "us")], 3, Some(vote(&[1, 2, 3])), "fewer are wanted: drop the unresponsive one, then one from the largest region"),
     ];
     for (number, (nodes, wanted, expected, why)) in cases.into_iter().enumerate() {
-        let step = plan(world(nodes, wanted).scene()).map(|change| change.step);
+        let step = plan(simulated_cluster(nodes, wanted).input()).map(|change| change.step);
         assert_eq!(step, expected, "case {number}: {why}");
     }
 }
@@ -223,7 +226,7 @@ type Preference<'a> = (Vec<Node>, &'a [NodeId], Option<Step>, &'a str);
 
 #[test]
 #[rustfmt::skip]
-fn who_is_preferred_votes_before_others() {
+fn preferred_nodes_become_voters_first() {
     const L: Node = (1, Voter, Ready, Stay, "eu");
     let three = [L, (2, Voter, Ready, Stay, "us"), (3, Voter, Ready, Stay, "ap")];
     let with = |more: &[Node]| [&three, more].concat();
@@ -238,29 +241,33 @@ fn who_is_preferred_votes_before_others() {
         (vec![L, (2, Learner, Ready, Stay, "eu")],    &[2],    None,                   "an even number is no better"),
     ];
     for (nodes, preferred, expected, why) in cases {
-        let world = World { preferred: preferred.to_vec(), ..world(&nodes, 3) };
-        assert_eq!(plan(world.scene()).map(|change| change.step), expected, "{why}");
+        let cluster = SimulatedCluster { preferred: preferred.to_vec(), ..simulated_cluster(&nodes, 3) };
+        assert_eq!(plan(cluster.input()).map(|change| change.step), expected, "{why}");
     }
 }
 
 #[test]
 fn an_unfinished_change_is_waited_for_and_completed() {
     let nodes = [1, 2, 3, 4].map(|id| (id, Voter, Ready, Stay, "eu"));
-    let mut world = world(&nodes, 3);
-    world.membership.voters = vec![[1, 2, 3].into(), [1, 2, 4].into()];
-    world.membership.phase = Phase::Proposed;
-    assert_eq!(plan(world.scene()), None, "it is not committed");
-    world.membership.phase = Phase::Committed;
-    assert_eq!(plan(world.scene()).map(|change| change.step), Some(vote(&[1, 2, 4])));
-    world.leader = 3;
-    assert_eq!(plan(world.scene()).map(|change| change.step), Some(Step::TransferLeader(1)), "a remaining voter completes it");
-    world.leader = 1;
+    let mut cluster = simulated_cluster(&nodes, 3);
+    cluster.membership.voters = vec![[1, 2, 3].into(), [1, 2, 4].into()];
+    cluster.membership.phase = Phase::Proposed;
+    assert_eq!(plan(cluster.input()), None, "it is not committed");
+    cluster.membership.phase = Phase::Committed;
+    assert_eq!(plan(cluster.input()).map(|change| change.step), Some(vote(&[1, 2, 4])));
+    cluster.leader = 3;
+    assert_eq!(
+        plan(cluster.input()).map(|change| change.step),
+        Some(Step::TransferLeader(1)),
+        "a remaining voter completes it"
+    );
+    cluster.leader = 1;
     for (silent, why) in [([2, 3], "of the old voters"), ([2, 4], "of the new ones")] {
-        let mut world = world.clone();
+        let mut cluster = cluster.clone();
         for node in silent {
-            world.standings.get_mut(&node).unwrap().health = Unresponsive;
+            cluster.statuses.get_mut(&node).unwrap().health = Unresponsive;
         }
-        assert_eq!(plan(world.scene()), None, "no majority {why} answers");
+        assert_eq!(plan(cluster.input()), None, "no majority {why} answers");
     }
 }
 
@@ -290,22 +297,23 @@ fn choices(of: usize, picks: u32) -> impl Iterator<Item = Vec<usize>> {
     (0..of.pow(picks)).map(below)
 }
 
-fn check(states: &[usize], leader: Intent, places: [&'static str; 5]) {
-    let others = (2..).zip(states).zip(&places[1..]).filter_map(|((id, state), place)| {
-        STATES[*state].map(|(role, health, course)| (id, role, health, course, *place))
+fn check(states: &[usize], leader: Intent, locations: [&'static str; 5]) {
+    let others = (2..).zip(states).zip(&locations[1..]).filter_map(|((id, state), location)| {
+        STATES[*state].map(|(role, health, intent)| (id, role, health, intent, *location))
     });
     let nodes: Vec<Node> = others.collect();
     // The leader is the oldest or the youngest node.
     for (wanted, leader_id) in [(3, 1), (3, 9), (5, 1), (5, 9)] {
         let mut nodes = nodes.clone();
-        nodes.push((leader_id, Voter, Ready, leader, places[0]));
+        nodes.push((leader_id, Voter, Ready, leader, locations[0]));
         // Preferred voters override spreading, so test them only within one location.
-        let preferences: &[&[NodeId]] = if places == ["eu"; 5] { &[&[], &[3], &[5, 2]] } else { &[&[]] };
+        let preferences: &[&[NodeId]] = if locations == ["eu"; 5] { &[&[], &[3], &[5, 2]] } else { &[&[]] };
         for preferred in preferences {
             let preferred = preferred.to_vec();
-            let mut world = World { leader: leader_id, preferred, ..world(&nodes, wanted) };
-            if let Err(why) = world.settle() {
-                panic!("{why}\n{wanted} wanted of {nodes:?}\nended with {:?}", world.membership);
+            let mut cluster =
+                SimulatedCluster { leader: leader_id, preferred, ..simulated_cluster(&nodes, wanted) };
+            if let Err(why) = cluster.settle() {
+                panic!("{why}\n{wanted} wanted of {nodes:?}\nended with {:?}", cluster.membership);
             }
         }
     }
@@ -313,7 +321,7 @@ fn check(states: &[usize], leader: Intent, places: [&'static str; 5]) {
 
 /// Nodes in one location differ only in their ids, which only break ties, so two orders of each choice are enough.
 #[test]
-fn from_every_state_of_five_nodes_the_steps_are_safe_and_arrive() {
+fn all_five_node_states_converge_safely() {
     let sorted = choices(STATES.len(), 4).filter(|states| states.is_sorted());
     for mut states in sorted {
         for leader in [Stay, Drain, Leave] {
@@ -326,14 +334,14 @@ fn from_every_state_of_five_nodes_the_steps_are_safe_and_arrive() {
 
 /// Checks the states that affect placement, in every order, for every spread of five nodes over three regions or zones.
 #[test]
-fn wherever_five_nodes_stand_a_majority_survives_what_it_can() {
+fn voters_are_spread_optimally_for_all_five_node_placements() {
     let states = [1, 6, 8, 10];
-    for places in choices(3, 4) {
-        for places_are in [["eu", "us", "ap"], ["eu/a", "eu/b", "us/a"]] {
-            let place = |number: usize| places_are[places[number]];
-            let places = [places_are[0], place(0), place(1), place(2), place(3)];
+    for locations in choices(3, 4) {
+        for location_names in [["eu", "us", "ap"], ["eu/a", "eu/b", "us/a"]] {
+            let location = |number: usize| location_names[locations[number]];
+            let locations = [location_names[0], location(0), location(1), location(2), location(3)];
             for picked in choices(states.len(), 4) {
-                check(&picked.iter().map(|pick| states[*pick]).collect::<Vec<_>>(), Stay, places);
+                check(&picked.iter().map(|pick| states[*pick]).collect::<Vec<_>>(), Stay, locations);
             }
         }
     }

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn snapshots_follow_their_size() {
+    fn snapshot_frequency_depends_on_state_size() {
         #[rustfmt::skip]
         let rows = [
             // grown  size     seconds

@@ -343,8 +343,8 @@ async fn write_in_term(
 ) -> Result<Written, Refusal> {
     let (responder, response) = ProgressResponder::complete_only();
     let sent = raft.write(proposal).with_leader(term).responder(responder).await;
-    sent.map_err(|stopped| Refusal::OutcomeUnknown { why: stopped.to_string() })?;
-    let lost = |_| Refusal::OutcomeUnknown { why: "Raft stopped".to_owned() };
+    sent.map_err(|stopped| Refusal::OutcomeUnknown { reason: stopped.to_string() })?;
+    let lost = |_| Refusal::OutcomeUnknown { reason: "Raft stopped".to_owned() };
     to_write_result(response.await.map_err(lost)?.map_err(RaftError::APIError))
 }
 
@@ -355,13 +355,13 @@ fn to_write_result(
         Ok(written) => Ok(Written { index: written.log_id.index, applied: written.data }),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => Err(not_leader(to)),
         Err(RaftError::APIError(error @ ClientWriteError::LogEntryDiscarded(_))) => {
-            Err(Refusal::OutcomeUnknown { why: error.to_string() })
+            Err(Refusal::OutcomeUnknown { reason: error.to_string() })
         }
         Err(RaftError::APIError(
             error @ (ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_)),
         )) => Err(Refusal::failed(error)),
         // The entry may have been written before Raft stopped.
-        Err(RaftError::Fatal(error)) => Err(Refusal::OutcomeUnknown { why: error.to_string() }),
+        Err(RaftError::Fatal(error)) => Err(Refusal::OutcomeUnknown { reason: error.to_string() }),
     }
 }
 
@@ -370,10 +370,10 @@ fn with_leader_time(mut proposal: Proposal) -> Proposal {
     match &mut proposal {
         Proposal::Quota { at, .. } => *at = stamp(),
         Proposal::Forget(farewell) => farewell.at = stamp(),
-        Proposal::Found(_)
+        Proposal::Bootstrap(_)
         | Proposal::Change(_)
         | Proposal::Register(_)
-        | Proposal::Arrive(_)
+        | Proposal::RecordStart(_)
         | Proposal::Edit(_)
         | Proposal::AuditedEdit(..)
         | Proposal::Record(_) => {}
@@ -386,7 +386,7 @@ async fn read_index(raft: &Raft<Types, StateMachine>) -> Result<ReadLogId<Types>
         Ok(linearizer) => Ok(*linearizer.read_log_id()),
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Err(not_leader(to)),
         Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(error))) => {
-            Err(Refusal::NoQuorum { why: error.to_string() })
+            Err(Refusal::NoQuorum { reason: error.to_string() })
         }
         Err(RaftError::Fatal(error)) => Err(Refusal::failed(error)),
     }

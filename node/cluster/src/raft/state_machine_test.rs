@@ -19,17 +19,17 @@ type Committed = openraft::alias::CommittedLeaderIdOf<Types>;
 struct Node {
     machine: StateMachine,
     damaged: Vec<CorruptSnapshot>,
-    heard: Arc<Mutex<Vec<Event>>>,
+    events: Arc<Mutex<Vec<Event>>>,
 }
 
 fn open(folder: &Path) -> io::Result<Node> {
-    let shelf = SnapshotStore::open(Arc::new(Disk::open(folder.to_owned())?))?;
-    let heard = Arc::new(Mutex::new(Vec::new()));
-    let events = Arc::clone(&heard);
+    let store = SnapshotStore::open(Arc::new(Disk::open(folder.to_owned())?))?;
+    let recorded = Arc::new(Mutex::new(Vec::new()));
+    let events = Arc::clone(&recorded);
     let listener = Arc::new(move |event| events.lock().expect("no panic").push(event));
     let setup = Setup { seed: 1, listener, offload: Offload::Threads };
-    let (machine, damaged) = StateMachine::open(shelf, setup)?;
-    Ok(Node { machine, damaged, heard })
+    let (machine, damaged) = StateMachine::open(store, setup)?;
+    Ok(Node { machine, damaged, events: recorded })
 }
 
 fn member(name: &str) -> Member {
@@ -40,15 +40,15 @@ fn position(index: u64) -> LogPosition {
     LogPosition::new(Committed { term: 3 }, index)
 }
 
-fn founding(cluster: u8) -> EntryPayload<Proposal, u64, Member> {
+fn bootstrap_entry(cluster: u8) -> EntryPayload<Proposal, u64, Member> {
     let (first, secrets) = (member("n1"), Secrets::default());
     let founding = Bootstrap { cluster: [cluster; 16], format: FORMAT, first, voters: 1, secrets };
-    EntryPayload::Normal(Proposal::Found(Box::new(founding)))
+    EntryPayload::Normal(Proposal::Bootstrap(Box::new(founding)))
 }
 
 fn registration(request: u8) -> EntryPayload<Proposal, u64, Member> {
-    let asked = Registration { request: [request; 16], member: member("n2") };
-    EntryPayload::Normal(Proposal::Register(Box::new(asked)))
+    let registration = Registration { request: [request; 16], member: member("n2") };
+    EntryPayload::Normal(Proposal::Register(Box::new(registration)))
 }
 
 impl Node {
@@ -63,8 +63,8 @@ impl Node {
         RaftSnapshotBuilder::<Types>::build_snapshot(&mut builder).await.expect("room")
     }
 
-    async fn install(&mut self, head: &SnapshotMetadata, file: SnapshotFile) -> io::Result<()> {
-        RaftStateMachine::<Types>::install_snapshot(&mut self.machine, head, file).await
+    async fn install(&mut self, meta: &SnapshotMetadata, file: SnapshotFile) -> io::Result<()> {
+        RaftStateMachine::<Types>::install_snapshot(&mut self.machine, meta, file).await
     }
 
     async fn current(&mut self) -> Option<StateSnapshot> {
@@ -87,19 +87,19 @@ impl Node {
 }
 
 /// Returns the only node of a newly bootstrapped cluster.
-async fn founded(folder: &Path, cluster: u8) -> Node {
+async fn bootstrapped(folder: &Path, cluster: u8) -> Node {
     let mut node = open(folder).expect("a new one");
     let members = Membership::new(vec![[1].into()], BTreeMap::from([(1, member("n1"))])).expect("one of one");
     node.apply(0, EntryPayload::Membership(members)).await;
     node.apply(1, EntryPayload::Blank).await;
-    node.apply(2, founding(cluster)).await;
+    node.apply(2, bootstrap_entry(cluster)).await;
     node
 }
 
 #[tokio::test]
-async fn it_starts_with_its_newest_whole_snapshot() {
+async fn starts_from_the_newest_intact_snapshot() {
     let folder = tempfile::tempdir().expect("a folder");
-    let mut node = founded(folder.path(), 7).await;
+    let mut node = bootstrapped(folder.path(), 7).await;
     assert!(node.current().await.is_none());
     let old = node.bytes();
     node.snapshot().await;
@@ -128,64 +128,64 @@ async fn it_starts_with_its_newest_whole_snapshot() {
 }
 
 #[tokio::test]
-async fn a_newer_snapshot_is_no_reason_to_take_an_older_one() {
+async fn newer_snapshot_format_fails_without_fallback() {
     let folder = tempfile::tempdir().expect("a folder");
-    founded(folder.path(), 7).await.snapshot().await;
+    bootstrapped(folder.path(), 7).await.snapshot().await;
     let path = folder.path().join("snapshot-2-3");
     let mut bytes = std::fs::read(&path).expect("there");
     bytes[8] = 9; // The version of the stream.
     std::fs::write(folder.path().join("snapshot-5-3"), bytes).expect("room");
-    let why = open(folder.path()).map(|_| ()).expect_err("newer");
-    assert_eq!(why.to_string(), "snapshot-5-3: snapshot, byte 0: unsupported version 9, expected 1");
+    let error = open(folder.path()).map(|_| ()).expect_err("newer");
+    assert_eq!(error.to_string(), "snapshot-5-3: snapshot, byte 0: unsupported version 9, expected 1");
     assert!(path.exists() && folder.path().join("snapshot-5-3").exists(), "nothing was moved");
 }
 
 #[tokio::test]
-async fn a_snapshot_is_installed_whole_or_not_at_all() {
+async fn snapshot_installation_is_atomic() {
     let folders = [0; 3].map(|_| tempfile::tempdir().expect("a folder"));
-    let mut leader = founded(folders[0].path(), 7).await;
+    let mut leader = bootstrapped(folders[0].path(), 7).await;
     leader.apply(3, registration(2)).await;
-    let mut other = founded(folders[1].path(), 8).await;
-    let mut node = founded(folders[2].path(), 7).await;
+    let mut other = bootstrapped(folders[1].path(), 8).await;
+    let mut node = bootstrapped(folders[2].path(), 7).await;
     let before = node.bytes();
-    node.heard.lock().expect("no panic").clear();
+    node.events.lock().expect("no panic").clear();
 
     let snapshot = leader.snapshot().await;
-    let head = snapshot.meta;
+    let meta = snapshot.meta;
     let file = node.received(snapshot.snapshot, |bytes| bytes[100] ^= 1);
-    let why = node.install(&head, file).await.expect_err("a bit was flipped");
-    assert!(why.to_string().contains("checksum"), "{why}");
+    let error = node.install(&meta, file).await.expect_err("a bit was flipped");
+    assert!(error.to_string().contains("checksum"), "{error}");
     let file = leader.current().await.expect("there").snapshot;
     let file = node.received(file, |_| ());
-    let wrong = SnapshotMetadata { last_log_id: Some(position(9)), ..head.clone() };
-    let why = node.install(&wrong, file).await.expect_err("the metadata does not match");
-    assert!(why.to_string().starts_with("expected a snapshot of"), "{why}");
+    let wrong = SnapshotMetadata { last_log_id: Some(position(9)), ..meta.clone() };
+    let error = node.install(&wrong, file).await.expect_err("the metadata does not match");
+    assert!(error.to_string().starts_with("expected a snapshot of"), "{error}");
     let foreign = other.snapshot().await;
     let file = node.received(foreign.snapshot, |_| ());
-    let why = node.install(&foreign.meta, file).await.expect_err("another cluster's");
-    assert!(why.to_string().contains("expected a snapshot of cluster 0707"), "{why}");
+    let error = node.install(&foreign.meta, file).await.expect_err("another cluster's");
+    assert!(error.to_string().contains("expected a snapshot of cluster 0707"), "{error}");
     assert_eq!(node.bytes(), before);
     assert_eq!(
         std::fs::read_dir(folders[2].path()).expect("a folder").count(),
         0,
         "and nothing is left of them"
     );
-    assert_eq!(*node.heard.lock().expect("no panic"), []);
+    assert_eq!(*node.events.lock().expect("no panic"), []);
 
     let file = leader.current().await.expect("there").snapshot;
     let file = node.received(file, |_| ());
-    node.install(&head, file).await.expect("whole");
+    node.install(&meta, file).await.expect("whole");
     assert_eq!(node.bytes(), leader.bytes());
-    assert_eq!(*node.heard.lock().expect("no panic"), [Event::Replaced]);
-    assert_eq!(node.current().await.expect("stored").meta, head);
+    assert_eq!(*node.events.lock().expect("no panic"), [Event::Replaced]);
+    assert_eq!(node.current().await.expect("stored").meta, meta);
     drop(node);
     assert_eq!(open(folders[2].path()).expect("as it was left").bytes(), leader.bytes());
 }
 
 #[tokio::test]
-async fn a_snapshot_is_of_the_moment_when_it_was_asked_for() {
+async fn snapshot_captures_the_state_at_request_time() {
     let folder = tempfile::tempdir().expect("a folder");
-    let mut node = founded(folder.path(), 7).await;
+    let mut node = bootstrapped(folder.path(), 7).await;
     let mut builder = RaftStateMachine::<Types>::get_snapshot_builder(&mut node.machine).await;
     node.apply(3, registration(2)).await;
     let snapshot = RaftSnapshotBuilder::<Types>::build_snapshot(&mut builder).await.expect("room");

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_ask_in_turn() {
+    fn voters_start_elections_in_rank_order() {
         #[rustfmt::skip]
         let rows = [
             // voters rank silence asked   trip  wait

@@ -72,7 +72,10 @@ fn plan(state: &State, view: &View) -> Vec<RegionCommand> {
             && !wants_no_group
             && (is_multi_region || nodes >= SINGLE_REGION_MIN_NODES)
         {
-            commands.push(RegionCommand::Found { region: region.to_owned(), founder: NodeId(ready[0]) });
+            commands.push(RegionCommand::CreateGroup {
+                region: region.to_owned(),
+                first_voter: NodeId(ready[0]),
+            });
         }
     }
     commands

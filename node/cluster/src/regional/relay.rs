@@ -36,18 +36,19 @@ async fn relay_notices(local_group: &LocalGroup) {
                 (local_group.setup.global.with_state(State::cluster_id), local_group.setup.member.clone());
             let founding =
                 Bootstrap { cluster, format: REGIONS_FORMAT, first, voters: 3, secrets: Secrets::default() };
-            let _retried = forward.write(Proposal::Found(Box::new(founding)), WRITE_TIMEOUT).await;
+            let _retried = forward.write(Proposal::Bootstrap(Box::new(founding)), WRITE_TIMEOUT).await;
             continue;
         }
         let now = stamp().max(replica.with_state(|state| state.quota().now()));
-        let (received, is_due) =
-            local_group.with_borrower(|borrower| (borrower.heard, borrower.is_due(now))).unwrap_or((0, true));
+        let (received, is_due) = local_group
+            .with_borrower(|borrower| (borrower.notices_applied, borrower.is_due(now)))
+            .unwrap_or((0, true));
         let pending = local_group
             .with_global_record(|group| group.notices(received))
             .flatten()
             .unwrap_or(Notices::none(received));
         if is_due || !pending.notices.is_empty() {
-            write(forward, RegionCommand::Hear(pending).into()).await;
+            write(forward, RegionCommand::ApplyNotices(pending).into()).await;
         }
     }
 }

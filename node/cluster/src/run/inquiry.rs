@@ -62,7 +62,7 @@ impl Inquiry {
                 match response.await.map_err(Refusal::failed)? {
                     Some(response) if response.len() <= MAX_RESPONSE_BYTES => Ok(Bytes::from(response)),
                     Some(response) => Err(Refusal::Failed {
-                        why: format!("the response is too large: {} bytes", response.len()),
+                        reason: format!("the response is too large: {} bytes", response.len()),
                     }),
                     None => Err(Refusal::Busy { what: "this node is starting".to_owned() }),
                 }

@@ -373,8 +373,8 @@ async fn track_key_rotation(
             let token =
                 replica.with_state(|state| state.cluster().and_then(|cluster| cluster.secrets.join_token));
             let identity = identity.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Err(why) = identity.remove_stale_token(token.map(TokenHash)) {
-                tracing::warn!(%why, "cannot remove the obsolete join token from the data folder");
+            if let Err(error) = identity.remove_stale_token(token.map(TokenHash)) {
+                tracing::warn!(why = %error, "cannot remove the obsolete join token from the data folder");
             }
         }
     }
@@ -392,7 +392,8 @@ async fn publish_applied_index(raft: Raft<Types, StateMachine>, gossip: Arc<Goss
 /// Records this node's start and current address in the cluster. Retries until a leader accepts it.
 async fn register_start(forward: Forward, arrival: NodeStart) {
     loop {
-        match forward.write_idempotent(Proposal::Arrive(Box::new(arrival.clone())), WRITE_TIMEOUT).await {
+        match forward.write_idempotent(Proposal::RecordStart(Box::new(arrival.clone())), WRITE_TIMEOUT).await
+        {
             Ok(written) => return tracing::debug!("registered this node's start: {:?}", written.applied),
             Err(error) => tracing::info!("cannot register this node's start yet: {error}"),
         }

@@ -183,9 +183,9 @@ async fn bootstrap(started: &Started, voters: Option<u8>) -> Result<(), StartErr
     if !raft.is_initialized().await.map_err(|error| failed(&error))? {
         raft.initialize(members).await.map_err(|error| failed(&error))?;
     }
-    let result = forward.write_idempotent(Proposal::Found(Box::new(founding)), BOOTSTRAP_TIMEOUT).await;
+    let result = forward.write_idempotent(Proposal::Bootstrap(Box::new(founding)), BOOTSTRAP_TIMEOUT).await;
     let applied = result.map_err(|error| failed(&error))?.applied;
-    if applied == Applied::Founded {
+    if applied == Applied::Bootstrapped {
         return Ok(());
     }
     Err(failed(&format!("cannot bootstrap the cluster: unexpected result {applied:?}")))

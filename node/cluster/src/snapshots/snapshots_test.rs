@@ -5,7 +5,7 @@ use std::path::Path;
 use super::folder::Disk;
 use super::*;
 
-fn shelf(folder: &Path) -> SnapshotStore {
+fn open_store(folder: &Path) -> SnapshotStore {
     SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder"))).expect("a store")
 }
 
@@ -17,50 +17,53 @@ fn names(folder: &Path) -> Vec<String> {
     names
 }
 
-fn put(shelf: &SnapshotStore, index: u64) {
-    let mut part = shelf.begin().expect("room");
+fn put(store: &SnapshotStore, index: u64) {
+    let mut part = store.begin().expect("room");
     part.write_all(format!("up to {index}").as_bytes()).expect("room");
-    shelf.commit(part.finish().expect("room"), SnapshotPosition { index, term: 1 }).expect("room");
+    store.commit(part.finish().expect("room"), SnapshotPosition { index, term: 1 }).expect("room");
 }
 
 #[test]
 fn the_last_two_are_kept() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path().join("snapshots");
-    let shelf = shelf(&folder);
+    let store = open_store(&folder);
     for index in [5, 9, 100, 20] {
-        put(&shelf, index);
+        put(&store, index);
     }
-    assert_eq!(shelf.list().expect("names").iter().map(|place| place.index).collect::<Vec<_>>(), [100, 20]);
+    assert_eq!(
+        store.list().expect("names").iter().map(|position| position.index).collect::<Vec<_>>(),
+        [100, 20]
+    );
     assert_eq!(names(&folder), ["snapshot-100-1", "snapshot-20-1"], "numbers are compared as numbers");
 
-    let mut newest = shelf.snapshot(SnapshotPosition { index: 100, term: 1 }).expect("there");
-    put(&shelf, 101);
-    put(&shelf, 102);
+    let mut newest = store.snapshot(SnapshotPosition { index: 100, term: 1 }).expect("there");
+    put(&store, 101);
+    put(&store, 102);
     let mut text = String::new();
     newest.read_to_string(&mut text).expect("what was opened can be read to its end");
     assert_eq!((text.as_str(), newest.length()), ("up to 100", 9));
 }
 
 #[test]
-fn what_was_not_kept_was_never_there() {
+fn uncommitted_snapshots_are_removed() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path();
-    let shelf = shelf(folder);
-    let mut part = shelf.begin().expect("room");
+    let store = open_store(folder);
+    let mut part = store.begin().expect("room");
     part.write_all(b"half").expect("room");
     assert_eq!(names(folder), ["0.part"]);
     drop(part);
     assert_eq!(names(folder), [""; 0], "a part that is given up");
 
-    let finished = shelf.begin().expect("room").finish().expect("room");
+    let finished = store.begin().expect("room").finish().expect("room");
     assert_eq!(names(folder), ["1.part"]);
     drop(finished);
     assert_eq!(names(folder), [""; 0], "a snapshot that nobody installs");
 
-    let died = shelf.begin().expect("room");
+    let died = store.begin().expect("room");
     std::mem::forget(died);
-    put(&shelf, 7);
+    put(&store, 7);
     assert_eq!(names(folder), ["2.part", "snapshot-7-1"], "a process that died");
     let again = super::SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).expect("a folder")))
         .expect("a store");
@@ -69,12 +72,12 @@ fn what_was_not_kept_was_never_there() {
 }
 
 #[test]
-fn what_is_set_aside_is_no_snapshot_any_more() {
+fn quarantined_snapshots_are_not_listed() {
     let folder = tempfile::tempdir().expect("a folder");
-    let shelf = shelf(folder.path());
-    put(&shelf, 7);
-    put(&shelf, 8);
-    shelf.quarantine(SnapshotPosition { index: 8, term: 1 }).expect("renamed");
+    let store = open_store(folder.path());
+    put(&store, 7);
+    put(&store, 8);
+    store.quarantine(SnapshotPosition { index: 8, term: 1 }).expect("renamed");
     assert_eq!(names(folder.path()), ["snapshot-7-1", "snapshot-8-1.damaged"]);
-    assert_eq!(shelf.list().expect("names"), [SnapshotPosition { index: 7, term: 1 }]);
+    assert_eq!(store.list().expect("names"), [SnapshotPosition { index: 7, term: 1 }]);
 }

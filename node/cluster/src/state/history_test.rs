@@ -23,11 +23,11 @@ fn apply(state: &mut State, index: u64, proposal: &Proposal) -> Applied {
     applied
 }
 
-fn founded(format: u32) -> State {
+fn bootstrapped(format: u32) -> State {
     let first = Member { name: "a".to_owned(), address: "a:1".to_owned(), ..Member::default() };
     let founding = Bootstrap { cluster: [1; 16], format, first, voters: 1, secrets: Secrets::default() };
     let mut state = State::new(0);
-    apply(&mut state, 2, &Proposal::Found(Box::new(founding)));
+    apply(&mut state, 2, &Proposal::Bootstrap(Box::new(founding)));
     state
 }
 
@@ -39,8 +39,8 @@ fn row(id: &str) -> Proposal {
 }
 
 #[test]
-fn format_1_has_nothing_that_older_programs_do_not_know() {
-    let mut state = founded(1);
+fn format_1_stays_readable_by_older_versions() {
+    let mut state = bootstrapped(1);
     let refused = apply(&mut state, 3, &Proposal::Record(Record::Volume(0, Step::Seal)));
     assert!(matches!(refused, Applied::Refused(_)));
     let snapshot = bytes(&state);
@@ -51,7 +51,7 @@ fn format_1_has_nothing_that_older_programs_do_not_know() {
 }
 
 #[test]
-fn a_row_is_in_one_place_whatever_leaders_propose() {
+fn archiving_never_loses_or_duplicates_rows() {
     let step = |number, step| Proposal::Record(Record::Volume(number, step));
     let offer = |name| {
         Step::Offer(Volume { digest: Digest([name; 32]), bytes: 1, rows: 1, first_hour: 0, end_hour: 1 })
@@ -72,7 +72,7 @@ fn a_row_is_in_one_place_whatever_leaders_propose() {
         (step(0, commit(2)),  (1, 0, 1), "closed"),
         (step(0, Step::Seal), (1, 0, 1), "from long ago"),
     ];
-    let mut state = founded(1);
+    let mut state = bootstrapped(1);
     for (index, (proposal, want, why)) in (3..).zip(steps) {
         apply(&mut state, index, &proposal);
         let Archive { volumes, closing } = &state.history.archive;
@@ -82,7 +82,7 @@ fn a_row_is_in_one_place_whatever_leaders_propose() {
 }
 
 #[test]
-fn a_crossing_is_one_warning() {
+fn each_threshold_crossing_warns_once() {
     let level = |end, percent, allowed| {
         let bucket = (Timestamp(end), BucketName { budget: BudgetId(1), key: Key::default() });
         Record::Levels(vec![Level { bucket, percent, spent: 1, allowed }])
@@ -98,7 +98,7 @@ fn a_crossing_is_one_warning() {
         (level(0, 50, 20),          vec![80, 50],     "a window that is over"),
         (level(19, 50, 20),         vec![80, 50, 50], "the next window"),
     ];
-    let mut state = founded(2);
+    let mut state = bootstrapped(2);
     for (index, (record, want, why)) in (3..).zip(steps) {
         apply(&mut state, index, &Proposal::Record(record));
         let waiting: Vec<u8> = state.history.warnings.pending.iter().map(|one| one.level.percent).collect();

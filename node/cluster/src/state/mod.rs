@@ -95,7 +95,7 @@ impl State {
     /// Applies the log entry at `index`.
     pub fn apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, UnsupportedFormat> {
         match proposal {
-            Proposal::Found(bootstrap) => cluster::check_supported(bootstrap.format)?,
+            Proposal::Bootstrap(bootstrap) => cluster::check_supported(bootstrap.format)?,
             Proposal::Change(change) => match change.setting {
                 cluster::Setting::Format(format) => cluster::check_supported(format)?,
                 cluster::Setting::Voters(_)
@@ -106,7 +106,7 @@ impl State {
             },
             Proposal::Quota { .. }
             | Proposal::Register(_)
-            | Proposal::Arrive(_)
+            | Proposal::RecordStart(_)
             | Proposal::Forget(_)
             | Proposal::Edit(_)
             | Proposal::AuditedEdit(..)
@@ -118,8 +118,8 @@ impl State {
     }
 
     fn try_apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, Refused> {
-        if self.cluster.is_none() && !matches!(proposal, Proposal::Found(_)) {
-            return Err(Refused::NotFounded);
+        if self.cluster.is_none() && !matches!(proposal, Proposal::Bootstrap(_)) {
+            return Err(Refused::NotBootstrapped);
         }
         let (applied, part) = match proposal {
             Proposal::Quota { commands, .. }
@@ -134,13 +134,13 @@ impl State {
                 return Ok(Effect { applied: Applied::Quota(outcomes), notifications, changed: None });
             }
             Proposal::Forget(removal) => return self.forget(*removal),
-            Proposal::Found(bootstrap) => (self.bootstrap(index, bootstrap)?, Part::Cluster),
+            Proposal::Bootstrap(bootstrap) => (self.bootstrap(index, bootstrap)?, Part::Cluster),
             Proposal::Change(change) => {
-                let cluster = self.cluster.as_mut().ok_or(Refused::NotFounded)?;
+                let cluster = self.cluster.as_mut().ok_or(Refused::NotBootstrapped)?;
                 (cluster.change(index, change)?, Part::Cluster)
             }
             Proposal::Register(request) => (self.nodes.register(index, request)?, Part::Nodes),
-            Proposal::Arrive(arrival) => (self.nodes.record_start(arrival)?, Part::Nodes),
+            Proposal::RecordStart(arrival) => (self.nodes.record_start(arrival)?, Part::Nodes),
             Proposal::Edit(edits) => (self.resources.edit(index, edits)?, Part::Resources),
             Proposal::AuditedEdit(..) | Proposal::Record(_) if !self.keeps_history() => {
                 return Err(Refused::invalid("format", "one that keeps a history", "an older one"));
@@ -189,15 +189,15 @@ impl State {
     /// Idempotent, because the proposal is retried if its response is lost.
     fn bootstrap(&mut self, index: u64, bootstrap: &Bootstrap) -> Result<Applied, Refused> {
         match &self.cluster {
-            Some(known) if known.id == bootstrap.cluster => return Ok(Applied::Founded),
-            Some(known) => return Err(Refused::AlreadyFounded { cluster: known.id }),
+            Some(known) if known.id == bootstrap.cluster => return Ok(Applied::Bootstrapped),
+            Some(known) => return Err(Refused::AlreadyBootstrapped { cluster: known.id }),
             None => {}
         }
         let created = Cluster::bootstrap(index, bootstrap)?;
         let first = Registration { request: bootstrap.cluster, member: bootstrap.first.clone() };
         self.nodes.register(nodes::FIRST_NODE, &first)?;
         self.cluster = Some(created);
-        Ok(Applied::Founded)
+        Ok(Applied::Bootstrapped)
     }
 
     fn forget(&mut self, removal: NodeRemoval) -> Result<Effect, Refused> {

@@ -146,7 +146,7 @@ impl Nodes {
         }
         node.incarnation = *incarnation;
         node.member.clone_from(member);
-        Ok(Applied::Arrived)
+        Ok(Applied::StartRecorded)
     }
 
     /// Removes a node permanently. Idempotent.

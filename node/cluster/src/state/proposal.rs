@@ -25,13 +25,13 @@ pub enum Proposal {
         commands: Vec<Command>,
     },
     /// Bootstraps the cluster. This must be the first proposal.
-    Found(Box<Bootstrap>),
+    Bootstrap(Box<Bootstrap>),
     /// Changes a cluster setting.
     Change(Box<Change>),
     /// Assigns an ID to a node.
     Register(Box<Registration>),
     /// Records that a node's process has started.
-    Arrive(Box<NodeStart>),
+    RecordStart(Box<NodeStart>),
     /// Permanently removes a node.
     Forget(NodeRemoval),
     /// Changes resources atomically.
@@ -46,10 +46,10 @@ impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Quota { at, commands } => write!(f, "{} quota commands at {}", commands.len(), at.0),
-            Self::Found(bootstrap) => write!(f, "cluster bootstrap by {}", bootstrap.first),
+            Self::Bootstrap(bootstrap) => write!(f, "cluster bootstrap by {}", bootstrap.first),
             Self::Change(change) => write!(f, "a change to revision {} of the cluster", change.expects),
             Self::Register(registration) => write!(f, "registration of {}", registration.member),
-            Self::Arrive(start) => {
+            Self::RecordStart(start) => {
                 write!(f, "incarnation {} of node {}", start.incarnation, start.node)
             }
             Self::Forget(removal) => write!(f, "removal of node {}", removal.node),
@@ -69,7 +69,7 @@ pub enum Applied {
     /// The proposal was rejected and changed nothing.
     Refused(Refused),
     /// The cluster was bootstrapped, by this entry or by an earlier copy of it.
-    Founded,
+    Bootstrapped,
     /// A cluster setting was changed.
     ClusterChanged {
         /// The new revision.
@@ -81,7 +81,7 @@ pub enum Applied {
         node: u64,
     },
     /// The node's start was recorded.
-    Arrived,
+    StartRecorded,
     /// The node was removed.
     Forgotten,
     /// The edits were applied.

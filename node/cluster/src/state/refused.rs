@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 pub enum Refused {
     /// The cluster has not been bootstrapped yet.
     #[error("the cluster has not been bootstrapped yet")]
-    NotFounded,
+    NotBootstrapped,
     /// The cluster was already bootstrapped with another ID.
     #[error("already bootstrapped as cluster {}", hex::encode(.cluster))]
-    AlreadyFounded {
+    AlreadyBootstrapped {
         /// The existing cluster's ID.
         cluster: [u8; 16],
     },
@@ -53,22 +53,22 @@ pub enum Refused {
         got: u64,
     },
     /// A value exceeds its size limit.
-    #[error("{what}: {bytes} bytes exceeds the limit of {most}")]
+    #[error("{what}: {bytes} bytes exceeds the limit of {max}")]
     TooLong {
         /// The value's name.
         what: String,
         /// Its size.
         bytes: u64,
         /// The size limit.
-        most: u64,
+        max: u64,
     },
     /// A count exceeds its limit.
-    #[error("too many {what}: the limit is {most}")]
+    #[error("too many {what}: the limit is {max}")]
     Full {
         /// What is counted.
         what: String,
         /// The limit.
-        most: u64,
+        max: u64,
     },
     /// A value is invalid.
     #[error("{field}: expected {expected}, got {got}")]
@@ -88,7 +88,7 @@ impl Refused {
     }
 
     pub(super) fn full(what: &str, max: usize) -> Self {
-        Self::Full { what: what.to_owned(), most: max as u64 }
+        Self::Full { what: what.to_owned(), max: max as u64 }
     }
 }
 
@@ -97,5 +97,5 @@ pub(super) fn check_size(what: &str, bytes: usize, max: usize) -> Result<(), Ref
     if bytes <= max {
         return Ok(());
     }
-    Err(Refused::TooLong { what: what.to_owned(), bytes: bytes as u64, most: max as u64 })
+    Err(Refused::TooLong { what: what.to_owned(), bytes: bytes as u64, max: max as u64 })
 }

@@ -40,7 +40,7 @@ pub enum Manifest {
     /// Unencrypted text.
     Plain(Vec<u8>),
     /// Encrypted text, for a resource that contains secrets.
-    Sealed(Ciphertext),
+    Encrypted(Ciphertext),
 }
 
 /// A stored resource.
@@ -144,7 +144,7 @@ impl Resources {
             return Err(Refused::full("resources", MAX_RESOURCES));
         }
         if bytes > MAX_TOTAL_BYTES {
-            return Err(Refused::TooLong { what: "all manifests".to_owned(), bytes, most: MAX_TOTAL_BYTES });
+            return Err(Refused::TooLong { what: "all manifests".to_owned(), bytes, max: MAX_TOTAL_BYTES });
         }
         Ok(())
     }
@@ -174,7 +174,7 @@ impl Manifest {
     fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Plain(text) => text,
-            Self::Sealed(sealed) => &sealed.0,
+            Self::Encrypted(sealed) => &sealed.0,
         }
     }
 

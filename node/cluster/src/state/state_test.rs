@@ -18,7 +18,7 @@ fn member(name: &str) -> Member {
     Member { name: name.to_owned(), address: format!("{name}:7000"), ..Member::default() }
 }
 
-fn founding() -> Bootstrap {
+fn bootstrap() -> Bootstrap {
     Bootstrap {
         cluster: CLUSTER,
         format: FORMAT,
@@ -28,10 +28,10 @@ fn founding() -> Bootstrap {
     }
 }
 
-fn found(change: impl FnOnce(&mut Bootstrap)) -> Proposal {
-    let mut founding = founding();
+fn bootstrap_with(change: impl FnOnce(&mut Bootstrap)) -> Proposal {
+    let mut founding = bootstrap();
     change(&mut founding);
-    Proposal::Found(Box::new(founding))
+    Proposal::Bootstrap(Box::new(founding))
 }
 
 fn change(expects: u64, setting: Setting) -> Proposal {
@@ -43,7 +43,7 @@ fn register(request: u8, name: &str) -> Proposal {
 }
 
 fn arrive(node: u64, incarnation: u64, name: &str) -> Proposal {
-    Proposal::Arrive(Box::new(NodeStart { node, incarnation, member: member(name) }))
+    Proposal::RecordStart(Box::new(NodeStart { node, incarnation, member: member(name) }))
 }
 
 fn forget(node: u64) -> Proposal {
@@ -65,7 +65,7 @@ fn open(node: u64) -> Proposal {
     Proposal::Quota { at: Timestamp(10), commands }
 }
 
-fn written(state: &State) -> Vec<u8> {
+fn serialized(state: &State) -> Vec<u8> {
     state.write(b"here".to_vec(), Vec::new()).expect("memory")
 }
 
@@ -82,11 +82,11 @@ fn after(proposals: &[Proposal]) -> State {
 fn check(steps: &[(Proposal, Applied, &str)]) -> State {
     let mut state = State::new(1);
     for (index, (proposal, expected, why)) in (2..).zip(steps) {
-        let before = written(&state);
+        let before = serialized(&state);
         let effect = state.apply(index, proposal).expect("known");
         assert_eq!(effect.applied, *expected, "entry {index}: {why}");
         if matches!(expected, Applied::Refused(_)) {
-            assert_eq!(written(&state), before, "entry {index} was refused and left something: {why}");
+            assert_eq!(serialized(&state), before, "entry {index} was refused and left something: {why}");
             assert_eq!(effect.changed, None, "{why}");
         }
     }
@@ -102,24 +102,24 @@ fn conflict(what: &str, expected: u64, got: u64) -> Applied {
 }
 
 #[test]
-fn a_cluster_is_founded_once_and_before_all_else() {
+fn cluster_is_bootstrapped_once_and_first() {
     let voters = |got: &str| refused(Refused::invalid("voters", "1, 3 or 5", got));
-    let other = found(|founding| founding.cluster = [9; 16]);
-    let even = found(|founding| founding.voters = 4);
-    let nameless = found(|founding| founding.first.name.clear());
+    let other = bootstrap_with(|founding| founding.cluster = [9; 16]);
+    let even = bootstrap_with(|founding| founding.voters = 4);
+    let nameless = bootstrap_with(|founding| founding.first.name.clear());
     let large = Authority { certificate: vec![0; MAX_SECRET_BYTES + 1], key: Ciphertext(vec![]) };
-    let (bytes, most) = (MAX_SECRET_BYTES as u64 + 1, MAX_SECRET_BYTES as u64);
-    let too_long = refused(Refused::TooLong { what: "the authority's certificate".to_owned(), bytes, most });
+    let (bytes, max) = (MAX_SECRET_BYTES as u64 + 1, MAX_SECRET_BYTES as u64);
+    let too_long = refused(Refused::TooLong { what: "the authority's certificate".to_owned(), bytes, max });
     let changed = |revision| Applied::ClusterChanged { revision };
     #[rustfmt::skip]
     let steps = [
-        (register(2, "n2"),                      refused(Refused::NotFounded), "nothing comes before the founding"),
-        (open(1),                                refused(Refused::NotFounded), "not even what the ledger would refuse"),
+        (register(2, "n2"),                      refused(Refused::NotBootstrapped), "nothing comes before the founding"),
+        (open(1),                                refused(Refused::NotBootstrapped), "not even what the ledger would refuse"),
         (even,                                   voters("4"),                  "an even number is no better than one less"),
         (nameless,          refused(Refused::invalid("name", "not to be empty", "nothing")), "the first node is a node"),
-        (found(|_| ()),                          Applied::Founded,             "a cluster"),
-        (found(|_| ()),                          Applied::Founded,             "a retry after a lost response"),
-        (other,             refused(Refused::AlreadyFounded { cluster: CLUSTER }), "another cluster's founding"),
+        (bootstrap_with(|_| ()),                          Applied::Bootstrapped,             "a cluster"),
+        (bootstrap_with(|_| ()),                          Applied::Bootstrapped,             "a retry after a lost response"),
+        (other,             refused(Refused::AlreadyBootstrapped { cluster: CLUSTER }), "another cluster's founding"),
         (change(5, Setting::Voters(5)),          conflict("the cluster", 5, 6), "a wrong revision"),
         (change(6, Setting::Voters(5)),          changed(10),                  "the current revision"),
         (change(6, Setting::Voters(3)),          conflict("the cluster", 6, 10), "a stale revision"),
@@ -144,28 +144,28 @@ fn a_cluster_is_founded_once_and_before_all_else() {
 fn a_newer_format_stops_the_node_and_is_not_refused() {
     let too_new = Err(UnsupportedFormat { supported: FORMAT, got: FORMAT + 1 });
     let mut state = State::new(1);
-    assert_eq!(state.apply(2, &found(|founding| founding.format = FORMAT + 1)), too_new);
-    state.apply(3, &found(|_| ())).expect("known");
-    let before = written(&state);
+    assert_eq!(state.apply(2, &bootstrap_with(|founding| founding.format = FORMAT + 1)), too_new);
+    state.apply(3, &bootstrap_with(|_| ())).expect("known");
+    let before = serialized(&state);
     assert_eq!(state.apply(4, &change(3, Setting::Format(FORMAT + 1))), too_new);
-    assert_eq!(written(&state), before);
+    assert_eq!(serialized(&state), before);
 }
 
 #[test]
-fn an_id_is_handed_out_once() {
+fn node_ids_are_never_reused() {
     let registered = |node| Applied::Registered { node };
     let old = |newest, got| refused(Refused::OldIncarnation { node: 3, newest, got });
     let gone = |name: &str| refused(Refused::ForgottenNode { node: 3, name: name.to_owned() });
     #[rustfmt::skip]
     let steps = [
-        (found(|_| ()),         Applied::Founded,  "a cluster"),
+        (bootstrap_with(|_| ()),         Applied::Bootstrapped,  "a cluster"),
         (register(2, "n2"),     registered(3),     "the entry's index is the id"),
         (register(2, "n2"),     registered(3),     "asked twice, the same one"),
         (register(3, "n2"),     registered(5),     "a name is only a label"),
-        (arrive(3, 1, "n2"),    Applied::Arrived,  "its first run"),
-        (arrive(3, 1, "n2"),    Applied::Arrived,  "repeated"),
+        (arrive(3, 1, "n2"),    Applied::StartRecorded,  "its first run"),
+        (arrive(3, 1, "n2"),    Applied::StartRecorded,  "repeated"),
         (arrive(3, 1, "copy"),  old(1, 1),         "a copy of its data folder, elsewhere"),
-        (arrive(3, 4, "moved"), Applied::Arrived,  "runs need not be counted without gaps"),
+        (arrive(3, 4, "moved"), Applied::StartRecorded,  "runs need not be counted without gaps"),
         (arrive(3, 2, "n2"),    old(4, 2),         "an old run that comes late"),
         (arrive(4, 1, "n2"),    refused(Refused::UnknownNode { node: 4 }), "an id that was never handed out"),
         (forget(3),             Applied::Forgotten, "it never comes back"),
@@ -181,8 +181,8 @@ fn an_id_is_handed_out_once() {
 }
 
 #[test]
-fn sessions_are_for_nodes_that_are_known() {
-    let mut state = after(&[found(|_| ()), register(2, "n2")]);
+fn sessions_require_a_registered_node() {
+    let mut state = after(&[bootstrap_with(|_| ()), register(2, "n2")]);
     let mut outcome = |index, proposal: &Proposal| {
         let effect = state.apply(index, proposal).expect("known");
         let Applied::Quota(mut outcomes) = effect.applied else { panic!("{effect:?}") };
@@ -206,8 +206,8 @@ fn sessions_are_for_nodes_that_are_known() {
 }
 
 #[test]
-fn an_entry_has_a_bound_of_commands() {
-    let mut state = after(&[found(|_| ())]);
+fn commands_per_entry_are_limited() {
+    let mut state = after(&[bootstrap_with(|_| ())]);
     let commands = vec![Command::Tick; quota::MAX_COMMANDS + 1];
     let effect = state.apply(3, &Proposal::Quota { at: Timestamp(99), commands }).expect("known");
     let expected = Refused::full("commands in one entry", quota::MAX_COMMANDS);
@@ -216,12 +216,12 @@ fn an_entry_has_a_bound_of_commands() {
 }
 
 #[test]
-fn resources_change_together_or_not_at_all() {
+fn resource_edits_are_atomic() {
     use Expected::{Absent, Any, Revision};
     let edited = |revision| Applied::ResourcesEdited { revision };
     let budget = |name: &str| key(name).to_string();
     let long = "x".repeat(MAX_MANIFEST_BYTES + 1);
-    let (bytes, most) = (long.len() as u64, MAX_MANIFEST_BYTES as u64);
+    let (bytes, max) = (long.len() as u64, MAX_MANIFEST_BYTES as u64);
     let twice = Refused::invalid("edits", "one edit of each resource", format!("two of {}", key("a")));
     #[rustfmt::skip]
     let steps = [
@@ -236,24 +236,26 @@ fn resources_change_together_or_not_at_all() {
         (vec![edit("a", Any, Some("4")), edit("a", Any, None)], refused(twice), "ambiguous edits"),
         (vec![edit("", Any, Some("1"))], refused(Refused::invalid("name", "not to be empty", "nothing")), "no name"),
         (vec![edit("d", Any, Some("1")), edit("e", Any, Some(&long))],
-                      refused(Refused::TooLong { what: budget("e"), bytes, most }), "one is too long: none is written"),
+                      refused(Refused::TooLong { what: budget("e"), bytes, max }), "one is too long: none is written"),
         (vec![edit("d", Any, Some(&long[1..]))],          edited(14), "the longest"),
         (vec![],                                          edited(14), "nothing to do"),
     ];
-    let founded = (found(|_| ()), Applied::Founded, "a cluster");
+    let founded = (bootstrap_with(|_| ()), Applied::Bootstrapped, "a cluster");
     let edits = steps.map(|(edits, expected, why)| (Proposal::Edit(edits), expected, why));
     let state = check(&[vec![founded], edits.to_vec()].concat());
     let names: Vec<_> = state.resources().all().map(|(key, one)| (key.name.as_str(), one.revision)).collect();
     assert_eq!(names, [("a", 8), ("d", 14)]);
-    written(&state);
+    serialized(&state);
 }
 
 /// Returns a state with data of every kind.
 fn full() -> State {
-    let sealed =
-        Edit { manifest: Some(Manifest::Sealed(Ciphertext(vec![9; 99]))), ..edit("s", Expected::Any, None) };
+    let sealed = Edit {
+        manifest: Some(Manifest::Encrypted(Ciphertext(vec![9; 99]))),
+        ..edit("s", Expected::Any, None)
+    };
     after(&[
-        found(|_| ()),
+        bootstrap_with(|_| ()),
         register(2, "n2"),
         register(3, "n3"),
         forget(4),
@@ -267,27 +269,27 @@ fn full() -> State {
 #[test]
 fn a_snapshot_restores_to_the_same_bytes() {
     let state = full();
-    let bytes = written(&state);
+    let bytes = serialized(&state);
     let restored = State::read(bytes.as_slice(), 77).expect("whole");
     assert_eq!(restored.position, b"here");
-    assert_eq!(written(&restored.state), bytes, "whatever the seed");
+    assert_eq!(serialized(&restored.state), bytes, "whatever the seed");
     assert_eq!(restored.state.resources().revision(), 9, "also where the last change took something away");
     assert_eq!(
-        written(&State::read(written(&State::new(1)).as_slice(), 1).expect("whole").state),
-        written(&State::new(2))
+        serialized(&State::read(serialized(&State::new(1)).as_slice(), 1).expect("whole").state),
+        serialized(&State::new(2))
     );
 
     let mut both = [state, restored.state];
-    for (index, proposal) in (10..).zip([register(9, "n9"), forget(3), open(10), found(|_| ())]) {
+    for (index, proposal) in (10..).zip([register(9, "n9"), forget(3), open(10), bootstrap_with(|_| ())]) {
         let effects = both.each_mut().map(|state| state.apply(index, &proposal).expect("known"));
         assert_eq!(effects[0], effects[1], "and goes on as the same");
     }
-    assert_eq!(written(&both[0]), written(&both[1]));
+    assert_eq!(serialized(&both[0]), serialized(&both[1]));
 }
 
 #[test]
-fn a_snapshot_that_was_cut_or_changed_is_refused() {
-    let bytes = written(&full());
+fn truncated_or_corrupt_snapshot_is_rejected() {
+    let bytes = serialized(&full());
     for length in 0..bytes.len() {
         let why = State::read(&bytes[..length], 1).map(|_| ()).expect_err("cut");
         assert!(!why.may_be_intact(), "cut at {length}: {why}");
@@ -300,10 +302,10 @@ fn a_snapshot_that_was_cut_or_changed_is_refused() {
 }
 
 #[test]
-fn a_snapshot_of_a_newer_format_is_refused_by_its_name() {
+fn newer_snapshot_format_is_reported() {
     let mut state = full();
     state.cluster.as_mut().expect("founded").format = FORMAT + 1;
-    let why = State::read(written(&state).as_slice(), 1).map(|_| ()).expect_err("newer");
+    let why = State::read(serialized(&state).as_slice(), 1).map(|_| ()).expect_err("newer");
     assert_eq!(
         why,
         RestoreError::UnsupportedFormat(UnsupportedFormat { supported: FORMAT, got: FORMAT + 1 })

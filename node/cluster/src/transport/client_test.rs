@@ -14,7 +14,7 @@ use super::*;
 use crate::identity::files::{Leaf, OperatorCertificates};
 use crate::identity::{ClusterId, NodeName};
 
-const SOON: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Handlers that return the caller's id, echo streams, and never respond to proposals.
 fn handlers() -> Handlers {
@@ -28,24 +28,24 @@ fn handlers() -> Handlers {
 }
 
 async fn hello(peers: &Peers, target: &Target) -> Result<Bytes, CallError> {
-    peers.call(target, Method::ReadIndex, Bytes::from_static(b"hello"), SOON).await
+    peers.call(target, Method::ReadIndex, Bytes::from_static(b"hello"), TIMEOUT).await
 }
 
 #[tokio::test]
-async fn a_call_is_answered() {
+async fn unary_and_streaming_calls_succeed() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let (peers, one) = (cluster.peers(2), target(1, server.address()));
     assert_eq!(hello(&peers, &one).await.unwrap(), "2");
 
     let messages = stream::iter((0..100_u8).map(|number| Bytes::from(vec![number; 1000])));
-    let answers = peers.stream(&one, Method::Wallet, messages, SOON).await.unwrap();
-    let answers: Vec<_> = answers.map(|answer| answer.unwrap()[0]).collect().await;
-    assert_eq!(answers, (0..100).collect::<Vec<u8>>());
+    let responses = peers.stream(&one, Method::Wallet, messages, TIMEOUT).await.unwrap();
+    let responses: Vec<_> = responses.map(|response| response.unwrap()[0]).collect().await;
+    assert_eq!(responses, (0..100).collect::<Vec<u8>>());
 }
 
 #[tokio::test]
-async fn a_call_says_who_it_is_from_and_for() {
+async fn call_header_is_validated() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let other = ClusterId::random();
@@ -54,11 +54,11 @@ async fn a_call_says_who_it_is_from_and_for() {
     let cases = [
         // certificate  call                        expected
         (2,  Some(call),                            None),
-        (2,  Some(CallHeader { from: 3, ..call }),        Some(Refusal::NotYourName { certificate: 2, claimed: 3 })),
-        (2,  Some(CallHeader { to: 4, ..call }),          Some(Refusal::OtherNode { here: 1, asked: 4 })),
-        (2,  Some(CallHeader { cluster: other, ..call }), Some(Refusal::OtherCluster { here: cluster.id, asked: other })),
+        (2,  Some(CallHeader { from: 3, ..call }),        Some(Refusal::IdentityMismatch { certificate: 2, claimed: 3 })),
+        (2,  Some(CallHeader { to: 4, ..call }),          Some(Refusal::OtherNode { local: 1, requested: 4 })),
+        (2,  Some(CallHeader { cluster: other, ..call }), Some(Refusal::OtherCluster { local: cluster.id, requested: other })),
         (13, Some(CallHeader { from: 13, ..call }),       Some(Refusal::Forgotten { node: 13 })),
-        (2,  None, Some(Refusal::Malformed { why: "missing header `tollgate-call-bin`".to_owned() })),
+        (2,  None, Some(Refusal::Malformed { reason: "missing header `tollgate-call-bin`".to_owned() })),
     ];
     for (certificate, call, expected) in cases {
         let peers = cluster.peers(certificate);
@@ -68,44 +68,45 @@ async fn a_call_says_who_it_is_from_and_for() {
         }
         let mut grpc = peers.grpc(&target(1, server.address()), Method::ReadIndex);
         grpc.ready().await.unwrap();
-        let answer = grpc.unary(request, PathAndQuery::from_static(Method::ReadIndex.path()), RawCodec).await;
-        let refusal = answer.err().map(|status| Refusal::from_status(&status).expect("one of ours"));
+        let response =
+            grpc.unary(request, PathAndQuery::from_static(Method::ReadIndex.path()), RawCodec).await;
+        let refusal = response.err().map(|status| Refusal::from_status(&status).expect("one of ours"));
         assert_eq!(refusal, expected, "certificate of {certificate}, {call:?}");
     }
 }
 
 #[tokio::test]
-async fn what_there_is_not_is_refused() {
+async fn unknown_methods_are_refused() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let (peers, one) = (cluster.peers(2), target(1, server.address()));
-    let unhandled = peers.call(&one, Method::Vote, Bytes::new(), SOON).await.unwrap_err();
+    let unhandled = peers.call(&one, Method::Vote, Bytes::new(), TIMEOUT).await.unwrap_err();
     assert_eq!(unhandled, CallError::Refused(Refusal::NoSuchCall { path: "/tollgate.Raft/Vote".to_owned() }));
     for path in ["/tollgate.Join/Join", "/", "/x/y"] {
         let mut grpc = peers.grpc(&one, Method::ReadIndex);
         grpc.ready().await.unwrap();
-        let answer = grpc
+        let response = grpc
             .unary(peers.build_request(&one, Bytes::new()), PathAndQuery::from_static(path), RawCodec)
             .await;
-        let refusal = CallError::from_status(&answer.unwrap_err());
+        let refusal = CallError::from_status(&response.unwrap_err());
         assert_eq!(refusal, CallError::Refused(Refusal::NoSuchCall { path: path.to_owned() }));
     }
 }
 
 #[tokio::test]
-async fn a_node_with_anothers_certificate_is_not_that_node() {
+async fn claimed_node_id_must_match_the_certificate() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     // Node 2 claims to be node 3, using its own certificate.
     let lying = Credentials { name: NodeName { node: 3, cluster: cluster.id }, ..cluster.credentials(2) };
     let peers = Peers::new(Keys::new(&lying).unwrap());
     let refused = hello(&peers, &target(1, server.address())).await.unwrap_err();
-    assert_eq!(refused, CallError::Refused(Refusal::NotYourName { certificate: 2, claimed: 3 }));
+    assert_eq!(refused, CallError::Refused(Refusal::IdentityMismatch { certificate: 2, claimed: 3 }));
     assert!(refused.is_definite_failure());
 }
 
 #[tokio::test]
-async fn a_node_of_another_cluster_is_told_so_and_both_sides_log_it() {
+async fn cluster_mismatch_is_reported_and_logged_on_both_sides() {
     let (logged, _listening) = LogRecorder::start();
     let (ours, theirs) = (Cluster::new(), Cluster::new());
     let server = ours.serve(1, handlers()).await;
@@ -126,7 +127,7 @@ async fn a_node_of_another_cluster_is_told_so_and_both_sides_log_it() {
 }
 
 #[tokio::test]
-async fn a_forged_certificate_opens_nothing() {
+async fn forged_certificate_is_rejected() {
     let (logged, _listening) = LogRecorder::start();
     let (ours, rogue) = (Cluster::new(), Cluster::new());
     let server = ours.serve(1, handlers()).await;
@@ -139,18 +140,18 @@ async fn a_forged_certificate_opens_nothing() {
         (Leaf { chain: vec![forged], key: pkcs8.into() }, "node 2 of this cluster"),
         (rogue.leaf(2), "of another cluster"),
     ];
-    for (issued, said) in leaves {
+    for (issued, expected_log) in leaves {
         let name = NodeName { node: 2, cluster: ours.id };
         let authority = ours.authority.certificate().clone();
         let keys = Keys::new(&Credentials { name, issued, authority, own: None }).unwrap();
         let refused = hello(&Peers::new(keys), &target(1, server.address())).await.unwrap_err();
         assert!(!matches!(refused, CallError::Refused(_)), "the TLS handshake succeeded: {refused}");
-        until(|| logged.text().contains(said)).await;
+        until(|| logged.text().contains(expected_log)).await;
     }
 }
 
 #[tokio::test]
-async fn a_root_that_two_clusters_trust_does_not_make_them_one() {
+async fn shared_root_does_not_admit_another_cluster() {
     let (logged, _listening) = LogRecorder::start();
     let (ours, theirs) = (Cluster::new(), Cluster::new());
     let own =
@@ -167,7 +168,7 @@ async fn a_root_that_two_clusters_trust_does_not_make_them_one() {
 }
 
 #[tokio::test]
-async fn an_address_that_is_another_nodes_now_is_noticed() {
+async fn reassigned_address_is_detected() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let refused = hello(&cluster.peers(2), &target(5, server.address())).await.unwrap_err();
@@ -175,7 +176,7 @@ async fn an_address_that_is_another_nodes_now_is_noticed() {
 }
 
 #[tokio::test]
-async fn noise_does_no_harm() {
+async fn invalid_handshakes_are_rejected() {
     let (logged, _listening) = LogRecorder::start();
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
@@ -185,16 +186,16 @@ async fn noise_does_no_harm() {
         let mut stream = TcpStream::connect(server.address()).await.unwrap();
         stream.write_all(noise).await.unwrap();
         stream.shutdown().await.unwrap();
-        let mut answer = Vec::new();
-        let _cut = timeout(SOON, stream.read_to_end(&mut answer)).await.expect("it is closed");
-        assert!(answer.len() < 100, "the server sent {} bytes", answer.len());
+        let mut response = Vec::new();
+        let _cut = timeout(TIMEOUT, stream.read_to_end(&mut response)).await.expect("it is closed");
+        assert!(response.len() < 100, "the server sent {} bytes", response.len());
     }
     until(|| logged.text().matches("was rejected").count() == noises.len()).await;
     assert_eq!(hello(&cluster.peers(2), &target(1, server.address())).await.unwrap(), "2");
 }
 
 #[tokio::test]
-async fn a_server_that_does_not_answer_is_given_up() {
+async fn call_to_an_unresponsive_server_times_out() {
     let cluster = Cluster::new();
     let (peers, within) = (cluster.peers(2), Duration::from_millis(300));
     // Accepts connections and never responds.
@@ -214,18 +215,19 @@ async fn a_server_that_does_not_answer_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_silent_partition_ends_a_stream_and_calls_go_again_afterwards() {
+async fn silent_partition_ends_streams_and_calls_recover() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let (frozen, thaw) = watch::channel(false);
     let between = proxy(server.address(), thaw).await;
     let (peers, one) = (cluster.peers(2), target(1, between));
     let messages = stream::once(async { Bytes::from_static(b"x") }).chain(stream::pending());
-    let mut answers = peers.stream(&one, Method::Wallet, messages, SOON).await.unwrap();
-    assert_eq!(answers.next().await.unwrap().unwrap(), "x");
+    let mut responses = peers.stream(&one, Method::Wallet, messages, TIMEOUT).await.unwrap();
+    assert_eq!(responses.next().await.unwrap().unwrap(), "x");
 
     frozen.send_replace(true);
-    let ended = timeout(PING_INTERVAL + PING_TIMEOUT + SOON, answers.next()).await.expect("pings notice it");
+    let ended =
+        timeout(PING_INTERVAL + PING_TIMEOUT + TIMEOUT, responses.next()).await.expect("pings notice it");
     assert!(!ended.unwrap().unwrap_err().is_definite_failure());
     frozen.send_replace(false);
     assert_eq!(hello(&peers, &one).await.unwrap(), "2");
@@ -252,13 +254,13 @@ async fn proxy(to: std::net::SocketAddr, frozen: watch::Receiver<bool>) -> std::
 }
 
 #[tokio::test]
-async fn what_is_too_large_is_not_sent() {
+async fn oversized_requests_are_rejected() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let (peers, one) = (cluster.peers(2), target(1, server.address()));
-    let (most, message) = (Method::ReadIndex.max_request_bytes(), Bytes::from(vec![0; 5000]));
-    let error = peers.call(&one, Method::ReadIndex, message.clone(), SOON).await.unwrap_err();
-    assert_eq!(error, CallError::TooLarge { bytes: 5000, max: most });
+    let (limit, message) = (Method::ReadIndex.max_request_bytes(), Bytes::from(vec![0; 5000]));
+    let error = peers.call(&one, Method::ReadIndex, message.clone(), TIMEOUT).await.unwrap_err();
+    assert_eq!(error, CallError::TooLarge { bytes: 5000, max: limit });
     // The server also enforces the limit, for senders that ignore it.
     let mut grpc = Grpc::new(peers.channel(&one));
     grpc.ready().await.unwrap();
@@ -305,13 +307,13 @@ async fn certificates_are_replaced_without_a_restart() {
 }
 
 #[tokio::test]
-async fn a_server_that_stops_cuts_its_connections() {
+async fn stopping_a_server_closes_its_connections() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let (peers, one) = (cluster.peers(2), target(1, server.address()));
-    let mut answers = peers.stream(&one, Method::Wallet, stream::pending(), SOON).await.unwrap();
+    let mut responses = peers.stream(&one, Method::Wallet, stream::pending(), TIMEOUT).await.unwrap();
     server.stop().await;
-    let cut = timeout(SOON, answers.next()).await.expect("at once").unwrap();
+    let cut = timeout(TIMEOUT, responses.next()).await.expect("at once").unwrap();
     assert!(cut.is_err());
     assert!(matches!(
         hello(&peers, &one).await.unwrap_err(),
@@ -321,7 +323,7 @@ async fn a_server_that_stops_cuts_its_connections() {
 
 /// Polls until a condition holds.
 async fn until(happened: impl Fn() -> bool) {
-    let waited = timeout(SOON, async {
+    let waited = timeout(TIMEOUT, async {
         while !happened() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

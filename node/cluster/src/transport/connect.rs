@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_is_gone_is_dialled_seldom() {
+    fn connection_attempts_to_a_missing_node_are_throttled() {
         let (start, mut attempts) = (Instant::now(), Attempts::default());
         for (second, is_missing, is_tried, why) in [
             (0, true, true, "the first"),

@@ -145,7 +145,7 @@ pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
             });
             let responses = ReaderStream::with_capacity(reader, MAX_CHUNK_BYTES).map(move |read| {
                 let _held_by_stream = &permit;
-                read.map_err(|error| Refusal::OutcomeUnknown { why: error.to_string() })
+                read.map_err(|error| Refusal::OutcomeUnknown { reason: error.to_string() })
             });
             Ok(responses.boxed())
         }

@@ -30,44 +30,44 @@ async fn member(cluster: &Cluster, node: u64, others: &[(u64, SocketAddr)]) -> S
 }
 
 /// A listener that accepts connections and never responds, like a node behind a partition.
-async fn silence() -> (TcpListener, SocketAddr) {
+async fn silent_listener() -> (TcpListener, SocketAddr) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     (listener, address)
 }
 
-async fn ask(peers: &Peers, whom: &Target) -> Result<Bytes, CallError> {
-    peers.call(whom, Method::ReadIndex, Bytes::new(), SOON).await
+async fn call(peers: &Peers, destination: &Target) -> Result<Bytes, CallError> {
+    peers.call(destination, Method::ReadIndex, Bytes::new(), SOON).await
 }
 
 #[tokio::test]
-async fn a_node_that_only_others_reach_is_reached_through_them() {
+async fn unreachable_node_is_reached_through_another_member() {
     let cluster = Cluster::new();
     let leader = cluster.serve(1, hello()).await;
     let between = member(&cluster, 2, &[(1, leader.address())]).await;
     let lost = member(&cluster, 3, &[]).await;
-    let (_cut, nowhere) = silence().await;
+    let (_cut, nowhere) = silent_listener().await;
     let peers = cluster.peers(4);
     let seen = [(1, nowhere), (2, between.address()), (3, lost.address())];
     peers.set_addresses(seen.iter().map(|(node, address)| (*node, address.to_string())).collect());
     let one = target(1, nowhere);
     // The leader itself responds, and sees the original caller.
-    assert_eq!(ask(&peers, &one).await.unwrap(), "4");
+    assert_eq!(call(&peers, &one).await.unwrap(), "4");
 
     let large = |number: u8| Bytes::from(vec![number; 3 * MAX_CHUNK_BYTES + 1]);
-    let answers = peers.stream(&one, Method::Wallet, stream::iter((0..50).map(large)), SOON).await.unwrap();
-    let answers: Vec<_> = answers.map(|answer| answer.unwrap()).collect().await;
-    assert!(answers == (0..50).map(large).collect::<Vec<_>>(), "all of it, in its order");
+    let responses = peers.stream(&one, Method::Wallet, stream::iter((0..50).map(large)), SOON).await.unwrap();
+    let responses: Vec<_> = responses.map(|response| response.unwrap()).collect().await;
+    assert!(responses == (0..50).map(large).collect::<Vec<_>>(), "all of it, in its order");
 
     // When the intermediate member stops, its detours close and no call hangs.
     between.stop().await;
-    assert!(ask(&peers, &one).await.is_err());
+    assert!(call(&peers, &one).await.is_err());
 }
 
 #[tokio::test]
-async fn nobody_is_led_further_than_to_a_member() {
+async fn detours_lead_only_to_members() {
     let cluster = Cluster::new();
-    let (_stranger, elsewhere) = silence().await;
+    let (_stranger, elsewhere) = silent_listener().await;
     let between = member(&cluster, 2, &[]).await;
     let peers = cluster.peers(4);
     for (first, why) in [
@@ -83,18 +83,18 @@ async fn nobody_is_led_further_than_to_a_member() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_gone_is_not_looked_for_at_every_call() {
+async fn failed_detour_is_not_retried_on_every_call() {
     let cluster = Cluster::new();
-    let (gone, nowhere) = silence().await;
+    let (gone, nowhere) = silent_listener().await;
     drop(gone);
     let between = member(&cluster, 2, &[(1, nowhere)]).await;
     let peers = cluster.peers(4);
     peers.set_addresses([(1, nowhere.to_string()), (2, between.address().to_string())].into());
     for _ in 0..20 {
-        assert!(matches!(ask(&peers, &target(1, nowhere)).await, Err(CallError::Unreachable { .. })));
+        assert!(matches!(call(&peers, &target(1, nowhere)).await, Err(CallError::Unreachable { .. })));
     }
     let detours = peers.detours().expect("it may ask others");
-    let asked = detours.failed_at().get(&1).copied().expect("it asked");
-    assert!(ask(&peers, &target(1, nowhere)).await.is_err());
-    assert_eq!(detours.failed_at().get(&1), Some(&asked), "once");
+    let failed_at = detours.failed_at().get(&1).copied().expect("it asked");
+    assert!(call(&peers, &target(1, nowhere)).await.is_err());
+    assert_eq!(detours.failed_at().get(&1), Some(&failed_at), "once");
 }

@@ -92,15 +92,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_header_is_read_as_it_was_written() {
+    fn header_round_trips() {
         let call = CallHeader { cluster: ClusterId::random(), from: 3, to: u64::MAX };
         let mut headers = MetadataMap::new();
         assert!(matches!(CallHeader::read(&headers), Err(Refusal::Malformed { .. })));
         call.write(&mut headers);
         assert_eq!(CallHeader::read(&headers), Ok(call));
-        let whole = headers.get_bin(HEADER).unwrap().to_bytes().unwrap();
-        for length in 0..whole.len() {
-            headers.insert_bin(HEADER, MetadataValue::from_bytes(&whole[..length]));
+        let encoded = headers.get_bin(HEADER).unwrap().to_bytes().unwrap();
+        for length in 0..encoded.len() {
+            headers.insert_bin(HEADER, MetadataValue::from_bytes(&encoded[..length]));
             assert!(matches!(CallHeader::read(&headers), Err(Refusal::Malformed { .. })), "{length} bytes");
         }
         headers.insert_bin(HEADER, MetadataValue::from_bytes(&[2, 0, 0]));
@@ -108,14 +108,14 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_read_as_it_was_written() {
+    fn message_round_trips() {
         let message = (7_u64, "seven".to_owned());
-        let whole = pack(&message);
-        assert_eq!(unpack::<(u64, String)>(&whole), Ok(message));
-        for length in 0..whole.len() {
-            assert!(unpack::<(u64, String)>(&whole[..length]).is_err(), "{length} bytes");
+        let encoded = pack(&message);
+        assert_eq!(unpack::<(u64, String)>(&encoded), Ok(message));
+        for length in 0..encoded.len() {
+            assert!(unpack::<(u64, String)>(&encoded[..length]).is_err(), "{length} bytes");
         }
-        assert!(matches!(unpack::<u64>(&whole), Err(Refusal::Malformed { .. })), "bytes are left over");
+        assert!(matches!(unpack::<u64>(&encoded), Err(Refusal::Malformed { .. })), "bytes are left over");
         assert_eq!(unpack::<u64>(&[5, 0]), Err(Refusal::Version { known: 1, got: 5 }));
     }
 }

@@ -50,7 +50,7 @@ pub async fn join(
     member: Member,
 ) -> Result<Admitted, JoinError> {
     let message = JoinRequest {
-        pass: token.secret.clone(),
+        join_secret: token.secret.clone(),
         request: joining_node.request,
         public_key: joining_node.public_key().to_vec(),
         member,
@@ -66,7 +66,7 @@ pub async fn join(
                     .accept(token, admission)
                     .map_err(|reason| JoinError::InvalidResponse { reason });
             }
-            Err(AttemptError::Call(CallError::Refused(Refusal::Barred(reason)))) => {
+            Err(AttemptError::Call(CallError::Refused(Refusal::TokenRejected(reason)))) => {
                 return Err(JoinError::Forbidden { address: address.clone(), reason: reason.to_string() });
             }
             Err(AttemptError::WrongCluster(reason)) => {

@@ -69,7 +69,7 @@ pub struct Applicant {
 /// The request of the join RPC.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct JoinRequest {
-    pub(super) pass: JoinSecret,
+    pub(super) join_secret: JoinSecret,
     pub(super) request: [u8; 16],
     pub(super) public_key: Vec<u8>,
     pub(super) member: Member,
@@ -115,7 +115,7 @@ impl UnaryService<Bytes> for JoinService {
             let admitted = timeout(JOIN_TIMEOUT, service.admit(request.get_ref())).await;
             let admitted = admitted.unwrap_or_else(|_| {
                 Err(Refusal::OutcomeUnknown {
-                    why: format!("no node id was assigned within {JOIN_TIMEOUT:?}"),
+                    reason: format!("no node id was assigned within {JOIN_TIMEOUT:?}"),
                 })
             });
             match &admitted {
@@ -129,11 +129,11 @@ impl UnaryService<Bytes> for JoinService {
 
 impl JoinService {
     async fn admit(&self, message: &[u8]) -> Result<JoinGrant, Refusal> {
-        let JoinRequest { pass, request, public_key, member } = unpack(message)?;
+        let JoinRequest { join_secret, request, public_key, member } = unpack(message)?;
         let cluster = self.keys.current().name.cluster;
         let hooks = self.hooks.as_ref().ok_or_else(|| Refusal::failed("this node does not accept joins"))?;
         let JoinCredentials { token, authority, secret } = (hooks.credentials)()?;
-        token.verify(&pass, cluster, SystemTime::now()).map_err(Refusal::Barred)?;
+        token.verify(&join_secret, cluster, SystemTime::now()).map_err(Refusal::TokenRejected)?;
         let node = (hooks.register)(Applicant { request, member }).await?;
         let certificate =
             authority.issue(node, &public_key, SystemTime::now()).map_err(Refusal::malformed)?.to_vec();

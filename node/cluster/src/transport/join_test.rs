@@ -20,7 +20,7 @@ use crate::identity::secret::ClusterSecret;
 use crate::identity::token::TokenHash;
 
 /// A cluster that accepts joins.
-struct Open {
+struct JoinableCluster {
     cluster: Cluster,
     secret: ClusterSecret,
     token: Arc<Mutex<TokenHash>>,
@@ -28,7 +28,7 @@ struct Open {
     server: Server,
 }
 
-impl Open {
+impl JoinableCluster {
     async fn with(expires: Option<SystemTime>) -> (Self, JoinToken) {
         let cluster = Cluster::new();
         let token = JoinToken::new(cluster.id, cluster.authority.fingerprint(), expires);
@@ -39,7 +39,7 @@ impl Open {
             authority: Arc::clone(&cluster.authority),
             secret: secret.clone(),
         };
-        let reception = JoinHooks {
+        let hooks = JoinHooks {
             credentials: {
                 let hash = Arc::clone(&hash);
                 Arc::new(move || Ok(JoinCredentials { token: *hash.lock().unwrap(), ..credentials.clone() }))
@@ -58,7 +58,7 @@ impl Open {
         handlers.unary(Method::ReadIndex, async |Caller { node }: Caller, _: Bytes| {
             Ok(Bytes::from(format!("{node}")))
         });
-        let server = serve(cluster.keys(1), handlers, Some(reception)).await;
+        let server = serve(cluster.keys(1), handlers, Some(hooks)).await;
         (Self { cluster, secret, token: hash, registered, server }, token)
     }
 
@@ -78,8 +78,8 @@ fn empty() -> (tempfile::TempDir, Folder) {
 }
 
 #[tokio::test]
-async fn who_has_the_token_becomes_a_node() {
-    let (open, token) = Open::with(None).await;
+async fn valid_token_admits_a_node() {
+    let (open, token) = JoinableCluster::with(None).await;
     let (_data, folder) = empty();
     let newcomer = JoiningNode::load_or_create(&folder).unwrap();
     let admitted = join(&open.addresses(), &token, newcomer, member()).await.unwrap();
@@ -90,21 +90,21 @@ async fn who_has_the_token_becomes_a_node() {
     assert_eq!(again.name(), admitted.name());
     assert_eq!(open.registered.lock().unwrap().len(), 1);
 
-    let home = NodeIdentity::joined(folder, admitted, SystemTime::now()).unwrap();
-    assert_eq!((home.name().node, home.secret()), (10, &open.secret));
-    let peers = Peers::new(Keys::new(&Credentials::from_identity(&home)).unwrap());
-    let answer = peers
+    let identity = NodeIdentity::joined(folder, admitted, SystemTime::now()).unwrap();
+    assert_eq!((identity.name().node, identity.secret()), (10, &open.secret));
+    let peers = Peers::new(Keys::new(&Credentials::from_identity(&identity)).unwrap());
+    let response = peers
         .call(&target(1, open.server.address()), Method::ReadIndex, Bytes::new(), Duration::from_secs(10))
         .await;
-    assert_eq!(answer.unwrap(), "10");
+    assert_eq!(response.unwrap(), "10");
 }
 
 #[tokio::test]
-async fn who_has_not_is_refused_with_a_reason() {
-    let (open, token) = Open::with(None).await;
+async fn invalid_token_is_refused_with_a_reason() {
+    let (open, token) = JoinableCluster::with(None).await;
     let yesterday = SystemTime::now() - Duration::from_hours(24);
-    let (past, expired) = Open::with(Some(yesterday)).await;
-    let (other, foreign) = Open::with(None).await;
+    let (past, expired) = JoinableCluster::with(Some(yesterday)).await;
+    let (other, foreign) = JoinableCluster::with(None).await;
     let guessed = JoinToken::new(token.cluster, token.fingerprint, None);
     let misled = JoinToken { fingerprint: foreign.fingerprint, ..token.clone() };
     let another = format!("another cluster, {}", open.cluster.id);
@@ -117,19 +117,19 @@ async fn who_has_not_is_refused_with_a_reason() {
         (&open, &misled,   "the peer claims to be node 1"), // an authority that the token does not name
         (&other, &token,   "another cluster"),            // another cluster at that address
     ];
-    for (whom, token, expected) in cases {
+    for (seed, token, expected) in cases {
         let (_data, folder) = empty();
-        let error = join(&whom.addresses(), token, JoiningNode::load_or_create(&folder).unwrap(), member())
+        let error = join(&seed.addresses(), token, JoiningNode::load_or_create(&folder).unwrap(), member())
             .await
             .unwrap_err();
         assert!(error.to_string().contains(expected), "expected `{expected}`: {error}");
-        assert!(whom.registered.lock().unwrap().is_empty(), "an id was given to {error}");
+        assert!(seed.registered.lock().unwrap().is_empty(), "an id was given to {error}");
     }
 }
 
 #[tokio::test]
-async fn a_replaced_token_opens_nothing() {
-    let (open, old) = Open::with(None).await;
+async fn replaced_token_is_rejected() {
+    let (open, old) = JoinableCluster::with(None).await;
     let new = JoinToken::new(old.cluster, old.fingerprint, None);
     *open.token.lock().unwrap() = new.hash();
     for (token, let_in) in [(&old, false), (&new, true)] {
@@ -141,8 +141,8 @@ async fn a_replaced_token_opens_nothing() {
 }
 
 #[tokio::test]
-async fn the_next_address_is_asked_when_one_does_not_answer() {
-    let (open, token) = Open::with(None).await;
+async fn join_tries_the_next_address_on_failure() {
+    let (open, token) = JoinableCluster::with(None).await;
     let gone: SocketAddr = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let plain = Cluster::new().serve(1, Handlers::default()).await;
     let addresses = [gone.to_string(), plain.address().to_string()];
@@ -155,8 +155,8 @@ async fn the_next_address_is_asked_when_one_does_not_answer() {
 }
 
 #[tokio::test]
-async fn a_newcomer_can_do_nothing_but_join() {
-    let (open, token) = Open::with(None).await;
+async fn joining_node_can_call_only_join() {
+    let (open, token) = JoinableCluster::with(None).await;
     let stream = connect(&open.addresses()[0], join_server_name(token.cluster), Arc::new(config(&token)))
         .await
         .unwrap();
@@ -190,8 +190,8 @@ async fn a_newcomer_can_do_nothing_but_join() {
 }
 
 #[tokio::test]
-async fn who_takes_connections_and_says_nothing_is_passed_over() {
-    let (open, token) = Open::with(None).await;
+async fn unresponsive_seed_is_skipped() {
+    let (open, token) = JoinableCluster::with(None).await;
     // Another joining node: its port is bound, but not served yet.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut addresses = vec![silent.local_addr().unwrap().to_string()];
@@ -205,10 +205,11 @@ async fn who_takes_connections_and_says_nothing_is_passed_over() {
 }
 
 #[tokio::test]
-async fn every_address_is_asked_once_but_ones_own() {
+async fn seeds_are_deduplicated_and_exclude_the_own_address() {
     let names = ["127.0.0.1:7", "localhost:7", "127.0.0.1:8", "no-such-name.invalid:7"].map(str::to_owned);
     let found = resolve_all(&names, "127.0.0.1:8").await;
-    let four: Vec<&str> = found.iter().map(String::as_str).filter(|place| !place.starts_with('[')).collect();
+    let four: Vec<&str> =
+        found.iter().map(String::as_str).filter(|address| !address.starts_with('[')).collect();
     // A name that does not resolve is kept, so that the connection attempt reports the error.
     assert_eq!(four, ["127.0.0.1:7", "no-such-name.invalid:7"]);
 }

@@ -98,13 +98,13 @@ impl PeerService {
         let call = CallHeader::read(&MetadataMap::from_headers(request.headers().clone()))?;
         let local_name = self.keys.current().name;
         if call.cluster != local_name.cluster {
-            return Err(Refusal::OtherCluster { here: local_name.cluster, asked: call.cluster });
+            return Err(Refusal::OtherCluster { local: local_name.cluster, requested: call.cluster });
         }
         if call.from != name.node {
-            return Err(Refusal::NotYourName { certificate: name.node, claimed: call.from });
+            return Err(Refusal::IdentityMismatch { certificate: name.node, claimed: call.from });
         }
         if call.to != local_name.node {
-            return Err(Refusal::OtherNode { here: local_name.node, asked: call.to });
+            return Err(Refusal::OtherNode { local: local_name.node, requested: call.to });
         }
         if !(self.is_member)(call.from) {
             return Err(Refusal::Forgotten { node: call.from });
@@ -136,7 +136,8 @@ impl UnaryService<Bytes> for Unary {
                 Ok(Ok(response)) => Ok(Response::new(response)),
                 Ok(Err(refusal)) => Err(refusal.status()),
                 Err(_elapsed) => {
-                    Err(Refusal::OutcomeUnknown { why: format!("no response within {deadline:?}") }.status())
+                    Err(Refusal::OutcomeUnknown { reason: format!("no response within {deadline:?}") }
+                        .status())
                 }
             }
         })
@@ -172,15 +173,15 @@ fn request_stream(messages: Streaming<Bytes>, idle_timeout: Option<Duration>) ->
             Some(limit) => match timeout(limit, messages.message()).await {
                 Ok(next) => next,
                 Err(_elapsed) => {
-                    let why = format!("the stream was idle for {limit:?}");
-                    return Some((Err(Refusal::OutcomeUnknown { why }), None));
+                    let reason = format!("the stream was idle for {limit:?}");
+                    return Some((Err(Refusal::OutcomeUnknown { reason }), None));
                 }
             },
             None => messages.message().await,
         };
         match next.transpose()? {
             Ok(message) => Some((Ok(message), Some(messages))),
-            Err(status) => Some((Err(Refusal::OutcomeUnknown { why: status.to_string() }), None)),
+            Err(status) => Some((Err(Refusal::OutcomeUnknown { reason: status.to_string() }), None)),
         }
     }))
 }

@@ -14,24 +14,24 @@ use crate::state::nodes::Member;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The call is addressed to another cluster.
-    #[error("this is a node of cluster {here}, but the call is for cluster {asked}")]
+    #[error("this is a node of cluster {local}, but the call is for cluster {requested}")]
     OtherCluster {
         /// This node's cluster.
-        here: ClusterId,
+        local: ClusterId,
         /// The cluster in the call header.
-        asked: ClusterId,
+        requested: ClusterId,
     },
     /// The call is addressed to another node, which probably had this address before.
-    #[error("this is node {here}, but the call is for node {asked}")]
+    #[error("this is node {local}, but the call is for node {requested}")]
     OtherNode {
         /// This node's id.
-        here: u64,
+        local: u64,
         /// The recipient in the call header.
-        asked: u64,
+        requested: u64,
     },
     /// The sender in the call does not match the caller's certificate.
     #[error("the call claims to be from node {claimed}, but the certificate names node {certificate}")]
-    NotYourName {
+    IdentityMismatch {
         /// The node id in the certificate.
         certificate: u64,
         /// The sender in the call.
@@ -45,7 +45,7 @@ pub enum Refusal {
     },
     /// The join token was rejected.
     #[error("{0}")]
-    Barred(TokenRejection),
+    TokenRejected(TokenRejection),
     /// The protocol version is not supported.
     #[error("unsupported cluster protocol version {got}; this node supports version {known}")]
     Version {
@@ -61,10 +61,10 @@ pub enum Refusal {
         path: String,
     },
     /// The message cannot be decoded.
-    #[error("malformed message: {why}")]
+    #[error("malformed message: {reason}")]
     Malformed {
         /// What was expected and what was received.
-        why: String,
+        reason: String,
     },
     /// The call requires the leader, and this node is not the leader.
     #[error("not the leader{}", leader_hint(.leader.as_ref()))]
@@ -73,10 +73,10 @@ pub enum Refusal {
         leader: Option<Leader>,
     },
     /// A quorum of the voters did not respond.
-    #[error("no quorum: {why}")]
+    #[error("no quorum: {reason}")]
     NoQuorum {
         /// The error from Raft, which lists the voters that responded.
-        why: String,
+        reason: String,
     },
     /// The node is overloaded or not ready, and did not start the call.
     #[error("busy: {what}")]
@@ -85,16 +85,16 @@ pub enum Refusal {
         what: String,
     },
     /// The call timed out or was interrupted. It may have taken effect.
-    #[error("the outcome is unknown: {why}")]
+    #[error("the outcome is unknown: {reason}")]
     OutcomeUnknown {
         /// The underlying error.
-        why: String,
+        reason: String,
     },
     /// The call failed and had no effect.
-    #[error("{why}")]
+    #[error("{reason}")]
     Failed {
         /// The underlying error.
-        why: String,
+        reason: String,
     },
 }
 
@@ -108,12 +108,12 @@ pub struct Leader {
 }
 
 impl Refusal {
-    pub(crate) fn malformed(why: impl fmt::Display) -> Self {
-        Self::Malformed { why: why.to_string() }
+    pub(crate) fn malformed(reason: impl fmt::Display) -> Self {
+        Self::Malformed { reason: reason.to_string() }
     }
 
-    pub(crate) fn failed(why: impl fmt::Display) -> Self {
-        Self::Failed { why: why.to_string() }
+    pub(crate) fn failed(reason: impl fmt::Display) -> Self {
+        Self::Failed { reason: reason.to_string() }
     }
 
     /// Converts to a gRPC status, with the encoded refusal in the details.
@@ -129,9 +129,9 @@ impl Refusal {
     fn code(&self) -> Code {
         match self {
             Self::OtherCluster { .. }
-            | Self::NotYourName { .. }
+            | Self::IdentityMismatch { .. }
             | Self::Forgotten { .. }
-            | Self::Barred(_) => Code::PermissionDenied,
+            | Self::TokenRejected(_) => Code::PermissionDenied,
             Self::OtherNode { .. } | Self::NotLeader { .. } => Code::FailedPrecondition,
             Self::Version { .. } | Self::NoSuchCall { .. } => Code::Unimplemented,
             Self::Malformed { .. } => Code::InvalidArgument,

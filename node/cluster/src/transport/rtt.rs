@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_longer_line_is_believed_once_it_stays() {
+    fn higher_rtt_is_accepted_only_if_it_persists() {
         let distances = RoundTripTimes::default();
         for (node, rtt, farthest, why) in [
             (1, Some(2), 2, "the first"),

@@ -39,7 +39,7 @@ fn write(folder: &Path, name: NodeName, node: u64) -> CertificateFiles {
 }
 
 #[test]
-fn files_must_be_this_nodes() {
+fn certificate_files_must_be_valid_for_this_node() {
     let folder = tempfile::tempdir().unwrap();
     let name = Cluster::new().credentials(7).name;
     let files = write(folder.path(), name, 7);
@@ -49,19 +49,19 @@ fn files_must_be_this_nodes() {
     let error = files.read(NodeName { node: 8, ..name }).unwrap_err();
     assert!(error.to_string().contains("expected a certificate for node-8."), "{error}");
     for file in [&files.certificate, &files.key, &files.roots] {
-        let whole = fs::read(file).unwrap();
-        for content in [&b""[..], b"no PEM", &whole[..100]] {
+        let original = fs::read(file).unwrap();
+        for content in [&b""[..], b"no PEM", &original[..100]] {
             fs::write(file, content).unwrap();
             assert_eq!(files.read(name).unwrap_err().path, *file);
         }
         fs::remove_file(file).unwrap();
         assert_eq!(files.read(name).unwrap_err().path, *file);
-        fs::write(file, whole).unwrap();
+        fs::write(file, original).unwrap();
     }
 }
 
 #[tokio::test]
-async fn files_are_followed_and_bad_ones_change_nothing() {
+async fn certificate_files_are_reloaded_unless_invalid() {
     let (logged, _listening) = LogRecorder::start();
     let folder = tempfile::tempdir().unwrap();
     let credentials = Cluster::new().credentials(7);
@@ -70,20 +70,20 @@ async fn files_are_followed_and_bad_ones_change_nothing() {
     let keys = Keys::new(&credentials).unwrap();
     let mut changes = keys.0.subscribe();
     let every = Duration::from_millis(5);
-    let following = tokio::spawn(reload_certificates(files.clone(), credentials, keys.clone(), every));
+    let reloader = tokio::spawn(reload_certificates(files.clone(), credentials, keys.clone(), every));
     let soon = Duration::from_secs(10);
     tokio::time::timeout(soon, changes.changed()).await.unwrap().unwrap();
 
     fs::write(&files.key, "no key").unwrap();
-    let complained = async {
+    let error_logged = async {
         while !logged.text().contains("tls.key") {
             tokio::time::sleep(every).await;
         }
     };
-    tokio::time::timeout(soon, complained).await.unwrap();
+    tokio::time::timeout(soon, error_logged).await.unwrap();
     assert!(!changes.has_changed().unwrap(), "invalid files were applied");
 
     write(folder.path(), name, 7);
     tokio::time::timeout(soon, changes.changed()).await.unwrap().unwrap();
-    following.abort();
+    reloader.abort();
 }

@@ -11,63 +11,67 @@ use super::*;
 
 const SOON: Duration = Duration::from_secs(10);
 
-fn up(sequence: u64) -> WalletMessage {
+fn wallet_message(sequence: u64) -> WalletMessage {
     WalletMessage { group: 3, batch: Batch { session: SessionId(7), sequence, ..Batch::default() } }
 }
 
-fn answer(up: &WalletMessage) -> LeaderMessage {
+fn response_to(up: &WalletMessage) -> LeaderMessage {
     let WalletMessage { group, batch: Batch { session, sequence, .. } } = up;
-    let answer = BatchResponse {
+    let response = BatchResponse {
         session: *session,
         sequence: *sequence,
         at: Timestamp(5),
         verdict: BatchVerdict::Applied,
         items: Vec::new(),
     };
-    LeaderMessage::Response { group: *group, response: answer }
+    LeaderMessage::Response { group: *group, response: response }
 }
 
-fn nudge() -> LeaderMessage {
+fn notification() -> LeaderMessage {
     let lease = LeaseId { slot: 1, generation: 2 };
     LeaderMessage::Notification {
         group: 3,
-        notification: LeaseNotification { session: SessionId(7), lease, why: NotificationReason::Recalled },
+        notification: LeaseNotification {
+            session: SessionId(7),
+            lease,
+            reason: NotificationReason::Recalled,
+        },
     }
 }
 
 #[tokio::test]
-async fn what_is_said_is_heard() {
+async fn wallet_stream_delivers_both_directions() {
     let cluster = Cluster::new();
     let mut handlers = Handlers::default();
     // Sends a response and a notification for each batch.
     serve(&mut handlers, async |caller: Caller, ups: Messages<WalletMessage>| {
         assert_eq!(caller.node, 2);
-        let downs = ups.flat_map(|up| stream::iter([up.map(|up| answer(&up)), Ok(nudge())]));
+        let downs = ups.flat_map(|up| stream::iter([up.map(|up| response_to(&up)), Ok(notification())]));
         Ok(Box::pin(downs) as Messages<LeaderMessage>)
     });
     let server = cluster.serve(1, handlers).await;
-    let (said, ups) = tokio::sync::mpsc::unbounded_channel();
+    let (sender, ups) = tokio::sync::mpsc::unbounded_channel();
     let ups = stream::unfold(ups, |mut ups| async { Some((ups.recv().await?, ups)) });
     let leader = target(1, server.address());
     let mut downs = open(&cluster.peers(2), &leader, ups, SOON).await.unwrap();
     for sequence in 1..10 {
-        said.send(up(sequence)).unwrap();
-        assert_eq!(downs.next().await.unwrap().unwrap(), answer(&up(sequence)));
-        assert_eq!(downs.next().await.unwrap().unwrap(), nudge());
+        sender.send(wallet_message(sequence)).unwrap();
+        assert_eq!(downs.next().await.unwrap().unwrap(), response_to(&wallet_message(sequence)));
+        assert_eq!(downs.next().await.unwrap().unwrap(), notification());
     }
-    drop(said);
+    drop(sender);
     assert!(downs.next().await.is_none(), "the stream ends with its input");
 }
 
 #[tokio::test]
-async fn who_does_not_lead_says_so() {
+async fn non_leader_refuses_the_stream() {
     let cluster = Cluster::new();
     let mut handlers = Handlers::default();
     let refusal = Refusal::NotLeader { leader: None };
-    let said = refusal.clone();
+    let returned = refusal.clone();
     serve(&mut handlers, move |_: Caller, _: Messages<WalletMessage>| {
-        let said = said.clone();
-        async move { Err(said) }
+        let returned = returned.clone();
+        async move { Err(returned) }
     });
     let server = cluster.serve(1, handlers).await;
     let opened = open(&cluster.peers(2), &target(1, server.address()), stream::pending(), SOON).await;
@@ -75,8 +79,8 @@ async fn who_does_not_lead_says_so() {
 }
 
 #[test]
-fn what_is_no_batch_is_refused() {
-    let batch = encode_wallet_message(&up(1)).unwrap();
+fn malformed_batches_are_rejected() {
+    let batch = encode_wallet_message(&wallet_message(1)).unwrap();
     let command = |command: &Command| encode_frame(BATCH_TAG, 0, &encode_command(command).unwrap());
     let two = Command::Batches(vec![Batch::default(), Batch::default()]);
     #[rustfmt::skip]
@@ -85,7 +89,7 @@ fn what_is_no_batch_is_refused() {
         (Bytes::new(),                               "got 0 bytes"),
         (batch.slice(..4),                           "got 4 bytes"),
         (batch.slice(..batch.len() - 1),             "cannot decode command version"),
-        (encode_leader_message(&nudge()).unwrap(),              "got type 0x4e"),
+        (encode_leader_message(&notification()).unwrap(),              "got type 0x4e"),
         (command(&Command::Tick),                    "expected a batch, got another"),
         (command(&two),                              "expected one batch, got 2"),
     ];

@@ -231,7 +231,7 @@ impl Driver {
             Some(LeaderMessage::Notification { group: _, notification })
                 if notification.session == self.session =>
             {
-                if notification.why == NudgeReason::Recalled {
+                if notification.reason == NudgeReason::Recalled {
                     counter!(metric_names::RECALLED).increment(1);
                 }
                 self.shared.wallet.notify(&notification, clock::now());

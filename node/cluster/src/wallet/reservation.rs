@@ -198,7 +198,7 @@ impl Shared {
         let appended = {
             let mut file = self.journal.lock();
             let parts = ended.spending.parts().map(|part| Noted {
-                place: funding_source(part.lease, part.part, &ended.allotments),
+                source: funding_source(part.lease, part.part, &ended.allotments),
                 spent: Notes { leased: part.paid.leased, overrun: part.paid.overrun },
             });
             let parts: SmallVec<[Noted; INLINE_BUDGETS]> = parts.collect();
@@ -222,7 +222,7 @@ impl Shared {
 
 fn to_journal_part(held: &ReservedPart, allotments: &[Arc<Allotment>]) -> Noted {
     Noted {
-        place: funding_source(held.lease, held.part, allotments),
+        source: funding_source(held.lease, held.part, allotments),
         spent: Notes { leased: held.leased, overrun: held.allowance },
     }
 }

@@ -19,7 +19,7 @@ const DISK_BYTES: u64 = 24 << 20;
 const BALLAST_BYTES: usize = 4 << 20;
 
 #[test]
-fn files_that_may_not_grow_end_the_log_and_lose_nothing() {
+fn file_size_limit_fails_the_log_without_data_loss() {
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("log");
     // Limit files to a few MiB, and get an error instead of a signal at the limit.
@@ -28,7 +28,7 @@ fn files_that_may_not_grow_end_the_log_and_lose_nothing() {
 }
 
 #[test]
-fn a_full_disk_ends_the_log_and_loses_nothing() {
+fn full_disk_fails_the_log_without_data_loss() {
     let rig = match Rig::new(DISK_BYTES) {
         Ok(rig) => rig,
         Err(reason) => return rig::skip("a full disk", &reason),

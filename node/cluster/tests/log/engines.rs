@@ -72,7 +72,7 @@ fn observe(engine: &dyn LogEngine, seed: u64) -> Observation {
 }
 
 #[test]
-fn a_log_is_opened_again_with_all_that_it_held() {
+fn reopened_log_keeps_its_content() {
     let folder = tempfile::tempdir().unwrap();
     let mut engine = SledEngine::create(folder.path(), OWNER).unwrap();
     engine.append(&records(1, 300)).unwrap();
@@ -88,7 +88,7 @@ fn a_log_is_opened_again_with_all_that_it_held() {
 }
 
 #[test]
-fn a_log_is_made_once_and_opened_only_where_there_is_one() {
+fn open_requires_a_log_and_create_rejects_a_used_one() {
     let folder = tempfile::tempdir().unwrap();
     let nothing = SledEngine::open(folder.path(), OWNER).err();
     assert!(matches!(nothing, Some(OpenError::Lost { expected: None, found: None, .. })), "{nothing:?}");
@@ -102,7 +102,7 @@ fn a_log_is_made_once_and_opened_only_where_there_is_one() {
 }
 
 #[test]
-fn the_marker_moves_with_each_vote_and_else_at_rest() {
+fn marker_is_updated_on_votes_and_when_idle() {
     let folder = tempfile::tempdir().unwrap();
     let mut engine = SledEngine::create(folder.path(), OWNER).unwrap();
     let marked = || std::fs::read_to_string(folder.path().join("marker")).unwrap();
@@ -127,7 +127,7 @@ fn the_marker_moves_with_each_vote_and_else_at_rest() {
 }
 
 #[test]
-fn a_gap_is_refused_and_ends_the_log() {
+fn index_gap_fails_the_log() {
     let folder = tempfile::tempdir().unwrap();
     let engines: [Box<dyn LogEngine>; 2] =
         [Box::new(SledEngine::create(folder.path(), OWNER).unwrap()), Box::new(MemoryDisk::default().open())];
@@ -142,7 +142,7 @@ fn a_gap_is_refused_and_ends_the_log() {
 }
 
 #[test]
-fn no_page_goes_to_a_file_that_nobody_syncs() {
+fn large_entries_create_no_unsynced_blob_files() {
     let folder = tempfile::tempdir().unwrap();
     let mut engine = SledEngine::create(folder.path(), OWNER).unwrap();
     for index in 1..100 {
@@ -155,7 +155,7 @@ fn no_page_goes_to_a_file_that_nobody_syncs() {
 }
 
 #[test]
-fn a_crash_drops_what_was_not_synced_but_for_a_part() {
+fn crash_keeps_only_a_prefix_of_unsynced_writes() {
     #[rustfmt::skip]
     let crashes = [
         // kept  last       why
@@ -178,7 +178,7 @@ fn a_crash_drops_what_was_not_synced_but_for_a_part() {
 
 #[cfg(feature = "planted-faults")]
 #[test]
-fn a_planted_fault_acknowledges_what_a_crash_drops() {
+fn injected_fault_loses_acknowledged_entries() {
     let disk = MemoryDisk::default();
     disk.acknowledge_before_durable();
     let mut engine = disk.open();

@@ -54,7 +54,7 @@ fn copy_folder(from: &Path, to: &Path) {
 type Case = (&'static str, fn(&Path), fn(&OpenError) -> bool, &'static str);
 
 #[test]
-fn a_log_that_is_not_what_it_was_is_refused_and_says_why() {
+fn damaged_log_is_rejected_with_a_reason() {
     #[rustfmt::skip]
     let cases: [Case; 12] = [
         ("the marker is gone", |at| fs::remove_file(at.join("marker")).unwrap(), is_lost, "the marker file is missing"),
@@ -87,7 +87,7 @@ fn a_log_that_is_not_what_it_was_is_refused_and_says_why() {
 
 /// A full disk leaves such a file behind, and it must not prevent the node from starting.
 #[test]
-fn a_snapshot_that_sled_never_finished_is_nothing() {
+fn unfinished_sled_snapshot_is_removed() {
     let log = log();
     for content in [&b""[..], &[0xff; 100]] {
         let unfinished = log.path().join("sled/snap.00000000FFFFFFFF.generating");
@@ -101,7 +101,7 @@ fn a_snapshot_that_sled_never_finished_is_nothing() {
 type Tampering = (&'static str, fn(&sled::Db), &'static str);
 
 #[test]
-fn a_store_that_sled_finds_in_order_is_tried_all_the_same() {
+fn corruption_that_sled_misses_is_detected() {
     #[rustfmt::skip]
     let cases: [Tampering; 9] = [
         ("an entry is missing", |db| lose(db, &entry(200, 0)), "chain after entry 199"),
@@ -194,7 +194,7 @@ fn a_flipped_bit_is_noticed_or_harmless() {
 }
 
 #[test]
-fn a_block_that_is_empty_or_another_is_noticed_or_harmless() {
+fn zeroed_or_misplaced_block_is_detected_or_harmless() {
     let intact = log();
     let bytes = fs::read(intact.path().join("sled/db")).unwrap();
     let blocks = bytes.len() / BLOCK;

@@ -44,7 +44,7 @@ fn nothing_acknowledged_is_lost_by_a_power_cut() {
 
 /// Shows that the test above can detect data loss: plain sled lost data in 52 of 60 measured cuts.
 #[test]
-fn sled_as_it_is_loses_what_it_acknowledged() {
+fn plain_sled_loses_acknowledged_entries() {
     let Some(cuts) = Cuts::from_env() else { return };
     let mode = Mode { batch: 16, purge: Purge::Never, store: Store::BareSled };
     let mut lost = 0;

@@ -89,7 +89,7 @@ async fn a_purge_that_a_crash_interrupts_is_finished() {
 }
 
 #[tokio::test]
-async fn a_log_that_holds_less_than_was_committed_is_refused() {
+async fn log_missing_committed_entries_is_rejected() {
     let disk = MemoryDisk::default();
     let Opened { mut store, mut writer, .. } = Opened::with_entries(&disk, 9).await;
     store.save_committed(Some(id(9))).await.unwrap();
@@ -103,7 +103,7 @@ async fn a_log_that_holds_less_than_was_committed_is_refused() {
 }
 
 #[tokio::test]
-async fn a_message_to_a_follower_stays_below_what_it_may_be() {
+async fn replication_messages_respect_the_size_limit() {
     #[rustfmt::skip]
     let messages = [
         // bytes each  fit  why
@@ -125,7 +125,7 @@ async fn a_message_to_a_follower_stays_below_what_it_may_be() {
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_entry_are_an_error_that_names_the_index() {
+async fn undecodable_entry_error_names_the_index() {
     let disk = MemoryDisk::default();
     let bodies = [
         (postcard::to_stdvec(&entry(8)).unwrap(), "expected entry 1, found entry 8"),

@@ -27,7 +27,7 @@ fn memory() -> (MemoryDisk, Log, Writer) {
 }
 
 #[tokio::test]
-async fn entries_are_read_before_they_are_durable_and_told_of_after() {
+async fn entries_are_readable_before_sync_and_acknowledged_after() {
     let (disk, log, mut writer) = memory();
     let (to, outcomes) = mpsc::channel();
     log.append(records(1, 3), report_to("first", &to)).await.unwrap();
@@ -43,7 +43,7 @@ async fn entries_are_read_before_they_are_durable_and_told_of_after() {
 }
 
 #[tokio::test]
-async fn older_entries_come_from_the_engine_as_they_were_when_asked() {
+async fn queued_read_is_unaffected_by_a_later_purge() {
     let disk = MemoryDisk::default();
     disk.open().append(&records(1, 9)).unwrap();
     let (log, mut writer) = writer::without_thread(disk.open()).unwrap();
@@ -62,7 +62,7 @@ async fn older_entries_come_from_the_engine_as_they_were_when_asked() {
 }
 
 #[tokio::test]
-async fn a_log_is_cut_at_both_ends_at_once_for_who_reads() {
+async fn purge_and_truncation_are_visible_immediately() {
     #[rustfmt::skip]
     let cuts = [
         // purged  truncated after   what is left
@@ -91,7 +91,7 @@ async fn a_log_is_cut_at_both_ends_at_once_for_who_reads() {
 }
 
 #[tokio::test]
-async fn what_nobody_waits_for_is_durable_with_the_next_group_or_at_rest() {
+async fn unsynced_save_is_flushed_when_idle() {
     let (disk, log, mut writer) = memory();
     log.save_unsynced(Slot::Committed, b"3".to_vec()).await.unwrap();
     writer.run_batch();
@@ -102,7 +102,7 @@ async fn what_nobody_waits_for_is_durable_with_the_next_group_or_at_rest() {
 }
 
 #[tokio::test]
-async fn a_vote_is_durable_when_it_is_saved_and_nothing_overtakes_it() {
+async fn saving_a_vote_syncs_it_and_earlier_appends() {
     let disk = MemoryDisk::default();
     let (log, thread) = writer::start(disk.open()).unwrap();
     let (to, outcomes) = mpsc::channel();
@@ -115,7 +115,7 @@ async fn a_vote_is_durable_when_it_is_saved_and_nothing_overtakes_it() {
 }
 
 #[tokio::test]
-async fn a_failed_sync_is_told_to_all_and_is_the_end() {
+async fn failed_sync_fails_pending_and_later_operations() {
     let (disk, log, mut writer) = memory();
     let (to, outcomes) = mpsc::channel();
     log.append(records(1, 2), report_to("durable", &to)).await.unwrap();
@@ -140,7 +140,7 @@ async fn a_failed_sync_is_told_to_all_and_is_the_end() {
 }
 
 #[tokio::test]
-async fn an_engine_that_panics_has_failed() {
+async fn engine_panic_fails_the_log() {
     struct Panics;
     #[rustfmt::skip]
     impl LogEngine for Panics {
@@ -162,7 +162,7 @@ async fn an_engine_that_panics_has_failed() {
 }
 
 #[tokio::test]
-async fn a_full_queue_makes_who_asks_wait() {
+async fn full_queue_applies_backpressure() {
     let (_disk, log, mut writer) = memory();
     let large = |index| tollgate_cluster::engine::Record { index, body: vec![0; 40 << 20] };
     log.append(vec![large(1)], ignore_result()).await.unwrap();
@@ -177,7 +177,7 @@ async fn a_full_queue_makes_who_asks_wait() {
 }
 
 #[tokio::test]
-async fn a_stopped_log_has_written_all_and_takes_nothing() {
+async fn stopped_log_is_flushed_and_rejects_writes() {
     let disk = MemoryDisk::default();
     let (log, thread) = writer::start(disk.open()).unwrap();
     log.save_unsynced(Slot::Committed, b"9".to_vec()).await.unwrap();

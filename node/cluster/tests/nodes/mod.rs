@@ -63,8 +63,8 @@ pub(crate) async fn bootstrap() -> (Node, JoinToken) {
     node.raft.initialize(BTreeMap::from([(node.id, node.member.clone())])).await.unwrap();
     let first = node.member.clone();
     let founding = Bootstrap { cluster, format: FORMAT, first, voters: 3, secrets };
-    let founded = node.forward.write(Proposal::Found(Box::new(founding)), TIMEOUT).await.unwrap();
-    assert_eq!(founded.applied, Applied::Founded);
+    let founded = node.forward.write(Proposal::Bootstrap(Box::new(founding)), TIMEOUT).await.unwrap();
+    assert_eq!(founded.applied, Applied::Bootstrapped);
     (node, token)
 }
 
@@ -161,7 +161,7 @@ fn join_hooks(replica: Replica, forward: Forward, identity: Arc<Mutex<NodeIdenti
         let forward = forward.clone();
         let proposal = Proposal::Register(Box::new(Registration { request, member }));
         Box::pin(async move {
-            let failed = |why: &dyn std::fmt::Display| Refusal::Failed { why: why.to_string() };
+            let failed = |why: &dyn std::fmt::Display| Refusal::Failed { reason: why.to_string() };
             let written =
                 forward.write_idempotent(proposal, TIMEOUT).await.map_err(|error| failed(&error))?;
             let Applied::Registered { node } = written.applied else {

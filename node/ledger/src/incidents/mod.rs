@@ -228,12 +228,12 @@ mod tests {
 
     use super::*;
 
-    fn of(consumer: &str, time_ms: u64) -> Incident {
+    fn incident(consumer: &str, time_ms: u64) -> Incident {
         Incident { consumer: consumer.to_owned(), time_ms, count: 1, ..Incident::default() }
     }
 
     #[test]
-    fn floods_are_counted_and_all_is_kept_for_thirty_days() {
+    fn floods_are_aggregated_and_incidents_are_kept_for_thirty_days() {
         let data = tempfile::tempdir().unwrap();
         let incidents = Incidents::new(data.path());
         let found = |name: &str| {
@@ -244,8 +244,8 @@ mod tests {
         };
         std::fs::create_dir(data.path().join("incidents")).unwrap();
         std::fs::write(data.path().join("incidents/0.jsonl"), "{\"torn by a power cut").unwrap();
-        incidents.record(of("a/qu\"iet", 1));
-        (0..5_000).for_each(|at| incidents.record(of("a/loud", at)));
+        incidents.record(incident("a/qu\"iet", 1));
+        (0..5_000).for_each(|at| incidents.record(incident("a/loud", at)));
         for now_ms in [5_000, MINUTE_MS, 30 * DAY_MS] {
             incidents.write(now_ms).unwrap();
             assert_eq!((found("qu\"iet"), found("l*")), ((1, 1), (21, 5_000)), "at {now_ms}");
@@ -258,7 +258,7 @@ mod tests {
     fn the_nearest_or_the_newest_are_found() {
         let data = tempfile::tempdir().unwrap();
         let incidents = Incidents::new(data.path());
-        (0..600).for_each(|minute| incidents.record(of("a/b", minute * MINUTE_MS)));
+        (0..600).for_each(|minute| incidents.record(incident("a/b", minute * MINUTE_MS)));
         incidents.write(DAY_MS).unwrap();
         for (near_ms, want) in [(None, 500..600), (Some(3 * HOUR_MS - 1), 130..230)] {
             let found = incidents.search(&Search { near_ms, ..Search::default() }).incidents;

@@ -13,7 +13,7 @@ fn filter(name: &str, pattern: &str) -> Filter {
 }
 
 /// Returns a row and a change in which every counter has a different value.
-fn figures() -> (Row, Change) {
+fn sample_counters() -> (Row, Change) {
     let usage = |from| Usage {
         input: from,
         cached_input: from + 1,
@@ -36,7 +36,7 @@ fn figures() -> (Row, Change) {
 }
 
 fn table() -> Rows {
-    let (mut rows, (row, change)) = (Rows::default(), figures());
+    let (mut rows, (row, change)) = (Rows::default(), sample_counters());
     let old = RowKey { consumer: "anonymous".into(), model: "m".into(), backend: "a/b".into(), hour: 5 };
     rows.add(&old, &row);
     rows.change(&old, &change);
@@ -53,16 +53,16 @@ fn table() -> Rows {
 }
 
 #[test]
-fn no_figure_is_lost() {
-    let (row, change) = figures();
+fn counters_round_trip() {
+    let (row, change) = sample_counters();
     let flat = Counters::from_row(&row, &change);
     assert_eq!((flat.row(), flat.change()), (row, change));
 }
 
 #[test]
-fn volumes_answer_as_their_tables_did() {
-    let (rows, nobody, data) = (table(), Consumers::default(), tempfile::tempdir().unwrap());
-    let (volume, bytes) = volume::write(&rows, 0, &nobody).unwrap();
+fn volume_queries_match_table_queries() {
+    let (rows, no_consumers, data) = (table(), Consumers::default(), tempfile::tempdir().unwrap());
+    let (volume, bytes) = volume::write(&rows, 0, &no_consumers).unwrap();
     let folder = Folder::within(data.path());
     folder.offer(volume.digest, &bytes).unwrap();
     folder.commit(volume.digest).unwrap();
@@ -90,7 +90,7 @@ fn volumes_answer_as_their_tables_did() {
             ..Query::default()
         };
         let (mut of_table, mut of_volume) = (Sums::new(&query), Sums::new(&query));
-        of_table.add(&entries, &nobody);
+        of_table.add(&entries, &no_consumers);
         query.add_volume(&folder, &volume, &mut of_volume).unwrap();
         let lines: Vec<Line> = of_volume.lines().collect();
         assert_eq!(lines, of_table.lines().collect::<Vec<_>>(), "{name}={pattern}");
@@ -103,7 +103,7 @@ fn volumes_answer_as_their_tables_did() {
 }
 
 #[test]
-fn a_rollup_answers_as_its_volumes_do() {
+fn rollup_queries_match_volume_queries() {
     let data = tempfile::tempdir().unwrap();
     let folder = Folder::within(data.path());
     // January 1970 has 744 hours. One consumer has half of the rows, for many end users.
@@ -114,7 +114,7 @@ fn a_rollup_answers_as_its_volumes_do() {
             let (user, model) = (format!("u{}", at / 4), format!("m{}", at % 3));
             let (consumer, end_user) = if at % 2 == 0 { (&*user, "") } else { ("u5", &*user) };
             let texts = [consumer, "k", "", end_user, "o", "t", &model, "a/b", "s", "a/r", "eu", ""];
-            rows.add(&RowKey::detailed(&texts, hour + at % 5), &figures().0);
+            rows.add(&RowKey::detailed(&texts, hour + at % 5), &sample_counters().0);
         }
         let (volume, bytes) = volume::write(&rows, 0, &Consumers::default()).unwrap();
         folder.offer(volume.digest, &bytes).and_then(|()| folder.commit(volume.digest)).unwrap();

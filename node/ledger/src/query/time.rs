@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_people_type_them() {
+    fn absolute_and_relative_times_are_parsed() {
         let now = "2026-12-18T10:20Z".parse::<Timestamp>().unwrap().to_zoned(zone("europe/berlin").unwrap());
         for (text, want) in [
             ("2026-07", "2026-06-30T22:00Z"),

@@ -93,7 +93,7 @@ mod tests {
 
     /// Checks an empty frame from Amazon's documentation and a frame produced by Amazon's Python library.
     #[test]
-    fn frames_are_amazons() {
+    fn frames_match_the_aws_event_stream_format() {
         let empty = [0, 0, 0, 0x10, 0, 0, 0, 0, 0x05, 0xc2, 0x48, 0xeb, 0x7d, 0x98, 0xc8, 0xff];
         assert_eq!(&*frame(&[], b""), &empty);
         let one = frame(&[("a", "b")], b"{}");

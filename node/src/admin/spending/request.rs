@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_are_read_whole_or_not_at_all() {
+    fn queries_are_parsed_and_invalid_parameters_rejected() {
         let query =
             parse(Some("tag:a=b%2Fc&group_by=key,month,team,day&since=1970-01-03&time_zone=Asia/Tokyo"))
                 .unwrap()

@@ -268,11 +268,11 @@ mod tests {
             (true,      false,    3,      false),  // the output continued
             (true,      true,     4,      false),
         ];
-        let mut said = None;
+        let mut first_finish = None;
         for (written, complete, output_events, expected) in rows {
             let stats =
                 ResponseStats { stopped: written, complete, output_events, ..ResponseStats::default() };
-            assert_eq!(is_finished(&mut said, &stats), expected, "{stats:?}");
+            assert_eq!(is_finished(&mut first_finish, &stats), expected, "{stats:?}");
         }
     }
 }

@@ -287,7 +287,7 @@ impl PendingReservation<'_> {
 
     fn denial(
         &self,
-        Refused { part: index, reason: why }: Refused,
+        Refused { part: index, reason: refusal_reason }: Refused,
         amount: Amount,
     ) -> Result<Result<ActiveReservation, Denial>, Denial> {
         let Some(share @ Share { budget, .. }) = self.estimate.account.shares.get(index) else {
@@ -308,7 +308,7 @@ impl PendingReservation<'_> {
         let deny = |unpaid: BudgetRefusal| {
             Ok(Err(Denial { refusal: unpaid.into(), on_exhausted, share: Some(share.clone()) }))
         };
-        match why {
+        match refusal_reason {
             RefusalReason::Exhausted { until_ms, .. } => {
                 deny(BudgetRefusal::Exhausted(state(Some(until_ms))))
             }

@@ -59,7 +59,7 @@ impl PendingCalls {
             .clone()
             .query_all(PeerRequest::McpResponse(response).encode(), PEER_TIMEOUT);
         let replies = member.runtime().spawn(query).await.unwrap_or_default();
-        replies.iter().any(|reply| reply.response.as_ref().is_ok_and(|answer| &answer[..] == DELIVERED))
+        replies.iter().any(|reply| reply.response.as_ref().is_ok_and(|response| &response[..] == DELIVERED))
     }
 
     /// Delivers a client's response that another node received. Returns the reply to that node.
@@ -110,22 +110,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_answer_finds_the_call_that_waits() {
-        let questions = PendingCalls::default();
-        let mut waiting = questions.register(2);
-        let answer = |id: &str| {
+    async fn a_response_is_delivered_to_its_pending_call() {
+        let pending = PendingCalls::default();
+        let mut waiting = pending.register(2);
+        let response = |id: &str| {
             let text = format!(r#"{{"jsonrpc":"2.0","id":"{id}","result":{{"action":"accept"}}}}"#);
             Message::read(text.as_bytes()).unwrap()
         };
-        let told = |message: &Message| {
-            questions.deliver_from_peer(&serde_json::from_slice::<Box<RawValue>>(&message.to_json()).unwrap())
+        let deliver_from_peer = |message: &Message| {
+            pending.deliver_from_peer(&serde_json::from_slice::<Box<RawValue>>(&message.to_json()).unwrap())
         };
-        assert!(questions.deliver_locally(&answer(&waiting.id(1))));
-        assert_eq!(told(&answer(&waiting.id(0))), b"true");
-        assert_eq!(told(&answer("tollgate:0:0")), b"false");
+        assert!(pending.deliver_locally(&response(&waiting.id(1))));
+        assert_eq!(deliver_from_peer(&response(&waiting.id(0))), b"true");
+        assert_eq!(deliver_from_peer(&response("tollgate:0:0")), b"false");
         assert_eq!([waiting.next().await.unwrap().0, waiting.next().await.unwrap().0], [1, 0]);
-        let late = answer(&waiting.id(0));
+        let late = response(&waiting.id(0));
         drop(waiting);
-        assert!(!questions.deliver_locally(&late));
+        assert!(!pending.deliver_locally(&late));
     }
 }

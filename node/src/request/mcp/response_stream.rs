@@ -116,7 +116,7 @@ impl Source {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SourceEvent> {
-        let heard = match &mut self.state {
+        let source_event = match &mut self.state {
             State::Connecting(response) => match Pin::new(response).poll(cx) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Ok(response)) => self.on_response(response),
@@ -139,7 +139,7 @@ impl Source {
             },
             State::Closed => SourceEvent::Closed,
         };
-        Poll::Ready(heard)
+        Poll::Ready(source_event)
     }
 
     /// Reconnects after a server error. Any other response that is not a stream means that the server offers none.

@@ -82,12 +82,12 @@ impl Coalescer {
 mod tests {
     use super::*;
 
-    enum Do {
-        Come(usize, usize),
-        Silence,
+    enum Step {
+        Arrive(usize, usize),
+        EmptyPoll,
         Close,
     }
-    use Do::{Close, Come, Silence};
+    use Step::{Arrive, Close, EmptyPoll};
 
     #[test]
     #[rustfmt::skip]
@@ -95,35 +95,35 @@ mod tests {
         const BIG: usize = MAX_BYTES;
         let steps = [
             // event     flushed why
-            (Come(1, 9),     0, "more may come"),
-            (Silence,        0, "hyper polls"),
-            (Silence,        0, "and polls again in the same turn"),
-            (Come(1, 9),     0, "the next turn has data, so more may follow"),
-            (Silence,        0, "polled"),
-            (Silence,        0, "polled again"),
-            (Silence,        2, "the next turn has no data: flush both"),
-            (Silence,        0, "the buffer is empty"),
-            (Come(1, 9),     0, "the next burst begins"),
-            (Silence,        0, "polled"),
-            (Come(0, 0),     0, "a partial event does not delay the flush"),
-            (Silence,        0, "polled again"),
-            (Silence,        1, "the earlier chunk is flushed"),
-            (Come(15, 9),    0, "not enough yet"),
-            (Come(2, 9),    17, "enough: hyper would write them anyway"),
-            (Come(1, BIG),   1, "a large chunk is flushed at once"),
-            (Come(1, 9),     0, "the next burst begins"),
+            (Arrive(1, 9),     0, "more may come"),
+            (EmptyPoll,        0, "hyper polls"),
+            (EmptyPoll,        0, "and polls again in the same turn"),
+            (Arrive(1, 9),     0, "the next turn has data, so more may follow"),
+            (EmptyPoll,        0, "polled"),
+            (EmptyPoll,        0, "polled again"),
+            (EmptyPoll,        2, "the next turn has no data: flush both"),
+            (EmptyPoll,        0, "the buffer is empty"),
+            (Arrive(1, 9),     0, "the next burst begins"),
+            (EmptyPoll,        0, "polled"),
+            (Arrive(0, 0),     0, "a partial event does not delay the flush"),
+            (EmptyPoll,        0, "polled again"),
+            (EmptyPoll,        1, "the earlier chunk is flushed"),
+            (Arrive(15, 9),    0, "not enough yet"),
+            (Arrive(2, 9),    17, "enough: hyper would write them anyway"),
+            (Arrive(1, BIG),   1, "a large chunk is flushed at once"),
+            (Arrive(1, 9),     0, "the next burst begins"),
             (Close,          1, "the last chunks are not delayed"),
         ];
         let mut coalescer = Coalescer::new(vec![Bytes::from_static(b"first")]);
-        let leave = |coalescer: &mut Coalescer| std::iter::from_fn(|| coalescer.pop()).count();
-        assert_eq!(leave(&mut coalescer), 1, "the first chunks are not delayed");
-        for (what, expected, why) in steps {
-            match what {
-                Come(count, bytes) => coalescer.extend((0..count).map(|_| Bytes::from(vec![b'x'; bytes]))),
-                Silence => coalescer.record_empty_poll(),
+        let drain = |coalescer: &mut Coalescer| std::iter::from_fn(|| coalescer.pop()).count();
+        assert_eq!(drain(&mut coalescer), 1, "the first chunks are not delayed");
+        for (step, expected, why) in steps {
+            match step {
+                Arrive(count, bytes) => coalescer.extend((0..count).map(|_| Bytes::from(vec![b'x'; bytes]))),
+                EmptyPoll => coalescer.record_empty_poll(),
                 Close => coalescer.close(),
             }
-            assert_eq!(leave(&mut coalescer), expected, "{why}");
+            assert_eq!(drain(&mut coalescer), expected, "{why}");
         }
         assert!(coalescer.is_empty() && coalescer.buffered_bytes == 0);
     }

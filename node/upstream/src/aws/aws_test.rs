@@ -27,7 +27,7 @@ fn signed(uri: &str, keys: &AwsKeys, headers: &mut HeaderMap) -> Result<(), Stri
 }
 
 #[test]
-fn as_amazons_own_library_signs() {
+fn signatures_match_amazons_library() {
     const BEDROCK: &str = "https://bedrock-runtime.us-east-1.amazonaws.com";
     let sonnet = format!("{BEDROCK}/model/us.anthropic.claude-sonnet-4-5-20250929-v1:0/converse-stream");
     let profile = format!("{BEDROCK}/model/arn:aws:bedrock:us-east-1:1:inference-profile%2Fx%20y/converse");

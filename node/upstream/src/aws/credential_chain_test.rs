@@ -9,7 +9,7 @@ use tollgate_crds::Sensitive;
 
 use super::{AwsCredentials, CredentialChain};
 
-fn around(variables: &[(&str, &str)]) -> CredentialChain {
+fn chain_with(variables: &[(&str, &str)]) -> CredentialChain {
     let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     let mut variables: BTreeMap<_, _> = variables.iter().map(own).collect();
     // Instance metadata is disabled unless a test enables it.
@@ -19,7 +19,7 @@ fn around(variables: &[(&str, &str)]) -> CredentialChain {
 
 /// Serves `responses` in order. The thread returns each request's first line, the value of `header` and the body.
 fn server(
-    answers: Vec<(&'static str, String)>,
+    responses: Vec<(&'static str, String)>,
     header: &'static str,
 ) -> (String, std::thread::JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -27,26 +27,26 @@ fn server(
     let served = std::thread::spawn(move || {
         let serve = |(status, body): (&str, String)| {
             let (mut stream, _) = listener.accept().unwrap();
-            let asked = request(&mut stream, header);
+            let received = request(&mut stream, header);
             let length = body.len();
             write!(
                 stream,
                 "HTTP/1.1 {status}\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}"
             )
             .unwrap();
-            asked
+            received
         };
-        answers.into_iter().map(serve).collect()
+        responses.into_iter().map(serve).collect()
     });
     (url, served)
 }
 
 fn request(stream: &mut TcpStream, header: &str) -> String {
     let mut bytes = Vec::new();
-    let mut room = [0; 4096];
+    let mut buffer = [0; 4096];
     loop {
-        let read = stream.read(&mut room).unwrap();
-        bytes.extend_from_slice(&room[..read]);
+        let read = stream.read(&mut buffer).unwrap();
+        bytes.extend_from_slice(&buffer[..read]);
         let text = String::from_utf8_lossy(&bytes).into_owned();
         if let Some((head, body)) = text.split_once("\r\n\r\n") {
             let value = |name: &str| {
@@ -68,7 +68,7 @@ fn shown(found: &AwsCredentials) -> (&str, &str, Option<&str>, Option<u64>) {
     (&keys.access_key_id, keys.secret_access_key.expose(), token, found.expires_at_s)
 }
 
-const ANSWER: &str = r#"{"Code":"Success","AccessKeyId":"ASIA1","SecretAccessKey":"s1","Token":"t1","Expiration":"2030-01-01T00:00:00Z"}"#;
+const CREDENTIALS_JSON: &str = r#"{"Code":"Success","AccessKeyId":"ASIA1","SecretAccessKey":"s1","Token":"t1","Expiration":"2030-01-01T00:00:00Z"}"#;
 const UNTIL_S: u64 = 1_893_456_000;
 
 fn write(folder: &Path, name: &str, text: &str) -> String {
@@ -107,19 +107,19 @@ async fn environment_and_files() {
         (vec![("HOME", "/nowhere")],                                      Err("no AWS credentials")),
     ];
     for (variables, expected) in cases {
-        let found = around(&variables).resolve().await;
+        let found = chain_with(&variables).resolve().await;
         match (&found, expected) {
             (Ok(found), Ok(id)) => {
                 assert_eq!((shown(found).0, found.expires_at_s), (id, None), "{variables:?}");
             }
-            (Err(said), Err(word)) => assert!(said.contains(word), "{variables:?}: {said}"),
+            (Err(message), Err(word)) => assert!(message.contains(word), "{variables:?}: {message}"),
             (_, _) => panic!("{variables:?}: {found:?}"),
         }
     }
 }
 
 #[tokio::test]
-async fn a_role_by_web_identity() {
+async fn assumes_a_role_with_web_identity() {
     let folder = tempfile::tempdir().unwrap();
     let token = write(folder.path(), "token", "ey.J.x+y\n");
     let xml = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>ASIA1</AccessKeyId><SecretAccessKey>s/1+</SecretAccessKey><SessionToken>t1==</SessionToken><Expiration>2030-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
@@ -131,43 +131,43 @@ async fn a_role_by_web_identity() {
         ],
         "content-type",
     );
-    let around = around(&[
+    let chain = chain_with(&[
         ("AWS_WEB_IDENTITY_TOKEN_FILE", &token),
         ("AWS_ROLE_ARN", "arn:aws:iam::1:role/r"),
         ("AWS_ENDPOINT_URL_STS", &url),
     ]);
-    let found = around.resolve().await.unwrap();
+    let found = chain.resolve().await.unwrap();
     assert_eq!(shown(&found), ("ASIA1", "s/1+", Some("t1=="), Some(UNTIL_S)));
-    let refused = around.resolve().await.unwrap_err();
+    let refused = chain.resolve().await.unwrap_err();
     assert!(
         refused.contains("403") && refused.contains("AccessDenied") && !refused.contains("ey.J"),
         "{refused}"
     );
-    assert!(around.resolve().await.unwrap_err().contains("has no Expiration"));
-    let asked = served.join().unwrap();
+    assert!(chain.resolve().await.unwrap_err().contains("has no Expiration"));
+    let received = served.join().unwrap();
     assert_eq!(
-        asked[0],
+        received[0],
         "POST / HTTP/1.1 [application/x-www-form-urlencoded] Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn=arn%3Aaws%3Aiam%3A%3A1%3Arole%2Fr&RoleSessionName=tollgate&WebIdentityToken=ey.J.x%2By"
     );
 }
 
 #[tokio::test]
-async fn a_containers_endpoint() {
+async fn reads_container_credentials() {
     let folder = tempfile::tempdir().unwrap();
     let token = write(folder.path(), "token", "pod-token\n");
     let (url, served) =
-        server(vec![("200 OK", ANSWER.to_owned()), ("200 OK", "{}".to_owned())], "authorization");
+        server(vec![("200 OK", CREDENTIALS_JSON.to_owned()), ("200 OK", "{}".to_owned())], "authorization");
     let full = format!("{url}/v1/credentials");
-    let around = around(&[
+    let chain = chain_with(&[
         ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &full),
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token),
     ]);
-    assert_eq!(shown(&around.resolve().await.unwrap()), ("ASIA1", "s1", Some("t1"), Some(UNTIL_S)));
-    assert!(around.resolve().await.unwrap_err().contains("returned no keys"));
+    assert_eq!(shown(&chain.resolve().await.unwrap()), ("ASIA1", "s1", Some("t1"), Some(UNTIL_S)));
+    assert!(chain.resolve().await.unwrap_err().contains("returned no keys"));
     assert_eq!(served.join().unwrap()[0], "GET /v1/credentials HTTP/1.1 [pod-token] ");
 
     // Plain HTTP to a remote host would expose the token.
-    let far = self::around(&[
+    let far = self::chain_with(&[
         ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://keys.example/x"),
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "t"),
     ]);
@@ -175,24 +175,24 @@ async fn a_containers_endpoint() {
 }
 
 #[tokio::test]
-async fn the_machines_metadata() {
-    let answers = vec![
+async fn reads_instance_metadata_credentials() {
+    let responses = vec![
         ("200 OK", "imds-token".to_owned()),
         ("200 OK", "my-role\n".to_owned()),
-        ("200 OK", ANSWER.to_owned()),
+        ("200 OK", CREDENTIALS_JSON.to_owned()),
         ("403 Forbidden", String::new()),
     ];
-    let (url, served) = server(answers, "x-aws-ec2-metadata-token");
-    let around =
-        around(&[("AWS_EC2_METADATA_DISABLED", "false"), ("AWS_EC2_METADATA_SERVICE_ENDPOINT", &url)]);
-    assert_eq!(shown(&around.resolve().await.unwrap()), ("ASIA1", "s1", Some("t1"), Some(UNTIL_S)));
+    let (url, served) = server(responses, "x-aws-ec2-metadata-token");
+    let chain =
+        chain_with(&[("AWS_EC2_METADATA_DISABLED", "false"), ("AWS_EC2_METADATA_SERVICE_ENDPOINT", &url)]);
+    assert_eq!(shown(&chain.resolve().await.unwrap()), ("ASIA1", "s1", Some("t1"), Some(UNTIL_S)));
     assert!(
-        around.resolve().await.unwrap_err().contains("no AWS credentials"),
+        chain.resolve().await.unwrap_err().contains("no AWS credentials"),
         "version 1, without a token, is not asked"
     );
-    let asked = served.join().unwrap();
+    let received = served.join().unwrap();
     assert_eq!(
-        asked[..3],
+        received[..3],
         [
             "PUT /latest/api/token HTTP/1.1 [] ".to_owned(),
             "GET /latest/meta-data/iam/security-credentials/ HTTP/1.1 [imds-token] ".to_owned(),

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn exceptions_go_straight() {
+    fn no_proxy_hosts_connect_directly() {
         let exceptions = "example.com, .internal,10.0.0.0/8 192.168.1.7,fd00::/8,*.svc";
         let environment = environment("proxy:3128", exceptions);
         #[rustfmt::skip]
@@ -141,8 +141,8 @@ mod tests {
             ("fd00::1",          true,     "in the network"),
             ("fe80::1",          false,    "in another"),
         ];
-        for (host, straight, why) in cases {
-            assert_eq!(environment.proxy(host).unwrap().is_none(), straight, "{host}: {why}");
+        for (host, is_direct, why) in cases {
+            assert_eq!(environment.proxy(host).unwrap().is_none(), is_direct, "{host}: {why}");
         }
         assert!(self::environment("proxy", "*").proxy("a").unwrap().is_none());
     }

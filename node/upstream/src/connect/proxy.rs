@@ -29,7 +29,7 @@ pub(super) fn select(egress: &Egress, uri: &Uri) -> io::Result<Option<ConnectPro
         // Plain HTTP bypasses the proxy, because few proxies allow tunnels for anything but TLS.
         Egress::Environment if uri.scheme_str() == Some("https") => {
             let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-            ENVIRONMENT.proxy(host).map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?
+            ENVIRONMENT.proxy(host).map_err(|reason| io::Error::new(io::ErrorKind::InvalidInput, reason))?
         }
         Egress::Environment | Egress::Direct => None,
     };

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_address_of_a_name_uses_up_the_time_of_the_others() {
+    async fn a_hanging_address_does_not_block_the_others() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let live = listener.local_addr().unwrap();
         let (silent, _queued, _socket) = silent().await;
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn families_take_turns() {
+    fn address_families_are_interleaved() {
         let sort = |addresses: &[&str]| -> Vec<String> {
             let addresses = addresses.iter().map(|text| SocketAddr::new(text.parse().unwrap(), 1)).collect();
             interleave_families(addresses).iter().map(|address| address.ip().to_string()).collect()

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conversation_stays_where_it_is_while_that_is_no_busier() {
+    fn a_conversation_sticks_to_its_endpoint_unless_it_is_busy() {
         let pool = Arc::<Pool>::default();
         let pooled = pooled(&["a", "b", "c"], &pool);
         let first = pooled.rank(&prompt("x"), |_| Some(Distance::Far))[0];
@@ -257,23 +257,23 @@ mod tests {
     }
 
     #[test]
-    fn own_requests_count_until_the_server_tells() {
+    fn local_requests_count_until_the_next_scrape() {
         let pool = Arc::<Pool>::default();
         let pooled = pooled(&["a", "b"], &pool);
-        let seats: Vec<LoadGuard> = (0..4).filter_map(|_| pooled.track_request(0)).collect();
+        let guards: Vec<LoadGuard> = (0..4).filter_map(|_| pooled.track_request(0)).collect();
         (0..20)
             .for_each(|at| assert_eq!(pooled.rank(&prompt(&at.to_string()), |_| Some(Distance::Far))[0], 1));
         pooled.loads[0].record_scrape(ServerMetrics { running: 4.0, ..ServerMetrics::default() });
         assert!(pooled.loads[0].score_inputs(0.0).in_flight_delta.abs() < 0.1, "the scrape includes them");
-        drop(seats);
+        drop(guards);
         assert!(pooled.loads[0].score_inputs(0.0).in_flight_delta < -3.9, "and have ended since");
     }
 
     #[test]
-    fn what_is_known_outlives_a_change_of_endpoints() {
+    fn load_state_survives_an_endpoint_change() {
         let pool = Arc::<Pool>::default();
         let first = pooled(&["a", "b"], &pool);
-        let _seat = first.track_request(1);
+        let _guard = first.track_request(1);
         let second = pooled(&["c", "b"], &pool);
         assert!(Arc::ptr_eq(&first.loads[1], &second.loads[1]));
         assert_eq!(second.loads[1].in_flight.load(Ordering::Relaxed), 1);

@@ -99,19 +99,21 @@ mod tests {
         Bytes::from(format!("{{{head}\"messages\":\"{prompt}\",\"n\":1}}")).into()
     }
 
-    fn known(memory: &PrefixIndex, names: &[u64], server: u32) -> usize {
-        let mut most = 0;
-        memory.for_each_match(names, |of, blocks| most = if of == server { most.max(blocks) } else { most });
-        most
+    fn matched_blocks(index: &PrefixIndex, hashes: &[u64], server: u32) -> usize {
+        let mut longest = 0;
+        index.for_each_match(hashes, |of, blocks| {
+            longest = if of == server { longest.max(blocks) } else { longest }
+        });
+        longest
     }
 
     #[test]
-    fn who_has_seen_a_beginning_is_known() {
-        let mut memory = PrefixIndex::default();
+    fn prefixes_are_matched_to_their_servers() {
+        let mut index = PrefixIndex::default();
         let prompt = "x".repeat(BLOCK_BYTES * 3);
-        let names = memory.hashes(&body("\"model\":\"a\",", &prompt));
-        assert_eq!(names.len(), 3);
-        memory.record(&names, 7);
+        let hashes = index.hashes(&body("\"model\":\"a\",", &prompt));
+        assert_eq!(hashes.len(), 3);
+        index.record(&hashes, 7);
         #[rustfmt::skip]
         let rows = [
             ("\"model\":\"a\",",     prompt.clone(),                                  3, "the same"),
@@ -122,23 +124,23 @@ mod tests {
             ("",                     "x".to_owned(),                                  0, "too short to matter"),
         ];
         for (head, prompt, want, why) in rows {
-            assert_eq!(known(&memory, &memory.hashes(&body(head, &prompt)), 7), want, "{why}");
+            assert_eq!(matched_blocks(&index, &index.hashes(&body(head, &prompt)), 7), want, "{why}");
         }
         let cut = Segments::from(Bytes::from("{\"a\":1}"));
-        assert!(memory.hashes(&cut).is_empty());
+        assert!(index.hashes(&cut).is_empty());
     }
 
     #[test]
     fn memory_is_bounded_and_forgets_the_oldest() {
-        let mut memory = PrefixIndex::default();
-        memory.record(&[1, 2], 1);
-        (2..9).for_each(|server| memory.record(&[1], server));
-        assert_eq!(memory.young[&1].len(), MAX_SERVERS);
+        let mut index = PrefixIndex::default();
+        index.record(&[1, 2], 1);
+        (2..9).for_each(|server| index.record(&[1], server));
+        assert_eq!(index.young[&1].len(), MAX_SERVERS);
         for name in 10..(MAX_ENTRIES as u64 * 3) {
-            memory.record(&[name], 1);
-            assert!(memory.young.len() <= MAX_ENTRIES && memory.old.len() <= MAX_ENTRIES);
+            index.record(&[name], 1);
+            assert!(index.young.len() <= MAX_ENTRIES && index.old.len() <= MAX_ENTRIES);
         }
-        assert_eq!(known(&memory, &[1, 2], 8), 0, "long ago");
-        assert_eq!(known(&memory, &[MAX_ENTRIES as u64 * 3 - 1], 1), 1, "just now");
+        assert_eq!(matched_blocks(&index, &[1, 2], 8), 0, "long ago");
+        assert_eq!(matched_blocks(&index, &[MAX_ENTRIES as u64 * 3 - 1], 1), 1, "just now");
     }
 }

@@ -102,10 +102,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_asked_no_more_often_by_hundreds_of_nodes() {
-        for (nodes, a_second) in [(1, 4), (8, 32), (10, 20), (100, 30), (300, 31)] {
-            let looks = (1..=4_000).filter(|turn| is_turn(*turn, nodes)).count() as u64;
-            assert_eq!(looks * nodes / 1_000, a_second, "{nodes} nodes");
+    fn the_total_scrape_rate_is_bounded_for_any_cluster_size() {
+        for (nodes, per_second) in [(1, 4), (8, 32), (10, 20), (100, 30), (300, 31)] {
+            let scrapes = (1..=4_000).filter(|turn| is_turn(*turn, nodes)).count() as u64;
+            assert_eq!(scrapes * nodes / 1_000, per_second, "{nodes} nodes");
         }
     }
 }

@@ -53,16 +53,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_are_understood() {
-        let figures = |waiting, running, cache_used| Some(ServerMetrics { waiting, running, cache_used });
+    fn metrics_of_known_servers_are_parsed() {
+        let metrics = |waiting, running, cache_used| Some(ServerMetrics { waiting, running, cache_used });
         #[rustfmt::skip]
         let rows = [
             ("# HELP vllm:num_requests_waiting x\nvllm:num_requests_waiting{model_name=\"a b}\"} 3.0\n\
-              vllm:num_requests_running{model_name=\"m\"} 2\nvllm:kv_cache_usage_perc 0.25\n", figures(3.0, 2.0, 0.25), "vLLM"),
+              vllm:num_requests_running{model_name=\"m\"} 2\nvllm:kv_cache_usage_perc 0.25\n", metrics(3.0, 2.0, 0.25), "vLLM"),
             ("vllm:num_requests_waiting{engine=\"0\"} 1\nvllm:num_requests_waiting{engine=\"1\"} 2\n\
-              vllm:gpu_cache_usage_perc{engine=\"0\"} 0.1\nvllm:gpu_cache_usage_perc{engine=\"1\"} 0.5", figures(3.0, 0.0, 0.5), "of two engines"),
-            ("sglang:num_queue_reqs 1 1700000000\nsglang:token_usage 7", figures(1.0, 0.0, 1.0), "SGLang; never more than all"),
-            ("llamacpp:requests_deferred 4\nllamacpp:requests_processing 1", figures(4.0, 1.0, 0.0), "llama.cpp"),
+              vllm:gpu_cache_usage_perc{engine=\"0\"} 0.1\nvllm:gpu_cache_usage_perc{engine=\"1\"} 0.5", metrics(3.0, 0.0, 0.5), "of two engines"),
+            ("sglang:num_queue_reqs 1 1700000000\nsglang:token_usage 7", metrics(1.0, 0.0, 1.0), "SGLang; never more than all"),
+            ("llamacpp:requests_deferred 4\nllamacpp:requests_processing 1", metrics(4.0, 1.0, 0.0), "llama.cpp"),
             ("vllm:num_requests_waiting NaN\n{x} 1\nvllm:num_requests_waiting\n\n", None, "nonsense"),
             ("process_cpu_seconds_total 1", None, "of something else"),
         ];

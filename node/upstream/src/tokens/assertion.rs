@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn says_who_it_is_and_is_signed() {
+    fn the_assertion_has_claims_and_a_valid_signature() {
         let file: Value =
             serde_json::from_str(include_str!("../../../../crds/testdata/google/service_account.json"))
                 .unwrap();

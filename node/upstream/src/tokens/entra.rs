@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_tenant_stands_in_the_path_and_the_secret_in_the_form() {
+    async fn the_tenant_is_in_the_path_and_the_secret_in_the_form() {
         let app = AzureApp {
             tenant: "t-1".to_owned(),
             client_id: "c-1".to_owned(),

@@ -24,11 +24,11 @@ pub enum RegionCommand {
         reserved: RegionReserves,
     },
     /// Creates a group for a region, unless it has one.
-    Found {
+    CreateGroup {
         /// The region's name.
         region: String,
         /// The node that bootstraps the group's log.
-        founder: NodeId,
+        first_voter: NodeId,
     },
     /// Tells a group to return its balance and shut down.
     Close {
@@ -57,7 +57,7 @@ pub enum RegionCommand {
     },
     /// Applies notices to a regional ledger, and drafts the next report if one is due. The first such command makes an
     /// empty ledger regional.
-    Hear(Notices),
+    ApplyNotices(Notices),
 }
 
 /// A group's changes since its last report.
@@ -66,11 +66,11 @@ pub struct Report {
     /// Increases by one with each report.
     pub sequence: u64,
     /// The number of notices that the group has applied.
-    pub(super) heard: u64,
-    pub(super) news: Vec<BucketDelta>,
+    pub(super) notices_applied: u64,
+    pub(super) deltas: Vec<BucketDelta>,
     pub(super) rows: Vec<(RowKey, Row)>,
     /// No bucket delta was deferred to the next report.
-    pub(super) is_whole: bool,
+    pub(super) is_complete: bool,
     /// The final report: the group holds nothing and will grant nothing more.
     pub(super) is_last: bool,
 }
@@ -92,7 +92,7 @@ pub(super) struct BucketDelta {
     pub(super) idle: Amount,
     /// Whether nodes requested a grant recently. If so, a recall takes only part of the balance.
     pub(super) is_in_use: bool,
-    pub(super) wish: BucketRequest,
+    pub(super) request: BucketRequest,
 }
 
 /// A group's request concerning one bucket.
@@ -103,7 +103,7 @@ pub(super) enum BucketRequest {
     More {
         want: Amount,
         need: Amount,
-        least: Amount,
+        min_need: Amount,
     },
     /// The amount missing from a full advance. It is granted in full or not at all.
     TopUp(Amount),
@@ -118,7 +118,7 @@ pub struct Notices {
     /// The notices, in order.
     pub notices: Vec<Notice>,
     /// Whether the global ledger had no further notices.
-    pub(super) is_all: bool,
+    pub(super) is_complete: bool,
 }
 
 /// A message from the global ledger to a group.
@@ -128,7 +128,7 @@ pub struct Notice(pub(super) NoticeKind);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum NoticeKind {
     /// The pending report was applied. The notices that it caused follow.
-    Taken {
+    ReportApplied {
         at: Timestamp,
     },
     /// A budget was created or updated, or deleted if `budget` is `None`.
@@ -145,7 +145,7 @@ pub(super) enum NoticeKind {
         window: Span,
         granted: Amount,
         covered: Amount,
-        outlook: Availability,
+        availability: Availability,
     },
     /// Asks the group to return its balance, except for `keep`, the remainder of the region's reserve.
     Recall {
@@ -175,7 +175,7 @@ pub(super) struct Availability {
     /// Held by unresponsive sessions.
     pub(super) silent: Amount,
     /// The bucket's capacity.
-    pub(super) most: Amount,
+    pub(super) capacity: Amount,
     /// The total that the group had returned at that time.
     pub(super) returned: Amount,
 }
@@ -196,7 +196,7 @@ pub(in crate::ledger) enum Urgency {
 impl Notices {
     /// An empty range for a regional ledger that has applied `applied` notices.
     pub const fn none(applied: u64) -> Self {
-        Self { after: applied, notices: Vec::new(), is_all: true }
+        Self { after: applied, notices: Vec::new(), is_complete: true }
     }
 }
 

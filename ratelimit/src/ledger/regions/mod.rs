@@ -85,14 +85,14 @@ impl Ledger {
     ) -> Outcome {
         let result = match command {
             RegionCommand::Reserve { name, reserved } => self.set_reserves(name, reserved, notifications),
-            RegionCommand::Found { region, founder } => self.create_group(region, *founder),
+            RegionCommand::CreateGroup { region, first_voter } => self.create_group(region, *first_voter),
             RegionCommand::Close { group } => self.close_group(*group),
             RegionCommand::GiveUp { group } => self.abandon_group(*group),
             RegionCommand::Release { group } => self.release_group(*group, notifications),
             RegionCommand::Report { group, voters, report } => {
                 self.apply_report(*group, voters, report, notifications)
             }
-            RegionCommand::Hear(notices) => self.apply_notices(notices, notifications),
+            RegionCommand::ApplyNotices(notices) => self.apply_notices(notices, notifications),
         };
         result.map_or_else(Outcome::Rejected, |()| Outcome::Done)
     }

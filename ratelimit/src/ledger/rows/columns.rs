@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_value_reaches_into_another_column() {
+    fn values_cannot_spill_into_other_columns() {
         for column in Column::ALL {
             for odd in ["a\u{1f}b".to_owned(), "x".repeat(1_001)] {
                 let mut texts = Column::ALL.map(Column::name);

@@ -62,7 +62,7 @@ impl Rows {
 
     /// The oldest hour in the table. Scans every row.
     pub fn first_hour(&self) -> Option<u32> {
-        self.settled.keys().chain(self.changes.keys()).map(|place| place.term.first_hour).min()
+        self.settled.keys().chain(self.changes.keys()).map(|row_id| row_id.term.first_hour).min()
     }
 
     /// The day of the last rollup. A [`Cursor`] from before a rollup is invalid.

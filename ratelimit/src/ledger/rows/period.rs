@@ -30,32 +30,32 @@ pub struct TimePeriod {
     /// The first hour, counted from 1970-01-01.
     pub first_hour: u32,
     /// The period's length.
-    pub grain: Granularity,
+    pub granularity: Granularity,
 }
 
 impl TimePeriod {
     /// The period that contains `hour`.
-    pub fn of(grain: Granularity, hour: u32) -> Self {
+    pub fn of(granularity: Granularity, hour: u32) -> Self {
         let hour = hour.min(LAST_HOUR);
-        let first_hour = match grain {
+        let first_hour = match granularity {
             Granularity::Hour => hour,
             Granularity::Day => hour - hour % DAY_HOURS,
             Granularity::Month => first_hour_of(date_of(hour).first_of_month()),
             Granularity::Year => first_hour_of(date_of(hour).first_of_year()),
         };
-        Self { first_hour, grain }
+        Self { first_hour, granularity }
     }
 
     /// The enclosing period of the given `granularity`, or `self` if it is already at least that long.
     #[must_use]
-    pub fn within(self, grain: Granularity) -> Self {
-        if grain <= self.grain { self } else { Self::of(grain, self.first_hour) }
+    pub fn within(self, granularity: Granularity) -> Self {
+        if granularity <= self.granularity { self } else { Self::of(granularity, self.first_hour) }
     }
 
     /// The first hour after the period.
     pub fn end_hour(self) -> u32 {
         let first = self.first_hour.min(LAST_HOUR);
-        match self.grain {
+        match self.granularity {
             Granularity::Hour => first + 1,
             Granularity::Day => first - first % DAY_HOURS + DAY_HOURS,
             Granularity::Month => first_hour_of(date_of(first).last_of_month()) + DAY_HOURS,
@@ -74,7 +74,7 @@ impl fmt::Display for TimePeriod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let first = self.first_hour.min(LAST_HOUR);
         let day = date_of(first);
-        match self.grain {
+        match self.granularity {
             Granularity::Hour => write!(f, "{day}T{:02}:00Z", first % DAY_HOURS),
             Granularity::Day => write!(f, "{day}"),
             Granularity::Month => write!(f, "{:04}-{:02}", day.year(), day.month()),
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn terms_are_stretches_of_the_calendar() {
+    fn periods_follow_the_calendar() {
         let rows = [
             (Granularity::Hour,  0,             "1970-01-01T00:00Z", 0,              1,              "the first hour"),
             (Granularity::Hour,  19_782 * 24 + 13, "2024-02-29T13:00Z", 19_782 * 24 + 13, 19_782 * 24 + 14, "any other"),
@@ -112,24 +112,24 @@ mod tests {
             (Granularity::Day,   u32::MAX,      "9999-12-31",        LAST_HOUR - 23, LAST_HOUR + 1,  "with its last day"),
             (Granularity::Year,  u32::MAX,      "9999",              2_932_532 * 24, LAST_HOUR + 1,  "and its last year"),
         ];
-        for (grain, hour, shown, first_hour, end_hour, why) in rows {
-            let term = TimePeriod::of(grain, hour);
+        for (granularity, hour, shown, first_hour, end_hour, why) in rows {
+            let term = TimePeriod::of(granularity, hour);
             assert_eq!((term.to_string().as_str(), term.first_hour, term.end_hour()), (shown, first_hour, end_hour), "{why}");
             assert_eq!(term.within(Granularity::Hour), term, "a term is never made finer: {why}");
         }
-        let damaged = TimePeriod { first_hour: u32::MAX, grain: Granularity::Month };
+        let damaged = TimePeriod { first_hour: u32::MAX, granularity: Granularity::Month };
         assert_eq!(damaged.end_hour(), LAST_HOUR + 1, "what no one writes is still read");
         assert_eq!(damaged.to_string(), "9999-12");
     }
 
     #[test]
-    fn terms_of_one_length_follow_each_other_without_a_gap() {
-        for grain in [Granularity::Hour, Granularity::Day, Granularity::Month, Granularity::Year] {
+    fn periods_are_contiguous() {
+        for granularity in [Granularity::Hour, Granularity::Day, Granularity::Month, Granularity::Year] {
             let mut hour = 0;
             while hour < 40_000 * DAY_HOURS {
-                let term = TimePeriod::of(grain, hour);
+                let term = TimePeriod::of(granularity, hour);
                 assert_eq!(
-                    (term.first_hour, TimePeriod::of(grain, term.end_hour() - 1)),
+                    (term.first_hour, TimePeriod::of(granularity, term.end_hour() - 1)),
                     (hour, term),
                     "{term}"
                 );

@@ -79,7 +79,7 @@ type GroupKey = (Option<TextId>, Option<TextId>, Option<NameId>, Option<NameId>,
 #[derive(Debug)]
 pub struct QueryScan {
     query: Query,
-    grain: Option<Granularity>,
+    granularity: Option<Granularity>,
     callers: Callers,
     filters: Filters,
     lines: BTreeMap<GroupKey, Line>,
@@ -129,7 +129,10 @@ impl QueryScan {
             (GroupBy::Month, Granularity::Month),
         ];
         Self {
-            grain: finest.iter().find(|(group, _)| query.group_by.contains(group)).map(|(_, grain)| *grain),
+            granularity: finest
+                .iter()
+                .find(|(group, _)| query.group_by.contains(group))
+                .map(|(_, granularity)| *granularity),
             query,
             callers: Callers::default(),
             filters: Filters::default(),
@@ -248,9 +251,9 @@ impl QueryScan {
             is_by(GroupBy::Key).then_some(key),
             by(GroupBy::Model, row_id.model),
             by(GroupBy::Backend, row_id.backend),
-            self.grain.map(|grain| row_id.term.within(grain)),
+            self.granularity.map(|granularity| row_id.term.within(granularity)),
         );
-        let longer = self.grain.is_some_and(|grain| row_id.term.grain > grain);
+        let longer = self.granularity.is_some_and(|granularity| row_id.term.granularity > granularity);
         let line = self.lines.entry(group).or_default();
         line.coarse |= longer || first_hour < since_hour || until_hour < end_hour;
         Some(line)

@@ -36,7 +36,7 @@ fn total(rows: &Rows) -> (u64, i64) {
 }
 
 #[test]
-fn totals_are_the_sum_of_settlements_and_estimates_are_told_apart() {
+fn totals_sum_settlements_and_track_estimates() {
     let mut ledger = Rows::default();
     ledger.settle(settlement("b", 3, Certainty::Reported));
     ledger.settle(settlement("a", 10, Certainty::Reported));
@@ -58,7 +58,7 @@ fn totals_are_the_sum_of_settlements_and_estimates_are_told_apart() {
 }
 
 #[test]
-fn requests_without_a_price_are_told_apart_from_free_ones() {
+fn unpriced_requests_differ_from_free_ones() {
     let mut ledger = Rows::default();
     let usage = Usage { input: 1, total: 1, ..Usage::default() };
     #[rustfmt::skip]
@@ -97,7 +97,7 @@ fn a_full_ledger_keeps_its_totals() {
 }
 
 #[test]
-fn names_that_are_too_long_are_others() {
+fn long_names_go_to_the_overflow_row() {
     let mut ledger = Rows::default();
     let long = "x".repeat(256);
     ledger.add(&key(&long, "a", DAY), &row(1));
@@ -107,7 +107,7 @@ fn names_that_are_too_long_are_others() {
 }
 
 #[test]
-fn an_operators_change_stands_beside_the_row() {
+fn adjustments_are_kept_separate_from_usage() {
     let mut ledger = Rows::default();
     ledger.add(&key("alice", "a", DAY), &row(5));
     ledger.change(&key("alice", "a", DAY), &Change { requests: -2, ..Change::default() });
@@ -130,7 +130,7 @@ fn an_operators_change_stands_beside_the_row() {
 
 #[test]
 #[rustfmt::skip]
-fn any_period_can_be_asked_for_by_anything() {
+fn queries_filter_and_group_by_any_column() {
     use GroupBy::{Consumer, Day, Model, Month};
     let mut ledger = Rows::default();
     // 2024-10-04 and 05, and 2024-11-04.
@@ -202,32 +202,32 @@ fn old_rows_fold_into_whole_months_and_years() {
 
 #[test]
 #[rustfmt::skip]
-fn an_answer_says_where_it_holds_more_days_than_asked() {
+fn lines_wider_than_the_query_are_marked_coarse() {
     let mut ledger = Rows::default();
     // 2024-01-10, folded into its month, and 2024-10-04.
     ledger.add(&key("alice", "a", 19_732), &row(1));
     ledger.add(&key("alice", "a", DAY), &row(2));
     ledger.roll_up(DAY, Retention { days_of_hours: 0, keep_days: 30, keep_months: 100 });
-    let asked = |since_day: u32, until_day: u32, group_by: &[GroupBy]| Query {
+    let range_query = |since_day: u32, until_day: u32, group_by: &[GroupBy]| Query {
         since_hour: since_day * 24,
         until_hour: Some(until_day.saturating_mul(24)),
         group_by: group_by.to_vec(),
         ..Query::default()
     };
     let rows: [(Query, &[&str], &str); 7] = [
-        (asked(19_723, 19_754, &[]),                &["1"],                         "exactly its month"),
-        (asked(0, u32::MAX, &[]),                   &["3"],                         "around it"),
-        (asked(19_724, 19_754, &[]),                &["1 coarse"],                  "begins within it"),
-        (asked(19_723, 19_753, &[]),                &["1 coarse"],                  "ends within it"),
-        (asked(19_754, u32::MAX, &[]),              &["2"],                         "after it"),
-        (asked(0, u32::MAX, &[GroupBy::Month]),     &["2024-01 1", "2024-10 2"],    "months are fine enough"),
-        (asked(0, u32::MAX, &[GroupBy::Day]),       &["2024-01 1 coarse", "2024-10-04 2"], "days are not"),
+        (range_query(19_723, 19_754, &[]),                &["1"],                         "exactly its month"),
+        (range_query(0, u32::MAX, &[]),                   &["3"],                         "around it"),
+        (range_query(19_724, 19_754, &[]),                &["1 coarse"],                  "begins within it"),
+        (range_query(19_723, 19_753, &[]),                &["1 coarse"],                  "ends within it"),
+        (range_query(19_754, u32::MAX, &[]),              &["2"],                         "after it"),
+        (range_query(0, u32::MAX, &[GroupBy::Month]),     &["2024-01 1", "2024-10 2"],    "months are fine enough"),
+        (range_query(0, u32::MAX, &[GroupBy::Day]),       &["2024-01 1 coarse", "2024-10-04 2"], "days are not"),
     ];
     for (query, want, why) in rows {
         assert_eq!(shown(&ledger.query(&query)), want, "{why}");
     }
     ledger.add(&key("alice", "a", 19_732), &row(4));
-    let january = asked(19_723, 19_754, &[GroupBy::Day]);
+    let january = range_query(19_723, 19_754, &[GroupBy::Day]);
     assert_eq!(shown(&ledger.query(&january)), ["2024-01 1 coarse", "2024-01-10 4"], "a late settlement is an hour again");
     ledger.roll_up(DAY, Retention { days_of_hours: 0, keep_days: 30, keep_months: 100 });
     assert_eq!(shown(&ledger.query(&january)).len(), 2, "once a day is enough");
@@ -237,27 +237,27 @@ fn an_answer_says_where_it_holds_more_days_than_asked() {
 
 #[test]
 #[rustfmt::skip]
-fn hours_are_told_apart_until_they_fold_into_their_day() {
+fn hourly_rows_are_kept_until_roll_up() {
     use GroupBy::{Day, Hour};
     let hour = |of_day: u32| DAY * 24 + of_day;
     let mut ledger = Rows::default();
     for (hour, requests) in [(hour(0), 1), (hour(23), 2), (hour(24), 4)] {
         ledger.add(&at("alice", "a", hour), &row(requests));
     }
-    let asked = |since_hour, until_hour, by: &[GroupBy]| Query {
+    let range_query = |since_hour, until_hour, by: &[GroupBy]| Query {
         since_hour, until_hour: Some(until_hour), group_by: by.to_vec(), ..Query::default()
     };
     let whole: &[&str] = &["2024-10-04T00:00Z 1", "2024-10-04T23:00Z 2", "2024-10-05T00:00Z 4"];
     let rows: [(u32, Query, &[&str], &str); 8] = [
         // today, what is asked, the answer, why
-        (DAY,      asked(0, u32::MAX, &[Hour]),            whole,                                    "by hour"),
-        (DAY,      asked(0, u32::MAX, &[Day, Hour]),       whole,                                    "the finer one"),
-        (DAY,      asked(0, u32::MAX, &[Day]),             &["2024-10-04 3", "2024-10-05 4"],        "hours make days"),
-        (DAY,      asked(hour(1), hour(24), &[]),          &["2"],                                   "a part of a day"),
-        (DAY + 7,  asked(0, u32::MAX, &[Hour]),            whole,                                    "it ended six days ago"),
-        (DAY + 8,  asked(0, u32::MAX, &[Hour]),            &["2024-10-04 3 coarse", "2024-10-05T00:00Z 4"], "and now seven"),
-        (DAY + 8,  asked(hour(1), hour(24), &[]),          &["3 coarse"],                            "more hours than asked for"),
-        (DAY + 9,  asked(0, u32::MAX, &[Hour]),            &["2024-10-04 3 coarse", "2024-10-05 4 coarse"], "a day later the next"),
+        (DAY,      range_query(0, u32::MAX, &[Hour]),            whole,                                    "by hour"),
+        (DAY,      range_query(0, u32::MAX, &[Day, Hour]),       whole,                                    "the finer one"),
+        (DAY,      range_query(0, u32::MAX, &[Day]),             &["2024-10-04 3", "2024-10-05 4"],        "hours make days"),
+        (DAY,      range_query(hour(1), hour(24), &[]),          &["2"],                                   "a part of a day"),
+        (DAY + 7,  range_query(0, u32::MAX, &[Hour]),            whole,                                    "it ended six days ago"),
+        (DAY + 8,  range_query(0, u32::MAX, &[Hour]),            &["2024-10-04 3 coarse", "2024-10-05T00:00Z 4"], "and now seven"),
+        (DAY + 8,  range_query(hour(1), hour(24), &[]),          &["3 coarse"],                            "more hours than asked for"),
+        (DAY + 9,  range_query(0, u32::MAX, &[Hour]),            &["2024-10-04 3 coarse", "2024-10-05 4 coarse"], "a day later the next"),
     ];
     for (today, query, want, why) in rows {
         ledger.roll_up(today, Retention::default());
@@ -282,7 +282,7 @@ fn a_crowded_table_keeps_only_todays_hours() {
 }
 
 #[test]
-fn a_year_does_not_fold_before_its_days_may() {
+fn yearly_roll_up_respects_day_retention() {
     let mut ledger = Rows::default();
     ledger.add(&key("alice", "a", 19_722), &row(1)); // 2023-12-31
     let by_day = Query { group_by: vec![GroupBy::Day], ..Query::default() };
@@ -295,24 +295,24 @@ fn a_year_does_not_fold_before_its_days_may() {
 /// Totals by name are the same with and without roll-ups, for any rows and any roll-up times.
 #[test]
 fn folding_never_changes_a_total() {
-    let mut dice = TestRng(5);
+    let mut rng = TestRng(5);
     for round in 0..40 {
         let (mut folded, mut plain) = (Rows::default(), Rows::default());
         let mut today = DAY;
         for _ in 0..150 {
-            today += u32::try_from(dice.below(40)).unwrap();
-            let day = today - u32::try_from(dice.below(900)).unwrap();
-            let key = key(["alice", "bob"][usize::from(dice.below(2) == 0)], &dice.below(3).to_string(), day);
-            let change = Change { requests: 3 - i64::try_from(dice.below(7)).unwrap(), ..Change::default() };
-            let row = row(dice.below(100));
+            today += u32::try_from(rng.below(40)).unwrap();
+            let day = today - u32::try_from(rng.below(900)).unwrap();
+            let key = key(["alice", "bob"][usize::from(rng.below(2) == 0)], &rng.below(3).to_string(), day);
+            let change = Change { requests: 3 - i64::try_from(rng.below(7)).unwrap(), ..Change::default() };
+            let row = row(rng.below(100));
             for ledger in [&mut folded, &mut plain] {
                 ledger.add(&key, &row);
                 ledger.change(&key, &change);
             }
             let retention = Retention {
-                days_of_hours: u32::try_from(dice.below(9)).unwrap(),
-                keep_days: u32::try_from(dice.below(200)).unwrap(),
-                keep_months: u32::try_from(dice.below(30)).unwrap(),
+                days_of_hours: u32::try_from(rng.below(9)).unwrap(),
+                keep_days: u32::try_from(rng.below(200)).unwrap(),
+                keep_months: u32::try_from(rng.below(30)).unwrap(),
             };
             folded.roll_up(today, retention);
         }
@@ -356,7 +356,7 @@ fn written(rows: &Rows) -> Vec<u8> {
 }
 
 #[test]
-fn keys_are_told_apart_where_that_is_asked_for() {
+fn queries_can_group_by_key() {
     let by = |consumer: &str, key: Option<&str>, day: u32| key_of(&RowKey::caller(consumer, key), day);
     let mut ledger = Rows::default();
     for (key, requests) in [
@@ -385,7 +385,7 @@ fn keys_are_told_apart_where_that_is_asked_for() {
 }
 
 #[test]
-fn in_pieces_the_answer_is_the_same() {
+fn incremental_scan_matches_full_query() {
     let mut ledger = Rows::default();
     let by = |consumer: u32, day| key_of(&RowKey::caller(&format!("c{consumer}"), Some("k")), day);
     for consumer in 0..100 {
@@ -395,26 +395,26 @@ fn in_pieces_the_answer_is_the_same() {
     }
     let query = Query { group_by: vec![GroupBy::Consumer, GroupBy::Model], ..Query::default() };
     let before = ledger.query(&query);
-    for most in [1, 7, 100, 1_000] {
-        let mut asking = QueryScan::new(query.clone());
-        let mut looks = 1;
-        while !asking.step(&ledger, most) {
-            looks += 1;
+    for max in [1, 7, 100, 1_000] {
+        let mut scan = QueryScan::new(query.clone());
+        let mut steps = 1;
+        while !scan.step(&ledger, max) {
+            steps += 1;
         }
-        assert_eq!(asking.lines(), before, "{most} at once");
-        assert!(looks >= 300 / most, "{looks} looks at {most}");
+        assert_eq!(scan.lines(), before, "{max} at once");
+        assert!(steps >= 300 / max, "{steps} looks at {max}");
     }
     // Rows added during the scan may or may not appear. Existing rows appear exactly once, even across a roll-up.
-    let mut asking = QueryScan::new(query);
-    let mut looks = 0;
-    while !asking.step(&ledger, 10) {
-        looks += 1;
-        ledger.add(&by(1_000 + looks, DAY), &row(1));
-        if looks == 25 {
+    let mut scan = QueryScan::new(query);
+    let mut steps = 0;
+    while !scan.step(&ledger, 10) {
+        steps += 1;
+        ledger.add(&by(1_000 + steps, DAY), &row(1));
+        if steps == 25 {
             ledger.roll_up(DAY + 1_000, Retention::default());
         }
     }
-    let lines = asking.lines();
+    let lines = scan.lines();
     let old = lines.iter().filter(|line| line.consumer.as_ref().is_some_and(|name| name.len() <= 3));
     let old: Vec<_> = old.map(|line| (line.row.requests, line.change.requests)).collect();
     assert_eq!(old, vec![(11, 5); 100]);

@@ -7,7 +7,7 @@ use crate::wallet::allotment::Terms;
 use crate::wallet::balance::Usable;
 
 #[test]
-fn what_is_covered_makes_the_allowance_whole_and_no_more() {
+fn covered_overrun_restores_at_most_the_allowance() {
     let enforcement = Enforcement::Bounded { per_node: 30 };
     let terms = Terms { unit: Unit::TotalTokens, enforcement, limit: 100 };
     let name = BucketName { budget: BudgetId(1), key: Key::default() };

@@ -231,7 +231,7 @@ impl Reporter {
         if notification.session != self.session {
             return;
         }
-        match notification.why {
+        match notification.reason {
             NotificationReason::Changed if self.in_flight.is_some() => {
                 self.changed.insert(notification.lease);
             }
@@ -240,7 +240,7 @@ impl Reporter {
         let Some(index) = self.leases.get(&notification.lease).copied() else { return };
         let Some(entry) = self.entry(index) else { return };
         let Some(tracked) = entry.find(notification.lease) else { return };
-        match notification.why {
+        match notification.reason {
             NotificationReason::Recalled => entry.leases[tracked].recalled = true,
             NotificationReason::Changed => {
                 entry.allotment.clear_denials();

@@ -14,12 +14,12 @@ use crate::transport::{Handlers, Lane, Target};
 const TTL: Duration = Duration::from_millis(170);
 
 /// A node that responds only to the first request of a stream.
-fn once() -> Handlers {
+fn respond_once() -> Handlers {
     let mut handlers = Handlers::default();
     handlers.streaming(Method::Append, async |_, messages: Messages| {
-        let answer = pack(&StreamAppendResult::<Types>::Ok(None));
-        let answers = messages.take(1).map(move |_| Ok(answer.clone())).chain(stream::pending());
-        Ok(Box::pin(answers) as Messages)
+        let response = pack(&StreamAppendResult::<Types>::Ok(None));
+        let responses = messages.take(1).map(move |_| Ok(response.clone())).chain(stream::pending());
+        Ok(Box::pin(responses) as Messages)
     });
     handlers
 }
@@ -34,46 +34,48 @@ fn request() -> AppendEntriesRequest<Types> {
 }
 
 #[tokio::test]
-async fn only_a_silence_in_which_an_answer_is_owed_ends_a_stream() {
+async fn stream_times_out_only_with_an_outstanding_request() {
     let cluster = Cluster::new();
-    let server = cluster.serve(1, once()).await;
+    let server = cluster.serve(1, respond_once()).await;
     let target = Target { lane: Lane::Log, ..target(1, server.address()) };
-    let way = RaftClient { peers: cluster.peers(2), target };
-    let (say, said) = tokio::sync::mpsc::channel(4);
-    let input = Box::pin(stream::unfold(said, |mut said| async { Some((said.recv().await?, said)) }));
-    let mut answers = super::stream(&way, input, TTL);
-    say.send(request()).await.unwrap();
-    assert_eq!(answers.next().await.unwrap().unwrap(), Ok(None));
+    let client = RaftClient { peers: cluster.peers(2), target };
+    let (sender, receiver) = tokio::sync::mpsc::channel(4);
+    let input =
+        Box::pin(stream::unfold(receiver, |mut receiver| async { Some((receiver.recv().await?, receiver)) }));
+    let mut responses = super::stream(&client, input, TTL);
+    sender.send(request()).await.unwrap();
+    assert_eq!(responses.next().await.unwrap().unwrap(), Ok(None));
 
     // No request is outstanding, so there is no timeout.
-    let idle: Result<_, Elapsed> = timeout(3 * TIMEOUT_HEARTBEATS * TTL, answers.next()).await;
+    let idle: Result<_, Elapsed> = timeout(3 * TIMEOUT_HEARTBEATS * TTL, responses.next()).await;
     assert!(idle.is_err(), "{idle:?}");
 
     let began = Instant::now();
-    say.send(request()).await.unwrap();
-    let silent = timeout(Duration::from_mins(1), answers.next()).await.expect("it is noticed").unwrap();
+    sender.send(request()).await.unwrap();
+    let silent = timeout(Duration::from_mins(1), responses.next()).await.expect("it is noticed").unwrap();
     assert!(matches!(silent, Err(RPCError::Timeout(_))), "{silent:?}");
     // The timer may have started just before the request.
     assert!(began.elapsed() >= TIMEOUT_HEARTBEATS * TTL, "{:?}", began.elapsed());
-    assert!(answers.next().await.is_none());
+    assert!(responses.next().await.is_none());
 }
 
 /// openraft applies its backoff when it yields the first request. A stream that fails without polling for one would be
 /// retried in a busy loop.
 #[tokio::test]
-async fn nobody_is_dialled_before_there_is_something_to_say() {
+async fn stream_connects_only_after_the_first_request() {
     let cluster = Cluster::new();
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let target = Target { lane: Lane::Log, ..target(1, nobody) };
-    let way = RaftClient { peers: cluster.peers(2), target };
-    let (say, said) = tokio::sync::mpsc::channel(4);
-    let input = Box::pin(stream::unfold(said, |mut said| async { Some((said.recv().await?, said)) }));
-    let mut answers = super::stream(&way, input, TTL);
-    let waits: Result<_, Elapsed> = timeout(2 * TTL, answers.next()).await;
+    let closed_port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let target = Target { lane: Lane::Log, ..target(1, closed_port) };
+    let client = RaftClient { peers: cluster.peers(2), target };
+    let (sender, receiver) = tokio::sync::mpsc::channel(4);
+    let input =
+        Box::pin(stream::unfold(receiver, |mut receiver| async { Some((receiver.recv().await?, receiver)) }));
+    let mut responses = super::stream(&client, input, TTL);
+    let waits: Result<_, Elapsed> = timeout(2 * TTL, responses.next()).await;
     assert!(waits.is_err(), "{waits:?}");
 
-    say.send(request()).await.unwrap();
-    let failed = answers.next().await.expect("the failure is reported");
+    sender.send(request()).await.unwrap();
+    let failed = responses.next().await.expect("the failure is reported");
     assert!(matches!(failed, Err(RPCError::Unreachable(_))), "{failed:?}");
-    assert!(answers.next().await.is_none());
+    assert!(responses.next().await.is_none());
 }

@@ -161,7 +161,7 @@ mod tests {
     use crate::transport::testing::{Cluster, target};
 
     #[tokio::test]
-    async fn a_transfer_that_breaks_goes_on_where_it_was() {
+    async fn interrupted_transfer_resumes() {
         let data = tempfile::tempdir().unwrap();
         let snapshots =
             |name| SnapshotStore::open(Arc::new(Disk::open(data.path().join(name)).unwrap())).unwrap();
@@ -172,13 +172,13 @@ mod tests {
         part.write_all(&content).unwrap();
         theirs.commit(part.finish().unwrap(), position_of(&offer.meta)).unwrap();
 
-        let (mut handlers, asked) = (Handlers::default(), Arc::new(Mutex::new(Vec::new())));
-        let noted = Arc::clone(&asked);
+        let (mut handlers, requested) = (Handlers::default(), Arc::new(Mutex::new(Vec::new())));
+        let recorded = Arc::clone(&requested);
         handlers.streaming(Method::Fetch, move |_, mut messages: Messages| {
-            let (theirs, noted) = (theirs.clone(), Arc::clone(&noted));
+            let (theirs, recorded) = (theirs.clone(), Arc::clone(&recorded));
             async move {
                 let request: FetchRequest = unpack(&messages.next().await.unwrap()?)?;
-                noted.lock().unwrap().push(request.parts);
+                recorded.lock().unwrap().push(request.parts);
                 Ok(remaining_chunks(&theirs, request)?.take(3).boxed()) // The header and two chunks.
             }
         });
@@ -186,9 +186,9 @@ mod tests {
         let server = cluster.serve(1, handlers).await;
         let (_, mut file) =
             download(&cluster.peers(2), &target(1, server.address()), &offer, &ours).await.unwrap();
-        let mut came = Vec::new();
-        file.read_to_end(&mut came).unwrap();
-        assert!(came == content);
-        assert_eq!(*asked.lock().unwrap(), [0, 2, 4]);
+        let mut received = Vec::new();
+        file.read_to_end(&mut received).unwrap();
+        assert!(received == content);
+        assert_eq!(*requested.lock().unwrap(), [0, 2, 4]);
     }
 }

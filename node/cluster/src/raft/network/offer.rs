@@ -161,7 +161,7 @@ mod tests {
     use crate::raft::types::{Member, Memberships};
 
     #[test]
-    fn a_node_of_the_region_is_asked_before_a_far_leader() {
+    fn same_region_source_is_preferred_to_a_remote_leader() {
         let member = |region: &str| Member { region: region.to_owned(), ..Member::default() };
         let nodes: BTreeMap<u64, Member> = (1..).zip(["eu", "eu", "us", "us"].map(member)).collect();
         let members = Membership::new(vec![[1].into()], nodes).unwrap();
@@ -170,9 +170,9 @@ mod tests {
             ..SnapshotMetadata::default()
         };
         let offer = Offer { vote: Vote::new_committed(7, 1), meta };
-        for (here, region, asked) in [(4, "us", vec![3, 1]), (5, "eu", vec![1]), (5, "ap", vec![1])] {
+        for (here, region, expected) in [(4, "us", vec![3, 1]), (5, "eu", vec![1]), (5, "ap", vec![1])] {
             let found: Vec<u64> = sources(&offer, (here, region), &[]).iter().map(|one| one.node).collect();
-            assert_eq!(found, asked, "{region}");
+            assert_eq!(found, expected, "{region}");
         }
         assert_eq!(sources(&offer, (6, "ap"), &[5])[0].node, 5, "one that the snapshot does not know");
     }

@@ -130,7 +130,7 @@ pub(super) fn check_sender(caller: Caller, vote: &VoteOf<Types>) -> Result<(), R
     if claimed == caller.node {
         return Ok(());
     }
-    Err(Refusal::NotYourName { certificate: caller.node, claimed })
+    Err(Refusal::IdentityMismatch { certificate: caller.node, claimed })
 }
 
 #[cfg(test)]
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_speaks_for_another() {
+    fn vote_must_match_the_callers_certificate() {
         let vote = Vote::new_committed(7, 2);
         let entries_of_two = AppendEntriesRequest::<Types> {
             vote,
@@ -150,7 +150,9 @@ mod tests {
         };
         let (entries_of_two, candidate_two) =
             (pack(&entries_of_two), pack(&VoteRequest::<Types>::new(vote, None)));
-        for (node, expected) in [(2, None), (3, Some(Refusal::NotYourName { certificate: 3, claimed: 2 }))] {
+        for (node, expected) in
+            [(2, None), (3, Some(Refusal::IdentityMismatch { certificate: 3, claimed: 2 }))]
+        {
             let caller = Caller { node };
             assert_eq!(decode_append(caller, &entries_of_two).err(), expected);
             assert_eq!(decode_vote(caller, &candidate_two).err(), expected);

@@ -24,40 +24,41 @@ struct Receiver {
 impl Receiver {
     async fn start() -> Self {
         let (data, cluster) = (tempfile::tempdir().unwrap(), Cluster::new());
-        let (tell, received) = mpsc::channel(4);
-        let shelf = shelf(data.path());
+        let (results, received) = mpsc::channel(4);
+        let store = open_store(data.path());
         let mut handlers = Handlers::default();
         handlers.streaming(Method::Snapshot, move |_, messages| {
-            let (shelf, tell) = (shelf.clone(), tell.clone());
+            let (store, results) = (store.clone(), results.clone());
             async move {
-                let received = receive(messages, &shelf).await;
-                let told = received.map(|(head, mut file)| {
+                let received = receive(messages, &store).await;
+                let outcome = received.map(|(header, mut file)| {
                     let mut content = Vec::new();
                     file.read_to_end(&mut content).unwrap();
-                    (head.vote, content)
+                    (header.vote, content)
                 });
-                tell.send(told.as_ref().map(|(_, content)| content.clone()).map_err(Clone::clone))
+                results
+                    .send(outcome.as_ref().map(|(_, content)| content.clone()).map_err(Clone::clone))
                     .await
                     .unwrap();
-                let answer = pack(&SnapshotResponse::<Types>::new(told?.0));
-                Ok(Box::pin(stream::once(std::future::ready(Ok(answer)))) as Messages)
+                let response = pack(&SnapshotResponse::<Types>::new(outcome?.0));
+                Ok(Box::pin(stream::once(std::future::ready(Ok(response)))) as Messages)
             }
         });
         let server = cluster.serve(1, handlers).await;
         Self { data, server, received, cluster }
     }
 
-    fn way(&self) -> RaftClient {
+    fn client(&self) -> RaftClient {
         RaftClient { peers: self.cluster.peers(2), target: target(1, self.server.address()) }
     }
 
     /// The number of files left after a snapshot was received and discarded.
-    fn left(&self) -> usize {
+    fn leftover_files(&self) -> usize {
         std::fs::read_dir(self.data.path()).unwrap().count()
     }
 }
 
-fn shelf(folder: &Path) -> SnapshotStore {
+fn open_store(folder: &Path) -> SnapshotStore {
     SnapshotStore::open(Arc::new(Disk::open(folder.to_owned()).unwrap())).unwrap()
 }
 
@@ -66,7 +67,7 @@ fn vote() -> VoteOf<Types> {
 }
 
 /// Creates a snapshot of the given size in which all chunks differ.
-fn snapshot(shelf: &SnapshotStore, bytes: usize) -> (Vec<u8>, SnapshotFile) {
+fn snapshot(store: &SnapshotStore, bytes: usize) -> (Vec<u8>, SnapshotFile) {
     let mut state = 88_172_645_463_325_252_u64;
     let words = std::iter::repeat_with(|| {
         state ^= state << 13;
@@ -75,29 +76,29 @@ fn snapshot(shelf: &SnapshotStore, bytes: usize) -> (Vec<u8>, SnapshotFile) {
         state.to_le_bytes()
     });
     let content: Vec<u8> = words.take(bytes.div_ceil(8)).flatten().take(bytes).collect();
-    let mut part = shelf.begin().unwrap();
+    let mut part = store.begin().unwrap();
     part.write_all(&content).unwrap();
     (content, part.finish().unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_goes_over_whole() {
+async fn snapshot_is_transferred_intact() {
     let sender = tempfile::tempdir().unwrap();
-    let shelf = shelf(sender.path());
+    let store = open_store(sender.path());
     for bytes in [0, 1, 1 << 20, (1 << 20) + 1, 50_000_000] {
         let mut receiver = Receiver::start().await;
-        let (content, file) = snapshot(&shelf, bytes);
+        let (content, file) = snapshot(&store, bytes);
         let snapshot = SnapshotOf::<Types, _> { meta: SnapshotMetaOf::<Types>::default(), snapshot: file };
-        let sent = send(&receiver.way(), vote(), snapshot, RPCOption::new(Duration::from_mins(2))).await;
+        let sent = send(&receiver.client(), vote(), snapshot, RPCOption::new(Duration::from_mins(2))).await;
         assert_eq!(sent.unwrap().vote, vote());
         assert!(receiver.received.recv().await.unwrap().unwrap() == content, "{bytes} bytes came changed");
-        assert_eq!(receiver.left(), 0, "a discarded snapshot is deleted");
+        assert_eq!(receiver.leftover_files(), 0, "a discarded snapshot is deleted");
     }
 }
 
 #[tokio::test]
-async fn what_is_changed_cut_or_out_of_order_is_refused() {
-    let head = |bytes| {
+async fn corrupt_truncated_or_reordered_transfers_are_rejected() {
+    let header = |bytes| {
         chunks::encode_header(&TransferHeader {
             vote: vote(),
             meta: SnapshotMetaOf::<Types>::default(),
@@ -116,50 +117,50 @@ async fn what_is_changed_cut_or_out_of_order_is_refused() {
     #[rustfmt::skip]
     let cases = [
         // messages                                                        expected
-        (vec![head(1500), first.clone(), second.clone(), end.clone()],     None),
-        (vec![head(1500), flipped, second.clone(), end.clone()],           Some("chunk has checksum")),    // a flipped byte
-        (vec![head(1500), second.clone(), first.clone(), end.clone()],     Some("with checksum")), // reordered chunks
-        (vec![head(1500), first.clone(), end.clone()],                     Some("1000 with")),       // a part is missing
-        (vec![head(1500), first.clone(), second.clone()],                  Some("ended early")),         // the end is missing
-        (vec![head(1000), first.clone(), second.clone(), end.clone()],     Some("already got 1500")), // more than announced
+        (vec![header(1500), first.clone(), second.clone(), end.clone()],     None),
+        (vec![header(1500), flipped, second.clone(), end.clone()],           Some("chunk has checksum")),    // a flipped byte
+        (vec![header(1500), second.clone(), first.clone(), end.clone()],     Some("with checksum")), // reordered chunks
+        (vec![header(1500), first.clone(), end.clone()],                     Some("1000 with")),       // a part is missing
+        (vec![header(1500), first.clone(), second.clone()],                  Some("ended early")),         // the end is missing
+        (vec![header(1000), first.clone(), second.clone(), end.clone()],     Some("already got 1500")), // more than announced
         (vec![first.clone(), second.clone(), end.clone()],                 Some("header first")),      // no header
-        (vec![head(1500), first.clone(), head(1500), end.clone()],         Some("header twice")),
-        (vec![head(1500), first.clone(), Bytes::from_static(b"?")],        Some("cannot decode a snapshot")),
-        (vec![head(1500), first.clone(), end.slice(..5)],                  Some("cannot decode a snapshot")),
+        (vec![header(1500), first.clone(), header(1500), end.clone()],         Some("header twice")),
+        (vec![header(1500), first.clone(), Bytes::from_static(b"?")],        Some("cannot decode a snapshot")),
+        (vec![header(1500), first.clone(), end.slice(..5)],                  Some("cannot decode a snapshot")),
         (vec![],                                                           Some("ended early")),
     ];
     for (messages, expected) in cases {
         let mut receiver = Receiver::start().await;
-        let (peers, one): (Peers, Target) = (receiver.way().peers, receiver.way().target);
+        let (peers, one): (Peers, Target) = (receiver.client().peers, receiver.client().target);
         let within = Duration::from_secs(10);
         let messages = stream::iter(messages);
-        let answer = async {
-            let mut answers = peers.stream(&one, Method::Snapshot, messages, within).await?;
-            answers.next().await.expect("an answer")
+        let response = async {
+            let mut responses = peers.stream(&one, Method::Snapshot, messages, within).await?;
+            responses.next().await.expect("an answer")
         };
-        let answer = answer.await;
-        let came = receiver.received.recv().await.unwrap();
+        let response = response.await;
+        let received = receiver.received.recv().await.unwrap();
         match expected {
-            None => assert!(answer.is_ok() && came.is_ok(), "{answer:?}"),
+            None => assert!(response.is_ok() && received.is_ok(), "{response:?}"),
             Some(expected) => {
-                let error = answer.unwrap_err().to_string();
+                let error = response.unwrap_err().to_string();
                 assert!(error.contains(expected), "expected `{expected}`: {error}");
             }
         }
-        assert_eq!(receiver.left(), 0, "a part was left behind");
+        assert_eq!(receiver.leftover_files(), 0, "a part was left behind");
     }
 }
 
 #[tokio::test]
-async fn a_node_that_takes_no_snapshot_is_given_up() {
+async fn transfer_to_an_unresponsive_node_times_out() {
     let cluster = Cluster::new();
     let mut handlers = Handlers::default();
     handlers.streaming(Method::Snapshot, async |_, _: Messages| std::future::pending().await);
     let server = cluster.serve(1, handlers).await;
-    let way = RaftClient { peers: cluster.peers(2), target: target(1, server.address()) };
+    let client = RaftClient { peers: cluster.peers(2), target: target(1, server.address()) };
     let folder = tempfile::tempdir().unwrap();
-    let (_content, file) = snapshot(&shelf(folder.path()), 10_000_000);
+    let (_content, file) = snapshot(&open_store(folder.path()), 10_000_000);
     let snapshot = SnapshotOf::<Types, _> { meta: SnapshotMetaOf::<Types>::default(), snapshot: file };
-    let sent = send(&way, vote(), snapshot, RPCOption::new(Duration::from_millis(400))).await;
+    let sent = send(&client, vote(), snapshot, RPCOption::new(Duration::from_millis(400))).await;
     assert!(matches!(sent, Err(StreamingError::Timeout(_))), "{sent:?}");
 }

@@ -175,18 +175,18 @@ mod tests {
     }
 
     /// Returns the picked addresses and the body, or the error.
-    fn said(messages: Vec<ProcessingResponse>) -> Result<(Vec<String>, Option<Bytes>), PickError> {
-        let mut answer = PickerResponse::new(8);
+    fn assemble(messages: Vec<ProcessingResponse>) -> Result<(Vec<String>, Option<Bytes>), PickError> {
+        let mut response = PickerResponse::new(8);
         for message in messages {
-            assert!(!answer.is_complete(), "complete before the last message");
-            answer.apply(message)?;
+            assert!(!response.is_complete(), "complete before the last message");
+            response.apply(message)?;
         }
-        assert!(answer.is_complete());
-        Ok((answer.addresses()?, answer.into_body()))
+        assert!(response.is_complete());
+        Ok((response.addresses()?, response.into_body()))
     }
 
     #[test]
-    fn answers_are_put_together() {
+    fn picker_responses_are_assembled() {
         let all = |addresses: &[&str], body: Option<&'static str>| {
             let addresses = addresses.iter().map(|one| (*one).to_owned()).collect();
             Ok((addresses, body.map(|body| Bytes::from_static(body.as_bytes()))))
@@ -198,21 +198,21 @@ mod tests {
                 body: Bytes::from_static(b"no"),
             })
         };
-        let silent = |why: &str| Err(PickError::Unavailable(why.to_owned()));
+        let unavailable = |why: &str| Err(PickError::Unavailable(why.to_owned()));
         #[rustfmt::skip]
         let rows = [
             (vec![to("10.0.0.1:80"), body("ab", false), body("c", true)],          all(&["10.0.0.1:80"], Some("abc")),         "in a header, and a body in pieces"),
             (vec![headers(&[], Some("10.0.0.1:80")), body("", true)],              all(&["10.0.0.1:80"], Some("")),            "in metadata"),
             (vec![to("10.0.0.1:80, 10.0.0.2:80,"), body("", true)],                all(&["10.0.0.1:80", "10.0.0.2:80"], Some("")), "several"),
             (vec![body("abc", true), to("10.0.0.1:80")],                           all(&["10.0.0.1:80"], Some("abc")),         "in whatever order"),
-            (vec![headers(&[], None), body("", true)], silent("the picker's response has no x-gateway-destination-endpoint"), "nobody"),
+            (vec![headers(&[], None), body("", true)], unavailable("the picker's response has no x-gateway-destination-endpoint"), "nobody"),
             (vec![refused(503)],                                                   no(503),                                    "nobody is ready"),
             (vec![to("10.0.0.1:80"), refused(429)],                                no(429),                                    "too much is asked"),
-            (vec![refused(200)],                                                   silent("the picker returned non-error status 200"),      "it would answer itself"),
-            (vec![to("10.0.0.1:80"), body("123456789", true)],                     silent("the rewritten body exceeds 8 bytes"), "without end"),
+            (vec![refused(200)],                                                   unavailable("the picker returned non-error status 200"),      "it would answer itself"),
+            (vec![to("10.0.0.1:80"), body("123456789", true)],                     unavailable("the rewritten body exceeds 8 bytes"), "without end"),
         ];
         for (messages, want, why) in rows {
-            assert_eq!(said(messages), want, "{why}");
+            assert_eq!(assemble(messages), want, "{why}");
         }
     }
 }

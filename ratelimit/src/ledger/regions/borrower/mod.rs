@@ -30,12 +30,12 @@ const CUT_OFF_MS: u64 = 4_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Borrower {
     /// The number of notices applied.
-    pub heard: u64,
+    pub notices_applied: u64,
     /// The report that the global ledger has not confirmed yet.
     pub report: Option<Report>,
     /// The number of confirmed reports, and the local time of the last confirmation.
-    taken: u64,
-    taken_at: Timestamp,
+    confirmed_reports: u64,
+    confirmed_at: Timestamp,
     drafted_at: Timestamp,
     until: Timestamp,
     advances: BTreeMap<BudgetId, Advance>,
@@ -47,7 +47,7 @@ pub struct Borrower {
     buckets: BTreeMap<u32, Borrowed>,
     /// Buckets with changes that a request is waiting for. `changed` has those with other changes.
     urgent: BTreeSet<u32>,
-    news: BTreeSet<u32>,
+    changed: BTreeSet<u32>,
     /// Rows not yet reported.
     rows: BTreeMap<RowKey, Row>,
 }
@@ -69,7 +69,7 @@ struct Borrowed {
     /// Reported as overrun and not yet covered.
     owed: Amount,
     /// The latest availability from the global ledger, and when it arrived.
-    outlook: Option<(Timestamp, Availability)>,
+    availability: Option<(Timestamp, Availability)>,
     /// The smallest need denied to a node since the last report.
     refused: Option<Amount>,
     /// When a node last requested a grant.
@@ -91,7 +91,7 @@ struct Recalled {
 impl Borrower {
     /// Whether applying an empty list of notices would draft a report.
     pub fn is_due(&self, now: Timestamp) -> bool {
-        let pause_ms = if self.news.is_empty() && self.rows.is_empty() { HEARTBEAT_MS } else { REPORT_MS };
+        let pause_ms = if self.changed.is_empty() && self.rows.is_empty() { HEARTBEAT_MS } else { REPORT_MS };
         self.report.is_none()
             && !self.is_behind
             && (!self.urgent.is_empty() || now.since(self.drafted_at) >= pause_ms)
@@ -137,7 +137,7 @@ impl Ledger {
         let state = rolling::Minted { upto: self.now, remainder: 0 };
         bucket.minted = Some(Box::new(Minted { total: advance, state }));
         borrower.buckets.insert(slot, Borrowed { advance, ..Borrowed::default() });
-        borrower.news.insert(slot);
+        borrower.changed.insert(slot);
     }
 
     /// Queues a row for the next report.
@@ -151,7 +151,7 @@ impl Ledger {
         let (Some(borrower), bucket) = (&mut self.regions.borrower, &mut self.buckets[slot]) else { return };
         let Window::Rolling(rolling) = &self.budgets[&bucket.budget].budget.window else { return };
         let (from, rate) =
-            (borrower.taken_at.plus(DISCONNECTED_AFTER_MS), borrower.advance(bucket.budget).rate);
+            (borrower.confirmed_at.plus(DISCONNECTED_AFTER_MS), borrower.advance(bucket.budget).rate);
         if from < self.now
             && !borrower.has_lapsed(self.now)
             && let (Some(minted), Some(own)) = (&mut bucket.minted, borrower.buckets.get_mut(&slot))
@@ -175,7 +175,7 @@ impl Ledger {
         {
             self.borrower_mut().urgent.insert(slot);
         }
-        self.borrower_mut().news.insert(slot);
+        self.borrower_mut().changed.insert(slot);
     }
 
     /// Withdraws up to `max` from the bucket, to be reported as returned. The region retains `keep`, including its

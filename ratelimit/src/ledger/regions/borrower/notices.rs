@@ -24,25 +24,26 @@ impl Ledger {
         if self.borrower().is_none() && (self.next_budget > 0 || self.next_session > 0) {
             return Err(Rejected::invalid("command", "a command for the global ledger"));
         }
-        if batch.after != self.borrower_mut().heard {
+        if batch.after != self.borrower_mut().notices_applied {
             return Ok(()); // Another leader already applied these notices.
         }
         let mut changed = BTreeSet::new();
         for Notice(kind) in &batch.notices {
-            self.borrower_mut().heard += 1;
-            self.borrower_mut().is_behind = !batch.is_all;
+            self.borrower_mut().notices_applied += 1;
+            self.borrower_mut().is_behind = !batch.is_complete;
             match kind {
-                NoticeKind::Taken { at } => {
+                NoticeKind::ReportApplied { at } => {
                     self.now = self.now.max(*at);
                     let (now, borrower) = (self.now, self.borrower_mut());
-                    (borrower.report, borrower.taken, borrower.taken_at) = (None, borrower.taken + 1, now);
+                    (borrower.report, borrower.confirmed_reports, borrower.confirmed_at) =
+                        (None, borrower.confirmed_reports + 1, now);
                 }
                 NoticeKind::Terms { id, budget, advance } => {
                     self.apply_terms(*id, budget.as_deref(), *advance);
                     changed.extend(self.budgets.get(id).filter(|entry| entry.open_buckets > 0).map(|_| *id));
                 }
                 NoticeKind::Mandate { until } => self.borrower_mut().until = *until,
-                NoticeKind::Lent { bucket, window, granted, covered, outlook: availability } => {
+                NoticeKind::Lent { bucket, window, granted, covered, availability: availability } => {
                     if let Some(slot) = self.find(bucket, window.start) {
                         self.apply_grant(slot, (*granted, *covered), *availability, notifications);
                     }
@@ -60,7 +61,7 @@ impl Ledger {
         if !changed.is_empty() {
             let open = self.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
             for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
-                self.borrowed_mut(slot).outlook = None;
+                self.borrowed_mut(slot).availability = None;
                 self.resolve_window_end(slot);
                 self.close_if_over(slot);
                 self.notify_all_denied(slot, notifications);
@@ -93,21 +94,23 @@ impl Ledger {
         availability: Availability,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let (now, taken, before) = (self.now, self.borrower_mut().taken, self.current_availability(slot));
+        let (now, taken, before) =
+            (self.now, self.borrower_mut().confirmed_reports, self.current_availability(slot));
         let borrowed = self.borrowed_mut(slot);
         if borrowed.claimed_in.is_none_or(|report| report > taken) {
             return; // The grant was for an earlier, closed lease and is returned with it.
         }
         borrowed.owed = borrowed.owed.saturating_sub(covered);
-        borrowed.outlook = Some((now, availability));
+        borrowed.availability = Some((now, availability));
         if granted > 0 {
             borrowed.recalled = None;
         }
         if let Some(minted) = &mut self.buckets[slot].minted {
             minted.total = minted.total.saturating_add(granted).saturating_add(covered);
         }
-        if before.is_some_and(|before| before.most < availability.most || before.silent > availability.silent)
-        {
+        if before.is_some_and(|before| {
+            before.capacity < availability.capacity || before.silent > availability.silent
+        }) {
             self.notify_all_denied(slot, notifications);
         }
         if availability.soon < self.restock_amount(slot) {

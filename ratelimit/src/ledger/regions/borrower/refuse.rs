@@ -31,8 +31,8 @@ impl Ledger {
         let lacking = request.need.saturating_sub(self.unlent(slot));
         let is_cut_off = self.borrower_mut().is_cut_off(now);
         let verdict = match global {
-            Some(Availability { most, .. }) if request.need.saturating_add(local.idle) > most => {
-                Verdict::TooLarge { limit: most }
+            Some(Availability { capacity, .. }) if request.need.saturating_add(local.idle) > capacity => {
+                Verdict::TooLarge { limit: capacity }
             }
             Some(global) if local.missing > global.at_best => self.exhausted(slot, local, global),
             _ if is_cut_off && (local.missing == 0 || self.can_refill(slot, local.missing)) => Verdict::Held,
@@ -75,7 +75,7 @@ impl Ledger {
     /// The last availability from the global ledger, plus what was returned and refilled since.
     pub(super) fn current_availability(&self, slot: u32) -> Option<Availability> {
         let own = self.borrower()?.buckets.get(&slot)?;
-        let (at, global) = own.outlook?;
+        let (at, global) = own.availability?;
         let returned = own.returned_ever.saturating_sub(global.returned);
         let rule = &self.budgets[&self.buckets[slot].budget].budget;
         let more = match &rule.window {

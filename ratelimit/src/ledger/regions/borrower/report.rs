@@ -22,8 +22,10 @@ impl Ledger {
         let mut deltas = Vec::new();
         while deltas.len() < MAX_ITEMS {
             let borrower = self.borrower_mut();
-            let Some(slot) = borrower.urgent.pop_first().or_else(|| borrower.news.pop_first()) else { break };
-            borrower.news.remove(&slot);
+            let Some(slot) = borrower.urgent.pop_first().or_else(|| borrower.changed.pop_first()) else {
+                break;
+            };
+            borrower.changed.remove(&slot);
             deltas.push(self.bucket_delta(slot));
         }
         let (rows, now) = (self.take_unreported_rows(), self.now);
@@ -31,11 +33,11 @@ impl Ledger {
         let borrower = self.borrower_mut();
         borrower.drafted_at = now;
         borrower.report = Some(Report {
-            sequence: borrower.taken + 1,
-            heard: borrower.heard,
-            news: deltas,
+            sequence: borrower.confirmed_reports + 1,
+            notices_applied: borrower.notices_applied,
+            deltas: deltas,
             rows,
-            is_whole: borrower.urgent.is_empty() && borrower.news.is_empty(),
+            is_complete: borrower.urgent.is_empty() && borrower.changed.is_empty(),
             is_last: borrower.is_closing && is_empty && borrower.rows.is_empty(),
         });
     }
@@ -54,7 +56,7 @@ impl Ledger {
 
     fn bucket_delta(&mut self, slot: u32) -> BucketDelta {
         let (request, idle, sequence) =
-            (self.bucket_request(slot), self.unlent(slot), self.borrower_mut().taken + 1);
+            (self.bucket_request(slot), self.unlent(slot), self.borrower_mut().confirmed_reports + 1);
         let lacking = Amount::try_from(-self.free(slot)).unwrap_or(0);
         let forfeited = self.forfeited.get(&slot).copied().unwrap_or(0);
         let bucket = &self.buckets[slot];
@@ -74,7 +76,7 @@ impl Ledger {
             returned: take(&mut own.returned),
             idle,
             is_in_use: now.since(own.used_at) < IN_USE_MS,
-            wish: request,
+            request: request,
         };
         own.claimed_in.get_or_insert(sequence);
         if request == BucketRequest::Close {
@@ -97,10 +99,11 @@ impl Ledger {
         let lacking = |need: Amount| Amount::try_from(i128::from(need) - free).unwrap_or(0);
         let denied =
             self.bucket_leases(bucket).map(|(_, lease)| lease.denied_need).fold(0, Amount::saturating_add);
-        let (least, need) = refused.map_or((0, 0), |least| (lacking(least.min(denied)), lacking(denied)));
+        let (min_need, need) =
+            refused.map_or((0, 0), |min_need| (lacking(min_need.min(denied)), lacking(denied)));
         match self.restock_amount(slot) {
             0 if need == 0 => BucketRequest::Nothing,
-            want => BucketRequest::More { want, need, least },
+            want => BucketRequest::More { want, need, min_need },
         }
     }
 

@@ -26,7 +26,7 @@ const ADVANCE_DIVISOR: u64 = 2;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct AdvanceState {
     /// The advance last sent to the group, and the number of that notice.
-    pub(super) told: Advance,
+    pub(super) announced: Advance,
     notice: u64,
     /// The most that the group may still claim.
     pub(super) withheld: Advance,
@@ -80,7 +80,7 @@ impl Ledger {
     pub(super) fn lower_withheld(&mut self, id: SessionId) {
         let (group, mut is_lowered) = (self.group_mut(id), false);
         for state in group.advances.values_mut().filter(|state| state.notice <= group.confirmed) {
-            is_lowered |= std::mem::replace(&mut state.withheld, state.told) != state.told;
+            is_lowered |= std::mem::replace(&mut state.withheld, state.announced) != state.announced;
         }
         if is_lowered {
             self.invalidate_advances();
@@ -98,12 +98,12 @@ impl Ledger {
         for budget in budgets {
             let advance = self.advance(id, budget, regions);
             let has_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
-            let told = self.groups()[&id].advances.get(&budget).map(|state| state.told);
-            if has_buckets && told.is_none() && advance.is_some() {
+            let announced = self.groups()[&id].advances.get(&budget).map(|state| state.announced);
+            if has_buckets && announced.is_none() && advance.is_some() {
                 self.send_terms(id, budget, Some(Advance::default())); // Lets the group open buckets that cannot fit the advance.
             }
             let group = self.group_mut(id);
-            if !group.changed.remove(&budget) && told == advance {
+            if !group.changed.remove(&budget) && announced == advance {
                 continue;
             }
             terms.push((budget, advance));
@@ -111,11 +111,13 @@ impl Ledger {
                 group.advances.remove(&budget);
                 continue;
             };
-            let AdvanceState { told, withheld, .. } = group.advances.entry(budget).or_default();
-            raised.extend((has_buckets && advance.amount > told.amount).then_some(budget));
-            *told = advance;
-            *withheld =
-                Advance { amount: withheld.amount.max(told.amount), rate: withheld.rate.max(told.rate) };
+            let AdvanceState { announced, withheld, .. } = group.advances.entry(budget).or_default();
+            raised.extend((has_buckets && advance.amount > announced.amount).then_some(budget));
+            *announced = advance;
+            *withheld = Advance {
+                amount: withheld.amount.max(announced.amount),
+                rate: withheld.rate.max(announced.rate),
+            };
         }
         if !raised.is_empty() {
             self.recall_for_advance(id, |bucket| raised.contains(&bucket.budget));

@@ -84,7 +84,7 @@ impl Group {
             weight <= MAX_NOTICES
         });
         let notices: Vec<Notice> = fitting.cloned().collect();
-        Some(Notices { after: applied, is_all: notices.len() == left, notices })
+        Some(Notices { after: applied, is_complete: notices.len() == left, notices })
     }
 
     /// When the group stops granting leases, unless its mandate is renewed.
@@ -113,7 +113,7 @@ impl Ledger {
         group.0 <= self.next_session && self.live_group(group).is_err()
     }
 
-    pub(super) fn create_group(&mut self, region: &str, founder: NodeId) -> Result<(), Rejected> {
+    pub(super) fn create_group(&mut self, region: &str, first_voter: NodeId) -> Result<(), Rejected> {
         if self.groups().values().any(|group| group.region == region && group.phase != Phase::Lost) {
             return Ok(());
         }
@@ -127,7 +127,7 @@ impl Ledger {
             return Err(Rejected::full("groups", MAX_REGIONS));
         }
         let id = self.add_session(NO_NODE, 0);
-        let group = Group { region: region.to_owned(), voters: vec![founder], ..Group::default() };
+        let group = Group { region: region.to_owned(), voters: vec![first_voter], ..Group::default() };
         self.regions.groups.insert(id, group);
         Ok(())
     }
@@ -152,7 +152,7 @@ impl Ledger {
         let group = self.group_mut(id);
         (group.phase, group.notices, group.leases) = (Phase::Lost, VecDeque::new(), BTreeMap::new());
         if let Some(session) = self.sessions.get_mut(&id) {
-            session.standing = SessionStatus::Superseded;
+            session.status = SessionStatus::Superseded;
         }
         // The empty leases remain, to record that the advances of their buckets were claimed.
         for lease in self.leases_of(id).collect::<Vec<_>>() {

@@ -43,32 +43,33 @@ impl Ledger {
             return Ok(());
         }
         if report.sequence != group.reports + 1
-            || !(group.confirmed..=group.notice_count()).contains(&report.heard)
+            || !(group.confirmed..=group.notice_count()).contains(&report.notices_applied)
         {
             return self.abandon_group(id); // The global log lost entries that the group relied on.
         }
         let session = self.sessions.get_mut(&id).ok_or(Rejected::UnknownSession)?;
-        session.standing = SessionStatus::Speaks;
-        let confirmed_at = std::mem::replace(&mut session.heard_at, now);
+        session.status = SessionStatus::Active;
+        let confirmed_at = std::mem::replace(&mut session.last_seen_at, now);
         let group = self.group_mut(id);
-        group.notices.drain(..usize::try_from(report.heard - group.confirmed).unwrap_or(0));
-        (group.reports, group.confirmed, group.confirmed_at) = (report.sequence, report.heard, confirmed_at);
+        group.notices.drain(..usize::try_from(report.notices_applied - group.confirmed).unwrap_or(0));
+        (group.reports, group.confirmed, group.confirmed_at) =
+            (report.sequence, report.notices_applied, confirmed_at);
         group.voters = voters.to_vec();
-        if group.phase == Phase::Forming && report.heard > 0 {
+        if group.phase == Phase::Forming && report.notices_applied > 0 {
             group.phase = Phase::Open;
         }
-        group.push_notice(NoticeKind::Taken { at: now });
+        group.push_notice(NoticeKind::ReportApplied { at: now });
         for (key, row) in &report.rows {
             self.record_row(key, row);
         }
-        for delta in &report.news {
+        for delta in &report.deltas {
             self.apply_delta(id, delta, notifications);
         }
         if report.is_last {
             self.remove_group(id);
             return Ok(());
         }
-        if report.is_whole {
+        if report.is_complete {
             self.lower_withheld(id);
         }
         if was_silent {
@@ -93,15 +94,15 @@ impl Ledger {
         let lent = self.group_mut(id).leases.entry(lease).or_default();
         (lent.idle, lent.is_in_use) = (delta.idle, delta.is_in_use);
         let free = self.lendable(lease);
-        match delta.wish {
+        match delta.request {
             BucketRequest::Close => self.end_lease(lease),
             BucketRequest::TopUp(amount) if amount <= free => self.lend(lease, amount),
-            BucketRequest::More { want, need, least } => {
+            BucketRequest::More { want, need, min_need } => {
                 let unlent = free.saturating_add(Amount::try_from(self.left_in_groups(slot)).unwrap_or(0));
                 let even = unlent / u64::from(self.buckets[slot].leases);
                 let share = even.saturating_sub(delta.idle);
-                let granted = if free < least { 0 } else { want.min(share).max(need).min(free) };
-                let waits = (granted < least).then_some((least, need));
+                let granted = if free < min_need { 0 } else { want.min(share).max(need).min(free) };
+                let waits = (granted < min_need).then_some((min_need, need));
                 self.group_mut(id).leases.entry(lease).or_default().waits = waits;
                 self.lend(lease, granted);
                 if granted < need {
@@ -159,10 +160,10 @@ impl Ledger {
             // Possible after a recovery that lost log entries. The snapshot must still pass the invariant checks.
             self.budgets.entry(delta.bucket.budget).and_modify(|entry| entry.overran = true);
         }
-        if let Recall::Asked(at) = self.leases[lease].recall
+        if let Recall::Requested(at) = self.leases[lease].recall
             && (delta.returned > 0 || delta.idle == 0)
         {
-            self.leases[lease].recall = Recall::Answered(at);
+            self.leases[lease].recall = Recall::Acknowledged(at);
         }
     }
 
@@ -187,13 +188,13 @@ impl Ledger {
         let lent = group.leases.entry(lease).or_default();
         lent.idle = lent.idle.saturating_add(granted);
         let covered = all_covered - std::mem::replace(&mut lent.covered, all_covered);
-        group.push_notice(NoticeKind::Lent { bucket, window, granted, covered, outlook: availability });
+        group.push_notice(NoticeKind::Lent { bucket, window, granted, covered, availability: availability });
     }
 
     fn availability_for(&self, requester: u32) -> Availability {
         let (slot, id) = (self.leases[requester].bucket, self.leases[requester].session);
         let (bucket, withheld) = (&self.buckets[slot], self.withheld(slot, id));
-        let most = bucket.capacity(&self.budgets[&bucket.budget].budget);
+        let capacity = bucket.capacity(&self.budgets[&bucket.budget].budget);
         let mut soon = self.free_for(slot, id) + withheld.advanced;
         let (mut at_best, mut silent) =
             (self.free(slot) - withheld.silent - withheld.reserved_unspent, withheld.silent);
@@ -206,14 +207,14 @@ impl Ledger {
             }
             at_best += i128::from(lease.outstanding());
             soon += i128::from(match self.group_lease(lease_slot) {
-                Some(lent) if lent.is_in_use => lent.idle.saturating_sub(most / RECALL_LAG_DIVISOR) / 2,
+                Some(lent) if lent.is_in_use => lent.idle.saturating_sub(capacity / RECALL_LAG_DIVISOR) / 2,
                 Some(_) | None if lease.recall == Recall::No => lease.outstanding(),
                 Some(_) | None => 0,
             });
         }
         let [soon, at_best, silent] =
             [soon.min(at_best), at_best, silent].map(|one| Amount::try_from(one).unwrap_or(0));
-        Availability { soon, at_best, silent, returned: self.leases[requester].returned, most }
+        Availability { soon, at_best, silent, returned: self.leases[requester].returned, capacity }
     }
 
     /// Whether any group holds a part of the bucket that its nodes are not using.
@@ -252,7 +253,7 @@ impl Ledger {
         for lease in self.leases_of_groups(slot) {
             let (free, id) = (self.lendable(lease), self.leases[lease].session);
             let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
-            if let Some((_, need)) = waits.take_if(|(least, _)| *least <= free) {
+            if let Some((_, need)) = waits.take_if(|(min_need, _)| *min_need <= free) {
                 self.lend(lease, need.min(free));
             }
         }
@@ -290,12 +291,12 @@ impl Ledger {
             let lease = &mut self.leases[lease_slot];
             let is_due = match lease.recall {
                 Recall::No => true,
-                Recall::Asked(at) | Recall::Answered(at) => now.since(at) >= RECALL_RETRY_MS,
+                Recall::Requested(at) | Recall::Acknowledged(at) => now.since(at) >= RECALL_RETRY_MS,
             };
             let id = lease.session;
             if (is_due || urgency == Urgency::Owed) && lease.outstanding() > 0 && Some(id) != except {
                 if !matches!(urgency, Urgency::Wanted { .. }) {
-                    lease.recall = Recall::Asked(now);
+                    lease.recall = Recall::Requested(now);
                 }
                 self.send_recall(id, slot, urgency);
             }

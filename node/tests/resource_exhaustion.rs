@@ -6,7 +6,7 @@ use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 /// Without free file descriptors, no connection can be accepted. Waiting clients are served afterwards, on both
 /// listeners.
 #[tokio::test]
-async fn connections_are_accepted_again_when_there_are_files_again() {
+async fn accepting_resumes_after_file_descriptor_exhaustion() {
     let simulator = Simulator::start(&[]).await;
     let manifest = GATEWAY.to_owned()
         + &openai("one", &simulator.address())

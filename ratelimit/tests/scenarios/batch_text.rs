@@ -43,7 +43,7 @@ impl World {
         format!("{} {}", self.target_text(&item.target), told.join(", "))
     }
 
-    pub(crate) fn answer_text(&self, batch: &Batch, answer: &BatchResponse) -> String {
+    pub(crate) fn response_text(&self, batch: &Batch, answer: &BatchResponse) -> String {
         match answer.verdict {
             BatchVerdict::Applied => {}
             BatchVerdict::NoSession => return "no such session".to_owned(),

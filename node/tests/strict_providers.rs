@@ -7,13 +7,14 @@ use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, open
 use tollgate_harness::{Gateway, Simulator, TestRequest};
 
 /// Models that use OpenAI's format.
-const CHATS: [&str; 8] =
+const CHAT_MODELS: [&str; 8] =
     ["gpt-5", "gpt-5.1", "gpt-5.6", "gpt-4o", "mistral-large-latest", "deepseek-v4", "kimi-k2", "qwen3.6"];
-const CLAUDES: [&str; 4] = ["claude-sonnet-4-5", "claude-opus-4-6", "claude-opus-5", "claude-sonnet-5-5"];
-const AT_BEDROCK: &str = "us.anthropic.claude-sonnet-4-6";
-const COMMAND: &str = "command-a-plus-05-2026";
+const CLAUDE_MODELS: [&str; 4] =
+    ["claude-sonnet-4-5", "claude-opus-4-6", "claude-opus-5", "claude-sonnet-5-5"];
+const BEDROCK_MODEL: &str = "us.anthropic.claude-sonnet-4-6";
+const COHERE_MODEL: &str = "command-a-plus-05-2026";
 
-async fn bed() -> (Gateway, Simulator) {
+async fn setup() -> (Gateway, Simulator) {
     let simulator = Simulator::start(&["--strict", "--no-auth"]).await;
     let address = simulator.address();
     let rules = |models: &[&str], backend: &str| {
@@ -30,10 +31,10 @@ async fn bed() -> (Gateway, Simulator) {
             "all",
             "",
             &[
-                rules(&CHATS, "chat"),
-                rules(&CLAUDES, "claude"),
-                rules(&[AT_BEDROCK], "converse"),
-                rules(&[COMMAND], "cohere"),
+                rules(&CHAT_MODELS, "chat"),
+                rules(&CLAUDE_MODELS, "claude"),
+                rules(&[BEDROCK_MODEL], "converse"),
+                rules(&[COHERE_MODEL], "cohere"),
             ]
             .concat(),
         );
@@ -92,50 +93,50 @@ fn messages(model: &str, (id, name): (&str, &str)) -> Value {
 
 #[tokio::test]
 async fn a_conversation_can_change_its_model_at_any_turn() {
-    let (gateway, _simulator) = bed().await;
-    let models = CHATS.iter().chain(&CLAUDES).chain([&AT_BEDROCK, &COMMAND]);
+    let (gateway, _simulator) = setup().await;
+    let models = CHAT_MODELS.iter().chain(&CLAUDE_MODELS).chain([&BEDROCK_MODEL, &COHERE_MODEL]);
     for model in models {
         for (id, name) in &names() {
-            let asked = chat(model, (id, name));
+            let body = chat(model, (id, name));
             // Requests in OpenAI's format pass through to these models untranslated, so the client is responsible for
             // them.
-            if !CHATS.contains(model) {
-                let answer =
-                    gateway.send(&TestRequest::post("/v1/chat/completions", asked.to_string())).await;
-                assert_eq!(answer.status, 200, "{model}, a chat with {id} {name}: {}", answer.text());
-                called_by_own_name(
-                    &answer.json()["choices"][0]["message"]["tool_calls"][0]["function"],
+            if !CHAT_MODELS.contains(model) {
+                let response =
+                    gateway.send(&TestRequest::post("/v1/chat/completions", body.to_string())).await;
+                assert_eq!(response.status, 200, "{model}, a chat with {id} {name}: {}", response.text());
+                assert_original_tool_name(
+                    &response.json()["choices"][0]["message"]["tool_calls"][0]["function"],
                     name,
                 );
             }
-            let asked = messages(model, (id, name));
-            let answer = gateway
+            let body = messages(model, (id, name));
+            let response = gateway
                 .send(
-                    &TestRequest::post("/v1/messages", asked.to_string())
+                    &TestRequest::post("/v1/messages", body.to_string())
                         .header("anthropic-version", "2023-06-01"),
                 )
                 .await;
-            assert_eq!(answer.status, 200, "{model}, messages with {id} {name}: {}", answer.text());
-            let blocks = answer.json()["content"].as_array().unwrap().clone();
+            assert_eq!(response.status, 200, "{model}, messages with {id} {name}: {}", response.text());
+            let blocks = response.json()["content"].as_array().unwrap().clone();
             blocks
                 .iter()
                 .filter(|block| block["type"] == "tool_use")
-                .for_each(|call| called_by_own_name(call, name));
+                .for_each(|call| assert_original_tool_name(call, name));
         }
     }
 }
 
 /// The client must see the original tool name, even if the provider was sent a different one.
-fn called_by_own_name(call: &Value, name: &str) {
+fn assert_original_tool_name(call: &Value, name: &str) {
     assert!(call.is_null() || call["name"] == name, "{call}");
 }
 
 #[tokio::test]
-async fn a_begun_answer_is_gone_on_with() {
-    let (gateway, _simulator) = bed().await;
+async fn an_assistant_prefill_is_accepted() {
+    let (gateway, _simulator) = setup().await;
     let messages =
         json!([{"role": "user", "content": "Count."}, {"role": "assistant", "content": "One, two"}]);
-    for model in CLAUDES {
+    for model in CLAUDE_MODELS {
         let body = json!({"model": model, "messages": messages, "stop": ["\n\n", "END"]}).to_string();
         gateway.send(&TestRequest::post("/v1/chat/completions", body)).await.expect(200);
     }

@@ -17,7 +17,7 @@ fn budget(name: &str, spec: &str) -> String {
 
 const ALL: &str = "  - {matches: [{headers: [{name: x-ai-eg-model, type: RegularExpression, value: \".*\"}]}], backendRefs: [{name: one}]}\n";
 
-async fn bed(address: &str, more: &str) -> Gateway {
+async fn setup(address: &str, more: &str) -> Gateway {
     let gateway =
         Gateway::start(&(GATEWAY.to_owned() + &openai("one", address) + &route("all", "", ALL) + more)).await;
     // The gateway returns 503 until the cluster has loaded the budgets.
@@ -39,26 +39,26 @@ async fn spent(gateway: &Gateway) -> u64 {
 }
 
 #[tokio::test]
-async fn agents_that_ask_for_long_answers_share_a_budget() {
+async fn requests_with_large_caps_share_a_budget() {
     let simulator = Simulator::start(&["--latency", "500ms", "--tokens", "2000"]).await;
     let gateway =
-        bed(&simulator.address(), &budget("all", "unit: totalTokens, limit: 1M, match: {models: [agent]}"))
+        setup(&simulator.address(), &budget("all", "unit: totalTokens, limit: 1M, match: {models: [agent]}"))
             .await;
     for streamed in [false, true] {
-        let mut asked = JoinSet::new();
+        let mut tasks = JoinSet::new();
         for _ in 0..30 {
-            let (client, ask) = (
+            let (client, request) = (
                 gateway.client,
                 TestRequest::chat("agent").with("max_tokens", 64_000).with("stream", streamed),
             );
-            asked.spawn(async move { client.send(&ask).await });
+            tasks.spawn(async move { client.send(&request).await });
         }
         let mut ends: BTreeMap<String, u64> = BTreeMap::new();
-        for answer in asked.join_all().await {
-            let answer = answer.expect(200);
-            let text = answer.text();
-            let is_whole = text.contains(r#""finish_reason":"stop""#) && !text.contains("\"length\"");
-            *ends.entry(if is_whole { "whole".to_owned() } else { text.to_owned() }).or_default() += 1;
+        for response in tasks.join_all().await {
+            let response = response.expect(200);
+            let text = response.text();
+            let is_complete = text.contains(r#""finish_reason":"stop""#) && !text.contains("\"length\"");
+            *ends.entry(if is_complete { "whole".to_owned() } else { text.to_owned() }).or_default() += 1;
         }
         assert_eq!(ends.get("whole"), Some(&30), "streamed: {streamed}");
     }
@@ -66,26 +66,26 @@ async fn agents_that_ask_for_long_answers_share_a_budget() {
 
 /// Text has fewer tokens than bytes, and responses usually end well before their cap.
 #[tokio::test]
-async fn what_fits_is_served_however_large_it_could_be() {
+async fn a_request_that_fits_is_served_despite_its_upper_bound() {
     let simulator = Simulator::start(&["--tokens", "300"]).await;
     let prompt = json!([{"role": "user", "content": "word ".repeat(4_700)}]);
     let small = budget("small", "unit: totalTokens, limit: 10k, match: {models: [\"small*\"]}");
-    let gateway = bed(&simulator.address(), &small).await;
-    for (ask, why) in [
+    let gateway = setup(&simulator.address(), &small).await;
+    for (request, why) in [
         (TestRequest::chat("small").with("messages", prompt.clone()), "half of the budget"),
         (TestRequest::chat("small").with("max_tokens", 64_000), "it may ask for more than there is"),
         (TestRequest::chat("small").streamed(), "no cap at all"),
     ] {
-        let answer = gateway.send(&ask).await.expect(200);
-        assert!(!answer.text().contains("\"length\""), "{why}: {answer:?}");
+        let response = gateway.send(&request).await.expect(200);
+        assert!(!response.text().contains("\"length\""), "{why}: {response:?}");
     }
-    let answer = gateway.send(&TestRequest::chat("small").with("messages", prompt)).await.expect(429);
-    assert!(answer.text().contains("Budget default/small"), "{answer:?}");
-    assert_eq!(gateway.logged(&answer).await["budget"], "Budget default/small");
+    let response = gateway.send(&TestRequest::chat("small").with("messages", prompt)).await.expect(429);
+    assert!(response.text().contains("Budget default/small"), "{response:?}");
+    assert_eq!(gateway.logged(&response).await["budget"], "Budget default/small");
 }
 
 #[tokio::test]
-async fn fields_that_an_imitator_does_not_know_are_not_added_again() {
+async fn fields_that_an_upstream_rejects_are_not_added_again() {
     let tight = budget("tight", "unit: totalTokens, limit: 50k, match: {models: [\"*\"]}");
     #[rustfmt::skip]
     let rows: [(&[&str], TestRequest, usize, &str); 4] = [
@@ -94,24 +94,24 @@ async fn fields_that_an_imitator_does_not_know_are_not_added_again() {
         (&["max_completion_tokens"],                   TestRequest::messages("mistral-large"),         1, "translated or not"),
         (&["max_tokens"],                              TestRequest::chat("house"),                     2, "one that knows the newer cap alone"),
     ];
-    for (unknown, ask, tries, why) in rows {
+    for (unknown, request, tries, why) in rows {
         let picky = StrictUpstream::start(unknown).await;
-        let gateway = bed(&picky.address, &tight).await;
+        let gateway = setup(&picky.address, &tight).await;
         let before = picky.bodies().len();
-        gateway.send(&ask).await.expect(200);
+        gateway.send(&request).await.expect(200);
         let tried = picky.bodies().len() - before;
         assert!(tried <= tries, "{why}: {:?}", picky.bodies());
         let before = picky.bodies().len();
-        gateway.send(&ask).await.expect(200);
+        gateway.send(&request).await.expect(200);
         assert_eq!(picky.bodies().len() - before, 1, "{why}: it is remembered");
     }
 }
 
 #[tokio::test]
-async fn what_a_provider_worked_for_is_charged_once() {
+async fn a_timed_out_request_is_charged_once() {
     let simulator = Simulator::start(&[]).await;
     let slow = route("a-first", "", &rule("slow", "{name: one}", "timeouts: {request: 500ms}"));
-    let gateway = bed(
+    let gateway = setup(
         &simulator.address(),
         &(slow + &budget("all", "unit: totalTokens, limit: 5000, match: {models: [slow, refused]}")),
     )
@@ -131,7 +131,7 @@ async fn what_a_provider_worked_for_is_charged_once() {
 async fn a_limit_on_requests_counts_those_that_the_provider_refuses() {
     let simulator = Simulator::start(&[]).await;
     let gateway =
-        bed(&simulator.address(), &budget("few", "unit: requests, limit: 3, match: {models: [gpt]}")).await;
+        setup(&simulator.address(), &budget("few", "unit: requests, limit: 3, match: {models: [gpt]}")).await;
     let mut got = Vec::new();
     for _ in 0..6 {
         got.push(gateway.send(&TestRequest::chat("gpt").simulate("400")).await.status);
@@ -140,7 +140,7 @@ async fn a_limit_on_requests_counts_those_that_the_provider_refuses() {
 }
 
 #[tokio::test]
-async fn what_costs_nothing_is_affordable_without_money() {
+async fn a_free_model_is_served_under_a_zero_budget() {
     let simulator = Simulator::start(&[]).await;
     let prices = "---
 apiVersion: tollgate.dev/v1alpha1
@@ -149,40 +149,40 @@ metadata: {name: house}
 spec: {prices: [{models: [free], perMillionTokens: {input: \"0\", output: \"0\"}}, {models: [dear], perMillionTokens: {input: \"1\", output: \"2\"}}]}
 ";
     let money = budget("money", "unit: cost, limit: \"0 USD\", match: {models: [free, dear]}");
-    let gateway = bed(&simulator.address(), &(money + prices)).await;
-    let answer = gateway.send(&TestRequest::chat("free")).await.expect(200);
-    assert_eq!(answer.header("x-tollgate-cost-usd"), Some("0.00"));
+    let gateway = setup(&simulator.address(), &(money + prices)).await;
+    let response = gateway.send(&TestRequest::chat("free")).await.expect(200);
+    assert_eq!(response.header("x-tollgate-cost-usd"), Some("0.00"));
     gateway.send(&TestRequest::chat("dear")).await.expect(429);
 }
 
 /// A stored conversation adds input that is not in the request body.
 #[tokio::test]
-async fn a_conversation_that_the_provider_keeps_is_held_for() {
+async fn a_stored_conversation_counts_towards_the_reservation() {
     let simulator = Simulator::start(&["--tokens", "200"]).await;
-    let gateway =
-        bed(&simulator.address(), &budget("day", "unit: totalTokens, limit: 20k, match: {models: [gpt-5]}"))
-            .await;
+    let gateway = setup(
+        &simulator.address(),
+        &budget("day", "unit: totalTokens, limit: 20k, match: {models: [gpt-5]}"),
+    )
+    .await;
     let stranger = TestRequest::responses("gpt-5").with("previous_response_id", "resp_of_somebody");
     let refused = gateway.send(&stranger).await.expect(429);
-    assert!(
-        refused.text().contains("Budget default/day"),
-        "it may fill the context window: {refused:?}"
-    );
+    assert!(refused.text().contains("Budget default/day"), "it may fill the context window: {refused:?}");
     let first = gateway.send(&TestRequest::responses("gpt-5")).await.expect(200);
     let id = first.json()["id"].as_str().unwrap().to_owned();
     gateway.send(&TestRequest::responses("gpt-5").with("previous_response_id", id)).await.expect(200);
 }
 
 #[tokio::test]
-async fn who_is_cut_learns_by_which_budget() {
+async fn a_truncated_response_names_the_budget() {
     let simulator = Simulator::start(&["--tokens", "2000"]).await;
-    let gateway = bed(
+    let gateway = setup(
         &simulator.address(),
         &budget("small", "unit: outputTokens, limit: 1000, match: {models: [gpt]}"),
     )
     .await;
-    let told = |answer: &TestResponse| {
-        answer.text().contains("\"length\"") && number(&answer.json()["usage"]["completion_tokens"]) <= 1_000
+    let is_truncated = |response: &TestResponse| {
+        response.text().contains("\"length\"")
+            && number(&response.json()["usage"]["completion_tokens"]) <= 1_000
     };
     // The first response shows that the upstream can stream, so a non-streaming response can then be truncated too.
     let streamed = gateway.send(&TestRequest::chat("gpt").streamed()).await.expect(200);
@@ -192,6 +192,6 @@ async fn who_is_cut_learns_by_which_budget() {
     );
     let line = gateway.logged(&streamed).await;
     assert_eq!((&line["end"], &line["budget"]), (&"landed".into(), &"Budget default/small".into()));
-    let answer = gateway.send(&TestRequest::chat("gpt")).await;
-    assert!(answer.status == 429 || told(&answer), "{answer:?}");
+    let response = gateway.send(&TestRequest::chat("gpt")).await;
+    assert!(response.status == 429 || is_truncated(&response), "{response:?}");
 }

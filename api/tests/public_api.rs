@@ -13,7 +13,7 @@ use tollgate_api::peek::peek;
 use tollgate_api::providers::provider;
 
 #[test]
-fn a_stream_that_the_client_did_not_ask_usage_of() {
+fn stream_is_metered_when_the_client_did_not_request_usage() {
     let body = Bytes::from(r#"{"model":"cheap","stream":true,"messages":[]}"#);
     let peeked = peek(Endpoint::ChatCompletions, &body).unwrap();
     assert_eq!((&*peeked.model, peeked.stream, peeked.output_cap), ("cheap", true, None));
@@ -42,13 +42,14 @@ fn a_stream_that_the_client_did_not_ask_usage_of() {
 
     let mut reply: ResponseProcessor = request.response_context.begin(true);
     assert_eq!(reply.mode(), Mode::Stream);
-    let said = "data: {\"model\":\"real-1\",\"choices\":[{\"index\":0,\"delta\":{\"content\":\"Hi\"}}]}\n\n";
+    let content =
+        "data: {\"model\":\"real-1\",\"choices\":[{\"index\":0,\"delta\":{\"content\":\"Hi\"}}]}\n\n";
     let usage = "data: {\"choices\":[],\"usage\":{\"prompt_tokens\":3,\"completion_tokens\":1}}\n\n";
     let done = "data: [DONE]\n\n";
     let mut out = Vec::new();
-    let fed: Result<(), Malformed> = reply.feed(Bytes::from([said, usage, done].concat()), &mut out);
+    let fed: Result<(), Malformed> = reply.feed(Bytes::from([content, usage, done].concat()), &mut out);
     fed.and_then(|()| reply.finish(&mut out)).unwrap();
-    assert_eq!(out.concat(), [said, done].concat().into_bytes());
+    assert_eq!(out.concat(), [content, done].concat().into_bytes());
     let expected = ResponseStats {
         usage: Some(Usage { input: 3, output: 1, total: 4, ..Usage::default() }),
         response_model: Some("real-1".to_owned()),

@@ -40,7 +40,7 @@ fn route(name: &str, gateways: &[&str], backend: &str) -> String {
 }
 
 /// A SecurityPolicy that requires an API key on a Gateway.
-fn guard(gateway: &str) -> String {
+fn api_key_policy(gateway: &str) -> String {
     format!(
         "---\napiVersion: gateway.envoyproxy.io/v1alpha1\nkind: SecurityPolicy\nmetadata: {{name: {gateway}}}\nspec:\n  \
          targetRefs: [{{group: gateway.networking.k8s.io, kind: Gateway, name: {gateway}}}]\n  apiKeyAuth: \
@@ -58,23 +58,23 @@ fn secret(identity: &Identity) -> String {
 }
 
 /// The backend that responded, identified by its model name, or the error status.
-async fn answered(client: Client, host: &str, key: &str) -> String {
-    let answer = client.send(&TestRequest::chat("gpt").header("host", host).header("x-api-key", key)).await;
-    told(&answer)
+async fn served_by(client: Client, host: &str, key: &str) -> String {
+    let response = client.send(&TestRequest::chat("gpt").header("host", host).header("x-api-key", key)).await;
+    model_or_status(&response)
 }
 
-fn told(answer: &tollgate_harness::TestResponse) -> String {
-    if answer.status == 200 {
-        answer.json()["model"].as_str().unwrap().to_owned()
+fn model_or_status(response: &tollgate_harness::TestResponse) -> String {
+    if response.status == 200 {
+        response.json()["model"].as_str().unwrap().to_owned()
     } else {
-        answer.status.to_string()
+        response.status.to_string()
     }
 }
 
 /// An authenticated and an open Gateway on separate ports each have their own routes, keys and models. The node's
 /// `--listen` address leads to one of them.
 #[tokio::test]
-async fn two_ports_are_two_doors() {
+async fn listeners_on_different_ports_are_isolated() {
     let simulator = Simulator::start(&[]).await;
     let (closed_port, open_port) = (free_port(), free_port());
     let listener = |port: u16| format!("{{name: http, protocol: HTTP, port: {port}}}");
@@ -82,7 +82,7 @@ async fn two_ports_are_two_doors() {
         CLASS.to_owned()
             + &gateway("closed", &listener(closed_port))
             + open
-            + &guard("closed")
+            + &api_key_policy("closed")
             + &openai("secret", &simulator.address())
             + &openai("public", &simulator.address())
             + &route("a", &["closed"], "secret")
@@ -104,7 +104,7 @@ async fn two_ports_are_two_doors() {
         (node.client, KEY, "secret", "the same"),
     ];
     for (client, key, want, why) in rows {
-        assert_eq!(answered(client, "h", key).await, want, "{} {key}: {why}", client.address);
+        assert_eq!(served_by(client, "h", key).await, want, "{} {key}: {why}", client.address);
     }
     let listed = at(closed_port).send(&TestRequest::get("/v1/models")).await;
     assert_eq!(listed.status, 401, "listing models requires a key too");
@@ -112,23 +112,23 @@ async fn two_ports_are_two_doors() {
     // Removing the open Gateway closes its port and moves nothing to the other Gateway.
     fs::write(node.file(), manifest("")).unwrap();
     until("its port to be closed", async || TcpStream::connect(("127.0.0.1", open_port)).await.err()).await;
-    assert_eq!(answered(node.client, "h", "").await, "401");
+    assert_eq!(served_by(node.client, "h", "").await, "401");
     fs::write(node.file(), manifest(&open)).unwrap();
     until("it to be back", async || TcpStream::connect(("127.0.0.1", open_port)).await.ok()).await;
-    assert_eq!(answered(at(open_port), "h", "").await, "public");
-    assert_eq!(answered(at(closed_port), "h", "").await, "401");
+    assert_eq!(served_by(at(open_port), "h", "").await, "public");
+    assert_eq!(served_by(at(closed_port), "h", "").await, "401");
 }
 
 /// Two Gateways share a port by hostname. A third with a conflicting hostname is reported and gets no traffic.
 #[tokio::test]
-async fn two_hosts_of_one_port_are_two_doors() {
+async fn hostnames_on_one_port_are_isolated() {
     let simulator = Simulator::start(&[]).await;
     let listener = |host: &str| format!("{{name: http, protocol: HTTP, port: 1975, hostname: {host}}}");
     let manifest = CLASS.to_owned()
         + &gateway("closed", &listener("closed.test"))
         + &gateway("open", &listener("\"*.open.test\""))
         + &gateway("thief", &listener("closed.test"))
-        + &guard("closed")
+        + &api_key_policy("closed")
         + &openai("secret", &simulator.address())
         + &openai("public", &simulator.address())
         + &openai("stolen", &simulator.address())
@@ -145,7 +145,7 @@ async fn two_hosts_of_one_port_are_two_doors() {
         ("other.test", KEY, "404"),
     ];
     for (host, key, want) in rows {
-        assert_eq!(answered(node.client, host, key).await, want, "{host} {key}");
+        assert_eq!(served_by(node.client, host, key).await, want, "{host} {key}");
     }
     let resources = node.admin_json("/v1/status").await.to_string();
     assert!(resources.contains("earlier listener of Gateway default/closed"), "{resources}");
@@ -153,7 +153,7 @@ async fn two_hosts_of_one_port_are_two_doors() {
 
 /// A route on an HTTPS listener is unreachable in plaintext, or over a connection with another host's SNI.
 #[tokio::test]
-async fn https_alone_is_https_alone() {
+async fn https_routes_require_tls_with_a_matching_server_name() {
     let simulator = Simulator::start(&[]).await;
     let authority = Authority::new();
     let https = |name: &str, host: &str| {
@@ -174,7 +174,7 @@ async fn https_alone_is_https_alone() {
         + &route("c", &["clear"], "plain");
     let node = Gateway::start(&manifest).await;
     assert_eq!(
-        answered(node.client, "one.test", "").await,
+        served_by(node.client, "one.test", "").await,
         "plain",
         "clear text leads to the Gateway of clear text"
     );
@@ -184,11 +184,11 @@ async fn https_alone_is_https_alone() {
         ("one.test", "two.test", "421"),
         ("one.test", "three.test", "404"),
     ];
-    for (begun_for, host, want) in rows {
+    for (server_name, host, want) in rows {
         let stream = TcpStream::connect(node.client.address).await.unwrap();
-        let name = ServerName::try_from(begun_for.to_owned()).unwrap();
+        let name = ServerName::try_from(server_name.to_owned()).unwrap();
         let stream = authority.connector(&["http/1.1"]).connect(name, stream).await.unwrap();
-        let answer = open_over(stream, &TestRequest::chat("gpt").header("host", host)).await.rest().await;
-        assert_eq!(told(&answer), want, "{host} on a connection for {begun_for}");
+        let response = open_over(stream, &TestRequest::chat("gpt").header("host", host)).await.rest().await;
+        assert_eq!(model_or_status(&response), want, "{host} on a connection for {server_name}");
     }
 }

@@ -19,7 +19,7 @@ pub(crate) const REGIONS: [&str; 3] = ["ap", "eu", "us"];
 /// Refills the whole limit every minute.
 pub(crate) const ROLLING: Window = Window::Rolling(Rolling { period_ms: 60_000, burst: LIMIT });
 /// The key of the global ledger among the group ledgers.
-pub(crate) const WORLD: SessionId = SessionId(0);
+pub(crate) const GLOBAL: SessionId = SessionId(0);
 
 /// A node's session in one ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(crate) struct Node {
     pub(crate) session: SessionId,
 }
 
-pub(crate) struct Bench {
+pub(crate) struct Harness {
     pub(crate) now: Timestamp,
     pub(crate) ledgers: BTreeMap<SessionId, Ledger>,
     pub(crate) budget: Budget,
@@ -46,11 +46,11 @@ pub(crate) fn bucket(user: &str) -> BucketName {
     BucketName { budget: BudgetId(1), key: Key(user.into()) }
 }
 
-fn places() -> BTreeMap<NodeId, String> {
+fn node_regions() -> BTreeMap<NodeId, String> {
     (0..).map(NodeId).zip(REGIONS.map(str::to_owned)).collect()
 }
 
-impl Bench {
+impl Harness {
     pub(crate) fn new(window: Window) -> Self {
         let budget = Budget {
             name: "b".to_owned(),
@@ -63,21 +63,21 @@ impl Bench {
             on_exhausted: OnExhausted::Refuse,
         };
         let mut world = Ledger::new(1);
-        world.set_node_regions(places());
+        world.set_node_regions(node_regions());
         let mut bench = Self {
             now: Timestamp(6_000_000_000),
-            ledgers: [(WORLD, world)].into(),
+            ledgers: [(GLOBAL, world)].into(),
             budget,
             direct: vec![],
             log: vec![],
         };
         bench.limit(LIMIT);
-        bench.direct = (0..REGIONS.len()).map(|region| bench.open(WORLD, region)).collect();
+        bench.direct = (0..REGIONS.len()).map(|region| bench.open(GLOBAL, region)).collect();
         bench
     }
 
-    pub(crate) fn world(&self) -> &Ledger {
-        &self.ledgers[&WORLD]
+    pub(crate) fn global(&self) -> &Ledger {
+        &self.ledgers[&GLOBAL]
     }
 
     pub(crate) fn apply(&mut self, ledger: SessionId, command: impl Into<Command>) -> Outcome {
@@ -87,24 +87,27 @@ impl Bench {
     }
 
     pub(crate) fn limit(&mut self, limit: u64) {
-        self.apply(WORLD, Command::SetBudget(Box::new(Budget { limit, ..self.budget.clone() })));
+        self.apply(GLOBAL, Command::SetBudget(Box::new(Budget { limit, ..self.budget.clone() })));
     }
 
     pub(crate) fn reserve(&mut self, amounts: [u64; 3]) {
         let reserved =
             REGIONS.map(str::to_owned).into_iter().zip(amounts).filter(|(_, amount)| *amount > 0).collect();
-        self.apply(WORLD, RegionCommand::Reserve { name: "b".to_owned(), reserved });
+        self.apply(GLOBAL, RegionCommand::Reserve { name: "b".to_owned(), reserved });
     }
 
     /// Creates and opens a group for the region and returns a node in it. `None` if the region already has a group.
-    pub(crate) fn found(&mut self, region: usize) -> Option<Node> {
-        self.apply(WORLD, RegionCommand::Found { region: REGIONS[region].to_owned(), founder: NodeId(0) });
-        let group = *self.world().groups().keys().find(|group| !self.ledgers.contains_key(group))?;
-        self.apply(group, RegionCommand::Hear(Notices::none(0)));
-        self.up(group);
-        self.pass(1_000);
-        self.down(group);
-        self.up(group);
+    pub(crate) fn create_group(&mut self, region: usize) -> Option<Node> {
+        self.apply(
+            GLOBAL,
+            RegionCommand::CreateGroup { region: REGIONS[region].to_owned(), first_voter: NodeId(0) },
+        );
+        let group = *self.global().groups().keys().find(|group| !self.ledgers.contains_key(group))?;
+        self.apply(group, RegionCommand::ApplyNotices(Notices::none(0)));
+        self.deliver_report(group);
+        self.advance(1_000);
+        self.deliver_notices(group);
+        self.deliver_report(group);
         Some(self.open(group, region))
     }
 
@@ -120,19 +123,19 @@ impl Bench {
     }
 
     pub(crate) fn notices(&self, group: SessionId) -> Option<RegionCommand> {
-        let heard = self.ledgers[&group].borrower()?.heard;
-        self.world().groups().get(&group)?.notices(heard).map(RegionCommand::Hear)
+        let heard = self.ledgers[&group].borrower()?.notices_applied;
+        self.global().groups().get(&group)?.notices(heard).map(RegionCommand::ApplyNotices)
     }
 
-    pub(crate) fn up(&mut self, group: SessionId) {
-        self.report(group).map(|report| self.apply(WORLD, report));
+    pub(crate) fn deliver_report(&mut self, group: SessionId) {
+        self.report(group).map(|report| self.apply(GLOBAL, report));
     }
 
-    pub(crate) fn down(&mut self, group: SessionId) {
+    pub(crate) fn deliver_notices(&mut self, group: SessionId) {
         self.notices(group).map(|notices| self.apply(group, notices));
     }
 
-    pub(crate) fn pass(&mut self, ms: u64) {
+    pub(crate) fn advance(&mut self, ms: u64) {
         self.now = self.now.plus(ms);
         for ledger in self.ledgers.values_mut() {
             ledger.apply(&Command::Tick, self.now);
@@ -140,20 +143,20 @@ impl Bench {
     }
 
     /// Runs for `seconds`, during which only the groups of `nodes` can reach the global ledger.
-    pub(crate) fn talk(&mut self, nodes: &[Node], seconds: u64) {
+    pub(crate) fn sync(&mut self, nodes: &[Node], seconds: u64) {
         for _ in 0..2 * seconds {
-            self.pass(500);
+            self.advance(500);
             for (group, ledger) in self
                 .ledgers
                 .iter()
-                .map(|(id, one)| (*id, one.borrower().map(|own| own.heard)))
+                .map(|(id, one)| (*id, one.borrower().map(|own| own.notices_applied)))
                 .collect::<Vec<_>>()
             {
                 if nodes.iter().any(|node| node.ledger == group) {
-                    self.down(group);
-                    self.up(group);
+                    self.deliver_notices(group);
+                    self.deliver_report(group);
                 } else if let Some(heard) = ledger {
-                    self.apply(group, RegionCommand::Hear(Notices::none(heard)));
+                    self.apply(group, RegionCommand::ApplyNotices(Notices::none(heard)));
                 }
             }
         }
@@ -161,12 +164,12 @@ impl Bench {
 
     /// Requests a new lease.
     pub(crate) fn ask(&mut self, node: Node, user: &str, need: u64) -> Option<LeaseState> {
-        self.say(node, Item { need, ..item(Target::Current(bucket(user))) })
+        self.send(node, Item { need, ..item(Target::Current(bucket(user))) })
     }
 
     /// Ends a lease.
     pub(crate) fn settle(&mut self, node: Node, lease: &LeaseState, (settled, overrun): (u64, u64)) {
-        self.say(node, Item { settled, overrun, keep: Keep::Close, ..item(Target::Lease(lease.lease)) });
+        self.send(node, Item { settled, overrun, keep: Keep::Close, ..item(Target::Lease(lease.lease)) });
     }
 
     /// Spends `need` if it is granted, at once or after the groups of `talking` have synchronized.
@@ -174,22 +177,22 @@ impl Bench {
         let mut lease = self.ask(node, user, need).expect("the budget is known");
         for _ in 0..if talking.is_empty() { 0 } else { 12 } {
             if lease.granted == 0 {
-                self.talk(talking, 1);
+                self.sync(talking, 1);
                 lease =
-                    self.say(node, Item { need, ..item(Target::Lease(lease.lease)) }).expect("it is open");
+                    self.send(node, Item { need, ..item(Target::Lease(lease.lease)) }).expect("it is open");
             }
         }
         self.settle(node, &lease, (lease.granted, 0));
         lease.verdict
     }
 
-    pub(crate) fn say(&mut self, Node { ledger, session }: Node, item: Item) -> Option<LeaseState> {
+    pub(crate) fn send(&mut self, Node { ledger, session }: Node, item: Item) -> Option<LeaseState> {
         let (.., last, _) = self.ledgers[&ledger].sessions().find(|(id, ..)| *id == session)?;
         let batch = Batch { session, sequence: last + 1, items: vec![item], rows: vec![] };
-        let Outcome::Answers(answers) = self.apply(ledger, Command::Batches(vec![batch])) else {
+        let Outcome::Answers(responses) = self.apply(ledger, Command::Batches(vec![batch])) else {
             return None;
         };
-        if let ItemResponse::Lease(state) = answers[0].items[0] { Some(state) } else { None }
+        if let ItemResponse::Lease(state) = responses[0].items[0] { Some(state) } else { None }
     }
 
     /// Restores all ledgers from snapshots and returns the snapshots.
@@ -199,7 +202,7 @@ impl Bench {
             ledger.write(&mut out).expect("memory");
             let bytes = out.finish().expect("memory");
             *ledger = Ledger::read(&mut Reader::begin(&bytes[..]).expect("whole"), 2).expect("whole");
-            ledger.set_node_regions(places());
+            ledger.set_node_regions(node_regions());
             bytes
         });
         restarted.collect()
