@@ -111,7 +111,8 @@ fn stream(path: &str) -> Script {
             json!({"jsonrpc": "2.0", "id": 1, "result": {"content": [{"type": "text", "text": LAST_WORDS}]}}),
         ]
     } else {
-        vec![chunk("the start"), chunk(LAST_WORDS)]
+        // A burst of small frames, as token streams have.
+        ["token"; 20].into_iter().chain([LAST_WORDS]).map(chunk).collect()
     };
     let mut events: Vec<String> = events.iter().map(|event| format!("data: {event}\n\n")).collect();
     events.extend((path != "/mcp").then(|| "data: [DONE]\n\n".to_owned()));

@@ -63,6 +63,12 @@ const MAX_IDLE_PER_HOST: usize = 1_024;
 /// An active HTTP/2 connection is pinged after this much inactivity, and closed if the ping times out.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// The HTTP/2 flow control window of one response, which bounds the memory that a slow client can occupy.
+const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
+/// Larger than all stream windows together, so that slow clients cannot stall the others. It must also be large because h2
+/// closes a connection when unread small DATA frames cost more than half of this window, at up to 256 bytes each
+/// (`DataFrameBudget`). Token streams consist of such frames.
+const CONNECTION_WINDOW_BYTES: u32 = 256 * 1024 * 1024;
 
 /// How long a backend is treated as chat-only. The full OpenAI API is then tried again, in case the server was
 /// upgraded.
@@ -256,7 +262,8 @@ fn build_clients(config: &TransportConfig, count: usize) -> Result<PerWorker, St
     builder.pool_idle_timeout(IDLE_TIMEOUT);
     builder.pool_max_idle_per_host(MAX_IDLE_PER_HOST);
     builder.http2_only(config.h2);
-    builder.http2_adaptive_window(true);
+    builder.http2_initial_stream_window_size(STREAM_WINDOW_BYTES);
+    builder.http2_initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     builder.http2_keep_alive_interval(PING_INTERVAL);
     builder.http2_keep_alive_timeout(PING_TIMEOUT);
     let build = || builder.build(connector.clone());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tollgate_ratelimit::wire::MAX_COMMAND_BYTES;
 
-use super::detour::MAX_CHUNK_BYTES as MOST_DETOUR_BYTES;
+use super::detour::MAX_CHUNK_BYTES as MAX_DETOUR_BYTES;
 
 /// An RPC method between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -106,7 +106,7 @@ impl Method {
             | Self::Inquire
             | Self::Ping => 4 * KIB,
             Self::Snapshot | Self::Offer | Self::Fetch => 2 * MIB,
-            Self::Detour => MOST_DETOUR_BYTES,
+            Self::Detour => MAX_DETOUR_BYTES,
             Self::Write | Self::Wallet => MAX_COMMAND_BYTES + FRAMING_BYTES,
         }
     }

@@ -15,10 +15,10 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::journal::{BootId, LastBatch, Opened, Record};
-use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId, Target as Asked};
+use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId, Target as BatchTarget};
 use tollgate_ratelimit::ledger::outcome::{
-    BatchResponse, BatchVerdict, ItemResponse, NotificationReason as NudgeReason, Outcome, Rejected,
-    UnfinishedSession, Verdict,
+    BatchResponse, BatchVerdict, ItemResponse, NotificationReason, Outcome, Rejected, UnfinishedSession,
+    Verdict,
 };
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 
@@ -231,7 +231,7 @@ impl Driver {
             Some(LeaderMessage::Notification { group: _, notification })
                 if notification.session == self.session =>
             {
-                if notification.reason == NudgeReason::Recalled {
+                if notification.reason == NotificationReason::Recalled {
                     counter!(metric_names::RECALLED).increment(1);
                 }
                 self.shared.wallet.notify(&notification, clock::now());
@@ -254,10 +254,10 @@ impl Driver {
                 let Some(batch) = &self.in_flight else { return };
                 for (item, item_response) in batch.items.iter().zip(&response.items) {
                     let record = match (&item.target, item_response) {
-                        (Asked::Current(bucket), ItemResponse::Lease(state)) => {
+                        (BatchTarget::Current(bucket), ItemResponse::Lease(state)) => {
                             Record::Leased { bucket: Cow::Borrowed(bucket), lease: state.lease }
                         }
-                        (Asked::Lease(lease), ItemResponse::Closed) => Record::Ended { lease: *lease },
+                        (BatchTarget::Lease(lease), ItemResponse::Closed) => Record::Ended { lease: *lease },
                         _ => continue,
                     };
                     if self.shared.journal.append(&mut file, record).is_err() {
