@@ -46,7 +46,7 @@ fn bound_counts_text_bytes_and_ignores_json_syntax() {
     for (endpoint, body, input, choices, why) in rows {
         assert_eq!(
             bound(endpoint, body.as_bytes()),
-            Bound { choices: choices, ..Bound::from_input(input) },
+            Bound { choices, ..Bound::from_input(input) },
             "{why}: {body}"
         );
     }
@@ -71,7 +71,7 @@ fn padding_and_escapes_do_not_hide_costly_fields() {
         (Endpoint::GenerateContent, format!(r#"{{"generationConfig":{{{junk}"candidateCount":100}}}}"#)),
     ];
     for (endpoint, body) in bodies {
-        let Bound { input, choices: choices, .. } = bound(endpoint, body.as_bytes());
+        let Bound { input, choices, .. } = bound(endpoint, body.as_bytes());
         assert!(choices == 100 || input >= 20_000 + IMAGE_TOKENS, "{body:.60}: {input}, {choices}");
     }
 }

@@ -36,13 +36,6 @@ pub struct BillingTerms {
     pub geo: TermValue,
 }
 
-impl BillingTerms {
-    /// Whether the standard price applies.
-    pub fn is_standard(&self) -> bool {
-        self.tier.is_empty() && self.geo.is_empty()
-    }
-}
-
 impl TermValue {
     /// Default values, and values too long to come from any provider, become empty.
     pub fn new(text: &str) -> Self {

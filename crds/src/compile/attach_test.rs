@@ -73,11 +73,7 @@ fn only_the_most_specific_listener_handles_a_request() {
         ("a.example.com",   &["of-exact"],               "the exact name"),
     ];
     for (host, models, why) in rows {
-        let inbound = |port, is_node_address| InboundPort {
-            port,
-            protocol: Protocol::Http,
-            is_node_address: is_node_address,
-        };
+        let inbound = |port, is_node_address| InboundPort { port, protocol: Protocol::Http, is_node_address };
         let serves = |inbound, model: &&&str| {
             let headers: HeaderMap =
                 [(http::HeaderName::from_static("x-ai-eg-model"), model.parse().unwrap())]

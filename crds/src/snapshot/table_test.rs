@@ -43,7 +43,7 @@ fn add(table: &mut TableBuilder, name: &str, (host, listener_id): (&str, Listene
         rule,
         headers,
         syntax: MatchSyntax::Headers,
-        attachments: [Attachment { host, listener_id: listener_id }].into(),
+        attachments: [Attachment { host, listener_id }].into(),
         listing: Some(Listing { owned_by: name.to_owned(), created_at_s: 1 }),
     });
 }

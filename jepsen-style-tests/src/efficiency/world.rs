@@ -236,7 +236,7 @@ impl World {
                 let running = Running { reservation, request, window };
                 self.queue.push(self.now_ms + request.duration_ms, Event::End(request.node, running));
             }
-            Err(Refused { part, reason: reason }) => {
+            Err(Refused { part, reason }) => {
                 let refusal = if let RefusalReason::Exhausted { .. } = reason {
                     Refusal::Final
                 } else {

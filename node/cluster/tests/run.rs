@@ -74,7 +74,10 @@ async fn cluster_survives_restarts_and_address_changes() {
     let third = joined(folders[2].path(), "third", second_with_token(&second, &first)).await;
     let ids = [second.id(), third.id()];
     until("three voters", || (voters(&first).len() == 3).then_some(())).await;
-    assert!(ids.iter().all(|id| voters(&third).contains(id) || !voters(&third).is_empty()));
+    until("the third node to know both new voters", || {
+        ids.iter().all(|id| voters(&third).contains(id)).then_some(())
+    })
+    .await;
     write(&third).await;
 
     // A graceful stop transfers leadership, so another node becomes the leader immediately.

@@ -311,7 +311,7 @@ async fn streamed_and_non_streamed_cohere_chat_agree() {
 #[tokio::test]
 async fn canned_responses_are_well_formed() {
     let mode = ResponseMode::Canned;
-    let simulator = Simulator::start(Behaviour { mode: mode, ..Behaviour::default() }).await;
+    let simulator = Simulator::start(Behaviour { mode, ..Behaviour::default() }).await;
     for (path, headers) in
         [("/v1/chat/completions", OPENAI), ("/v1/responses", OPENAI), ("/v1/messages", ANTHROPIC)]
     {
@@ -327,7 +327,7 @@ async fn canned_responses_are_well_formed() {
 #[tokio::test]
 async fn speaks_http2_by_prior_knowledge() {
     let auth = Authentication::Ignored;
-    let simulator = Simulator::start(Behaviour { auth: auth, ..Behaviour::default() }).await;
+    let simulator = Simulator::start(Behaviour { auth, ..Behaviour::default() }).await;
     let stream = tokio::net::TcpStream::connect(simulator.address).await.unwrap();
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();

@@ -92,7 +92,7 @@ pub(super) fn search_cluster(history: &History, search: &Search) -> Result<Searc
         response: Ok(history.incidents.search(search)),
     };
     let mut result = SearchResult::default();
-    for PeerResponse { node, name, response: response } in others.into_iter().chain([local]) {
+    for PeerResponse { node, name, response } in others.into_iter().chain([local]) {
         let SearchResults { incidents, incomplete } = response
             .unwrap_or_else(|reason| SearchResults { incomplete: Some(reason), ..SearchResults::default() });
         result.unanswered.extend(incomplete.map(|reason| UnansweredNode {

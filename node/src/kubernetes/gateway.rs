@@ -97,7 +97,7 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     };
     let granted = references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
     let condition = |type_name, is_true, (good, bad): (&'static str, &'static str), message| Condition {
-        type_name: type_name,
+        type_name,
         is_true,
         reason: if is_true { good } else { bad },
         message,

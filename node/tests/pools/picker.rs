@@ -87,7 +87,7 @@ async fn process(
     request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, Infallible> {
     assert_eq!(request.uri().path(), PROCESS);
-    let (sender, receiver) = mpsc::unbounded_channel();
+    let (sender, outgoing) = mpsc::unbounded_channel();
     let mut body = request.into_body();
     tokio::spawn(async move {
         let (mut read, mut full_body) = (BytesMut::new(), BytesMut::new());
@@ -106,8 +106,8 @@ async fn process(
             }
         }
     });
-    let frames = stream::unfold(receiver, |mut receiver| async {
-        receiver.recv().await.map(|reply| (Ok(framed(&reply)), receiver))
+    let frames = stream::unfold(outgoing, |mut outgoing| async {
+        outgoing.recv().await.map(|reply| (Ok(framed(&reply)), outgoing))
     });
     let response = Response::builder().header("content-type", "application/grpc");
     Ok(response.body(StreamBody::new(Box::pin(frames) as _)).unwrap())

@@ -24,7 +24,7 @@ async fn node(number: u64, seeds: &[SocketAddr], key_values: Vec<(String, String
     let (keys, keys_rx) = watch::channel(Keyring::single(key));
     drop(keys);
     let transport = EncryptedTransport {
-        udp: udp,
+        udp,
         keys: keys_rx,
         node: number,
         stats: Arc::clone(&stats),

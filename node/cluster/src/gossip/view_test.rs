@@ -31,7 +31,7 @@ fn gossip_state_round_trips() {
     let status = NodeStatus { serving_state: ServingState::Draining, unhealthy, groups: [(4, 2)].into() };
     let live: BTreeMap<_, _> = [(id("3", 7), state(&encode_state(&node_info(), &status, 42)))].into();
     let gossip = ([127, 0, 0, 1], 9).into();
-    let peer = Peer { info: node_info(), status: status, applied: 42, generation: 7, gossip };
+    let peer = Peer { info: node_info(), status, applied: 42, generation: 7, gossip };
     assert_eq!(build_view(&live), [(3, peer)].into());
 }
 

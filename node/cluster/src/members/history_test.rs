@@ -11,8 +11,8 @@ type Sample = (Option<u64>, u64, Option<ServingState>);
 
 fn peer(info: NodeInfo, serving_state: ServingState) -> Peer {
     Peer {
-        info: info,
-        status: NodeStatus { serving_state: serving_state, ..NodeStatus::default() },
+        info,
+        status: NodeStatus { serving_state, ..NodeStatus::default() },
         applied: 0,
         generation: 1,
         gossip: ([127, 0, 0, 1], 1).into(),

@@ -51,7 +51,7 @@ fn simulated_cluster(nodes: &[Node], wanted: usize) -> SimulatedCluster {
 impl SimulatedCluster {
     fn input(&self) -> PlanInput<'_> {
         let Self { leader, membership, statuses, wanted, preferred } = self;
-        PlanInput { leader: *leader, membership, statuses: statuses, voter_count: *wanted, preferred }
+        PlanInput { leader: *leader, membership, statuses, voter_count: *wanted, preferred }
     }
 
     fn voters(&self) -> &BTreeSet<NodeId> {

@@ -24,7 +24,7 @@ fn response_to(up: &WalletMessage) -> LeaderMessage {
         verdict: BatchVerdict::Applied,
         items: Vec::new(),
     };
-    LeaderMessage::Response { group: *group, response: response }
+    LeaderMessage::Response { group: *group, response }
 }
 
 fn notification() -> LeaderMessage {

@@ -117,7 +117,7 @@ impl RaftClient {
                 let (id, target) = (self.peers.local_id(), self.target.node);
                 Timeout { action, id, target, timeout: within }.into()
             }
-            CallError::Broken { reason: reason } => NetworkError::from_string(reason).into(),
+            CallError::Broken { reason } => NetworkError::from_string(reason).into(),
             CallError::Unreachable { .. } | CallError::TooLarge { .. } | CallError::Refused(_) => {
                 Unreachable::from_string(error).into()
             }

@@ -139,9 +139,9 @@ async fn corrupt_truncated_or_reordered_transfers_are_rejected() {
             responses.next().await.expect("an answer")
         };
         let response = response.await;
-        let received = receiver.received.recv().await.unwrap();
+        let snapshot = receiver.received.recv().await.unwrap();
         match expected {
-            None => assert!(response.is_ok() && received.is_ok(), "{response:?}"),
+            None => assert!(response.is_ok() && snapshot.is_ok(), "{response:?}"),
             Some(expected) => {
                 let error = response.unwrap_err().to_string();
                 assert!(error.contains(expected), "expected `{expected}`: {error}");

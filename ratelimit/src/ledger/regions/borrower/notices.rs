@@ -43,7 +43,7 @@ impl Ledger {
                     changed.extend(self.budgets.get(id).filter(|entry| entry.open_buckets > 0).map(|_| *id));
                 }
                 NoticeKind::Mandate { until } => self.borrower_mut().until = *until,
-                NoticeKind::Lent { bucket, window, granted, covered, availability: availability } => {
+                NoticeKind::Lent { bucket, window, granted, covered, availability } => {
                     if let Some(slot) = self.find(bucket, window.start) {
                         self.apply_grant(slot, (*granted, *covered), *availability, notifications);
                     }

@@ -35,7 +35,7 @@ impl Ledger {
         borrower.report = Some(Report {
             sequence: borrower.confirmed_reports + 1,
             notices_applied: borrower.notices_applied,
-            deltas: deltas,
+            deltas,
             rows,
             is_complete: borrower.urgent.is_empty() && borrower.changed.is_empty(),
             is_last: borrower.is_closing && is_empty && borrower.rows.is_empty(),
@@ -76,7 +76,7 @@ impl Ledger {
             returned: take(&mut own.returned),
             idle,
             is_in_use: now.since(own.used_at) < IN_USE_MS,
-            request: request,
+            request,
         };
         own.claimed_in.get_or_insert(sequence);
         if request == BucketRequest::Close {

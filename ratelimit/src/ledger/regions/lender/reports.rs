@@ -188,7 +188,7 @@ impl Ledger {
         let lent = group.leases.entry(lease).or_default();
         lent.idle = lent.idle.saturating_add(granted);
         let covered = all_covered - std::mem::replace(&mut lent.covered, all_covered);
-        group.push_notice(NoticeKind::Lent { bucket, window, granted, covered, availability: availability });
+        group.push_notice(NoticeKind::Lent { bucket, window, granted, covered, availability });
     }
 
     fn availability_for(&self, requester: u32) -> Availability {
