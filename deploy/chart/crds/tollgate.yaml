@@ -13,17 +13,17 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
-        description: Routes requests for models to backends.
+        description: Routes model requests to backends.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -31,10 +31,10 @@ spec:
           metadata:
             type: object
           spec:
-            description: Routes requests for models to backends.
+            description: Routes model requests to backends.
             properties:
               hostnames:
-                description: "The hosts to answer for; all that the listeners allow when empty."
+                description: "The hostnames that the route serves. If empty, the route serves all hostnames of its listeners. At most 16."
                 items:
                   maxLength: 253
                   minLength: 1
@@ -43,20 +43,20 @@ spec:
                 maxItems: 16
                 type: array
               llmRequestCosts:
-                description: "What finished requests are charged; each key here replaces the same key of the Gateway's GatewayConfig."
+                description: "The costs to calculate for each completed request. An entry overrides the entry with the same key in the Gateway's GatewayConfig. At most 36."
                 items:
-                  description: One number that every finished request is charged.
+                  description: A cost that is calculated for every completed request.
                   properties:
                     cel:
-                      description: "The expression for the type CEL. Variables: model, backend, route_name (text); input_tokens, cached_input_tokens, cache_creation_input_tokens, output_tokens, total_tokens, reasoning_tokens (uint). The result must be a whole number that is not negative. Whole-number literals need the suffix u."
+                      description: "The expression, required for type CEL. Its variables are model, backend and route_name (string), and input_tokens, cached_input_tokens, cache_creation_input_tokens, output_tokens, total_tokens and reasoning_tokens (uint). The result must be a non-negative integer. Integer literals need the suffix u. At most 4096 bytes."
                       maxLength: 4096
                       type: string
                     metadataKey:
-                      description: The key under which limits find the number.
+                      description: The key by which rate limits refer to this cost.
                       minLength: 1
                       type: string
                     type:
-                      description: How the number is found.
+                      description: "The token count to use as the cost, or CEL to calculate the cost with an expression."
                       enum:
                       - InputToken
                       - CachedInputToken
@@ -76,19 +76,19 @@ spec:
                 maxItems: 36
                 type: array
               parentRefs:
-                description: The Gateways to attach to.
+                description: The Gateways that the route attaches to. At most 16.
                 items:
-                  description: Where a route attaches.
+                  description: A reference to the Gateway that a route attaches to.
                   properties:
                     group:
                       default: gateway.networking.k8s.io
-                      description: "Group of the parent; `gateway.networking.k8s.io`."
+                      description: "Group of the parent. Defaults to `gateway.networking.k8s.io`."
                       maxLength: 253
                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                       type: string
                     kind:
                       default: Gateway
-                      description: "Kind of the parent; `Gateway`."
+                      description: "Kind of the parent. Defaults to `Gateway`."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -99,19 +99,19 @@ spec:
                       minLength: 1
                       type: string
                     namespace:
-                      description: "Namespace of the parent; the route's own when absent."
+                      description: "Namespace of the parent. Defaults to the route's namespace."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                       type: string
                     port:
-                      description: "The one port to attach to; all when absent."
+                      description: Attaches the route only to listeners on this port. Defaults to all ports.
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     sectionName:
-                      description: "The one listener to attach to; all when absent."
+                      description: Name of the listener to attach to. Defaults to all listeners.
                       maxLength: 253
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
@@ -122,30 +122,30 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-validations:
-                - message: only Gateway is a parent
+                - message: the kind of a parent must be Gateway
                   rule: "self.all(parent, parent.kind == 'Gateway')"
               rules:
-                description: "The rules. The most specific name in `models` wins; among `matches`, the one with the most headers, then the first."
+                description: "The routing rules. If several rules match, the most specific name in `models` wins. Among `matches`, the one with the most headers wins, then the first one. At most 15."
                 items:
-                  description: "One rule: what it matches and whom it asks."
+                  description: "A routing rule: match conditions and the backends for matching requests."
                   properties:
                     backendRefs:
-                      description: Whom to ask.
+                      description: "The backends for matching requests: up to 128 AIServiceBackends, or one InferencePool."
                       items:
-                        description: A backend of a rule.
+                        description: A reference to a backend of a rule.
                         properties:
                           bodyMutation:
-                            description: "Changes to the request's body for this backend."
+                            description: Changes to the request body for this backend. They take precedence over those of the AIServiceBackend.
                             properties:
                               remove:
-                                description: Names of top-level fields to take away.
+                                description: Names of top-level fields to remove. At most 16.
                                 items:
                                   type: string
                                 maxItems: 16
                                 type: array
                                 x-kubernetes-list-type: set
                               set:
-                                description: Top-level fields to write over what is there.
+                                description: "Top-level fields to set, replacing existing values. At most 16."
                                 items:
                                   description: A top-level field of the body and its value.
                                   properties:
@@ -168,18 +168,18 @@ spec:
                                 x-kubernetes-list-type: map
                             type: object
                           contextWindowFallback:
-                            description: Use this backend only after another one has rejected the prompt as too long for its context window.
+                            description: "If true, this backend is used only after another one has rejected the prompt as too long for its context window."
                             type: boolean
                           group:
-                            description: "Group of an InferencePool; absent for an AIServiceBackend."
+                            description: "`inference.networking.k8s.io` for an InferencePool. Omit for an AIServiceBackend."
                             maxLength: 253
                             pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                             type: string
                           headerMutation:
-                            description: "Changes to the request's headers for this backend."
+                            description: Changes to the request headers for this backend. They take precedence over those of the AIServiceBackend.
                             properties:
                               remove:
-                                description: Names of headers to take away.
+                                description: Names of headers to remove. At most 16.
                                 items:
                                   maxLength: 256
                                   minLength: 1
@@ -189,7 +189,7 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: set
                               set:
-                                description: Headers to write over what is there.
+                                description: "Headers to set, replacing existing values. At most 16."
                                 items:
                                   description: A header and its value.
                                   properties:
@@ -200,7 +200,7 @@ spec:
                                       pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                                       type: string
                                     value:
-                                      description: Value of the header.
+                                      description: Value of the header. At most 4096 characters.
                                       maxLength: 4096
                                       minLength: 1
                                       type: string
@@ -215,13 +215,13 @@ spec:
                                 x-kubernetes-list-type: map
                             type: object
                           kind:
-                            description: "Kind of an InferencePool; absent for an AIServiceBackend."
+                            description: "`InferencePool` for an InferencePool. Omit for an AIServiceBackend."
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
                             type: string
                           modelNameOverride:
-                            description: "The model to ask this backend for. A `*` stands for the text that the rule's wildcard matched."
+                            description: "The model name to send to this backend. A `*` is replaced by the text that the rule's wildcard matched."
                             type: string
                           name:
                             description: Name of the AIServiceBackend or InferencePool.
@@ -229,20 +229,20 @@ spec:
                             minLength: 1
                             type: string
                           namespace:
-                            description: "Its namespace; the route's own when absent. Another one needs a ReferenceGrant there."
+                            description: "Namespace of the backend. Defaults to the route's namespace. Another namespace must have a ReferenceGrant."
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                             type: string
                           priority:
-                            description: "Lower numbers are tried first; 0 when absent, unless the Backend is a fallback."
+                            description: "Backends with a lower number are tried first. Defaults to 0, or to 1 if the Backend sets `fallback`."
                             format: int64
                             maximum: 4294967295
                             minimum: 0
                             type: integer
                           weight:
                             default: 1
-                            description: Share of the requests among backends of one priority.
+                            description: "Relative share of requests among backends of the same priority, from 0 to 1000000. Defaults to 1."
                             format: int64
                             maximum: 1000000
                             minimum: 0
@@ -251,45 +251,45 @@ spec:
                         - name
                         type: object
                         x-kubernetes-validations:
-                        - message: group and kind go together
+                        - message: group and kind must be set together
                           rule: "has(self.group) == has(self.kind)"
-                        - message: only InferencePool of inference.networking.k8s.io is referred to by group and kind
+                        - message: group and kind can only refer to an InferencePool of inference.networking.k8s.io
                           rule: "!has(self.kind) || (self.group == 'inference.networking.k8s.io' && self.kind == 'InferencePool')"
                       maxItems: 128
                       type: array
                       x-kubernetes-validations:
-                      - message: "AIServiceBackend and InferencePool can't be mixed in one rule"
+                      - message: AIServiceBackend and InferencePool cannot be mixed in one rule
                         rule: "self.all(ref, has(ref.kind)) || self.all(ref, !has(ref.kind))"
-                      - message: at most one InferencePool in a rule
+                      - message: a rule can have at most one InferencePool
                         rule: "self.filter(ref, has(ref.kind)).size() <= 1"
                     excludeFromModelsEndpoint:
-                      description: "Leave the rule's models out of the list of models."
+                      description: "If true, this rule's models are omitted from the model list."
                       type: boolean
                     matches:
-                      description: "What the rule answers for: any one of these, or everything when empty."
+                      description: "The rule applies to a request that satisfies any of these matches. If empty, it applies to all requests. At most 128."
                       items:
-                        description: One conjunction of conditions.
+                        description: A set of conditions that must all match.
                         properties:
                           headers:
-                            description: "Conditions on headers; all must hold. `x-ai-eg-model` is the model that the body asks for."
+                            description: "Header conditions, which must all match. `x-ai-eg-model` matches the model in the request body. At most 16."
                             items:
-                              description: A condition on a header.
+                              description: A header condition.
                               properties:
                                 name:
-                                  description: "Name of the header, in any case."
+                                  description: Name of the header. Case-insensitive.
                                   maxLength: 256
                                   minLength: 1
                                   pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                                   type: string
                                 type:
                                   default: Exact
-                                  description: How the value is compared.
+                                  description: How the value is compared. Defaults to Exact.
                                   enum:
                                   - Exact
                                   - RegularExpression
                                   type: string
                                 value:
-                                  description: "The value, or the pattern that the whole value must fit."
+                                  description: "The exact value, or a regular expression that must match the entire value. At most 4096 characters."
                                   maxLength: 4096
                                   minLength: 1
                                   type: string
@@ -306,14 +306,14 @@ spec:
                       maxItems: 128
                       type: array
                     modelsCreatedAt:
-                      description: "`created` of the rule's models in the list of models; the route's own age when absent."
+                      description: "The `created` time (RFC 3339) of this rule's models in the model list. Defaults to the route's creation time."
                       format: date-time
                       type: string
                     modelsOwnedBy:
-                      description: "`owned_by` of the rule's models in the list of models."
+                      description: "The `owned_by` value of this rule's models in the model list. Defaults to `tollgate`."
                       type: string
                     name:
-                      description: "Name of the rule, for policies and metrics."
+                      description: "Name of the rule, used by policies and in metrics. `route-not-found` is reserved."
                       maxLength: 253
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
@@ -322,14 +322,14 @@ spec:
                       - message: "the name must not be route-not-found, which is reserved"
                         rule: "self != 'route-not-found'"
                     streamIdleTimeout:
-                      description: "The max time without data from the backend; 0s disables it. Default: 10m, unless `timeouts.request` is set."
+                      description: "The max time without data from the backend; 0s disables it. Defaults to 10m, unless `timeouts.request` is set."
                       pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                       type: string
                     timeouts:
-                      description: Bounds on time.
+                      description: Timeouts for matching requests.
                       properties:
                         backendRequest:
-                          description: "The max wait for one backend to respond; 0s disables it. Default: 10m, unless `request` is set."
+                          description: "The max wait for one backend to respond; 0s disables it. Defaults to 10m, unless `request` is set."
                           pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                           type: string
                         request:
@@ -341,47 +341,47 @@ spec:
                 maxItems: 15
                 type: array
                 x-kubernetes-validations:
-                - message: names of rules must differ
+                - message: rule names must be unique
                   rule: "self.all(a, !has(a.name) || self.exists_one(b, has(b.name) && b.name == a.name))"
             required:
             - rules
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -402,7 +402,7 @@ spec:
     subresources:
       status: {}
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
@@ -411,10 +411,10 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Routes requests for models to backends.
+        description: Routes model requests to backends.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -422,10 +422,10 @@ spec:
           metadata:
             type: object
           spec:
-            description: Routes requests for models to backends.
+            description: Routes model requests to backends.
             properties:
               hostnames:
-                description: "The hosts to answer for; all that the listeners allow when empty."
+                description: "The hostnames that the route serves. If empty, the route serves all hostnames of its listeners. At most 16."
                 items:
                   maxLength: 253
                   minLength: 1
@@ -434,20 +434,20 @@ spec:
                 maxItems: 16
                 type: array
               llmRequestCosts:
-                description: "What finished requests are charged; each key here replaces the same key of the Gateway's GatewayConfig."
+                description: "The costs to calculate for each completed request. An entry overrides the entry with the same key in the Gateway's GatewayConfig. At most 36."
                 items:
-                  description: One number that every finished request is charged.
+                  description: A cost that is calculated for every completed request.
                   properties:
                     cel:
-                      description: "The expression for the type CEL. Variables: model, backend, route_name (text); input_tokens, cached_input_tokens, cache_creation_input_tokens, output_tokens, total_tokens, reasoning_tokens (uint). The result must be a whole number that is not negative. Whole-number literals need the suffix u."
+                      description: "The expression, required for type CEL. Its variables are model, backend and route_name (string), and input_tokens, cached_input_tokens, cache_creation_input_tokens, output_tokens, total_tokens and reasoning_tokens (uint). The result must be a non-negative integer. Integer literals need the suffix u. At most 4096 bytes."
                       maxLength: 4096
                       type: string
                     metadataKey:
-                      description: The key under which limits find the number.
+                      description: The key by which rate limits refer to this cost.
                       minLength: 1
                       type: string
                     type:
-                      description: How the number is found.
+                      description: "The token count to use as the cost, or CEL to calculate the cost with an expression."
                       enum:
                       - InputToken
                       - CachedInputToken
@@ -467,19 +467,19 @@ spec:
                 maxItems: 36
                 type: array
               parentRefs:
-                description: The Gateways to attach to.
+                description: The Gateways that the route attaches to. At most 16.
                 items:
-                  description: Where a route attaches.
+                  description: A reference to the Gateway that a route attaches to.
                   properties:
                     group:
                       default: gateway.networking.k8s.io
-                      description: "Group of the parent; `gateway.networking.k8s.io`."
+                      description: "Group of the parent. Defaults to `gateway.networking.k8s.io`."
                       maxLength: 253
                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                       type: string
                     kind:
                       default: Gateway
-                      description: "Kind of the parent; `Gateway`."
+                      description: "Kind of the parent. Defaults to `Gateway`."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -490,19 +490,19 @@ spec:
                       minLength: 1
                       type: string
                     namespace:
-                      description: "Namespace of the parent; the route's own when absent."
+                      description: "Namespace of the parent. Defaults to the route's namespace."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                       type: string
                     port:
-                      description: "The one port to attach to; all when absent."
+                      description: Attaches the route only to listeners on this port. Defaults to all ports.
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     sectionName:
-                      description: "The one listener to attach to; all when absent."
+                      description: Name of the listener to attach to. Defaults to all listeners.
                       maxLength: 253
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
@@ -513,30 +513,30 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-validations:
-                - message: only Gateway is a parent
+                - message: the kind of a parent must be Gateway
                   rule: "self.all(parent, parent.kind == 'Gateway')"
               rules:
-                description: "The rules. The most specific name in `models` wins; among `matches`, the one with the most headers, then the first."
+                description: "The routing rules. If several rules match, the most specific name in `models` wins. Among `matches`, the one with the most headers wins, then the first one. At most 15."
                 items:
-                  description: "One rule: what it matches and whom it asks."
+                  description: "A routing rule: match conditions and the backends for matching requests."
                   properties:
                     backendRefs:
-                      description: Whom to ask.
+                      description: "The backends for matching requests: up to 128 AIServiceBackends, or one InferencePool."
                       items:
-                        description: A backend of a rule.
+                        description: A reference to a backend of a rule.
                         properties:
                           bodyMutation:
-                            description: "Changes to the request's body for this backend."
+                            description: Changes to the request body for this backend. They take precedence over those of the AIServiceBackend.
                             properties:
                               remove:
-                                description: Names of top-level fields to take away.
+                                description: Names of top-level fields to remove. At most 16.
                                 items:
                                   type: string
                                 maxItems: 16
                                 type: array
                                 x-kubernetes-list-type: set
                               set:
-                                description: Top-level fields to write over what is there.
+                                description: "Top-level fields to set, replacing existing values. At most 16."
                                 items:
                                   description: A top-level field of the body and its value.
                                   properties:
@@ -559,18 +559,18 @@ spec:
                                 x-kubernetes-list-type: map
                             type: object
                           contextWindowFallback:
-                            description: Use this backend only after another one has rejected the prompt as too long for its context window.
+                            description: "If true, this backend is used only after another one has rejected the prompt as too long for its context window."
                             type: boolean
                           group:
-                            description: "Group of an InferencePool; absent for an AIServiceBackend."
+                            description: "`inference.networking.k8s.io` for an InferencePool. Omit for an AIServiceBackend."
                             maxLength: 253
                             pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                             type: string
                           headerMutation:
-                            description: "Changes to the request's headers for this backend."
+                            description: Changes to the request headers for this backend. They take precedence over those of the AIServiceBackend.
                             properties:
                               remove:
-                                description: Names of headers to take away.
+                                description: Names of headers to remove. At most 16.
                                 items:
                                   maxLength: 256
                                   minLength: 1
@@ -580,7 +580,7 @@ spec:
                                 type: array
                                 x-kubernetes-list-type: set
                               set:
-                                description: Headers to write over what is there.
+                                description: "Headers to set, replacing existing values. At most 16."
                                 items:
                                   description: A header and its value.
                                   properties:
@@ -591,7 +591,7 @@ spec:
                                       pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                                       type: string
                                     value:
-                                      description: Value of the header.
+                                      description: Value of the header. At most 4096 characters.
                                       maxLength: 4096
                                       minLength: 1
                                       type: string
@@ -606,13 +606,13 @@ spec:
                                 x-kubernetes-list-type: map
                             type: object
                           kind:
-                            description: "Kind of an InferencePool; absent for an AIServiceBackend."
+                            description: "`InferencePool` for an InferencePool. Omit for an AIServiceBackend."
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
                             type: string
                           modelNameOverride:
-                            description: "The model to ask this backend for. A `*` stands for the text that the rule's wildcard matched."
+                            description: "The model name to send to this backend. A `*` is replaced by the text that the rule's wildcard matched."
                             type: string
                           name:
                             description: Name of the AIServiceBackend or InferencePool.
@@ -620,20 +620,20 @@ spec:
                             minLength: 1
                             type: string
                           namespace:
-                            description: "Its namespace; the route's own when absent. Another one needs a ReferenceGrant there."
+                            description: "Namespace of the backend. Defaults to the route's namespace. Another namespace must have a ReferenceGrant."
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                             type: string
                           priority:
-                            description: "Lower numbers are tried first; 0 when absent, unless the Backend is a fallback."
+                            description: "Backends with a lower number are tried first. Defaults to 0, or to 1 if the Backend sets `fallback`."
                             format: int64
                             maximum: 4294967295
                             minimum: 0
                             type: integer
                           weight:
                             default: 1
-                            description: Share of the requests among backends of one priority.
+                            description: "Relative share of requests among backends of the same priority, from 0 to 1000000. Defaults to 1."
                             format: int64
                             maximum: 1000000
                             minimum: 0
@@ -642,45 +642,45 @@ spec:
                         - name
                         type: object
                         x-kubernetes-validations:
-                        - message: group and kind go together
+                        - message: group and kind must be set together
                           rule: "has(self.group) == has(self.kind)"
-                        - message: only InferencePool of inference.networking.k8s.io is referred to by group and kind
+                        - message: group and kind can only refer to an InferencePool of inference.networking.k8s.io
                           rule: "!has(self.kind) || (self.group == 'inference.networking.k8s.io' && self.kind == 'InferencePool')"
                       maxItems: 128
                       type: array
                       x-kubernetes-validations:
-                      - message: "AIServiceBackend and InferencePool can't be mixed in one rule"
+                      - message: AIServiceBackend and InferencePool cannot be mixed in one rule
                         rule: "self.all(ref, has(ref.kind)) || self.all(ref, !has(ref.kind))"
-                      - message: at most one InferencePool in a rule
+                      - message: a rule can have at most one InferencePool
                         rule: "self.filter(ref, has(ref.kind)).size() <= 1"
                     excludeFromModelsEndpoint:
-                      description: "Leave the rule's models out of the list of models."
+                      description: "If true, this rule's models are omitted from the model list."
                       type: boolean
                     matches:
-                      description: "What the rule answers for: any one of these, or everything when empty."
+                      description: "The rule applies to a request that satisfies any of these matches. If empty, it applies to all requests. At most 128."
                       items:
-                        description: One conjunction of conditions.
+                        description: A set of conditions that must all match.
                         properties:
                           headers:
-                            description: "Conditions on headers; all must hold. `x-ai-eg-model` is the model that the body asks for."
+                            description: "Header conditions, which must all match. `x-ai-eg-model` matches the model in the request body. At most 16."
                             items:
-                              description: A condition on a header.
+                              description: A header condition.
                               properties:
                                 name:
-                                  description: "Name of the header, in any case."
+                                  description: Name of the header. Case-insensitive.
                                   maxLength: 256
                                   minLength: 1
                                   pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                                   type: string
                                 type:
                                   default: Exact
-                                  description: How the value is compared.
+                                  description: How the value is compared. Defaults to Exact.
                                   enum:
                                   - Exact
                                   - RegularExpression
                                   type: string
                                 value:
-                                  description: "The value, or the pattern that the whole value must fit."
+                                  description: "The exact value, or a regular expression that must match the entire value. At most 4096 characters."
                                   maxLength: 4096
                                   minLength: 1
                                   type: string
@@ -697,14 +697,14 @@ spec:
                       maxItems: 128
                       type: array
                     modelsCreatedAt:
-                      description: "`created` of the rule's models in the list of models; the route's own age when absent."
+                      description: "The `created` time (RFC 3339) of this rule's models in the model list. Defaults to the route's creation time."
                       format: date-time
                       type: string
                     modelsOwnedBy:
-                      description: "`owned_by` of the rule's models in the list of models."
+                      description: "The `owned_by` value of this rule's models in the model list. Defaults to `tollgate`."
                       type: string
                     name:
-                      description: "Name of the rule, for policies and metrics."
+                      description: "Name of the rule, used by policies and in metrics. `route-not-found` is reserved."
                       maxLength: 253
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
@@ -713,14 +713,14 @@ spec:
                       - message: "the name must not be route-not-found, which is reserved"
                         rule: "self != 'route-not-found'"
                     streamIdleTimeout:
-                      description: "The max time without data from the backend; 0s disables it. Default: 10m, unless `timeouts.request` is set."
+                      description: "The max time without data from the backend; 0s disables it. Defaults to 10m, unless `timeouts.request` is set."
                       pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                       type: string
                     timeouts:
-                      description: Bounds on time.
+                      description: Timeouts for matching requests.
                       properties:
                         backendRequest:
-                          description: "The max wait for one backend to respond; 0s disables it. Default: 10m, unless `request` is set."
+                          description: "The max wait for one backend to respond; 0s disables it. Defaults to 10m, unless `request` is set."
                           pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                           type: string
                         request:
@@ -732,47 +732,47 @@ spec:
                 maxItems: 15
                 type: array
                 x-kubernetes-validations:
-                - message: names of rules must differ
+                - message: rule names must be unique
                   rule: "self.all(a, !has(a.name) || self.exists_one(b, has(b.name) && b.name == a.name))"
             required:
             - rules
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -807,17 +807,17 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
-        description: An upstream and the wire format that it speaks.
+        description: An upstream service and the API that it implements.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -825,37 +825,37 @@ spec:
           metadata:
             type: object
           spec:
-            description: An upstream and the wire format that it speaks.
+            description: An upstream service and the API that it implements.
             properties:
               backendRef:
-                description: Where the upstream is.
+                description: "The address of the upstream: a Backend of gateway.envoyproxy.io, a Service, or a Host of tollgate.dev."
                 properties:
                   group:
                     default: ""
-                    description: "Group of the object; empty for the core group."
+                    description: "Group of the object. Defaults to the core group (empty)."
                     maxLength: 253
                     pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                     type: string
                   kind:
                     default: Service
-                    description: Kind of the object.
+                    description: "Kind of the object: Backend, Service or Host. Defaults to Service."
                     maxLength: 63
                     minLength: 1
                     pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
                     type: string
                   name:
-                    description: "Name of the object; for a Host its address, host:port."
+                    description: "Name of the object. For a Host, its address as host:port."
                     maxLength: 253
                     minLength: 1
                     type: string
                   namespace:
-                    description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                    description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                     maxLength: 63
                     minLength: 1
                     pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                     type: string
                   port:
-                    description: Port of a Service.
+                    description: "The port, if the object is a Service."
                     format: int32
                     maximum: 65535
                     minimum: 1
@@ -867,17 +867,17 @@ spec:
                 - message: "must be a Backend of gateway.envoyproxy.io, a Service of the core group, or a Host of tollgate.dev"
                   rule: "(self.group == 'gateway.envoyproxy.io' && self.kind == 'Backend') || (self.group == '' && self.kind == 'Service') || (self.group == 'tollgate.dev' && self.kind == 'Host')"
               bodyMutation:
-                description: "Changes to the request's body."
+                description: "Changes to the request body. A route's changes take precedence."
                 properties:
                   remove:
-                    description: Names of top-level fields to take away.
+                    description: Names of top-level fields to remove. At most 16.
                     items:
                       type: string
                     maxItems: 16
                     type: array
                     x-kubernetes-list-type: set
                   set:
-                    description: Top-level fields to write over what is there.
+                    description: "Top-level fields to set, replacing existing values. At most 16."
                     items:
                       description: A top-level field of the body and its value.
                       properties:
@@ -900,10 +900,10 @@ spec:
                     x-kubernetes-list-type: map
                 type: object
               headerMutation:
-                description: "Changes to the request's headers."
+                description: "Changes to the request headers. A route's changes take precedence."
                 properties:
                   remove:
-                    description: Names of headers to take away.
+                    description: Names of headers to remove. At most 16.
                     items:
                       maxLength: 256
                       minLength: 1
@@ -913,7 +913,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   set:
-                    description: Headers to write over what is there.
+                    description: "Headers to set, replacing existing values. At most 16."
                     items:
                       description: A header and its value.
                       properties:
@@ -924,7 +924,7 @@ spec:
                           pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                           type: string
                         value:
-                          description: Value of the header.
+                          description: Value of the header. At most 4096 characters.
                           maxLength: 4096
                           minLength: 1
                           type: string
@@ -939,22 +939,22 @@ spec:
                     x-kubernetes-list-type: map
                 type: object
               headerValueFilters:
-                description: Values to keep away from the upstream.
+                description: Filters for header values that must not reach the upstream. At most 16.
                 items:
-                  description: Values of a header to keep away from an upstream that refuses them.
+                  description: Removes header values that an upstream rejects.
                   properties:
                     mode:
                       default: Denylist
-                      description: Whether the values are the ones to drop or the ones to keep.
+                      description: "Denylist removes the listed values, and Allowlist removes all others. Defaults to Denylist."
                       enum:
                       - Denylist
                       - Allowlist
                       type: string
                     name:
-                      description: Name of the header.
+                      description: "Name of the header. Only `anthropic-beta` is supported."
                       type: string
                     values:
-                      description: The values.
+                      description: The header values to deny or allow. At most 64.
                       items:
                         type: string
                       maxItems: 64
@@ -968,10 +968,10 @@ spec:
                 - message: only the header anthropic-beta can be filtered
                   rule: "self.all(filter, filter.name == 'anthropic-beta')"
               schema:
-                description: The wire format.
+                description: The API of the upstream.
                 properties:
                   name:
-                    description: Name of the wire format.
+                    description: Name of the API.
                     enum:
                     - OpenAI
                     - Cohere
@@ -985,10 +985,10 @@ spec:
                     - TypeSafe
                     type: string
                   prefix:
-                    description: "First part of the path, with or without a slash in front; /v1 for OpenAI and Anthropic when absent."
+                    description: "The path prefix, with or without a leading slash. Defaults to /v1 for OpenAI and Anthropic."
                     type: string
                   version:
-                    description: "Its version, where it has one: Azure's api-version, Anthropic's anthropic_version on other clouds."
+                    description: "The API version, if the API has one: `api-version` for Azure, `anthropic_version` for Anthropic models on other clouds."
                     type: string
                 required:
                 - name
@@ -998,41 +998,41 @@ spec:
             - backendRef
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -1053,7 +1053,7 @@ spec:
     subresources:
       status: {}
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
@@ -1062,10 +1062,10 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: An upstream and the wire format that it speaks.
+        description: An upstream service and the API that it implements.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -1073,37 +1073,37 @@ spec:
           metadata:
             type: object
           spec:
-            description: An upstream and the wire format that it speaks.
+            description: An upstream service and the API that it implements.
             properties:
               backendRef:
-                description: Where the upstream is.
+                description: "The address of the upstream: a Backend of gateway.envoyproxy.io, a Service, or a Host of tollgate.dev."
                 properties:
                   group:
                     default: ""
-                    description: "Group of the object; empty for the core group."
+                    description: "Group of the object. Defaults to the core group (empty)."
                     maxLength: 253
                     pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                     type: string
                   kind:
                     default: Service
-                    description: Kind of the object.
+                    description: "Kind of the object: Backend, Service or Host. Defaults to Service."
                     maxLength: 63
                     minLength: 1
                     pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
                     type: string
                   name:
-                    description: "Name of the object; for a Host its address, host:port."
+                    description: "Name of the object. For a Host, its address as host:port."
                     maxLength: 253
                     minLength: 1
                     type: string
                   namespace:
-                    description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                    description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                     maxLength: 63
                     minLength: 1
                     pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                     type: string
                   port:
-                    description: Port of a Service.
+                    description: "The port, if the object is a Service."
                     format: int32
                     maximum: 65535
                     minimum: 1
@@ -1115,17 +1115,17 @@ spec:
                 - message: "must be a Backend of gateway.envoyproxy.io, a Service of the core group, or a Host of tollgate.dev"
                   rule: "(self.group == 'gateway.envoyproxy.io' && self.kind == 'Backend') || (self.group == '' && self.kind == 'Service') || (self.group == 'tollgate.dev' && self.kind == 'Host')"
               bodyMutation:
-                description: "Changes to the request's body."
+                description: "Changes to the request body. A route's changes take precedence."
                 properties:
                   remove:
-                    description: Names of top-level fields to take away.
+                    description: Names of top-level fields to remove. At most 16.
                     items:
                       type: string
                     maxItems: 16
                     type: array
                     x-kubernetes-list-type: set
                   set:
-                    description: Top-level fields to write over what is there.
+                    description: "Top-level fields to set, replacing existing values. At most 16."
                     items:
                       description: A top-level field of the body and its value.
                       properties:
@@ -1148,10 +1148,10 @@ spec:
                     x-kubernetes-list-type: map
                 type: object
               headerMutation:
-                description: "Changes to the request's headers."
+                description: "Changes to the request headers. A route's changes take precedence."
                 properties:
                   remove:
-                    description: Names of headers to take away.
+                    description: Names of headers to remove. At most 16.
                     items:
                       maxLength: 256
                       minLength: 1
@@ -1161,7 +1161,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   set:
-                    description: Headers to write over what is there.
+                    description: "Headers to set, replacing existing values. At most 16."
                     items:
                       description: A header and its value.
                       properties:
@@ -1172,7 +1172,7 @@ spec:
                           pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                           type: string
                         value:
-                          description: Value of the header.
+                          description: Value of the header. At most 4096 characters.
                           maxLength: 4096
                           minLength: 1
                           type: string
@@ -1187,22 +1187,22 @@ spec:
                     x-kubernetes-list-type: map
                 type: object
               headerValueFilters:
-                description: Values to keep away from the upstream.
+                description: Filters for header values that must not reach the upstream. At most 16.
                 items:
-                  description: Values of a header to keep away from an upstream that refuses them.
+                  description: Removes header values that an upstream rejects.
                   properties:
                     mode:
                       default: Denylist
-                      description: Whether the values are the ones to drop or the ones to keep.
+                      description: "Denylist removes the listed values, and Allowlist removes all others. Defaults to Denylist."
                       enum:
                       - Denylist
                       - Allowlist
                       type: string
                     name:
-                      description: Name of the header.
+                      description: "Name of the header. Only `anthropic-beta` is supported."
                       type: string
                     values:
-                      description: The values.
+                      description: The header values to deny or allow. At most 64.
                       items:
                         type: string
                       maxItems: 64
@@ -1216,10 +1216,10 @@ spec:
                 - message: only the header anthropic-beta can be filtered
                   rule: "self.all(filter, filter.name == 'anthropic-beta')"
               schema:
-                description: The wire format.
+                description: The API of the upstream.
                 properties:
                   name:
-                    description: Name of the wire format.
+                    description: Name of the API.
                     enum:
                     - OpenAI
                     - Cohere
@@ -1233,10 +1233,10 @@ spec:
                     - TypeSafe
                     type: string
                   prefix:
-                    description: "First part of the path, with or without a slash in front; /v1 for OpenAI and Anthropic when absent."
+                    description: "The path prefix, with or without a leading slash. Defaults to /v1 for OpenAI and Anthropic."
                     type: string
                   version:
-                    description: "Its version, where it has one: Azure's api-version, Anthropic's anthropic_version on other clouds."
+                    description: "The API version, if the API has one: `api-version` for Azure, `anthropic_version` for Anthropic models on other clouds."
                     type: string
                 required:
                 - name
@@ -1246,41 +1246,41 @@ spec:
             - backendRef
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -1315,17 +1315,17 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
-        description: The credential of one or more backends.
+        description: The credential that the gateway uses to authenticate to one or more backends.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -1333,24 +1333,24 @@ spec:
           metadata:
             type: object
           spec:
-            description: The credential of one or more backends.
+            description: The credential that the gateway uses to authenticate to one or more backends.
             maxProperties: 4
             properties:
               anthropicAPIKey:
-                description: A key that goes in the header x-api-key.
+                description: "An Anthropic API key, sent in the x-api-key header."
                 properties:
                   secretRef:
-                    description: "The Secret; its key apiKey holds the credential."
+                    description: The Secret that holds the API key under the key apiKey.
                     properties:
                       group:
                         default: ""
-                        description: "Group of the object; empty for the core group."
+                        description: "Group of the object. Defaults to the core group (empty)."
                         maxLength: 253
                         pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                         type: string
                       kind:
                         default: Secret
-                        description: "Kind of the object; `Secret`."
+                        description: "Kind of the object. Defaults to `Secret`."
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -1361,7 +1361,7 @@ spec:
                         minLength: 1
                         type: string
                       namespace:
-                        description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                        description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -1373,20 +1373,20 @@ spec:
                 - secretRef
                 type: object
               apiKey:
-                description: "A key that goes in the header Authorization, after Bearer."
+                description: "An API key, sent as a bearer token in the Authorization header."
                 properties:
                   secretRef:
-                    description: "The Secret; its key apiKey holds the credential."
+                    description: The Secret that holds the API key under the key apiKey.
                     properties:
                       group:
                         default: ""
-                        description: "Group of the object; empty for the core group."
+                        description: "Group of the object. Defaults to the core group (empty)."
                         maxLength: 253
                         pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                         type: string
                       kind:
                         default: Secret
-                        description: "Kind of the object; `Secret`."
+                        description: "Kind of the object. Defaults to `Secret`."
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -1397,7 +1397,7 @@ spec:
                         minLength: 1
                         type: string
                       namespace:
-                        description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                        description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -1409,27 +1409,27 @@ spec:
                 - secretRef
                 type: object
               awsCredentials:
-                description: How requests to AWS are signed.
+                description: "AWS credentials for signing requests (SigV4). If no source is set, the default credential chain is used."
                 properties:
                   credentialsFile:
-                    description: A file of credentials.
+                    description: Reads the credentials from an AWS credentials file in a Secret.
                     properties:
                       profile:
                         default: default
-                        description: The profile in the file.
+                        description: "The profile to read from the file. Defaults to `default`."
                         type: string
                       secretRef:
-                        description: "The Secret; its key credentials holds the file."
+                        description: The Secret that holds the file under the key credentials.
                         properties:
                           group:
                             default: ""
-                            description: "Group of the object; empty for the core group."
+                            description: "Group of the object. Defaults to the core group (empty)."
                             maxLength: 253
                             pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                             type: string
                           kind:
                             default: Secret
-                            description: "Kind of the object; `Secret`."
+                            description: "Kind of the object. Defaults to `Secret`."
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -1440,7 +1440,7 @@ spec:
                             minLength: 1
                             type: string
                           namespace:
-                            description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                            description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -1452,36 +1452,36 @@ spec:
                     - secretRef
                     type: object
                   oidcExchangeToken:
-                    description: A token that is exchanged for credentials.
+                    description: Exchanges an OIDC token for temporary AWS credentials.
                     properties:
                       aud:
-                        description: The audience to ask for.
+                        description: The audience to request for the token.
                         type: string
                       awsRoleArn:
-                        description: The role to take.
+                        description: ARN of the IAM role to assume.
                         minLength: 1
                         type: string
                       grantType:
-                        description: The grant to ask for.
+                        description: "The OAuth grant type. Only `client_credentials`, the default, is supported."
                         type: string
                       oidc:
-                        description: The OpenID provider and client.
+                        description: The OIDC provider and client.
                         properties:
                           clientID:
-                            description: "The client's name."
+                            description: "The OAuth client ID. Required, because `clientIDRef` is not supported."
                             type: string
                           clientSecret:
-                            description: "The Secret with the client's secret."
+                            description: The Secret that holds the client secret under the key client-secret.
                             properties:
                               group:
                                 default: ""
-                                description: "Group of the object; empty for the core group."
+                                description: "Group of the object. Defaults to the core group (empty)."
                                 maxLength: 253
                                 pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                 type: string
                               kind:
                                 default: Secret
-                                description: "Kind of the object; `Secret`."
+                                description: "Kind of the object. Defaults to `Secret`."
                                 maxLength: 63
                                 minLength: 1
                                 pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -1492,7 +1492,7 @@ spec:
                                 minLength: 1
                                 type: string
                               namespace:
-                                description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                 maxLength: 63
                                 minLength: 1
                                 pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -1501,21 +1501,21 @@ spec:
                             - name
                             type: object
                           provider:
-                            description: "The provider: its issuer and endpoints."
+                            description: "The OIDC provider's issuer and token endpoint."
                             properties:
                               issuer:
-                                description: "Its name, a URL, below which it says where its endpoints are."
+                                description: "The issuer URL, used to discover the provider's endpoints."
                                 minLength: 1
                                 type: string
                               tokenEndpoint:
-                                description: "Where it gives out tokens, if it does not say so itself."
+                                description: URL of the token endpoint. Defaults to the one found by OIDC discovery.
                                 type: string
                             required:
                             - issuer
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                           scopes:
-                            description: Scopes to ask for.
+                            description: The OAuth scopes to request.
                             items:
                               type: string
                             type: array
@@ -1529,27 +1529,27 @@ spec:
                     - awsRoleArn
                     type: object
                   region:
-                    description: The region to sign for.
+                    description: The AWS region to sign requests for.
                     minLength: 1
                     type: string
                 required:
                 - region
                 type: object
               azureAPIKey:
-                description: A key that goes in the header api-key.
+                description: "An Azure API key, sent in the api-key header."
                 properties:
                   secretRef:
-                    description: "The Secret; its key apiKey holds the credential."
+                    description: The Secret that holds the API key under the key apiKey.
                     properties:
                       group:
                         default: ""
-                        description: "Group of the object; empty for the core group."
+                        description: "Group of the object. Defaults to the core group (empty)."
                         maxLength: 253
                         pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                         type: string
                       kind:
                         default: Secret
-                        description: "Kind of the object; `Secret`."
+                        description: "Kind of the object. Defaults to `Secret`."
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -1560,7 +1560,7 @@ spec:
                         minLength: 1
                         type: string
                       namespace:
-                        description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                        description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -1572,24 +1572,24 @@ spec:
                 - secretRef
                 type: object
               azureCredentials:
-                description: How a token of Entra is had.
+                description: "Credentials for obtaining Microsoft Entra access tokens. Exactly one of `clientSecretRef` and `oidcExchangeToken` must be set."
                 properties:
                   clientID:
-                    description: The client.
+                    description: The client ID of the Entra application.
                     minLength: 1
                     type: string
                   clientSecretRef:
-                    description: "The Secret; its key client-secret holds the client's secret."
+                    description: The Secret that holds the client secret under the key client-secret.
                     properties:
                       group:
                         default: ""
-                        description: "Group of the object; empty for the core group."
+                        description: "Group of the object. Defaults to the core group (empty)."
                         maxLength: 253
                         pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                         type: string
                       kind:
                         default: Secret
-                        description: "Kind of the object; `Secret`."
+                        description: "Kind of the object. Defaults to `Secret`."
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -1600,7 +1600,7 @@ spec:
                         minLength: 1
                         type: string
                       namespace:
-                        description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                        description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -1609,32 +1609,32 @@ spec:
                     - name
                     type: object
                   oidcExchangeToken:
-                    description: A token that is exchanged.
+                    description: Exchanges an OIDC token for an Entra access token.
                     properties:
                       aud:
-                        description: The audience to ask for.
+                        description: The audience to request for the token.
                         type: string
                       grantType:
-                        description: The grant to ask for.
+                        description: "The OAuth grant type. Only `client_credentials`, the default, is supported."
                         type: string
                       oidc:
-                        description: The OpenID provider and client.
+                        description: The OIDC provider and client.
                         properties:
                           clientID:
-                            description: "The client's name."
+                            description: "The OAuth client ID. Required, because `clientIDRef` is not supported."
                             type: string
                           clientSecret:
-                            description: "The Secret with the client's secret."
+                            description: The Secret that holds the client secret under the key client-secret.
                             properties:
                               group:
                                 default: ""
-                                description: "Group of the object; empty for the core group."
+                                description: "Group of the object. Defaults to the core group (empty)."
                                 maxLength: 253
                                 pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                 type: string
                               kind:
                                 default: Secret
-                                description: "Kind of the object; `Secret`."
+                                description: "Kind of the object. Defaults to `Secret`."
                                 maxLength: 63
                                 minLength: 1
                                 pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -1645,7 +1645,7 @@ spec:
                                 minLength: 1
                                 type: string
                               namespace:
-                                description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                 maxLength: 63
                                 minLength: 1
                                 pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -1654,21 +1654,21 @@ spec:
                             - name
                             type: object
                           provider:
-                            description: "The provider: its issuer and endpoints."
+                            description: "The OIDC provider's issuer and token endpoint."
                             properties:
                               issuer:
-                                description: "Its name, a URL, below which it says where its endpoints are."
+                                description: "The issuer URL, used to discover the provider's endpoints."
                                 minLength: 1
                                 type: string
                               tokenEndpoint:
-                                description: "Where it gives out tokens, if it does not say so itself."
+                                description: URL of the token endpoint. Defaults to the one found by OIDC discovery.
                                 type: string
                             required:
                             - issuer
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                           scopes:
-                            description: Scopes to ask for.
+                            description: The OAuth scopes to request.
                             items:
                               type: string
                             type: array
@@ -1681,7 +1681,7 @@ spec:
                     - oidc
                     type: object
                   tenantID:
-                    description: The tenant.
+                    description: The Entra tenant ID.
                     minLength: 1
                     type: string
                 required:
@@ -1692,19 +1692,19 @@ spec:
                 - message: "must have exactly one of clientSecretRef, oidcExchangeToken"
                   rule: "has(self.clientSecretRef) != has(self.oidcExchangeToken)"
               credentialOverride:
-                description: Where a request may bring a credential of its own.
+                description: Lets a request supply its own upstream credential. Exactly one source must be set.
                 maxProperties: 1
                 minProperties: 1
                 properties:
                   fromDynamicMetadata:
-                    description: Metadata that another filter wrote.
+                    description: Reads the credential from Envoy dynamic metadata. Not supported.
                     properties:
                       fallbackToConfigured:
                         default: true
-                        description: "Use the configured credential when there is none; otherwise the request is refused."
+                        description: "If true, the configured credential is used. If false, the policy is rejected. Defaults to true."
                         type: boolean
                       key:
-                        description: "Key in the namespace; one by the policy's type when absent."
+                        description: "Key in the metadata namespace. The default depends on the policy's type."
                         type: string
                       namespace:
                         description: Namespace of the metadata.
@@ -1714,14 +1714,14 @@ spec:
                     - namespace
                     type: object
                   fromRequestHeaders:
-                    description: A header of the request.
+                    description: Reads the credential from a request header.
                     properties:
                       fallbackToConfigured:
                         default: true
-                        description: "Use the configured credential when the request brings none; otherwise it is refused."
+                        description: "If true, a request without the header uses the configured credential. If false, it is refused. Defaults to true."
                         type: boolean
                       header:
-                        description: "Name of the header; one by the policy's type when absent."
+                        description: "Name of the header. The default depends on the policy's type, for example `x-aigw-api-key` for APIKey."
                         maxLength: 256
                         minLength: 1
                         pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
@@ -1729,23 +1729,23 @@ spec:
                     type: object
                 type: object
               gcpCredentials:
-                description: How a token of Google is had.
+                description: "Credentials for obtaining Google Cloud access tokens. If no source is set, Application Default Credentials are used."
                 properties:
                   credentialsFile:
-                    description: A file of credentials.
+                    description: "Reads a service account key file from a Secret. Mutually exclusive with `workloadIdentityFederationConfig`."
                     properties:
                       secretRef:
-                        description: "The Secret; its key service_account.json holds the file."
+                        description: The Secret that holds the file under the key service_account.json.
                         properties:
                           group:
                             default: ""
-                            description: "Group of the object; empty for the core group."
+                            description: "Group of the object. Defaults to the core group (empty)."
                             maxLength: 253
                             pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                             type: string
                           kind:
                             default: Secret
-                            description: "Kind of the object; `Secret`."
+                            description: "Kind of the object. Defaults to `Secret`."
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -1756,7 +1756,7 @@ spec:
                             minLength: 1
                             type: string
                           namespace:
-                            description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                            description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -1768,43 +1768,43 @@ spec:
                     - secretRef
                     type: object
                   projectName:
-                    description: The project.
+                    description: The Google Cloud project in which models are called.
                     minLength: 1
                     type: string
                   region:
-                    description: The region.
+                    description: "The Google Cloud region, or `global`."
                     minLength: 1
                     type: string
                   workloadIdentityFederationConfig:
-                    description: A token that is exchanged.
+                    description: Exchanges an OIDC token for a Google Cloud access token.
                     properties:
                       oidcExchangeToken:
-                        description: The token.
+                        description: The OIDC token to exchange.
                         properties:
                           aud:
-                            description: The audience to ask for.
+                            description: The audience to request for the token.
                             type: string
                           grantType:
-                            description: The grant to ask for.
+                            description: "The OAuth grant type. Only `client_credentials`, the default, is supported."
                             type: string
                           oidc:
-                            description: The OpenID provider and client.
+                            description: The OIDC provider and client.
                             properties:
                               clientID:
-                                description: "The client's name."
+                                description: "The OAuth client ID. Required, because `clientIDRef` is not supported."
                                 type: string
                               clientSecret:
-                                description: "The Secret with the client's secret."
+                                description: The Secret that holds the client secret under the key client-secret.
                                 properties:
                                   group:
                                     default: ""
-                                    description: "Group of the object; empty for the core group."
+                                    description: "Group of the object. Defaults to the core group (empty)."
                                     maxLength: 253
                                     pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                     type: string
                                   kind:
                                     default: Secret
-                                    description: "Kind of the object; `Secret`."
+                                    description: "Kind of the object. Defaults to `Secret`."
                                     maxLength: 63
                                     minLength: 1
                                     pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -1815,7 +1815,7 @@ spec:
                                     minLength: 1
                                     type: string
                                   namespace:
-                                    description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                    description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                     maxLength: 63
                                     minLength: 1
                                     pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -1824,21 +1824,21 @@ spec:
                                 - name
                                 type: object
                               provider:
-                                description: "The provider: its issuer and endpoints."
+                                description: "The OIDC provider's issuer and token endpoint."
                                 properties:
                                   issuer:
-                                    description: "Its name, a URL, below which it says where its endpoints are."
+                                    description: "The issuer URL, used to discover the provider's endpoints."
                                     minLength: 1
                                     type: string
                                   tokenEndpoint:
-                                    description: "Where it gives out tokens, if it does not say so itself."
+                                    description: URL of the token endpoint. Defaults to the one found by OIDC discovery.
                                     type: string
                                 required:
                                 - issuer
                                 type: object
                                 x-kubernetes-preserve-unknown-fields: true
                               scopes:
-                                description: Scopes to ask for.
+                                description: The OAuth scopes to request.
                                 items:
                                   type: string
                                 type: array
@@ -1851,25 +1851,25 @@ spec:
                         - oidc
                         type: object
                       projectID:
-                        description: The project.
+                        description: The project that contains the workload identity pool.
                         minLength: 1
                         type: string
                       serviceAccountImpersonation:
-                        description: A service account to act as.
+                        description: "The service account to impersonate. If not set, the pool's principal is used directly."
                         properties:
                           serviceAccountName:
-                            description: Its name.
+                            description: Name of the service account.
                             minLength: 1
                             type: string
                         required:
                         - serviceAccountName
                         type: object
                       workloadIdentityPoolName:
-                        description: The pool.
+                        description: Name of the workload identity pool.
                         minLength: 1
                         type: string
                       workloadIdentityProviderName:
-                        description: The provider in the pool.
+                        description: Name of the provider in the workload identity pool.
                         minLength: 1
                         type: string
                     required:
@@ -1883,12 +1883,12 @@ spec:
                 - region
                 type: object
                 x-kubernetes-validations:
-                - message: credentialsFile and workloadIdentityFederationConfig exclude each other
+                - message: credentialsFile and workloadIdentityFederationConfig are mutually exclusive
                   rule: "!(has(self.credentialsFile) && has(self.workloadIdentityFederationConfig))"
               targetRefs:
-                description: "Which backends, in the same namespace."
+                description: "The AIServiceBackends or InferencePools that the policy applies to, in the same namespace. At most 16."
                 items:
-                  description: "What a policy is for, in its own namespace."
+                  description: "The target of a policy, in the policy's namespace."
                   properties:
                     group:
                       description: Group of the target.
@@ -1917,7 +1917,7 @@ spec:
                 - message: must be an AIServiceBackend of aigateway.envoyproxy.io or an InferencePool of inference.networking.k8s.io
                   rule: "self.all(ref, (ref.group == 'aigateway.envoyproxy.io' && ref.kind == 'AIServiceBackend') || (ref.group == 'inference.networking.k8s.io' && ref.kind == 'InferencePool'))"
               type:
-                description: "Which sort of credential; the field of the same name holds it."
+                description: "The type of credential. The corresponding field must be set, and no other credential field."
                 enum:
                 - APIKey
                 - AWSCredentials
@@ -1930,54 +1930,54 @@ spec:
             - type
             type: object
             x-kubernetes-validations:
-            - message: the type APIKey comes with apiKey and no other credential
+            - message: type APIKey requires apiKey and no other credential
               rule: "self.type != 'APIKey' || (has(self.apiKey) && !has(self.awsCredentials) && !has(self.azureAPIKey) && !has(self.azureCredentials) && !has(self.gcpCredentials) && !has(self.anthropicAPIKey))"
-            - message: the type AWSCredentials comes with awsCredentials and no other credential
+            - message: type AWSCredentials requires awsCredentials and no other credential
               rule: "self.type != 'AWSCredentials' || (has(self.awsCredentials) && !has(self.apiKey) && !has(self.azureAPIKey) && !has(self.azureCredentials) && !has(self.gcpCredentials) && !has(self.anthropicAPIKey))"
-            - message: the type AzureAPIKey comes with azureAPIKey and no other credential
+            - message: type AzureAPIKey requires azureAPIKey and no other credential
               rule: "self.type != 'AzureAPIKey' || (has(self.azureAPIKey) && !has(self.apiKey) && !has(self.awsCredentials) && !has(self.azureCredentials) && !has(self.gcpCredentials) && !has(self.anthropicAPIKey))"
-            - message: the type AzureCredentials comes with azureCredentials and no other credential
+            - message: type AzureCredentials requires azureCredentials and no other credential
               rule: "self.type != 'AzureCredentials' || (has(self.azureCredentials) && !has(self.apiKey) && !has(self.awsCredentials) && !has(self.azureAPIKey) && !has(self.gcpCredentials) && !has(self.anthropicAPIKey))"
-            - message: the type GCPCredentials comes with gcpCredentials and no other credential
+            - message: type GCPCredentials requires gcpCredentials and no other credential
               rule: "self.type != 'GCPCredentials' || (has(self.gcpCredentials) && !has(self.apiKey) && !has(self.awsCredentials) && !has(self.azureAPIKey) && !has(self.azureCredentials) && !has(self.anthropicAPIKey))"
-            - message: the type AnthropicAPIKey comes with anthropicAPIKey and no other credential
+            - message: type AnthropicAPIKey requires anthropicAPIKey and no other credential
               rule: "self.type != 'AnthropicAPIKey' || (has(self.anthropicAPIKey) && !has(self.apiKey) && !has(self.awsCredentials) && !has(self.azureAPIKey) && !has(self.azureCredentials) && !has(self.gcpCredentials))"
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -1998,7 +1998,7 @@ spec:
     subresources:
       status: {}
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
@@ -2007,10 +2007,10 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: The credential of one or more backends.
+        description: The credential that the gateway uses to authenticate to one or more backends.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -2018,24 +2018,24 @@ spec:
           metadata:
             type: object
           spec:
-            description: The credential of one or more backends.
+            description: The credential that the gateway uses to authenticate to one or more backends.
             maxProperties: 3
             properties:
               anthropicAPIKey:
-                description: A key that goes in the header x-api-key.
+                description: "An Anthropic API key, sent in the x-api-key header."
                 properties:
                   secretRef:
-                    description: "The Secret; its key apiKey holds the credential."
+                    description: The Secret that holds the API key under the key apiKey.
                     properties:
                       group:
                         default: ""
-                        description: "Group of the object; empty for the core group."
+                        description: "Group of the object. Defaults to the core group (empty)."
                         maxLength: 253
                         pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                         type: string
                       kind:
                         default: Secret
-                        description: "Kind of the object; `Secret`."
+                        description: "Kind of the object. Defaults to `Secret`."
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -2046,7 +2046,7 @@ spec:
                         minLength: 1
                         type: string
                       namespace:
-                        description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                        description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -2058,20 +2058,20 @@ spec:
                 - secretRef
                 type: object
               apiKey:
-                description: "A key that goes in the header Authorization, after Bearer."
+                description: "An API key, sent as a bearer token in the Authorization header."
                 properties:
                   secretRef:
-                    description: "The Secret; its key apiKey holds the credential."
+                    description: The Secret that holds the API key under the key apiKey.
                     properties:
                       group:
                         default: ""
-                        description: "Group of the object; empty for the core group."
+                        description: "Group of the object. Defaults to the core group (empty)."
                         maxLength: 253
                         pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                         type: string
                       kind:
                         default: Secret
-                        description: "Kind of the object; `Secret`."
+                        description: "Kind of the object. Defaults to `Secret`."
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -2082,7 +2082,7 @@ spec:
                         minLength: 1
                         type: string
                       namespace:
-                        description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                        description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -2094,27 +2094,27 @@ spec:
                 - secretRef
                 type: object
               awsCredentials:
-                description: How requests to AWS are signed.
+                description: "AWS credentials for signing requests (SigV4). If no source is set, the default credential chain is used."
                 properties:
                   credentialsFile:
-                    description: A file of credentials.
+                    description: Reads the credentials from an AWS credentials file in a Secret.
                     properties:
                       profile:
                         default: default
-                        description: The profile in the file.
+                        description: "The profile to read from the file. Defaults to `default`."
                         type: string
                       secretRef:
-                        description: "The Secret; its key credentials holds the file."
+                        description: The Secret that holds the file under the key credentials.
                         properties:
                           group:
                             default: ""
-                            description: "Group of the object; empty for the core group."
+                            description: "Group of the object. Defaults to the core group (empty)."
                             maxLength: 253
                             pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                             type: string
                           kind:
                             default: Secret
-                            description: "Kind of the object; `Secret`."
+                            description: "Kind of the object. Defaults to `Secret`."
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -2125,7 +2125,7 @@ spec:
                             minLength: 1
                             type: string
                           namespace:
-                            description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                            description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -2137,36 +2137,36 @@ spec:
                     - secretRef
                     type: object
                   oidcExchangeToken:
-                    description: A token that is exchanged for credentials.
+                    description: Exchanges an OIDC token for temporary AWS credentials.
                     properties:
                       aud:
-                        description: The audience to ask for.
+                        description: The audience to request for the token.
                         type: string
                       awsRoleArn:
-                        description: The role to take.
+                        description: ARN of the IAM role to assume.
                         minLength: 1
                         type: string
                       grantType:
-                        description: The grant to ask for.
+                        description: "The OAuth grant type. Only `client_credentials`, the default, is supported."
                         type: string
                       oidc:
-                        description: The OpenID provider and client.
+                        description: The OIDC provider and client.
                         properties:
                           clientID:
-                            description: "The client's name."
+                            description: "The OAuth client ID. Required, because `clientIDRef` is not supported."
                             type: string
                           clientSecret:
-                            description: "The Secret with the client's secret."
+                            description: The Secret that holds the client secret under the key client-secret.
                             properties:
                               group:
                                 default: ""
-                                description: "Group of the object; empty for the core group."
+                                description: "Group of the object. Defaults to the core group (empty)."
                                 maxLength: 253
                                 pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                 type: string
                               kind:
                                 default: Secret
-                                description: "Kind of the object; `Secret`."
+                                description: "Kind of the object. Defaults to `Secret`."
                                 maxLength: 63
                                 minLength: 1
                                 pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -2177,7 +2177,7 @@ spec:
                                 minLength: 1
                                 type: string
                               namespace:
-                                description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                 maxLength: 63
                                 minLength: 1
                                 pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -2186,21 +2186,21 @@ spec:
                             - name
                             type: object
                           provider:
-                            description: "The provider: its issuer and endpoints."
+                            description: "The OIDC provider's issuer and token endpoint."
                             properties:
                               issuer:
-                                description: "Its name, a URL, below which it says where its endpoints are."
+                                description: "The issuer URL, used to discover the provider's endpoints."
                                 minLength: 1
                                 type: string
                               tokenEndpoint:
-                                description: "Where it gives out tokens, if it does not say so itself."
+                                description: URL of the token endpoint. Defaults to the one found by OIDC discovery.
                                 type: string
                             required:
                             - issuer
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                           scopes:
-                            description: Scopes to ask for.
+                            description: The OAuth scopes to request.
                             items:
                               type: string
                             type: array
@@ -2214,27 +2214,27 @@ spec:
                     - awsRoleArn
                     type: object
                   region:
-                    description: The region to sign for.
+                    description: The AWS region to sign requests for.
                     minLength: 1
                     type: string
                 required:
                 - region
                 type: object
               azureAPIKey:
-                description: A key that goes in the header api-key.
+                description: "An Azure API key, sent in the api-key header."
                 properties:
                   secretRef:
-                    description: "The Secret; its key apiKey holds the credential."
+                    description: The Secret that holds the API key under the key apiKey.
                     properties:
                       group:
                         default: ""
-                        description: "Group of the object; empty for the core group."
+                        description: "Group of the object. Defaults to the core group (empty)."
                         maxLength: 253
                         pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                         type: string
                       kind:
                         default: Secret
-                        description: "Kind of the object; `Secret`."
+                        description: "Kind of the object. Defaults to `Secret`."
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -2245,7 +2245,7 @@ spec:
                         minLength: 1
                         type: string
                       namespace:
-                        description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                        description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -2257,24 +2257,24 @@ spec:
                 - secretRef
                 type: object
               azureCredentials:
-                description: How a token of Entra is had.
+                description: "Credentials for obtaining Microsoft Entra access tokens. Exactly one of `clientSecretRef` and `oidcExchangeToken` must be set."
                 properties:
                   clientID:
-                    description: The client.
+                    description: The client ID of the Entra application.
                     minLength: 1
                     type: string
                   clientSecretRef:
-                    description: "The Secret; its key client-secret holds the client's secret."
+                    description: The Secret that holds the client secret under the key client-secret.
                     properties:
                       group:
                         default: ""
-                        description: "Group of the object; empty for the core group."
+                        description: "Group of the object. Defaults to the core group (empty)."
                         maxLength: 253
                         pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                         type: string
                       kind:
                         default: Secret
-                        description: "Kind of the object; `Secret`."
+                        description: "Kind of the object. Defaults to `Secret`."
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -2285,7 +2285,7 @@ spec:
                         minLength: 1
                         type: string
                       namespace:
-                        description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                        description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                         maxLength: 63
                         minLength: 1
                         pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -2294,32 +2294,32 @@ spec:
                     - name
                     type: object
                   oidcExchangeToken:
-                    description: A token that is exchanged.
+                    description: Exchanges an OIDC token for an Entra access token.
                     properties:
                       aud:
-                        description: The audience to ask for.
+                        description: The audience to request for the token.
                         type: string
                       grantType:
-                        description: The grant to ask for.
+                        description: "The OAuth grant type. Only `client_credentials`, the default, is supported."
                         type: string
                       oidc:
-                        description: The OpenID provider and client.
+                        description: The OIDC provider and client.
                         properties:
                           clientID:
-                            description: "The client's name."
+                            description: "The OAuth client ID. Required, because `clientIDRef` is not supported."
                             type: string
                           clientSecret:
-                            description: "The Secret with the client's secret."
+                            description: The Secret that holds the client secret under the key client-secret.
                             properties:
                               group:
                                 default: ""
-                                description: "Group of the object; empty for the core group."
+                                description: "Group of the object. Defaults to the core group (empty)."
                                 maxLength: 253
                                 pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                 type: string
                               kind:
                                 default: Secret
-                                description: "Kind of the object; `Secret`."
+                                description: "Kind of the object. Defaults to `Secret`."
                                 maxLength: 63
                                 minLength: 1
                                 pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -2330,7 +2330,7 @@ spec:
                                 minLength: 1
                                 type: string
                               namespace:
-                                description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                 maxLength: 63
                                 minLength: 1
                                 pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -2339,21 +2339,21 @@ spec:
                             - name
                             type: object
                           provider:
-                            description: "The provider: its issuer and endpoints."
+                            description: "The OIDC provider's issuer and token endpoint."
                             properties:
                               issuer:
-                                description: "Its name, a URL, below which it says where its endpoints are."
+                                description: "The issuer URL, used to discover the provider's endpoints."
                                 minLength: 1
                                 type: string
                               tokenEndpoint:
-                                description: "Where it gives out tokens, if it does not say so itself."
+                                description: URL of the token endpoint. Defaults to the one found by OIDC discovery.
                                 type: string
                             required:
                             - issuer
                             type: object
                             x-kubernetes-preserve-unknown-fields: true
                           scopes:
-                            description: Scopes to ask for.
+                            description: The OAuth scopes to request.
                             items:
                               type: string
                             type: array
@@ -2366,7 +2366,7 @@ spec:
                     - oidc
                     type: object
                   tenantID:
-                    description: The tenant.
+                    description: The Entra tenant ID.
                     minLength: 1
                     type: string
                 required:
@@ -2377,19 +2377,19 @@ spec:
                 - message: "must have exactly one of clientSecretRef, oidcExchangeToken"
                   rule: "has(self.clientSecretRef) != has(self.oidcExchangeToken)"
               credentialOverride:
-                description: Where a request may bring a credential of its own.
+                description: Lets a request supply its own upstream credential. Exactly one source must be set.
                 maxProperties: 1
                 minProperties: 1
                 properties:
                   fromDynamicMetadata:
-                    description: Metadata that another filter wrote.
+                    description: Reads the credential from Envoy dynamic metadata. Not supported.
                     properties:
                       fallbackToConfigured:
                         default: true
-                        description: "Use the configured credential when there is none; otherwise the request is refused."
+                        description: "If true, the configured credential is used. If false, the policy is rejected. Defaults to true."
                         type: boolean
                       key:
-                        description: "Key in the namespace; one by the policy's type when absent."
+                        description: "Key in the metadata namespace. The default depends on the policy's type."
                         type: string
                       namespace:
                         description: Namespace of the metadata.
@@ -2399,14 +2399,14 @@ spec:
                     - namespace
                     type: object
                   fromRequestHeaders:
-                    description: A header of the request.
+                    description: Reads the credential from a request header.
                     properties:
                       fallbackToConfigured:
                         default: true
-                        description: "Use the configured credential when the request brings none; otherwise it is refused."
+                        description: "If true, a request without the header uses the configured credential. If false, it is refused. Defaults to true."
                         type: boolean
                       header:
-                        description: "Name of the header; one by the policy's type when absent."
+                        description: "Name of the header. The default depends on the policy's type, for example `x-aigw-api-key` for APIKey."
                         maxLength: 256
                         minLength: 1
                         pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
@@ -2414,23 +2414,23 @@ spec:
                     type: object
                 type: object
               gcpCredentials:
-                description: How a token of Google is had.
+                description: "Credentials for obtaining Google Cloud access tokens. If no source is set, Application Default Credentials are used."
                 properties:
                   credentialsFile:
-                    description: A file of credentials.
+                    description: "Reads a service account key file from a Secret. Mutually exclusive with `workloadIdentityFederationConfig`."
                     properties:
                       secretRef:
-                        description: "The Secret; its key service_account.json holds the file."
+                        description: The Secret that holds the file under the key service_account.json.
                         properties:
                           group:
                             default: ""
-                            description: "Group of the object; empty for the core group."
+                            description: "Group of the object. Defaults to the core group (empty)."
                             maxLength: 253
                             pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                             type: string
                           kind:
                             default: Secret
-                            description: "Kind of the object; `Secret`."
+                            description: "Kind of the object. Defaults to `Secret`."
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -2441,7 +2441,7 @@ spec:
                             minLength: 1
                             type: string
                           namespace:
-                            description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                            description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                             maxLength: 63
                             minLength: 1
                             pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -2453,43 +2453,43 @@ spec:
                     - secretRef
                     type: object
                   projectName:
-                    description: The project.
+                    description: The Google Cloud project in which models are called.
                     minLength: 1
                     type: string
                   region:
-                    description: The region.
+                    description: "The Google Cloud region, or `global`."
                     minLength: 1
                     type: string
                   workloadIdentityFederationConfig:
-                    description: A token that is exchanged.
+                    description: Exchanges an OIDC token for a Google Cloud access token.
                     properties:
                       oidcExchangeToken:
-                        description: The token.
+                        description: The OIDC token to exchange.
                         properties:
                           aud:
-                            description: The audience to ask for.
+                            description: The audience to request for the token.
                             type: string
                           grantType:
-                            description: The grant to ask for.
+                            description: "The OAuth grant type. Only `client_credentials`, the default, is supported."
                             type: string
                           oidc:
-                            description: The OpenID provider and client.
+                            description: The OIDC provider and client.
                             properties:
                               clientID:
-                                description: "The client's name."
+                                description: "The OAuth client ID. Required, because `clientIDRef` is not supported."
                                 type: string
                               clientSecret:
-                                description: "The Secret with the client's secret."
+                                description: The Secret that holds the client secret under the key client-secret.
                                 properties:
                                   group:
                                     default: ""
-                                    description: "Group of the object; empty for the core group."
+                                    description: "Group of the object. Defaults to the core group (empty)."
                                     maxLength: 253
                                     pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                     type: string
                                   kind:
                                     default: Secret
-                                    description: "Kind of the object; `Secret`."
+                                    description: "Kind of the object. Defaults to `Secret`."
                                     maxLength: 63
                                     minLength: 1
                                     pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -2500,7 +2500,7 @@ spec:
                                     minLength: 1
                                     type: string
                                   namespace:
-                                    description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                    description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                     maxLength: 63
                                     minLength: 1
                                     pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -2509,21 +2509,21 @@ spec:
                                 - name
                                 type: object
                               provider:
-                                description: "The provider: its issuer and endpoints."
+                                description: "The OIDC provider's issuer and token endpoint."
                                 properties:
                                   issuer:
-                                    description: "Its name, a URL, below which it says where its endpoints are."
+                                    description: "The issuer URL, used to discover the provider's endpoints."
                                     minLength: 1
                                     type: string
                                   tokenEndpoint:
-                                    description: "Where it gives out tokens, if it does not say so itself."
+                                    description: URL of the token endpoint. Defaults to the one found by OIDC discovery.
                                     type: string
                                 required:
                                 - issuer
                                 type: object
                                 x-kubernetes-preserve-unknown-fields: true
                               scopes:
-                                description: Scopes to ask for.
+                                description: The OAuth scopes to request.
                                 items:
                                   type: string
                                 type: array
@@ -2536,25 +2536,25 @@ spec:
                         - oidc
                         type: object
                       projectID:
-                        description: The project.
+                        description: The project that contains the workload identity pool.
                         minLength: 1
                         type: string
                       serviceAccountImpersonation:
-                        description: A service account to act as.
+                        description: "The service account to impersonate. If not set, the pool's principal is used directly."
                         properties:
                           serviceAccountName:
-                            description: Its name.
+                            description: Name of the service account.
                             minLength: 1
                             type: string
                         required:
                         - serviceAccountName
                         type: object
                       workloadIdentityPoolName:
-                        description: The pool.
+                        description: Name of the workload identity pool.
                         minLength: 1
                         type: string
                       workloadIdentityProviderName:
-                        description: The provider in the pool.
+                        description: Name of the provider in the workload identity pool.
                         minLength: 1
                         type: string
                     required:
@@ -2568,12 +2568,12 @@ spec:
                 - region
                 type: object
                 x-kubernetes-validations:
-                - message: credentialsFile and workloadIdentityFederationConfig exclude each other
+                - message: credentialsFile and workloadIdentityFederationConfig are mutually exclusive
                   rule: "!(has(self.credentialsFile) && has(self.workloadIdentityFederationConfig))"
               targetRefs:
-                description: "Which backends, in the same namespace."
+                description: "The AIServiceBackends or InferencePools that the policy applies to, in the same namespace. At most 16."
                 items:
-                  description: "What a policy is for, in its own namespace."
+                  description: "The target of a policy, in the policy's namespace."
                   properties:
                     group:
                       description: Group of the target.
@@ -2602,7 +2602,7 @@ spec:
                 - message: must be an AIServiceBackend of aigateway.envoyproxy.io or an InferencePool of inference.networking.k8s.io
                   rule: "self.all(ref, (ref.group == 'aigateway.envoyproxy.io' && ref.kind == 'AIServiceBackend') || (ref.group == 'inference.networking.k8s.io' && ref.kind == 'InferencePool'))"
               type:
-                description: "Which sort of credential; the field of the same name holds it."
+                description: "The type of credential. The corresponding field must be set, and no other credential field."
                 enum:
                 - APIKey
                 - AWSCredentials
@@ -2615,54 +2615,54 @@ spec:
             - type
             type: object
             x-kubernetes-validations:
-            - message: the type APIKey comes with apiKey and no other credential
+            - message: type APIKey requires apiKey and no other credential
               rule: "self.type != 'APIKey' || (has(self.apiKey) && !has(self.awsCredentials) && !has(self.azureAPIKey) && !has(self.azureCredentials) && !has(self.gcpCredentials) && !has(self.anthropicAPIKey))"
-            - message: the type AWSCredentials comes with awsCredentials and no other credential
+            - message: type AWSCredentials requires awsCredentials and no other credential
               rule: "self.type != 'AWSCredentials' || (has(self.awsCredentials) && !has(self.apiKey) && !has(self.azureAPIKey) && !has(self.azureCredentials) && !has(self.gcpCredentials) && !has(self.anthropicAPIKey))"
-            - message: the type AzureAPIKey comes with azureAPIKey and no other credential
+            - message: type AzureAPIKey requires azureAPIKey and no other credential
               rule: "self.type != 'AzureAPIKey' || (has(self.azureAPIKey) && !has(self.apiKey) && !has(self.awsCredentials) && !has(self.azureCredentials) && !has(self.gcpCredentials) && !has(self.anthropicAPIKey))"
-            - message: the type AzureCredentials comes with azureCredentials and no other credential
+            - message: type AzureCredentials requires azureCredentials and no other credential
               rule: "self.type != 'AzureCredentials' || (has(self.azureCredentials) && !has(self.apiKey) && !has(self.awsCredentials) && !has(self.azureAPIKey) && !has(self.gcpCredentials) && !has(self.anthropicAPIKey))"
-            - message: the type GCPCredentials comes with gcpCredentials and no other credential
+            - message: type GCPCredentials requires gcpCredentials and no other credential
               rule: "self.type != 'GCPCredentials' || (has(self.gcpCredentials) && !has(self.apiKey) && !has(self.awsCredentials) && !has(self.azureAPIKey) && !has(self.azureCredentials) && !has(self.anthropicAPIKey))"
-            - message: the type AnthropicAPIKey comes with anthropicAPIKey and no other credential
+            - message: type AnthropicAPIKey requires anthropicAPIKey and no other credential
               rule: "self.type != 'AnthropicAPIKey' || (has(self.anthropicAPIKey) && !has(self.apiKey) && !has(self.awsCredentials) && !has(self.azureAPIKey) && !has(self.azureCredentials) && !has(self.gcpCredentials))"
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -2699,17 +2699,17 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
-        description: Settings of a Gateway.
+        description: Settings that apply to all routes of a Gateway.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -2717,13 +2717,13 @@ spec:
           metadata:
             type: object
           spec:
-            description: Settings of a Gateway.
+            description: Settings that apply to all routes of a Gateway.
             properties:
               extProc:
-                description: "Settings of a sidecar process, which this gateway does not have."
+                description: "Settings for Envoy AI Gateway's external processor sidecar. Not supported: Tollgate has no sidecar."
                 properties:
                   kubernetes:
-                    description: Its container.
+                    description: "The sidecar's container settings. Not supported."
                     properties:
                       env:
                         description: Environment variables.
@@ -2731,16 +2731,16 @@ spec:
                           x-kubernetes-preserve-unknown-fields: true
                         type: array
                       image:
-                        description: Image to run.
+                        description: The container image.
                         type: string
                       imageRepository:
-                        description: "Image to run, without its tag."
+                        description: "The container image, without a tag."
                         type: string
                       resources:
-                        description: Wishes for CPU and memory.
+                        description: CPU and memory requests and limits.
                         x-kubernetes-preserve-unknown-fields: true
                       securityContext:
-                        description: Rights of the process.
+                        description: "The container's security context."
                         x-kubernetes-preserve-unknown-fields: true
                       volumeMounts:
                         description: Volumes to mount.
@@ -2749,17 +2749,17 @@ spec:
                         type: array
                     type: object
                   metadataForwardingNamespaces:
-                    description: Metadata namespaces that are handed to it.
+                    description: The metadata namespaces to forward to the sidecar. Not supported.
                     items:
                       type: string
                     maxItems: 32
                     type: array
                 type: object
               forwardProxy:
-                description: The proxy that all upstream traffic takes.
+                description: An HTTP CONNECT proxy for all upstream traffic.
                 properties:
                   address:
-                    description: "Its address, host:port."
+                    description: "The proxy's address, as host:port."
                     maxLength: 261
                     minLength: 3
                     pattern: "^(\\[[0-9a-fA-F:.]+\\]|[A-Za-z0-9._-]+):[0-9]{1,5}$"
@@ -2768,20 +2768,20 @@ spec:
                 - address
                 type: object
               globalLLMRequestCosts:
-                description: "What finished requests are charged, on every route that does not say otherwise for the same key."
+                description: "The costs to calculate for each completed request, on all routes. A route can override an entry by using the same key."
                 items:
-                  description: One number that every finished request is charged.
+                  description: A cost that is calculated for every completed request.
                   properties:
                     cel:
-                      description: "The expression for the type CEL. Variables: model, backend, route_name (text); input_tokens, cached_input_tokens, cache_creation_input_tokens, output_tokens, total_tokens, reasoning_tokens (uint). The result must be a whole number that is not negative. Whole-number literals need the suffix u."
+                      description: "The expression, required for type CEL. Its variables are model, backend and route_name (string), and input_tokens, cached_input_tokens, cache_creation_input_tokens, output_tokens, total_tokens and reasoning_tokens (uint). The result must be a non-negative integer. Integer literals need the suffix u. At most 4096 bytes."
                       maxLength: 4096
                       type: string
                     metadataKey:
-                      description: The key under which limits find the number.
+                      description: The key by which rate limits refer to this cost.
                       minLength: 1
                       type: string
                     type:
-                      description: How the number is found.
+                      description: "The token count to use as the cost, or CEL to calculate the cost with an expression."
                       enum:
                       - InputToken
                       - CachedInputToken
@@ -2804,41 +2804,41 @@ spec:
                 x-kubernetes-list-type: map
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -2863,7 +2863,7 @@ spec:
     subresources:
       status: {}
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
@@ -2872,10 +2872,10 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Settings of a Gateway.
+        description: Settings that apply to all routes of a Gateway.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -2883,13 +2883,13 @@ spec:
           metadata:
             type: object
           spec:
-            description: Settings of a Gateway.
+            description: Settings that apply to all routes of a Gateway.
             properties:
               extProc:
-                description: "Settings of a sidecar process, which this gateway does not have."
+                description: "Settings for Envoy AI Gateway's external processor sidecar. Not supported: Tollgate has no sidecar."
                 properties:
                   kubernetes:
-                    description: Its container.
+                    description: "The sidecar's container settings. Not supported."
                     properties:
                       env:
                         description: Environment variables.
@@ -2897,16 +2897,16 @@ spec:
                           x-kubernetes-preserve-unknown-fields: true
                         type: array
                       image:
-                        description: Image to run.
+                        description: The container image.
                         type: string
                       imageRepository:
-                        description: "Image to run, without its tag."
+                        description: "The container image, without a tag."
                         type: string
                       resources:
-                        description: Wishes for CPU and memory.
+                        description: CPU and memory requests and limits.
                         x-kubernetes-preserve-unknown-fields: true
                       securityContext:
-                        description: Rights of the process.
+                        description: "The container's security context."
                         x-kubernetes-preserve-unknown-fields: true
                       volumeMounts:
                         description: Volumes to mount.
@@ -2915,17 +2915,17 @@ spec:
                         type: array
                     type: object
                   metadataForwardingNamespaces:
-                    description: Metadata namespaces that are handed to it.
+                    description: The metadata namespaces to forward to the sidecar. Not supported.
                     items:
                       type: string
                     maxItems: 32
                     type: array
                 type: object
               forwardProxy:
-                description: The proxy that all upstream traffic takes.
+                description: An HTTP CONNECT proxy for all upstream traffic.
                 properties:
                   address:
-                    description: "Its address, host:port."
+                    description: "The proxy's address, as host:port."
                     maxLength: 261
                     minLength: 3
                     pattern: "^(\\[[0-9a-fA-F:.]+\\]|[A-Za-z0-9._-]+):[0-9]{1,5}$"
@@ -2934,20 +2934,20 @@ spec:
                 - address
                 type: object
               globalLLMRequestCosts:
-                description: "What finished requests are charged, on every route that does not say otherwise for the same key."
+                description: "The costs to calculate for each completed request, on all routes. A route can override an entry by using the same key."
                 items:
-                  description: One number that every finished request is charged.
+                  description: A cost that is calculated for every completed request.
                   properties:
                     cel:
-                      description: "The expression for the type CEL. Variables: model, backend, route_name (text); input_tokens, cached_input_tokens, cache_creation_input_tokens, output_tokens, total_tokens, reasoning_tokens (uint). The result must be a whole number that is not negative. Whole-number literals need the suffix u."
+                      description: "The expression, required for type CEL. Its variables are model, backend and route_name (string), and input_tokens, cached_input_tokens, cache_creation_input_tokens, output_tokens, total_tokens and reasoning_tokens (uint). The result must be a non-negative integer. Integer literals need the suffix u. At most 4096 bytes."
                       maxLength: 4096
                       type: string
                     metadataKey:
-                      description: The key under which limits find the number.
+                      description: The key by which rate limits refer to this cost.
                       minLength: 1
                       type: string
                     type:
-                      description: How the number is found.
+                      description: "The token count to use as the cost, or CEL to calculate the cost with an expression."
                       enum:
                       - InputToken
                       - CachedInputToken
@@ -2970,41 +2970,41 @@ spec:
                 x-kubernetes-list-type: map
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -3043,17 +3043,17 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
     name: v1beta1
     schema:
       openAPIV3Schema:
-        description: "Routes of MCP clients to MCP servers, which appear to them as one."
+        description: Exposes one or more MCP servers to clients as a single server.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -3061,23 +3061,23 @@ spec:
           metadata:
             type: object
           spec:
-            description: "Routes of MCP clients to MCP servers, which appear to them as one."
+            description: Exposes one or more MCP servers to clients as a single server.
             properties:
               backendRefs:
-                description: The servers.
+                description: "The MCP servers, from 1 to 256. Their names must be unique."
                 items:
-                  description: A server.
+                  description: A reference to an MCP server.
                   properties:
                     forwardHeaders:
-                      description: Headers of clients that go there.
+                      description: Client request headers to forward to the server. At most 32.
                       items:
-                        description: A header of clients that goes to a server.
+                        description: A client request header that is forwarded to an MCP server.
                         properties:
                           backendHeader:
-                            description: "Its name there; the same when absent."
+                            description: "Name of the header in the request to the server. Defaults to `name`."
                             type: string
                           name:
-                            description: Its name.
+                            description: "Name of the header in the client's request."
                             minLength: 1
                             type: string
                         required:
@@ -3086,113 +3086,113 @@ spec:
                       maxItems: 32
                       type: array
                     group:
-                      description: "Group of the object; the core's when absent."
+                      description: Group of the backend. Defaults to the core group.
                       maxLength: 253
                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                       type: string
                     kind:
-                      description: "Kind of the object; Service when absent."
+                      description: "Kind of the backend: Service or Backend. Defaults to Service."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
                       type: string
                     name:
-                      description: Name of the object.
+                      description: Name of the backend.
                       maxLength: 253
                       minLength: 1
                       type: string
                     namespace:
-                      description: "Its namespace: the route's own."
+                      description: "Namespace of the backend. Defaults to the route's namespace."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                       type: string
                     path:
-                      description: "Where the server is found there; /mcp when absent."
+                      description: "The HTTP path of the server's MCP endpoint. Defaults to /mcp."
                       maxLength: 1024
                       type: string
                     port:
-                      description: Port of a Service.
+                      description: "The port, if the backend is a Service."
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     prefixMode:
-                      description: Whether its tools are named after it.
+                      description: "Whether this server's tool names are prefixed with its name. Defaults to the route's `prefixMode`."
                       enum:
                       - Always
                       - Never
                       type: string
                     promptSelector:
-                      description: Which of its prompts are shown.
+                      description: Selects the prompts to expose. Exclusions take precedence over inclusions. Defaults to all prompts.
                       properties:
                         exclude:
-                          description: Not these.
+                          description: "The names to exclude. Mutually exclusive with `excludeRegex`. At most 32."
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         excludeRegex:
-                          description: None that fits one of these patterns.
+                          description: Regular expressions for the names to exclude. At most 32.
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         include:
-                          description: These.
+                          description: "The names to include. Mutually exclusive with `includeRegex`. At most 32."
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         includeRegex:
-                          description: Those that fit one of these patterns.
+                          description: Regular expressions for the names to include. At most 32.
                           items:
                             type: string
                           maxItems: 32
                           type: array
                       type: object
                       x-kubernetes-validations:
-                      - message: at least one list is needed
+                      - message: "must have at least one of include, includeRegex, exclude, excludeRegex"
                         rule: "has(self.include) || has(self.includeRegex) || has(self.exclude) || has(self.excludeRegex)"
-                      - message: include and includeRegex exclude each other
+                      - message: include and includeRegex are mutually exclusive
                         rule: "!(has(self.include) && has(self.includeRegex))"
-                      - message: exclude and excludeRegex exclude each other
+                      - message: exclude and excludeRegex are mutually exclusive
                         rule: "!(has(self.exclude) && has(self.excludeRegex))"
                     securityPolicy:
-                      description: How the gateway proves itself there.
+                      description: How the gateway authenticates to the server.
                       properties:
                         apiKey:
-                          description: With a key.
+                          description: "Authenticates with an API key. Exactly one of `secretRef` and `inline` must be set."
                           properties:
                             header:
-                              description: "The header that shows it; Authorization, as a bearer's, when absent."
+                              description: "The header that carries the key. Defaults to Authorization, with the key as a bearer token."
                               minLength: 1
                               type: string
                             injectionPolicy:
-                              description: Whether it replaces what a client sends.
+                              description: "Always, the default, replaces a key that the client sends. IfNotPresent adds the key only if the client sends none."
                               enum:
                               - Always
                               - IfNotPresent
                               type: string
                             inline:
-                              description: The key itself.
+                              description: The API key in plain text.
                               type: string
                             queryParam:
-                              description: "The query's parameter that shows it."
+                              description: "The query parameter that carries the key. Mutually exclusive with `header`."
                               minLength: 1
                               type: string
                             secretRef:
-                              description: The Secret that has it.
+                              description: The Secret that holds the API key.
                               properties:
                                 group:
                                   default: ""
-                                  description: "Group of the object; empty for the core group."
+                                  description: "Group of the object. Defaults to the core group (empty)."
                                   maxLength: 253
                                   pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                   type: string
                                 kind:
                                   default: Secret
-                                  description: "Kind of the object; `Secret`."
+                                  description: "Kind of the object. Defaults to `Secret`."
                                   maxLength: 63
                                   minLength: 1
                                   pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -3203,7 +3203,7 @@ spec:
                                   minLength: 1
                                   type: string
                                 namespace:
-                                  description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                  description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                   maxLength: 63
                                   minLength: 1
                                   pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -3213,32 +3213,32 @@ spec:
                               type: object
                           type: object
                           x-kubernetes-validations:
-                          - message: exactly one of secretRef and inline is needed
+                          - message: "must have exactly one of secretRef, inline"
                             rule: "has(self.secretRef) != has(self.inline)"
-                          - message: header and queryParam exclude each other
+                          - message: header and queryParam are mutually exclusive
                             rule: "!(has(self.header) && has(self.queryParam))"
                         awsCredentials:
-                          description: "With signatures that Amazon's services want."
+                          description: Signs requests with AWS Signature Version 4.
                           properties:
                             credentialsFile:
-                              description: "A file of credentials; those that the node finds around it when absent."
+                              description: "An AWS credentials file in a Secret. If not set, the default credential chain is used."
                               properties:
                                 profile:
                                   default: default
-                                  description: The profile in the file.
+                                  description: "The profile to read from the file. Defaults to `default`."
                                   type: string
                                 secretRef:
-                                  description: "The Secret; its key credentials holds the file."
+                                  description: The Secret that holds the file under the key credentials.
                                   properties:
                                     group:
                                       default: ""
-                                      description: "Group of the object; empty for the core group."
+                                      description: "Group of the object. Defaults to the core group (empty)."
                                       maxLength: 253
                                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                       type: string
                                     kind:
                                       default: Secret
-                                      description: "Kind of the object; `Secret`."
+                                      description: "Kind of the object. Defaults to `Secret`."
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -3249,7 +3249,7 @@ spec:
                                       minLength: 1
                                       type: string
                                     namespace:
-                                      description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                      description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -3261,48 +3261,48 @@ spec:
                               - secretRef
                               type: object
                             mode:
-                              description: "Whose identity signs: always the gateway's."
+                              description: "The identity that signs requests. Ignored: the gateway's identity is always used."
                               type: string
                             region:
-                              description: The region to sign for.
+                              description: The AWS region to sign requests for.
                               minLength: 1
                               type: string
                             service:
-                              description: "The service's name in signatures; what its address begins with when absent."
+                              description: "The AWS service name in the signature. Defaults to the first label of the server's hostname."
                               type: string
                           required:
                           - region
                           type: object
                         tokenExchange:
-                          description: "With a token of the user who calls, which the client's own token is exchanged for (RFC 8693)."
+                          description: "Exchanges the client's token for a token that the server accepts for the same user (RFC 8693)."
                           properties:
                             actorToken:
-                              description: "Who acts for the user: the gateway."
+                              description: A token that identifies the gateway as acting for the user. Exactly one source must be set.
                               properties:
                                 clientAssertionJWT:
-                                  description: It is made and signed here.
+                                  description: A JWT that the gateway creates and signs.
                                   properties:
                                     issuer:
-                                      description: Who issues it.
+                                      description: "The `iss` claim."
                                       type: string
                                     lifetime:
-                                      description: "For how many seconds it is good; 300 when absent."
+                                      description: "The token's lifetime in seconds, from 1 to 86400. Defaults to 300."
                                       format: int64
                                       maximum: 86400
                                       minimum: 1
                                       type: integer
                                     privateKeyRef:
-                                      description: "The Secret with the key that signs it, as privateKey: in PEM, or the secret itself for HS256 and its like."
+                                      description: "The Secret that holds the signing key under the key privateKey: a PEM private key, or the shared secret for HS256, HS384 and HS512."
                                       properties:
                                         group:
                                           default: ""
-                                          description: "Group of the object; empty for the core group."
+                                          description: "Group of the object. Defaults to the core group (empty)."
                                           maxLength: 253
                                           pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                           type: string
                                         kind:
                                           default: Secret
-                                          description: "Kind of the object; `Secret`."
+                                          description: "Kind of the object. Defaults to `Secret`."
                                           maxLength: 63
                                           minLength: 1
                                           pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -3313,7 +3313,7 @@ spec:
                                           minLength: 1
                                           type: string
                                         namespace:
-                                          description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                          description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                           maxLength: 63
                                           minLength: 1
                                           pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -3322,7 +3322,7 @@ spec:
                                       - name
                                       type: object
                                     signingAlgorithm:
-                                      description: "How it is signed; RS256 when absent."
+                                      description: The signing algorithm. Defaults to RS256.
                                       enum:
                                       - RS256
                                       - RS384
@@ -3338,7 +3338,7 @@ spec:
                                       - HS512
                                       type: string
                                     subject:
-                                      description: Whom it is about.
+                                      description: "The `sub` claim."
                                       type: string
                                   required:
                                   - issuer
@@ -3346,17 +3346,17 @@ spec:
                                   - privateKeyRef
                                   type: object
                                 secretRef:
-                                  description: "The Secret that has it, as token."
+                                  description: The Secret that holds the actor token under the key token.
                                   properties:
                                     group:
                                       default: ""
-                                      description: "Group of the object; empty for the core group."
+                                      description: "Group of the object. Defaults to the core group (empty)."
                                       maxLength: 253
                                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                       type: string
                                     kind:
                                       default: Secret
-                                      description: "Kind of the object; `Secret`."
+                                      description: "Kind of the object. Defaults to `Secret`."
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -3367,7 +3367,7 @@ spec:
                                       minLength: 1
                                       type: string
                                     namespace:
-                                      description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                      description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -3377,39 +3377,39 @@ spec:
                                   type: object
                               type: object
                               x-kubernetes-validations:
-                              - message: exactly one of secretRef and clientAssertionJWT is needed
+                              - message: "must have exactly one of secretRef, clientAssertionJWT"
                                 rule: "has(self.secretRef) != has(self.clientAssertionJWT)"
                             audience:
-                              description: Whom the new token is for.
+                              description: The audience of the requested token.
                               type: string
                             cache:
-                              description: How long tokens are kept.
+                              description: Caching of exchanged tokens.
                               properties:
                                 ttl:
-                                  description: "At most so long; never longer than they are good."
+                                  description: The max time to cache a token. A token is never cached past its expiry.
                                   pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                                   type: string
                               required:
                               - ttl
                               type: object
                             clientAuth:
-                              description: How the gateway proves itself to who exchanges tokens.
+                              description: The client credentials with which the gateway authenticates to the token endpoint.
                               properties:
                                 clientID:
-                                  description: Its name.
+                                  description: The OAuth client ID.
                                   type: string
                                 clientSecretRef:
-                                  description: "The Secret with its secret, as clientSecret."
+                                  description: The Secret that holds the client secret under the key clientSecret.
                                   properties:
                                     group:
                                       default: ""
-                                      description: "Group of the object; empty for the core group."
+                                      description: "Group of the object. Defaults to the core group (empty)."
                                       maxLength: 253
                                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                       type: string
                                     kind:
                                       default: Secret
-                                      description: "Kind of the object; `Secret`."
+                                      description: "Kind of the object. Defaults to `Secret`."
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -3420,7 +3420,7 @@ spec:
                                       minLength: 1
                                       type: string
                                     namespace:
-                                      description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                      description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -3433,61 +3433,61 @@ spec:
                               - clientSecretRef
                               type: object
                             requestedTokenType:
-                              description: "What kind of token the server wants; an access token when absent."
+                              description: The type of token to request. Defaults to an access token.
                               type: string
                             resource:
-                              description: "What it is for, as a URI."
+                              description: URI of the resource that the requested token is for.
                               type: string
                             scopes:
-                              description: What it is to allow.
+                              description: The scopes to request.
                               items:
                                 type: string
                               type: array
                             stsEndpoint:
-                              description: "Who exchanges it: the URL of a token endpoint."
+                              description: URL of the token endpoint that performs the exchange.
                               pattern: "^https?://[^/?#]+"
                               type: string
                             subjectTokenType:
-                              description: "What kind of token the user has; an access token when absent."
+                              description: "The type of the client's token. Defaults to an access token."
                               type: string
                           required:
                           - stsEndpoint
                           type: object
                       type: object
                     toolSelector:
-                      description: Which of its tools are shown.
+                      description: Selects the tools to expose. Exclusions take precedence over inclusions. Defaults to all tools.
                       properties:
                         exclude:
-                          description: Not these.
+                          description: "The names to exclude. Mutually exclusive with `excludeRegex`. At most 32."
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         excludeRegex:
-                          description: None that fits one of these patterns.
+                          description: Regular expressions for the names to exclude. At most 32.
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         include:
-                          description: These.
+                          description: "The names to include. Mutually exclusive with `includeRegex`. At most 32."
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         includeRegex:
-                          description: Those that fit one of these patterns.
+                          description: Regular expressions for the names to include. At most 32.
                           items:
                             type: string
                           maxItems: 32
                           type: array
                       type: object
                       x-kubernetes-validations:
-                      - message: at least one list is needed
+                      - message: "must have at least one of include, includeRegex, exclude, excludeRegex"
                         rule: "has(self.include) || has(self.includeRegex) || has(self.exclude) || has(self.excludeRegex)"
-                      - message: include and includeRegex exclude each other
+                      - message: include and includeRegex are mutually exclusive
                         rule: "!(has(self.include) && has(self.includeRegex))"
-                      - message: exclude and excludeRegex exclude each other
+                      - message: exclude and excludeRegex are mutually exclusive
                         rule: "!(has(self.exclude) && has(self.excludeRegex))"
                   required:
                   - name
@@ -3499,30 +3499,30 @@ spec:
                 minItems: 1
                 type: array
                 x-kubernetes-validations:
-                - message: names of backends must differ
+                - message: backend names must be unique
                   rule: "self.all(a, self.exists_one(b, b.name == a.name))"
               backendSelector:
-                description: Which servers a client gets to see.
+                description: Rules that select the servers that are visible to a client.
                 properties:
                   defaultAction:
-                    description: What holds where no rule does.
+                    description: The action if no rule matches. Defaults to Deny.
                     enum:
                     - Allow
                     - Deny
                     type: string
                   rules:
-                    description: The first that fits counts.
+                    description: "The rules, in order. The first match applies. At most 32."
                     items:
-                      description: A rule for servers.
+                      description: A rule that allows or denies access to MCP servers.
                       properties:
                         action:
-                          description: "What it says; Allow when absent."
+                          description: The action if the rule matches. Defaults to Allow.
                           enum:
                           - Allow
                           - Deny
                           type: string
                         cel:
-                          description: When it fits.
+                          description: A CEL expression that must be true for the rule to match. At most 4096 characters.
                           maxLength: 4096
                           type: string
                       type: object
@@ -3530,35 +3530,35 @@ spec:
                     type: array
                 type: object
               backendTrafficPolicy:
-                description: "How the route's limits join those of its Gateway."
+                description: "How the route's traffic policy is merged with the Gateway's. Not supported: use a Budget to set limits."
                 properties:
                   mergeType:
-                    description: The way.
+                    description: The merge strategy. Has no effect.
                     enum:
                     - StrategicMerge
                     - JSONMerge
                     type: string
                 type: object
               headers:
-                description: "Conditions on headers; all must hold."
+                description: "Header conditions, which must all match. At most 16."
                 items:
-                  description: A condition on a header.
+                  description: A header condition.
                   properties:
                     name:
-                      description: "Name of the header, in any case."
+                      description: Name of the header. Case-insensitive.
                       maxLength: 256
                       minLength: 1
                       pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                       type: string
                     type:
                       default: Exact
-                      description: How the value is compared.
+                      description: How the value is compared. Defaults to Exact.
                       enum:
                       - Exact
                       - RegularExpression
                       type: string
                     value:
-                      description: "The value, or the pattern that the whole value must fit."
+                      description: "The exact value, or a regular expression that must match the entire value. At most 4096 characters."
                       maxLength: 4096
                       minLength: 1
                       type: string
@@ -3569,7 +3569,7 @@ spec:
                 maxItems: 16
                 type: array
               hostnames:
-                description: "The hosts to answer for; all that the listeners allow when empty."
+                description: "The hostnames that the route serves. If empty, the route serves all hostnames of its listeners. At most 16."
                 items:
                   maxLength: 253
                   minLength: 1
@@ -3578,19 +3578,19 @@ spec:
                 maxItems: 16
                 type: array
               parentRefs:
-                description: The Gateways to attach to.
+                description: The Gateways that the route attaches to. At most 16.
                 items:
-                  description: Where a route attaches.
+                  description: A reference to the Gateway that a route attaches to.
                   properties:
                     group:
                       default: gateway.networking.k8s.io
-                      description: "Group of the parent; `gateway.networking.k8s.io`."
+                      description: "Group of the parent. Defaults to `gateway.networking.k8s.io`."
                       maxLength: 253
                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                       type: string
                     kind:
                       default: Gateway
-                      description: "Kind of the parent; `Gateway`."
+                      description: "Kind of the parent. Defaults to `Gateway`."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -3601,19 +3601,19 @@ spec:
                       minLength: 1
                       type: string
                     namespace:
-                      description: "Namespace of the parent; the route's own when absent."
+                      description: "Namespace of the parent. Defaults to the route's namespace."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                       type: string
                     port:
-                      description: "The one port to attach to; all when absent."
+                      description: Attaches the route only to listeners on this port. Defaults to all ports.
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     sectionName:
-                      description: "The one listener to attach to; all when absent."
+                      description: Name of the listener to attach to. Defaults to all listeners.
                       maxLength: 253
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
@@ -3624,38 +3624,38 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-validations:
-                - message: only Gateway is a parent
+                - message: the kind of a parent must be Gateway
                   rule: "self.all(parent, parent.kind == 'Gateway')"
               path:
-                description: "Where clients find it; /mcp when absent."
+                description: The HTTP path of the MCP endpoint for clients. Defaults to /mcp.
                 maxLength: 1024
                 type: string
               prefixMode:
-                description: Whether tools are named after their servers.
+                description: Whether tool names are prefixed with the name of their server. Defaults to Always.
                 enum:
                 - Always
                 - Never
                 type: string
               securityPolicy:
-                description: "What clients have to prove, and what they may do then."
+                description: Authentication and authorization of clients.
                 properties:
                   apiKeyAuth:
-                    description: "Keys, as Envoy Gateway writes them."
+                    description: "Authenticates clients with API keys, in Envoy Gateway's format."
                     properties:
                       credentialRefs:
-                        description: "Secrets whose values are keys, each under its client's id."
+                        description: "Secrets that hold the API keys. In each entry, the key is a client ID and the value is that client's API key. From 1 to 64."
                         items:
-                          description: "A Secret, or what stands for one."
+                          description: A reference to a Secret.
                           properties:
                             group:
                               default: ""
-                              description: "Group of the object; empty for the core group."
+                              description: "Group of the object. Defaults to the core group (empty)."
                               maxLength: 253
                               pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                               type: string
                             kind:
                               default: Secret
-                              description: "Kind of the object; `Secret`."
+                              description: "Kind of the object. Defaults to `Secret`."
                               maxLength: 63
                               minLength: 1
                               pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -3666,7 +3666,7 @@ spec:
                               minLength: 1
                               type: string
                             namespace:
-                              description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                              description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                               maxLength: 63
                               minLength: 1
                               pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -3678,20 +3678,20 @@ spec:
                         minItems: 1
                         type: array
                       extractFrom:
-                        description: "Where the key stands; the first place that has one counts."
+                        description: Where to look for the API key. The first location that has one is used. Each item sets exactly one field. From 1 to 16.
                         items:
-                          description: "Where a key stands: one of three."
+                          description: The locations of an API key in a request. Exactly one field must be set.
                           maxProperties: 1
                           minProperties: 1
                           properties:
                             cookies:
-                              description: In cookies.
+                              description: Cookies that may carry the key. At most 16.
                               items:
                                 type: string
                               maxItems: 16
                               type: array
                             headers:
-                              description: In headers.
+                              description: Headers that may carry the key. At most 16.
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -3700,7 +3700,7 @@ spec:
                               maxItems: 16
                               type: array
                             params:
-                              description: In the query.
+                              description: Query parameters that may carry the key. At most 16.
                               items:
                                 type: string
                               maxItems: 16
@@ -3710,69 +3710,69 @@ spec:
                         minItems: 1
                         type: array
                       forwardClientIDHeader:
-                        description: "The header that tells the upstream the client's id."
+                        description: Name of a header in which to send the client ID to the upstream.
                         maxLength: 256
                         minLength: 1
                         pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                         type: string
                       sanitize:
-                        description: The upstream does not see the key.
+                        description: "If true, the API key is removed before the request is forwarded."
                         type: boolean
                     required:
                     - credentialRefs
                     - extractFrom
                     type: object
                   authorization:
-                    description: Who may call what.
+                    description: Authorization rules for tool calls.
                     properties:
                       defaultAction:
-                        description: "What holds where no rule does; Deny when absent."
+                        description: The action if no rule matches. Defaults to Deny.
                         enum:
                         - Allow
                         - Deny
                         type: string
                       rules:
-                        description: The first that fits counts.
+                        description: "The rules, in order. The first match applies. At most 32."
                         items:
-                          description: A rule for calls.
+                          description: An authorization rule.
                           properties:
                             action:
-                              description: "What it says; Allow when absent."
+                              description: The action if the rule matches. Defaults to Allow.
                               enum:
                               - Allow
                               - Deny
                               type: string
                             cel:
-                              description: When it fits.
+                              description: A CEL expression that must be true for the rule to match. At most 4096 characters.
                               maxLength: 4096
                               type: string
                             source:
-                              description: Who calls.
+                              description: "The clients that the rule applies to. Requires `oauth`. Defaults to all clients."
                               properties:
                                 jwt:
-                                  description: By a token.
+                                  description: "Conditions on the client's JWT. At least one of `scopes` and `claims` must be set."
                                   properties:
                                     claims:
-                                      description: Its claims.
+                                      description: Claims that must all match. At most 16.
                                       items:
-                                        description: "A claim, and values of which it has one."
+                                        description: A condition on a JWT claim.
                                         properties:
                                           name:
-                                            description: "Its name; scopes have a list of their own."
+                                            description: "Name of the claim, with dots between nested names. Must not be `scope`: use `scopes` instead."
                                             maxLength: 253
                                             minLength: 1
                                             type: string
                                             x-kubernetes-validations:
-                                            - message: scopes stand in scopes
+                                            - message: use scopes instead of a claim named scope
                                               rule: "self != 'scope'"
                                           valueType:
-                                            description: Whether it is a text or a list of them.
+                                            description: "The type of the claim. Has no effect: both strings and string arrays are matched."
                                             enum:
                                             - String
                                             - StringArray
                                             type: string
                                           values:
-                                            description: The values.
+                                            description: The claim must contain at least one of these values. From 1 to 128.
                                             items:
                                               type: string
                                             maxItems: 128
@@ -3785,31 +3785,31 @@ spec:
                                       maxItems: 16
                                       type: array
                                     scopes:
-                                      description: Its scopes.
+                                      description: Scopes that the token must all have. At most 16.
                                       items:
                                         type: string
                                       maxItems: 16
                                       type: array
                                   type: object
                                   x-kubernetes-validations:
-                                  - message: scopes or claims are needed
+                                  - message: "must have at least one of scopes, claims"
                                     rule: "has(self.scopes) || has(self.claims)"
                               required:
                               - jwt
                               type: object
                             target:
-                              description: What is called.
+                              description: The tools that the rule applies to. Defaults to all tools.
                               properties:
                                 tools:
-                                  description: Tools of servers.
+                                  description: The rule applies to any of these tools. From 1 to 16.
                                   items:
-                                    description: A tool of a server.
+                                    description: A tool of an MCP server.
                                     properties:
                                       backend:
-                                        description: The server.
+                                        description: "Name of the server in `backendRefs`."
                                         type: string
                                       tool:
-                                        description: The tool.
+                                        description: "Name of the tool, without the server prefix."
                                         type: string
                                     required:
                                     - backend
@@ -3826,39 +3826,39 @@ spec:
                         type: array
                     type: object
                   extAuth:
-                    description: "A service that is asked, as Envoy Gateway writes it."
+                    description: "External authorization, in Envoy Gateway's format. Not supported: a route that sets it is disabled."
                     x-kubernetes-preserve-unknown-fields: true
                   mergeType:
-                    description: How it joins the policy of its Gateway.
+                    description: "How this policy is merged with the Gateway's. Not supported: the route's policy takes precedence."
                     enum:
                     - StrategicMerge
                     - JSONMerge
                     type: string
                   oauth:
-                    description: Tokens of an authorization server.
+                    description: Authenticates clients with OAuth access tokens.
                     properties:
                       audiences:
-                        description: Whom they are for.
+                        description: "The accepted audiences (`aud`). At most 32."
                         items:
                           type: string
                         maxItems: 32
                         type: array
                       authorizationServerMetadataUrl:
-                        description: "Where the issuer's metadata are, if not at the usual place."
+                        description: "URL of the authorization server's metadata. Defaults to the issuer's well-known location."
                         maxLength: 1024
                         type: string
                       claimToHeaders:
-                        description: Claims that servers are told in headers.
+                        description: Token claims to send to the servers as headers. At most 16.
                         items:
-                          description: A claim that goes into a header.
+                          description: Copies a JWT claim to a request header.
                           properties:
                             claim:
-                              description: "The claim, with a dot between the names of its levels."
+                              description: "Name of the claim, with dots between nested names."
                               maxLength: 253
                               minLength: 1
                               type: string
                             header:
-                              description: The header.
+                              description: Name of the header to set.
                               maxLength: 256
                               minLength: 1
                               pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
@@ -3870,33 +3870,33 @@ spec:
                         maxItems: 16
                         type: array
                       issuer:
-                        description: Who issues them.
+                        description: The issuer URL of the authorization server.
                         pattern: "^https?://[^/?#]+"
                         type: string
                       jwks:
-                        description: "The keys that sign them; found by the issuer's metadata when absent."
+                        description: "The keys that verify token signatures. By default, they are discovered from the issuer's metadata."
                         properties:
                           localJWKS:
-                            description: Here.
+                            description: A key set that is given inline or in a ConfigMap.
                             properties:
                               inline:
-                                description: "The keys, as JSON."
+                                description: "The key set as JSON, for type Inline."
                                 type: string
                               type:
                                 default: Inline
-                                description: Where they are.
+                                description: The source of the key set. Defaults to Inline.
                                 enum:
                                 - Inline
                                 - ValueRef
                                 type: string
                               valueRef:
-                                description: "A ConfigMap that holds them under `jwks`, or as its first value."
+                                description: "The ConfigMap that holds the key set under the key `jwks`, or as its first value. For type ValueRef."
                                 properties:
                                   group:
-                                    description: "Group of the object; empty."
+                                    description: "Group of the object: the core group (empty)."
                                     type: string
                                   kind:
-                                    description: "Kind of the object; `ConfigMap`."
+                                    description: "Kind of the object: `ConfigMap`."
                                     type: string
                                   name:
                                     description: Name of the object.
@@ -3908,25 +3908,25 @@ spec:
                                 type: object
                             type: object
                             x-kubernetes-validations:
-                            - message: "Inline comes with inline, ValueRef with valueRef"
+                            - message: "Inline requires only inline, and ValueRef requires only valueRef"
                               rule: "self.type == 'Inline' ? has(self.inline) && !has(self.valueRef) : has(self.valueRef) && !has(self.inline)"
                           remoteJWKS:
-                            description: Somewhere else.
+                            description: "A key set that is fetched from a URL. Exactly one of `remoteJWKS` and `localJWKS` must be set."
                             properties:
                               backendRef:
-                                description: "Ways to get there; not served."
+                                description: A backend to fetch the key set from. Not supported.
                                 x-kubernetes-preserve-unknown-fields: true
                               backendRefs:
-                                description: "Ways to get there; not served."
+                                description: Backends to fetch the key set from. Not supported.
                                 x-kubernetes-preserve-unknown-fields: true
                               backendSettings:
-                                description: "Settings of the way; not served."
+                                description: Connection settings for those backends. Not supported.
                                 x-kubernetes-preserve-unknown-fields: true
                               cacheDuration:
-                                description: "How long they are kept; the gateway decides."
+                                description: "How long to cache the key set. Not supported: the gateway chooses the duration."
                                 x-kubernetes-preserve-unknown-fields: true
                               uri:
-                                description: Where they are.
+                                description: The HTTP or HTTPS URL of the key set.
                                 maxLength: 253
                                 minLength: 1
                                 pattern: "^https?://[^/?#]+"
@@ -3936,34 +3936,34 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - message: exactly one of remoteJWKS and localJWKS is needed
+                        - message: "must have exactly one of remoteJWKS, localJWKS"
                           rule: "has(self.remoteJWKS) != has(self.localJWKS)"
                       protectedResourceMetadata:
-                        description: What clients are told of the resource.
+                        description: "The protected resource metadata to publish to clients (RFC 9728)."
                         properties:
                           resource:
-                            description: Its address.
+                            description: The URL that identifies the resource.
                             pattern: "^https?://[^/?#]+"
                             type: string
                           resourceDocumentation:
-                            description: Where people read about it.
+                            description: "URL of the resource's documentation."
                             type: string
                           resourceName:
-                            description: Its name for people.
+                            description: A human-readable name of the resource. At most 256 characters.
                             maxLength: 256
                             type: string
                           resourcePolicyUri:
-                            description: Where they read what holds for it.
+                            description: "URL of the resource's usage policy."
                             type: string
                           resourceSigningAlgValuesSupported:
-                            description: How it signs.
+                            description: The signing algorithms that the resource supports. From 1 to 16.
                             items:
                               type: string
                             maxItems: 16
                             minItems: 1
                             type: array
                           scopesSupported:
-                            description: Scopes that it knows.
+                            description: The scopes that the resource supports. At most 32.
                             items:
                               type: string
                             maxItems: 32
@@ -3977,47 +3977,47 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: rules that ask for a token need oauth
+                - message: authorization rules with a source require oauth
                   rule: "has(self.oauth) || !has(self.authorization) || !has(self.authorization.rules) || !self.authorization.rules.exists(rule, has(rule.source))"
             required:
             - backendRefs
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -4038,7 +4038,7 @@ spec:
     subresources:
       status: {}
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
@@ -4047,10 +4047,10 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "Routes of MCP clients to MCP servers, which appear to them as one."
+        description: Exposes one or more MCP servers to clients as a single server.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -4058,23 +4058,23 @@ spec:
           metadata:
             type: object
           spec:
-            description: "Routes of MCP clients to MCP servers, which appear to them as one."
+            description: Exposes one or more MCP servers to clients as a single server.
             properties:
               backendRefs:
-                description: The servers.
+                description: "The MCP servers, from 1 to 256. Their names must be unique."
                 items:
-                  description: A server.
+                  description: A reference to an MCP server.
                   properties:
                     forwardHeaders:
-                      description: Headers of clients that go there.
+                      description: Client request headers to forward to the server. At most 32.
                       items:
-                        description: A header of clients that goes to a server.
+                        description: A client request header that is forwarded to an MCP server.
                         properties:
                           backendHeader:
-                            description: "Its name there; the same when absent."
+                            description: "Name of the header in the request to the server. Defaults to `name`."
                             type: string
                           name:
-                            description: Its name.
+                            description: "Name of the header in the client's request."
                             minLength: 1
                             type: string
                         required:
@@ -4083,113 +4083,113 @@ spec:
                       maxItems: 32
                       type: array
                     group:
-                      description: "Group of the object; the core's when absent."
+                      description: Group of the backend. Defaults to the core group.
                       maxLength: 253
                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                       type: string
                     kind:
-                      description: "Kind of the object; Service when absent."
+                      description: "Kind of the backend: Service or Backend. Defaults to Service."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
                       type: string
                     name:
-                      description: Name of the object.
+                      description: Name of the backend.
                       maxLength: 253
                       minLength: 1
                       type: string
                     namespace:
-                      description: "Its namespace: the route's own."
+                      description: "Namespace of the backend. Defaults to the route's namespace."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                       type: string
                     path:
-                      description: "Where the server is found there; /mcp when absent."
+                      description: "The HTTP path of the server's MCP endpoint. Defaults to /mcp."
                       maxLength: 1024
                       type: string
                     port:
-                      description: Port of a Service.
+                      description: "The port, if the backend is a Service."
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     prefixMode:
-                      description: Whether its tools are named after it.
+                      description: "Whether this server's tool names are prefixed with its name. Defaults to the route's `prefixMode`."
                       enum:
                       - Always
                       - Never
                       type: string
                     promptSelector:
-                      description: Which of its prompts are shown.
+                      description: Selects the prompts to expose. Exclusions take precedence over inclusions. Defaults to all prompts.
                       properties:
                         exclude:
-                          description: Not these.
+                          description: "The names to exclude. Mutually exclusive with `excludeRegex`. At most 32."
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         excludeRegex:
-                          description: None that fits one of these patterns.
+                          description: Regular expressions for the names to exclude. At most 32.
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         include:
-                          description: These.
+                          description: "The names to include. Mutually exclusive with `includeRegex`. At most 32."
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         includeRegex:
-                          description: Those that fit one of these patterns.
+                          description: Regular expressions for the names to include. At most 32.
                           items:
                             type: string
                           maxItems: 32
                           type: array
                       type: object
                       x-kubernetes-validations:
-                      - message: at least one list is needed
+                      - message: "must have at least one of include, includeRegex, exclude, excludeRegex"
                         rule: "has(self.include) || has(self.includeRegex) || has(self.exclude) || has(self.excludeRegex)"
-                      - message: include and includeRegex exclude each other
+                      - message: include and includeRegex are mutually exclusive
                         rule: "!(has(self.include) && has(self.includeRegex))"
-                      - message: exclude and excludeRegex exclude each other
+                      - message: exclude and excludeRegex are mutually exclusive
                         rule: "!(has(self.exclude) && has(self.excludeRegex))"
                     securityPolicy:
-                      description: How the gateway proves itself there.
+                      description: How the gateway authenticates to the server.
                       properties:
                         apiKey:
-                          description: With a key.
+                          description: "Authenticates with an API key. Exactly one of `secretRef` and `inline` must be set."
                           properties:
                             header:
-                              description: "The header that shows it; Authorization, as a bearer's, when absent."
+                              description: "The header that carries the key. Defaults to Authorization, with the key as a bearer token."
                               minLength: 1
                               type: string
                             injectionPolicy:
-                              description: Whether it replaces what a client sends.
+                              description: "Always, the default, replaces a key that the client sends. IfNotPresent adds the key only if the client sends none."
                               enum:
                               - Always
                               - IfNotPresent
                               type: string
                             inline:
-                              description: The key itself.
+                              description: The API key in plain text.
                               type: string
                             queryParam:
-                              description: "The query's parameter that shows it."
+                              description: "The query parameter that carries the key. Mutually exclusive with `header`."
                               minLength: 1
                               type: string
                             secretRef:
-                              description: The Secret that has it.
+                              description: The Secret that holds the API key.
                               properties:
                                 group:
                                   default: ""
-                                  description: "Group of the object; empty for the core group."
+                                  description: "Group of the object. Defaults to the core group (empty)."
                                   maxLength: 253
                                   pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                   type: string
                                 kind:
                                   default: Secret
-                                  description: "Kind of the object; `Secret`."
+                                  description: "Kind of the object. Defaults to `Secret`."
                                   maxLength: 63
                                   minLength: 1
                                   pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -4200,7 +4200,7 @@ spec:
                                   minLength: 1
                                   type: string
                                 namespace:
-                                  description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                  description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                   maxLength: 63
                                   minLength: 1
                                   pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -4210,32 +4210,32 @@ spec:
                               type: object
                           type: object
                           x-kubernetes-validations:
-                          - message: exactly one of secretRef and inline is needed
+                          - message: "must have exactly one of secretRef, inline"
                             rule: "has(self.secretRef) != has(self.inline)"
-                          - message: header and queryParam exclude each other
+                          - message: header and queryParam are mutually exclusive
                             rule: "!(has(self.header) && has(self.queryParam))"
                         awsCredentials:
-                          description: "With signatures that Amazon's services want."
+                          description: Signs requests with AWS Signature Version 4.
                           properties:
                             credentialsFile:
-                              description: "A file of credentials; those that the node finds around it when absent."
+                              description: "An AWS credentials file in a Secret. If not set, the default credential chain is used."
                               properties:
                                 profile:
                                   default: default
-                                  description: The profile in the file.
+                                  description: "The profile to read from the file. Defaults to `default`."
                                   type: string
                                 secretRef:
-                                  description: "The Secret; its key credentials holds the file."
+                                  description: The Secret that holds the file under the key credentials.
                                   properties:
                                     group:
                                       default: ""
-                                      description: "Group of the object; empty for the core group."
+                                      description: "Group of the object. Defaults to the core group (empty)."
                                       maxLength: 253
                                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                       type: string
                                     kind:
                                       default: Secret
-                                      description: "Kind of the object; `Secret`."
+                                      description: "Kind of the object. Defaults to `Secret`."
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -4246,7 +4246,7 @@ spec:
                                       minLength: 1
                                       type: string
                                     namespace:
-                                      description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                      description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -4258,48 +4258,48 @@ spec:
                               - secretRef
                               type: object
                             mode:
-                              description: "Whose identity signs: always the gateway's."
+                              description: "The identity that signs requests. Ignored: the gateway's identity is always used."
                               type: string
                             region:
-                              description: The region to sign for.
+                              description: The AWS region to sign requests for.
                               minLength: 1
                               type: string
                             service:
-                              description: "The service's name in signatures; what its address begins with when absent."
+                              description: "The AWS service name in the signature. Defaults to the first label of the server's hostname."
                               type: string
                           required:
                           - region
                           type: object
                         tokenExchange:
-                          description: "With a token of the user who calls, which the client's own token is exchanged for (RFC 8693)."
+                          description: "Exchanges the client's token for a token that the server accepts for the same user (RFC 8693)."
                           properties:
                             actorToken:
-                              description: "Who acts for the user: the gateway."
+                              description: A token that identifies the gateway as acting for the user. Exactly one source must be set.
                               properties:
                                 clientAssertionJWT:
-                                  description: It is made and signed here.
+                                  description: A JWT that the gateway creates and signs.
                                   properties:
                                     issuer:
-                                      description: Who issues it.
+                                      description: "The `iss` claim."
                                       type: string
                                     lifetime:
-                                      description: "For how many seconds it is good; 300 when absent."
+                                      description: "The token's lifetime in seconds, from 1 to 86400. Defaults to 300."
                                       format: int64
                                       maximum: 86400
                                       minimum: 1
                                       type: integer
                                     privateKeyRef:
-                                      description: "The Secret with the key that signs it, as privateKey: in PEM, or the secret itself for HS256 and its like."
+                                      description: "The Secret that holds the signing key under the key privateKey: a PEM private key, or the shared secret for HS256, HS384 and HS512."
                                       properties:
                                         group:
                                           default: ""
-                                          description: "Group of the object; empty for the core group."
+                                          description: "Group of the object. Defaults to the core group (empty)."
                                           maxLength: 253
                                           pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                           type: string
                                         kind:
                                           default: Secret
-                                          description: "Kind of the object; `Secret`."
+                                          description: "Kind of the object. Defaults to `Secret`."
                                           maxLength: 63
                                           minLength: 1
                                           pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -4310,7 +4310,7 @@ spec:
                                           minLength: 1
                                           type: string
                                         namespace:
-                                          description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                          description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                           maxLength: 63
                                           minLength: 1
                                           pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -4319,7 +4319,7 @@ spec:
                                       - name
                                       type: object
                                     signingAlgorithm:
-                                      description: "How it is signed; RS256 when absent."
+                                      description: The signing algorithm. Defaults to RS256.
                                       enum:
                                       - RS256
                                       - RS384
@@ -4335,7 +4335,7 @@ spec:
                                       - HS512
                                       type: string
                                     subject:
-                                      description: Whom it is about.
+                                      description: "The `sub` claim."
                                       type: string
                                   required:
                                   - issuer
@@ -4343,17 +4343,17 @@ spec:
                                   - privateKeyRef
                                   type: object
                                 secretRef:
-                                  description: "The Secret that has it, as token."
+                                  description: The Secret that holds the actor token under the key token.
                                   properties:
                                     group:
                                       default: ""
-                                      description: "Group of the object; empty for the core group."
+                                      description: "Group of the object. Defaults to the core group (empty)."
                                       maxLength: 253
                                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                       type: string
                                     kind:
                                       default: Secret
-                                      description: "Kind of the object; `Secret`."
+                                      description: "Kind of the object. Defaults to `Secret`."
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -4364,7 +4364,7 @@ spec:
                                       minLength: 1
                                       type: string
                                     namespace:
-                                      description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                      description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -4374,39 +4374,39 @@ spec:
                                   type: object
                               type: object
                               x-kubernetes-validations:
-                              - message: exactly one of secretRef and clientAssertionJWT is needed
+                              - message: "must have exactly one of secretRef, clientAssertionJWT"
                                 rule: "has(self.secretRef) != has(self.clientAssertionJWT)"
                             audience:
-                              description: Whom the new token is for.
+                              description: The audience of the requested token.
                               type: string
                             cache:
-                              description: How long tokens are kept.
+                              description: Caching of exchanged tokens.
                               properties:
                                 ttl:
-                                  description: "At most so long; never longer than they are good."
+                                  description: The max time to cache a token. A token is never cached past its expiry.
                                   pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                                   type: string
                               required:
                               - ttl
                               type: object
                             clientAuth:
-                              description: How the gateway proves itself to who exchanges tokens.
+                              description: The client credentials with which the gateway authenticates to the token endpoint.
                               properties:
                                 clientID:
-                                  description: Its name.
+                                  description: The OAuth client ID.
                                   type: string
                                 clientSecretRef:
-                                  description: "The Secret with its secret, as clientSecret."
+                                  description: The Secret that holds the client secret under the key clientSecret.
                                   properties:
                                     group:
                                       default: ""
-                                      description: "Group of the object; empty for the core group."
+                                      description: "Group of the object. Defaults to the core group (empty)."
                                       maxLength: 253
                                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                                       type: string
                                     kind:
                                       default: Secret
-                                      description: "Kind of the object; `Secret`."
+                                      description: "Kind of the object. Defaults to `Secret`."
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -4417,7 +4417,7 @@ spec:
                                       minLength: 1
                                       type: string
                                     namespace:
-                                      description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                                      description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                                       maxLength: 63
                                       minLength: 1
                                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -4430,61 +4430,61 @@ spec:
                               - clientSecretRef
                               type: object
                             requestedTokenType:
-                              description: "What kind of token the server wants; an access token when absent."
+                              description: The type of token to request. Defaults to an access token.
                               type: string
                             resource:
-                              description: "What it is for, as a URI."
+                              description: URI of the resource that the requested token is for.
                               type: string
                             scopes:
-                              description: What it is to allow.
+                              description: The scopes to request.
                               items:
                                 type: string
                               type: array
                             stsEndpoint:
-                              description: "Who exchanges it: the URL of a token endpoint."
+                              description: URL of the token endpoint that performs the exchange.
                               pattern: "^https?://[^/?#]+"
                               type: string
                             subjectTokenType:
-                              description: "What kind of token the user has; an access token when absent."
+                              description: "The type of the client's token. Defaults to an access token."
                               type: string
                           required:
                           - stsEndpoint
                           type: object
                       type: object
                     toolSelector:
-                      description: Which of its tools are shown.
+                      description: Selects the tools to expose. Exclusions take precedence over inclusions. Defaults to all tools.
                       properties:
                         exclude:
-                          description: Not these.
+                          description: "The names to exclude. Mutually exclusive with `excludeRegex`. At most 32."
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         excludeRegex:
-                          description: None that fits one of these patterns.
+                          description: Regular expressions for the names to exclude. At most 32.
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         include:
-                          description: These.
+                          description: "The names to include. Mutually exclusive with `includeRegex`. At most 32."
                           items:
                             type: string
                           maxItems: 32
                           type: array
                         includeRegex:
-                          description: Those that fit one of these patterns.
+                          description: Regular expressions for the names to include. At most 32.
                           items:
                             type: string
                           maxItems: 32
                           type: array
                       type: object
                       x-kubernetes-validations:
-                      - message: at least one list is needed
+                      - message: "must have at least one of include, includeRegex, exclude, excludeRegex"
                         rule: "has(self.include) || has(self.includeRegex) || has(self.exclude) || has(self.excludeRegex)"
-                      - message: include and includeRegex exclude each other
+                      - message: include and includeRegex are mutually exclusive
                         rule: "!(has(self.include) && has(self.includeRegex))"
-                      - message: exclude and excludeRegex exclude each other
+                      - message: exclude and excludeRegex are mutually exclusive
                         rule: "!(has(self.exclude) && has(self.excludeRegex))"
                   required:
                   - name
@@ -4496,30 +4496,30 @@ spec:
                 minItems: 1
                 type: array
                 x-kubernetes-validations:
-                - message: names of backends must differ
+                - message: backend names must be unique
                   rule: "self.all(a, self.exists_one(b, b.name == a.name))"
               backendSelector:
-                description: Which servers a client gets to see.
+                description: Rules that select the servers that are visible to a client.
                 properties:
                   defaultAction:
-                    description: What holds where no rule does.
+                    description: The action if no rule matches. Defaults to Deny.
                     enum:
                     - Allow
                     - Deny
                     type: string
                   rules:
-                    description: The first that fits counts.
+                    description: "The rules, in order. The first match applies. At most 32."
                     items:
-                      description: A rule for servers.
+                      description: A rule that allows or denies access to MCP servers.
                       properties:
                         action:
-                          description: "What it says; Allow when absent."
+                          description: The action if the rule matches. Defaults to Allow.
                           enum:
                           - Allow
                           - Deny
                           type: string
                         cel:
-                          description: When it fits.
+                          description: A CEL expression that must be true for the rule to match. At most 4096 characters.
                           maxLength: 4096
                           type: string
                       type: object
@@ -4527,35 +4527,35 @@ spec:
                     type: array
                 type: object
               backendTrafficPolicy:
-                description: "How the route's limits join those of its Gateway."
+                description: "How the route's traffic policy is merged with the Gateway's. Not supported: use a Budget to set limits."
                 properties:
                   mergeType:
-                    description: The way.
+                    description: The merge strategy. Has no effect.
                     enum:
                     - StrategicMerge
                     - JSONMerge
                     type: string
                 type: object
               headers:
-                description: "Conditions on headers; all must hold."
+                description: "Header conditions, which must all match. At most 16."
                 items:
-                  description: A condition on a header.
+                  description: A header condition.
                   properties:
                     name:
-                      description: "Name of the header, in any case."
+                      description: Name of the header. Case-insensitive.
                       maxLength: 256
                       minLength: 1
                       pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                       type: string
                     type:
                       default: Exact
-                      description: How the value is compared.
+                      description: How the value is compared. Defaults to Exact.
                       enum:
                       - Exact
                       - RegularExpression
                       type: string
                     value:
-                      description: "The value, or the pattern that the whole value must fit."
+                      description: "The exact value, or a regular expression that must match the entire value. At most 4096 characters."
                       maxLength: 4096
                       minLength: 1
                       type: string
@@ -4566,7 +4566,7 @@ spec:
                 maxItems: 16
                 type: array
               hostnames:
-                description: "The hosts to answer for; all that the listeners allow when empty."
+                description: "The hostnames that the route serves. If empty, the route serves all hostnames of its listeners. At most 16."
                 items:
                   maxLength: 253
                   minLength: 1
@@ -4575,19 +4575,19 @@ spec:
                 maxItems: 16
                 type: array
               parentRefs:
-                description: The Gateways to attach to.
+                description: The Gateways that the route attaches to. At most 16.
                 items:
-                  description: Where a route attaches.
+                  description: A reference to the Gateway that a route attaches to.
                   properties:
                     group:
                       default: gateway.networking.k8s.io
-                      description: "Group of the parent; `gateway.networking.k8s.io`."
+                      description: "Group of the parent. Defaults to `gateway.networking.k8s.io`."
                       maxLength: 253
                       pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                       type: string
                     kind:
                       default: Gateway
-                      description: "Kind of the parent; `Gateway`."
+                      description: "Kind of the parent. Defaults to `Gateway`."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -4598,19 +4598,19 @@ spec:
                       minLength: 1
                       type: string
                     namespace:
-                      description: "Namespace of the parent; the route's own when absent."
+                      description: "Namespace of the parent. Defaults to the route's namespace."
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                       type: string
                     port:
-                      description: "The one port to attach to; all when absent."
+                      description: Attaches the route only to listeners on this port. Defaults to all ports.
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     sectionName:
-                      description: "The one listener to attach to; all when absent."
+                      description: Name of the listener to attach to. Defaults to all listeners.
                       maxLength: 253
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
@@ -4621,38 +4621,38 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-validations:
-                - message: only Gateway is a parent
+                - message: the kind of a parent must be Gateway
                   rule: "self.all(parent, parent.kind == 'Gateway')"
               path:
-                description: "Where clients find it; /mcp when absent."
+                description: The HTTP path of the MCP endpoint for clients. Defaults to /mcp.
                 maxLength: 1024
                 type: string
               prefixMode:
-                description: Whether tools are named after their servers.
+                description: Whether tool names are prefixed with the name of their server. Defaults to Always.
                 enum:
                 - Always
                 - Never
                 type: string
               securityPolicy:
-                description: "What clients have to prove, and what they may do then."
+                description: Authentication and authorization of clients.
                 properties:
                   apiKeyAuth:
-                    description: "Keys, as Envoy Gateway writes them."
+                    description: "Authenticates clients with API keys, in Envoy Gateway's format."
                     properties:
                       credentialRefs:
-                        description: "Secrets whose values are keys, each under its client's id."
+                        description: "Secrets that hold the API keys. In each entry, the key is a client ID and the value is that client's API key. From 1 to 64."
                         items:
-                          description: "A Secret, or what stands for one."
+                          description: A reference to a Secret.
                           properties:
                             group:
                               default: ""
-                              description: "Group of the object; empty for the core group."
+                              description: "Group of the object. Defaults to the core group (empty)."
                               maxLength: 253
                               pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
                               type: string
                             kind:
                               default: Secret
-                              description: "Kind of the object; `Secret`."
+                              description: "Kind of the object. Defaults to `Secret`."
                               maxLength: 63
                               minLength: 1
                               pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
@@ -4663,7 +4663,7 @@ spec:
                               minLength: 1
                               type: string
                             namespace:
-                              description: "Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there."
+                              description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
                               maxLength: 63
                               minLength: 1
                               pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
@@ -4675,20 +4675,20 @@ spec:
                         minItems: 1
                         type: array
                       extractFrom:
-                        description: "Where the key stands; the first place that has one counts."
+                        description: Where to look for the API key. The first location that has one is used. Each item sets exactly one field. From 1 to 16.
                         items:
-                          description: "Where a key stands: one of three."
+                          description: The locations of an API key in a request. Exactly one field must be set.
                           maxProperties: 1
                           minProperties: 1
                           properties:
                             cookies:
-                              description: In cookies.
+                              description: Cookies that may carry the key. At most 16.
                               items:
                                 type: string
                               maxItems: 16
                               type: array
                             headers:
-                              description: In headers.
+                              description: Headers that may carry the key. At most 16.
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -4697,7 +4697,7 @@ spec:
                               maxItems: 16
                               type: array
                             params:
-                              description: In the query.
+                              description: Query parameters that may carry the key. At most 16.
                               items:
                                 type: string
                               maxItems: 16
@@ -4707,69 +4707,69 @@ spec:
                         minItems: 1
                         type: array
                       forwardClientIDHeader:
-                        description: "The header that tells the upstream the client's id."
+                        description: Name of a header in which to send the client ID to the upstream.
                         maxLength: 256
                         minLength: 1
                         pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                         type: string
                       sanitize:
-                        description: The upstream does not see the key.
+                        description: "If true, the API key is removed before the request is forwarded."
                         type: boolean
                     required:
                     - credentialRefs
                     - extractFrom
                     type: object
                   authorization:
-                    description: Who may call what.
+                    description: Authorization rules for tool calls.
                     properties:
                       defaultAction:
-                        description: "What holds where no rule does; Deny when absent."
+                        description: The action if no rule matches. Defaults to Deny.
                         enum:
                         - Allow
                         - Deny
                         type: string
                       rules:
-                        description: The first that fits counts.
+                        description: "The rules, in order. The first match applies. At most 32."
                         items:
-                          description: A rule for calls.
+                          description: An authorization rule.
                           properties:
                             action:
-                              description: "What it says; Allow when absent."
+                              description: The action if the rule matches. Defaults to Allow.
                               enum:
                               - Allow
                               - Deny
                               type: string
                             cel:
-                              description: When it fits.
+                              description: A CEL expression that must be true for the rule to match. At most 4096 characters.
                               maxLength: 4096
                               type: string
                             source:
-                              description: Who calls.
+                              description: "The clients that the rule applies to. Requires `oauth`. Defaults to all clients."
                               properties:
                                 jwt:
-                                  description: By a token.
+                                  description: "Conditions on the client's JWT. At least one of `scopes` and `claims` must be set."
                                   properties:
                                     claims:
-                                      description: Its claims.
+                                      description: Claims that must all match. At most 16.
                                       items:
-                                        description: "A claim, and values of which it has one."
+                                        description: A condition on a JWT claim.
                                         properties:
                                           name:
-                                            description: "Its name; scopes have a list of their own."
+                                            description: "Name of the claim, with dots between nested names. Must not be `scope`: use `scopes` instead."
                                             maxLength: 253
                                             minLength: 1
                                             type: string
                                             x-kubernetes-validations:
-                                            - message: scopes stand in scopes
+                                            - message: use scopes instead of a claim named scope
                                               rule: "self != 'scope'"
                                           valueType:
-                                            description: Whether it is a text or a list of them.
+                                            description: "The type of the claim. Has no effect: both strings and string arrays are matched."
                                             enum:
                                             - String
                                             - StringArray
                                             type: string
                                           values:
-                                            description: The values.
+                                            description: The claim must contain at least one of these values. From 1 to 128.
                                             items:
                                               type: string
                                             maxItems: 128
@@ -4782,31 +4782,31 @@ spec:
                                       maxItems: 16
                                       type: array
                                     scopes:
-                                      description: Its scopes.
+                                      description: Scopes that the token must all have. At most 16.
                                       items:
                                         type: string
                                       maxItems: 16
                                       type: array
                                   type: object
                                   x-kubernetes-validations:
-                                  - message: scopes or claims are needed
+                                  - message: "must have at least one of scopes, claims"
                                     rule: "has(self.scopes) || has(self.claims)"
                               required:
                               - jwt
                               type: object
                             target:
-                              description: What is called.
+                              description: The tools that the rule applies to. Defaults to all tools.
                               properties:
                                 tools:
-                                  description: Tools of servers.
+                                  description: The rule applies to any of these tools. From 1 to 16.
                                   items:
-                                    description: A tool of a server.
+                                    description: A tool of an MCP server.
                                     properties:
                                       backend:
-                                        description: The server.
+                                        description: "Name of the server in `backendRefs`."
                                         type: string
                                       tool:
-                                        description: The tool.
+                                        description: "Name of the tool, without the server prefix."
                                         type: string
                                     required:
                                     - backend
@@ -4823,39 +4823,39 @@ spec:
                         type: array
                     type: object
                   extAuth:
-                    description: "A service that is asked, as Envoy Gateway writes it."
+                    description: "External authorization, in Envoy Gateway's format. Not supported: a route that sets it is disabled."
                     x-kubernetes-preserve-unknown-fields: true
                   mergeType:
-                    description: How it joins the policy of its Gateway.
+                    description: "How this policy is merged with the Gateway's. Not supported: the route's policy takes precedence."
                     enum:
                     - StrategicMerge
                     - JSONMerge
                     type: string
                   oauth:
-                    description: Tokens of an authorization server.
+                    description: Authenticates clients with OAuth access tokens.
                     properties:
                       audiences:
-                        description: Whom they are for.
+                        description: "The accepted audiences (`aud`). At most 32."
                         items:
                           type: string
                         maxItems: 32
                         type: array
                       authorizationServerMetadataUrl:
-                        description: "Where the issuer's metadata are, if not at the usual place."
+                        description: "URL of the authorization server's metadata. Defaults to the issuer's well-known location."
                         maxLength: 1024
                         type: string
                       claimToHeaders:
-                        description: Claims that servers are told in headers.
+                        description: Token claims to send to the servers as headers. At most 16.
                         items:
-                          description: A claim that goes into a header.
+                          description: Copies a JWT claim to a request header.
                           properties:
                             claim:
-                              description: "The claim, with a dot between the names of its levels."
+                              description: "Name of the claim, with dots between nested names."
                               maxLength: 253
                               minLength: 1
                               type: string
                             header:
-                              description: The header.
+                              description: Name of the header to set.
                               maxLength: 256
                               minLength: 1
                               pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
@@ -4867,33 +4867,33 @@ spec:
                         maxItems: 16
                         type: array
                       issuer:
-                        description: Who issues them.
+                        description: The issuer URL of the authorization server.
                         pattern: "^https?://[^/?#]+"
                         type: string
                       jwks:
-                        description: "The keys that sign them; found by the issuer's metadata when absent."
+                        description: "The keys that verify token signatures. By default, they are discovered from the issuer's metadata."
                         properties:
                           localJWKS:
-                            description: Here.
+                            description: A key set that is given inline or in a ConfigMap.
                             properties:
                               inline:
-                                description: "The keys, as JSON."
+                                description: "The key set as JSON, for type Inline."
                                 type: string
                               type:
                                 default: Inline
-                                description: Where they are.
+                                description: The source of the key set. Defaults to Inline.
                                 enum:
                                 - Inline
                                 - ValueRef
                                 type: string
                               valueRef:
-                                description: "A ConfigMap that holds them under `jwks`, or as its first value."
+                                description: "The ConfigMap that holds the key set under the key `jwks`, or as its first value. For type ValueRef."
                                 properties:
                                   group:
-                                    description: "Group of the object; empty."
+                                    description: "Group of the object: the core group (empty)."
                                     type: string
                                   kind:
-                                    description: "Kind of the object; `ConfigMap`."
+                                    description: "Kind of the object: `ConfigMap`."
                                     type: string
                                   name:
                                     description: Name of the object.
@@ -4905,25 +4905,25 @@ spec:
                                 type: object
                             type: object
                             x-kubernetes-validations:
-                            - message: "Inline comes with inline, ValueRef with valueRef"
+                            - message: "Inline requires only inline, and ValueRef requires only valueRef"
                               rule: "self.type == 'Inline' ? has(self.inline) && !has(self.valueRef) : has(self.valueRef) && !has(self.inline)"
                           remoteJWKS:
-                            description: Somewhere else.
+                            description: "A key set that is fetched from a URL. Exactly one of `remoteJWKS` and `localJWKS` must be set."
                             properties:
                               backendRef:
-                                description: "Ways to get there; not served."
+                                description: A backend to fetch the key set from. Not supported.
                                 x-kubernetes-preserve-unknown-fields: true
                               backendRefs:
-                                description: "Ways to get there; not served."
+                                description: Backends to fetch the key set from. Not supported.
                                 x-kubernetes-preserve-unknown-fields: true
                               backendSettings:
-                                description: "Settings of the way; not served."
+                                description: Connection settings for those backends. Not supported.
                                 x-kubernetes-preserve-unknown-fields: true
                               cacheDuration:
-                                description: "How long they are kept; the gateway decides."
+                                description: "How long to cache the key set. Not supported: the gateway chooses the duration."
                                 x-kubernetes-preserve-unknown-fields: true
                               uri:
-                                description: Where they are.
+                                description: The HTTP or HTTPS URL of the key set.
                                 maxLength: 253
                                 minLength: 1
                                 pattern: "^https?://[^/?#]+"
@@ -4933,34 +4933,34 @@ spec:
                             type: object
                         type: object
                         x-kubernetes-validations:
-                        - message: exactly one of remoteJWKS and localJWKS is needed
+                        - message: "must have exactly one of remoteJWKS, localJWKS"
                           rule: "has(self.remoteJWKS) != has(self.localJWKS)"
                       protectedResourceMetadata:
-                        description: What clients are told of the resource.
+                        description: "The protected resource metadata to publish to clients (RFC 9728)."
                         properties:
                           resource:
-                            description: Its address.
+                            description: The URL that identifies the resource.
                             pattern: "^https?://[^/?#]+"
                             type: string
                           resourceDocumentation:
-                            description: Where people read about it.
+                            description: "URL of the resource's documentation."
                             type: string
                           resourceName:
-                            description: Its name for people.
+                            description: A human-readable name of the resource. At most 256 characters.
                             maxLength: 256
                             type: string
                           resourcePolicyUri:
-                            description: Where they read what holds for it.
+                            description: "URL of the resource's usage policy."
                             type: string
                           resourceSigningAlgValuesSupported:
-                            description: How it signs.
+                            description: The signing algorithms that the resource supports. From 1 to 16.
                             items:
                               type: string
                             maxItems: 16
                             minItems: 1
                             type: array
                           scopesSupported:
-                            description: Scopes that it knows.
+                            description: The scopes that the resource supports. At most 32.
                             items:
                               type: string
                             maxItems: 32
@@ -4974,47 +4974,47 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: rules that ask for a token need oauth
+                - message: authorization rules with a source require oauth
                   rule: "has(self.oauth) || !has(self.authorization) || !has(self.authorization.rules) || !self.authorization.rules.exists(rule, has(rule.source))"
             required:
             - backendRefs
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -5049,17 +5049,17 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Quotas of some backends.
+        description: Usage quotas for backends.
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -5067,39 +5067,39 @@ spec:
           metadata:
             type: object
           spec:
-            description: Quotas of some backends.
+            description: Usage quotas for backends.
             properties:
               perModelQuotas:
-                description: Quotas of single models.
+                description: Quotas for individual models. At most 128.
                 items:
                   description: The quota of one model.
                   properties:
                     modelName:
-                      description: "The model, as the backend is asked for it."
+                      description: "The model name, as sent to the backend."
                       maxLength: 256
                       minLength: 1
                       type: string
                     quota:
-                      description: Its quota.
+                      description: "The model's quota. A request is admitted if at least one matching bucket has capacity."
                       properties:
                         bucketRules:
-                          description: Buckets of some requests.
+                          description: Buckets for selected requests. At most 128.
                           items:
-                            description: A bucket of some requests.
+                            description: A bucket for selected requests.
                             properties:
                               clientSelectors:
-                                description: "Which requests it is for; all when empty."
+                                description: "Selects the requests that the bucket applies to. If empty, it applies to all requests. At most 8."
                                 items:
-                                  description: "Conditions on a request, all of which must hold."
+                                  description: "Conditions on a request, which must all match."
                                   minProperties: 1
                                   properties:
                                     headers:
-                                      description: "Conditions on headers, all of which must hold."
+                                      description: "Header conditions, which must all match. At most 16."
                                       items:
-                                        description: A condition on one header.
+                                        description: A header condition.
                                         properties:
                                           invert:
-                                            description: "The condition holds where the value does not fit; also where the header is absent, so that nobody gets around a limit by leaving it out."
+                                            description: "If true, the condition matches when the value does not. It also matches when the header is missing, so that clients cannot avoid a limit by omitting the header."
                                             type: boolean
                                           name:
                                             description: Name of the header.
@@ -5109,14 +5109,14 @@ spec:
                                             type: string
                                           type:
                                             default: Exact
-                                            description: How the value is compared.
+                                            description: How the value is compared. Distinct matches any value and gives each value its own bucket. Defaults to Exact.
                                             enum:
                                             - Exact
                                             - RegularExpression
                                             - Distinct
                                             type: string
                                           value:
-                                            description: "The value; none for Distinct."
+                                            description: The value or regular expression to match. Omit for Distinct. At most 1024 characters.
                                             maxLength: 1024
                                             type: string
                                         required:
@@ -5125,15 +5125,15 @@ spec:
                                       maxItems: 16
                                       type: array
                                     methods:
-                                      description: "Methods, of which one must be the request's."
+                                      description: The request method must match one of these. At most 16.
                                       items:
-                                        description: A method.
+                                        description: A condition on the request method.
                                         properties:
                                           invert:
-                                            description: Any other method.
+                                            description: "If true, all other methods match instead."
                                             type: boolean
                                           value:
-                                            description: The method.
+                                            description: "The HTTP method, in upper case."
                                             maxLength: 16
                                             minLength: 1
                                             pattern: "^[A-Z]+$"
@@ -5144,14 +5144,14 @@ spec:
                                       maxItems: 16
                                       type: array
                                     path:
-                                      description: What the path must be.
+                                      description: A condition on the request path.
                                       properties:
                                         invert:
-                                          description: Any other path.
+                                          description: "If true, all other paths match instead."
                                           type: boolean
                                         type:
                                           default: PathPrefix
-                                          description: How it is compared.
+                                          description: How the path is compared. PathPrefix matches complete segments. Defaults to PathPrefix.
                                           enum:
                                           - Exact
                                           - PathPrefix
@@ -5159,27 +5159,27 @@ spec:
                                           type: string
                                         value:
                                           default: "/"
-                                          description: The path.
+                                          description: "The path, prefix or regular expression. Defaults to `/`. At most 1024 characters."
                                           maxLength: 1024
                                           type: string
                                       type: object
                                     queryParams:
-                                      description: "Conditions on the query; not served."
+                                      description: Conditions on query parameters. Not supported.
                                       items:
                                         x-kubernetes-preserve-unknown-fields: true
                                       type: array
                                     sourceCIDR:
-                                      description: Where the request must come from.
+                                      description: "A condition on the client's IP address."
                                       properties:
                                         type:
                                           default: Exact
-                                          description: Whether all addresses share a bucket.
+                                          description: "With Exact, all addresses in the range share one bucket. With Distinct, each has its own. Defaults to Exact."
                                           enum:
                                           - Exact
                                           - Distinct
                                           type: string
                                         value:
-                                          description: "The addresses, such as `192.168.0.0/24`."
+                                          description: "The address range in CIDR notation, such as `192.168.0.0/24`."
                                           maxLength: 256
                                           minLength: 1
                                           type: string
@@ -5190,10 +5190,10 @@ spec:
                                 maxItems: 8
                                 type: array
                               quota:
-                                description: How much there is.
+                                description: The allowed amount per window.
                                 properties:
                                   duration:
-                                    description: In which time.
+                                    description: The length of the window.
                                     enum:
                                     - "1s"
                                     - "1m"
@@ -5201,7 +5201,7 @@ spec:
                                     - "1d"
                                     type: string
                                   limit:
-                                    description: How much.
+                                    description: The amount allowed in each window.
                                     format: int64
                                     minimum: 0
                                     type: integer
@@ -5210,7 +5210,7 @@ spec:
                                 - duration
                                 type: object
                               shadowMode:
-                                description: "Counts, never refuses."
+                                description: "If true, requests are counted but never refused."
                                 type: boolean
                             required:
                             - quota
@@ -5218,14 +5218,14 @@ spec:
                           maxItems: 128
                           type: array
                         costExpression:
-                          description: "What a request counts, as in llmRequestCosts; total_tokens when absent."
+                          description: "A CEL expression for the amount that a request consumes, as in llmRequestCosts. Defaults to total_tokens."
                           maxLength: 4096
                           type: string
                         defaultBucket:
-                          description: The bucket of every request.
+                          description: The bucket that applies to every request.
                           properties:
                             duration:
-                              description: In which time.
+                              description: The length of the window.
                               enum:
                               - "1s"
                               - "1m"
@@ -5233,7 +5233,7 @@ spec:
                               - "1d"
                               type: string
                             limit:
-                              description: How much.
+                              description: The amount allowed in each window.
                               format: int64
                               minimum: 0
                               type: integer
@@ -5243,7 +5243,7 @@ spec:
                           type: object
                         mode:
                           default: Shared
-                          description: How buckets stand to each other.
+                          description: "How matching buckets are combined. Shared, the only mode, charges all of them and admits a request while one has capacity."
                           enum:
                           - Shared
                           type: string
@@ -5255,17 +5255,17 @@ spec:
                 maxItems: 128
                 type: array
               serviceQuota:
-                description: A quota of everything that the backend is asked.
+                description: A quota for all requests to the backend.
                 properties:
                   costExpression:
-                    description: "What a request counts, as in llmRequestCosts; total_tokens when absent."
+                    description: "A CEL expression for the amount that a request consumes, as in llmRequestCosts. Defaults to total_tokens."
                     maxLength: 4096
                     type: string
                   quota:
-                    description: How much there is.
+                    description: The allowed amount per window.
                     properties:
                       duration:
-                        description: In which time.
+                        description: The length of the window.
                         enum:
                         - "1s"
                         - "1m"
@@ -5273,7 +5273,7 @@ spec:
                         - "1d"
                         type: string
                       limit:
-                        description: How much.
+                        description: The amount allowed in each window.
                         format: int64
                         minimum: 0
                         type: integer
@@ -5285,9 +5285,9 @@ spec:
                 - quota
                 type: object
               targetRefs:
-                description: "The AIServiceBackends that it is for; each has buckets of its own."
+                description: The AIServiceBackends that the policy applies to. Each has its own buckets. At most 16.
                 items:
-                  description: "What a policy is for, in its own namespace."
+                  description: "The target of a policy, in the policy's namespace."
                   properties:
                     group:
                       description: Group of the target.
@@ -5317,41 +5317,41 @@ spec:
                   rule: "self.all(ref, ref.group == 'aigateway.envoyproxy.io' && ref.kind == 'AIServiceBackend')"
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -5386,17 +5386,17 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "A caller: what budgets and the ledger know it by, and what it proves itself with."
+        description: "A client of the gateway: its credentials, and its identity in budgets and in the ledger."
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -5404,22 +5404,22 @@ spec:
           metadata:
             type: object
           spec:
-            description: "A caller: what budgets and the ledger know it by, and what it proves itself with."
+            description: "A client of the gateway: its credentials, and its identity in budgets and in the ledger."
             properties:
               apiKeys:
-                description: The keys that it may present. Each lives until it is taken away or its notAfter.
+                description: "The consumer's API keys. A key is valid until it is removed or its notAfter time is reached. At most 32."
                 items:
-                  description: "A key, by the Secret that holds it or by its hash alone."
+                  description: "An API key, given as a Secret reference or as a hash."
                   properties:
                     hash:
-                      description: "The key's SHA-256, as `sha256:` and 64 hexadecimal digits in lower case."
+                      description: "The SHA-256 hash of the key, as `sha256:` followed by 64 lowercase hex digits."
                       pattern: "^sha256:[0-9a-f]{64}$"
                       type: string
                     limitedTo:
-                      description: "What this key is for, of what its Consumer may call."
+                      description: "Restrictions for this key, in addition to those of the Consumer."
                       properties:
                         gateways:
-                          description: "The Gateways where it may call, named as routes are."
+                          description: "The allowed Gateways, named like `routes`. If empty, all are allowed. At most 64."
                           items:
                             maxLength: 256
                             minLength: 1
@@ -5427,7 +5427,7 @@ spec:
                           maxItems: 64
                           type: array
                         models:
-                          description: "The models that it may ask for: one of these."
+                          description: "The allowed models. If empty, all are allowed. At most 256."
                           items:
                             maxLength: 256
                             minLength: 1
@@ -5435,13 +5435,13 @@ spec:
                           maxItems: 256
                           type: array
                         requestsAtOnce:
-                          description: "Requests that run at the same time, on all nodes together."
+                          description: "The max number of concurrent requests across all nodes, from 1 to 1000000. Unlimited by default."
                           format: int64
                           maximum: 1000000
                           minimum: 1
                           type: integer
                         routes:
-                          description: "The routes by which it may be served, as `namespace/name`, or their names in the Consumer's own namespace."
+                          description: "The allowed routes, as `namespace/name` or as names in the Consumer's namespace. If empty, all are allowed. At most 256."
                           items:
                             maxLength: 256
                             minLength: 1
@@ -5450,20 +5450,20 @@ spec:
                           type: array
                       type: object
                     name:
-                      description: What budgets and the ledger call the key.
+                      description: The name of the key in budgets and in the ledger. Must be a DNS label of at most 63 characters.
                       maxLength: 63
                       minLength: 1
                       pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                       type: string
                     notAfter:
-                      description: The moment from which the key is refused.
+                      description: "The time (RFC 3339) at which the key expires. By default, it never expires."
                       format: date-time
                       type: string
                     secretRef:
-                      description: The Secret that holds the key.
+                      description: "The Secret that holds the key. Exactly one of `secretRef` and `hash` must be set."
                       properties:
                         key:
-                          description: The key in it.
+                          description: The key of the entry in the Secret.
                           maxLength: 253
                           minLength: 1
                           type: string
@@ -5480,7 +5480,7 @@ spec:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: a key has either secretRef or hash
+                  - message: "must have exactly one of secretRef, hash"
                     rule: "has(self.secretRef) != has(self.hash)"
                 maxItems: 32
                 type: array
@@ -5488,15 +5488,15 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               jwt:
-                description: The subject of the tokens that it may present.
+                description: Identifies the consumer by the issuer and subject of a JWT.
                 properties:
                   issuer:
-                    description: "The token's `iss`, as a SecurityPolicy's provider has it."
+                    description: "The token's `iss` claim. Must equal the issuer of a JWT provider in a SecurityPolicy."
                     maxLength: 253
                     minLength: 1
                     type: string
                   subject:
-                    description: "The token's `sub`."
+                    description: "The token's `sub` claim."
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -5509,14 +5509,14 @@ spec:
                   maxLength: 128
                   minLength: 1
                   type: string
-                description: What else budgets may tell it by.
+                description: Additional attributes that budgets can match or be split by. At most 32.
                 maxProperties: 32
                 type: object
               limitedTo:
-                description: "What it may call, and how often at once; everything when absent."
+                description: "Restricts the consumer's models, routes, Gateways and concurrency. `*` in a name matches any sequence of characters. Unrestricted by default."
                 properties:
                   gateways:
-                    description: "The Gateways where it may call, named as routes are."
+                    description: "The allowed Gateways, named like `routes`. If empty, all are allowed. At most 64."
                     items:
                       maxLength: 256
                       minLength: 1
@@ -5524,7 +5524,7 @@ spec:
                     maxItems: 64
                     type: array
                   models:
-                    description: "The models that it may ask for: one of these."
+                    description: "The allowed models. If empty, all are allowed. At most 256."
                     items:
                       maxLength: 256
                       minLength: 1
@@ -5532,13 +5532,13 @@ spec:
                     maxItems: 256
                     type: array
                   requestsAtOnce:
-                    description: "Requests that run at the same time, on all nodes together."
+                    description: "The max number of concurrent requests across all nodes, from 1 to 1000000. Unlimited by default."
                     format: int64
                     maximum: 1000000
                     minimum: 1
                     type: integer
                   routes:
-                    description: "The routes by which it may be served, as `namespace/name`, or their names in the Consumer's own namespace."
+                    description: "The allowed routes, as `namespace/name` or as names in the Consumer's namespace. If empty, all are allowed. At most 256."
                     items:
                       maxLength: 256
                       minLength: 1
@@ -5547,60 +5547,60 @@ spec:
                     type: array
                 type: object
               organization:
-                description: The organisation that it belongs to.
+                description: "The consumer's organization. At most 128 characters."
                 maxLength: 128
                 minLength: 1
                 type: string
               team:
-                description: The team that it belongs to.
+                description: "The consumer's team. At most 128 characters."
                 maxLength: 128
                 minLength: 1
                 type: string
               trustedForEndUsers:
-                description: "It says truly for which end user it calls, as its requests name them (`user` or `safety_identifier`, `metadata.user_id` in Anthropic's dialect): budgets by endUser count each apart. Others count as themselves."
+                description: "If true, the gateway trusts the end user named in this consumer's requests (`user`, `safety_identifier`, or Anthropic's `metadata.user_id`), and budgets per endUser count each one separately. Otherwise the consumer itself counts as the end user."
                 type: boolean
               user:
-                description: The user that it is.
+                description: The user that the consumer represents. At most 128 characters.
                 maxLength: 128
                 minLength: 1
                 type: string
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -5635,17 +5635,17 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "At most so much, of this unit, in each window, for each of those that it is divided by."
+        description: "Limits requests, tokens or cost in a time window, in total or separately per team, user, model or other dimension."
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -5653,22 +5653,22 @@ spec:
           metadata:
             type: object
           spec:
-            description: "At most so much, of this unit, in each window, for each of those that it is divided by."
+            description: "Limits requests, tokens or cost in a time window, in total or separately per team, user, model or other dimension."
             properties:
               enforcement:
-                description: "How exactly it is kept: strict, shadow, or {bounded: {perNode: amount}}."
+                description: "How the limit is enforced. `strict`, the default, reserves a request's cost before admitting it. `{bounded: {perNode: amount}}` lets each node exceed the limit by that amount. `shadow` only counts."
                 x-kubernetes-preserve-unknown-fields: true
               limit:
-                description: "How much: a whole number, with k, M or G behind it where that helps, or for cost a sum such as `250.00 USD`."
+                description: "The limit of each bucket: an integer with an optional suffix k, M or G, or for cost an amount such as `250.00 USD`."
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
-                - message: "must be a whole number that is not negative, or a text"
+                - message: must be a non-negative integer or a non-empty string
                   rule: "string(self) != '' && !string(self).startsWith('-')"
               match:
-                description: "Whom it covers: all conditions must hold. Everybody when absent."
+                description: "Selects the requests that the budget applies to. All conditions must match, and `*` in a value matches any sequence of characters. Defaults to all requests."
                 properties:
                   backends:
-                    description: "The AIServiceBackend that is asked, named as routes are: one of these."
+                    description: "The selected AIServiceBackend must match one of these, named like `routes`. At most 256."
                     items:
                       maxLength: 256
                       minLength: 1
@@ -5676,28 +5676,28 @@ spec:
                     maxItems: 256
                     type: array
                   consumer:
-                    description: "The Consumer, as `namespace/name`, or its name in the Budget's own namespace."
+                    description: "The Consumer, as `namespace/name`, or as a name in the Budget's namespace."
                     maxLength: 256
                     minLength: 1
                     type: string
                   endUser:
-                    description: "The end user whom a Consumer names that is trustedForEndUsers; other callers count as themselves, by the name of their Consumer."
+                    description: "The end user named in a request from a Consumer with trustedForEndUsers. For other Consumers, the Consumer's name is used as the end user."
                     maxLength: 256
                     minLength: 1
                     type: string
                   headers:
-                    description: "The request's headers."
+                    description: Request headers that must all match. At most 16.
                     items:
-                      description: A condition on one header.
+                      description: A header condition.
                       properties:
                         name:
-                          description: Its name.
+                          description: Name of the header.
                           maxLength: 256
                           minLength: 1
                           pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
                           type: string
                         value:
-                          description: Its value.
+                          description: "The value to match. `*` matches any sequence of characters."
                           maxLength: 256
                           minLength: 1
                           type: string
@@ -5715,11 +5715,11 @@ spec:
                       maxLength: 256
                       minLength: 1
                       type: string
-                    description: "The consumer's labels."
+                    description: Labels that the consumer must have. At most 8.
                     maxProperties: 8
                     type: object
                   models:
-                    description: "The model that the client asks for: one of these."
+                    description: The requested model must match one of these. At most 256.
                     items:
                       maxLength: 256
                       minLength: 1
@@ -5727,12 +5727,12 @@ spec:
                     maxItems: 256
                     type: array
                   organization:
-                    description: "The consumer's organisation."
+                    description: "The consumer's organization."
                     maxLength: 256
                     minLength: 1
                     type: string
                   routes:
-                    description: "The AIGatewayRoute that is taken, as `namespace/name`, or its name in the Budget's own namespace: one of these."
+                    description: "The selected AIGatewayRoute must match one of these, given as `namespace/name` or as a name in the Budget's namespace. At most 256."
                     items:
                       maxLength: 256
                       minLength: 1
@@ -5752,15 +5752,15 @@ spec:
                 type: object
               onExhausted:
                 default: Refuse
-                description: "What becomes of a request that it can't cover."
+                description: "The action for a request that exceeds the budget. Refuse, the default, refuses it. NextPriority sends it to the backends of the next priority."
                 enum:
                 - Refuse
                 - NextPriority
                 type: string
               per:
-                description: "What it is divided by: organization, team, user, consumer, endUser, apiKey, model, route, backend, header:NAME or label:NAME. One bucket for all when empty."
+                description: "The dimensions that split the budget into separate buckets: organization, team, user, consumer, endUser, apiKey, model, route, backend, header:NAME or label:NAME. If empty, all requests share one bucket. At most 8."
                 items:
-                  description: What a budget can be divided by.
+                  description: A dimension that splits a budget into buckets.
                   maxLength: 264
                   pattern: "^(organization|team|user|consumer|endUser|apiKey|model|route|backend|header:[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+|label:[!-~]+)$"
                   type: string
@@ -5770,29 +5770,29 @@ spec:
               reserved:
                 additionalProperties:
                   x-kubernetes-int-or-string: true
-                description: "How much of each bucket only one region's nodes may spend, by the name of their --region. Written as the limit is, and together no more than it. Not for rolling windows."
+                description: "The part of each bucket that only one region may spend, keyed by the nodes' --region. The amounts have the format of `limit`, and their sum must not exceed it. Not supported for rolling windows. At most 64 regions."
                 maxProperties: 64
                 type: object
               unit:
-                description: "What is counted: requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost, or {cel: expression} over the variables that an AIGatewayRoute's llmRequestCosts have."
+                description: "The unit to count: requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost, or {cel: expression}. An expression has the same variables as an AIGatewayRoute's llmRequestCosts."
                 x-kubernetes-preserve-unknown-fields: true
               window:
-                description: When it is whole again.
+                description: "When the budget resets. Exactly one of `every`, `rolling` and `lifetime` must be set."
                 properties:
                   burst:
-                    description: "The most that may be spent at once; the limit when absent."
+                    description: "The max amount that can be spent at once. Requires `rolling`. Defaults to `limit`."
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: "must be a whole number that is not negative, or a text"
+                    - message: must be a non-negative integer or a non-empty string
                       rule: "string(self) != '' && !string(self).startsWith('-')"
                   day:
-                    description: "The day on which a week begins, such as Wednesday, or a month or year: 1 to 31, which is the last day of shorter months. The first one when absent."
+                    description: "The day on which the window starts: a name such as Wednesday for a week, or 1 to 31 for a month or year. In a shorter month, the last day is used. Defaults to Monday or 1."
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: "must be a day of the month from 1 to 31, or one of the week such as Monday"
+                    - message: "must be a day of the month from 1 to 31, or a weekday name such as Monday"
                       rule: "string(self).matches('^([1-9]|[12][0-9]|3[01]|(Mon|Tues|Wednes|Thurs|Fri|Satur|Sun)day)$')"
                   every:
-                    description: "At the start of each second, minute, hour, day, week (Monday), month or year."
+                    description: "Resets the budget at the start of each second, minute, hour, day, week, month or year."
                     enum:
                     - second
                     - minute
@@ -5803,48 +5803,48 @@ spec:
                     - year
                     type: string
                   hour:
-                    description: "The hour of the day at which a day, week, month or year begins: 0 to 23; midnight when absent."
+                    description: "The hour at which a day, week, month or year starts, from 0 to 23. Defaults to 0."
                     format: int64
                     maximum: 23
                     minimum: 0
                     type: integer
                   lifetime:
-                    description: Never.
+                    description: The budget never resets. Must be true if set.
                     type: boolean
                     x-kubernetes-validations:
-                    - message: lifetime is true or absent
+                    - message: lifetime must be true if set
                       rule: self
                   month:
-                    description: "The month in which a year begins: 1 to 12; January when absent."
+                    description: "The month in which a year starts, from 1 to 12. Defaults to 1."
                     format: int64
                     maximum: 12
                     minimum: 1
                     type: integer
                   rolling:
-                    description: "Steadily: the limit becomes free over this time."
+                    description: "Refills the budget continuously, at a rate of `limit` per this duration."
                     pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                     type: string
                   timeZone:
-                    description: "The time zone whose calendar counts, as IANA names it; UTC when absent."
+                    description: "The IANA time zone of the calendar. Requires `every`. Defaults to UTC."
                     maxLength: 64
                     minLength: 1
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: "exactly one of every, rolling and lifetime"
+                - message: "must have exactly one of every, rolling, lifetime"
                   rule: "[has(self.every), has(self.rolling), has(self.lifetime)].filter(present, present).size() == 1"
-                - message: timeZone comes with every
+                - message: timeZone requires every
                   rule: "!has(self.timeZone) || has(self.every)"
-                - message: burst comes with rolling
+                - message: burst requires rolling
                   rule: "!has(self.burst) || has(self.rolling)"
                 - fieldPath: ".hour"
-                  message: "hour comes with every: day, week, month or year"
+                  message: "hour requires every: day, week, month or year"
                   rule: "!has(self.hour) || has(self.every) && self.every in ['day', 'week', 'month', 'year']"
                 - fieldPath: ".day"
-                  message: "day is one of the week with every: week, and a number with every: month or year"
+                  message: "day must be a weekday name with every: week, or a number with every: month or year"
                   rule: "!has(self.day) || has(self.every) && (string(self.day).endsWith('day') ? self.every == 'week' : self.every in ['month', 'year'])"
                 - fieldPath: ".month"
-                  message: "month comes with every: year"
+                  message: "month requires every: year"
                   rule: "!has(self.month) || has(self.every) && self.every == 'year'"
             required:
             - unit
@@ -5852,41 +5852,41 @@ spec:
             - window
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
@@ -5921,17 +5921,17 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Type of the newest condition.
+    - description: Type of the latest condition.
       jsonPath: ".status.conditions[-1:].type"
       name: Status
       type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "Prices, of which the most exact that is in force counts: by backend before by provider before either, an exact model before a pattern, a longer pattern before a shorter one, and any of these before the built-in list."
+        description: "Model prices. The most specific entry in effect applies: an entry for a backend, then one for a provider, then a general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one. Any entry beats the built-in prices."
         properties:
           apiVersion:
-            description: "Group and version of this object's form."
+            description: API group and version of this object.
             type: string
           kind:
             description: Kind of this object.
@@ -5939,28 +5939,28 @@ spec:
           metadata:
             type: object
           spec:
-            description: "Prices, of which the most exact that is in force counts: by backend before by provider before either, an exact model before a pattern, a longer pattern before a shorter one, and any of these before the built-in list."
+            description: "Model prices. The most specific entry in effect applies: an entry for a backend, then one for a provider, then a general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one. Any entry beats the built-in prices."
             properties:
               builtIn:
                 default: Keep
-                description: Whether the built-in prices go on for models that no PriceList names. One list that says Drop counts.
+                description: Whether the built-in prices apply to models that no PriceList covers. Drop in any PriceList disables them everywhere. Defaults to Keep.
                 enum:
                 - Keep
                 - Drop
                 type: string
               currency:
                 default: USD
-                description: The currency of all prices.
+                description: "The currency of all prices. Only USD, the default, is supported."
                 enum:
                 - USD
                 type: string
               prices:
-                description: The prices.
+                description: "The price entries, from 1 to 1024. Each price is a decimal string, such as `\"1.25\"`."
                 items:
-                  description: Prices of some models.
+                  description: The prices of one or more models.
                   properties:
                     backends:
-                      description: "The AIServiceBackends, as `namespace/name`, or by name in the list's own namespace; all when absent."
+                      description: "The AIServiceBackends, as `namespace/name` or as names in the PriceList's namespace. Mutually exclusive with `provider`. Defaults to all backends. From 1 to 64."
                       items:
                         maxLength: 256
                         minLength: 1
@@ -5969,7 +5969,7 @@ spec:
                       minItems: 1
                       type: array
                     models:
-                      description: "The models, as the upstream is asked for them; `*` stands for any run of characters."
+                      description: "The model names, as sent to the upstream. `*` matches any sequence of characters. From 1 to 64."
                       items:
                         maxLength: 256
                         minLength: 1
@@ -5978,84 +5978,84 @@ spec:
                       minItems: 1
                       type: array
                     notAfter:
-                      description: "The last day on which it holds (UTC)."
+                      description: "The last day on which the prices apply (YYYY-MM-DD, UTC)."
                       pattern: "^[0-9]{4}-[0-9]{2}-[0-9]{2}$"
                       type: string
                     notBefore:
-                      description: "The first day on which it holds (UTC)."
+                      description: "The first day on which the prices apply (YYYY-MM-DD, UTC)."
                       pattern: "^[0-9]{4}-[0-9]{2}-[0-9]{2}$"
                       type: string
                     perMillionTokens:
-                      description: "What a million tokens cost; nothing when absent, as for tools."
+                      description: "Prices per million tokens. If not set, tokens are free, as for MCP tools."
                       properties:
                         audioInput:
-                          description: "Sound in the input; as other input when absent."
+                          description: "The price of audio input tokens. Defaults to `input`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         audioOutput:
-                          description: "Sound that the model makes; as other output when absent."
+                          description: "The price of audio output tokens. Defaults to `output`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         cacheCreationInput:
-                          description: "Input that was written to the provider's cache; as other input when absent."
+                          description: "The price of input tokens written to the provider's cache. Defaults to `input`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         cachedAudioInput:
-                          description: "Such sound that was read from the provider's cache; as audioInput when absent."
+                          description: "The price of audio input tokens read from the provider's cache. Defaults to `audioInput`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         cachedImageInput:
-                          description: "Such images that were read from the provider's cache; as imageInput when absent."
+                          description: "The price of image input tokens read from the provider's cache. Defaults to `imageInput`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         cachedInput:
-                          description: "Input that was read from the provider's cache; as other input when absent."
+                          description: "The price of input tokens read from the provider's cache. Defaults to `input`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         hourCacheInput:
-                          description: "Such input that the provider keeps for an hour rather than some minutes; as cacheCreationInput when absent."
+                          description: "The price of input tokens that are cached for an hour instead of a few minutes. Defaults to `cacheCreationInput`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         imageInput:
-                          description: "Images in the input; as other input when absent."
+                          description: "The price of image input tokens. Defaults to `input`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         imageOutput:
-                          description: "Images that the model makes; as other output when absent."
+                          description: "The price of image output tokens. Defaults to `output`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         input:
-                          description: Input.
+                          description: The price of input tokens.
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         output:
-                          description: "Output; nothing when absent, as for embeddings."
+                          description: "The price of output tokens. Defaults to 0, as for embeddings."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         reasoning:
-                          description: "Output that was reasoning; as other output when absent."
+                          description: "The price of reasoning tokens. Defaults to `output`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -6064,29 +6064,29 @@ spec:
                       - input
                       type: object
                     perRequest:
-                      description: "What each request costs beside its tokens, or each call of a tool."
+                      description: "The price per request or MCP tool call, in addition to token prices."
                       maxLength: 32
                       minLength: 1
                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                       type: string
                     perThousandCalls:
-                      description: "What a thousand calls cost of tools that the provider runs itself, beside their tokens."
+                      description: "Prices per thousand calls of provider-hosted tools, in addition to token prices. A tool without a price costs only its tokens."
                       properties:
                         fileSearch:
-                          description: "OpenAI's searches in files that it keeps."
+                          description: "The price of OpenAI's file searches."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         webSearch:
-                          description: "Searches in the web: Anthropic's, OpenAI's, and Google's grounding. Gemini up to 2.5 counts one for each request that searched."
+                          description: "The price of web searches (Anthropic, OpenAI) and of Google's grounding. Gemini 2.5 and earlier count one call for each request that searched."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                       type: object
                     provider:
-                      description: "The wire format of the backends; all when absent."
+                      description: Restricts the entry to backends with this API schema. Defaults to all schemas.
                       enum:
                       - OpenAI
                       - Cohere
@@ -6100,93 +6100,93 @@ spec:
                       - TypeSafe
                       type: string
                     serviceTiers:
-                      description: Other prices for answers that the provider bills by other terms. Terms that are not here change nothing.
+                      description: Prices for responses that the provider bills under another service tier. Unlisted tiers use the standard prices. At most 16.
                       items:
-                        description: "What a provider's tier of service costs."
+                        description: "The prices of a provider's service tier."
                         properties:
                           factor:
-                            description: "So many times what a million tokens cost without it, such as 0.5."
+                            description: "A multiplier for the standard token prices, such as 0.5. Exactly one of `factor` and `perMillionTokens` must be set."
                             maxLength: 32
                             minLength: 1
                             pattern: "^[0-9]+(\\.[0-9]+)?$"
                             type: string
                           name:
-                            description: "As the provider's answers name it: priority, flex, fast or batch; us for Anthropic's inference in the US alone."
+                            description: "The tier's name in the provider's responses: priority, flex, fast or batch, or us for Anthropic's US-only inference."
                             maxLength: 15
                             minLength: 1
                             pattern: "^[a-z0-9_-]+$"
                             type: string
                           perMillionTokens:
-                            description: What a million tokens cost then.
+                            description: Prices per million tokens in this service tier.
                             properties:
                               audioInput:
-                                description: "Sound in the input; as other input when absent."
+                                description: "The price of audio input tokens. Defaults to `input`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               audioOutput:
-                                description: "Sound that the model makes; as other output when absent."
+                                description: "The price of audio output tokens. Defaults to `output`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               cacheCreationInput:
-                                description: "Input that was written to the provider's cache; as other input when absent."
+                                description: "The price of input tokens written to the provider's cache. Defaults to `input`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               cachedAudioInput:
-                                description: "Such sound that was read from the provider's cache; as audioInput when absent."
+                                description: "The price of audio input tokens read from the provider's cache. Defaults to `audioInput`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               cachedImageInput:
-                                description: "Such images that were read from the provider's cache; as imageInput when absent."
+                                description: "The price of image input tokens read from the provider's cache. Defaults to `imageInput`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               cachedInput:
-                                description: "Input that was read from the provider's cache; as other input when absent."
+                                description: "The price of input tokens read from the provider's cache. Defaults to `input`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               hourCacheInput:
-                                description: "Such input that the provider keeps for an hour rather than some minutes; as cacheCreationInput when absent."
+                                description: "The price of input tokens that are cached for an hour instead of a few minutes. Defaults to `cacheCreationInput`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               imageInput:
-                                description: "Images in the input; as other input when absent."
+                                description: "The price of image input tokens. Defaults to `input`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               imageOutput:
-                                description: "Images that the model makes; as other output when absent."
+                                description: "The price of image output tokens. Defaults to `output`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               input:
-                                description: Input.
+                                description: The price of input tokens.
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               output:
-                                description: "Output; nothing when absent, as for embeddings."
+                                description: "The price of output tokens. Defaults to 0, as for embeddings."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               reasoning:
-                                description: "Output that was reasoning; as other output when absent."
+                                description: "The price of reasoning tokens. Defaults to `output`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -6195,87 +6195,87 @@ spec:
                             - input
                             type: object
                           tiers:
-                            description: "Other prices for all tokens of requests with long inputs, by rising length."
+                            description: "Prices for requests with long inputs, in ascending order of length. Requires `perMillionTokens`. At most 16."
                             items:
                               description: Prices for requests with long inputs.
                               properties:
                                 overInputTokens:
-                                  description: For requests of more input tokens than this.
+                                  description: The tier applies to requests with more input tokens than this.
                                   format: int64
                                   maximum: 4294967295
                                   minimum: 1
                                   type: integer
                                 perMillionTokens:
-                                  description: What a million tokens cost then.
+                                  description: Prices per million tokens in this tier.
                                   properties:
                                     audioInput:
-                                      description: "Sound in the input; as other input when absent."
+                                      description: "The price of audio input tokens. Defaults to `input`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     audioOutput:
-                                      description: "Sound that the model makes; as other output when absent."
+                                      description: "The price of audio output tokens. Defaults to `output`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     cacheCreationInput:
-                                      description: "Input that was written to the provider's cache; as other input when absent."
+                                      description: "The price of input tokens written to the provider's cache. Defaults to `input`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     cachedAudioInput:
-                                      description: "Such sound that was read from the provider's cache; as audioInput when absent."
+                                      description: "The price of audio input tokens read from the provider's cache. Defaults to `audioInput`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     cachedImageInput:
-                                      description: "Such images that were read from the provider's cache; as imageInput when absent."
+                                      description: "The price of image input tokens read from the provider's cache. Defaults to `imageInput`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     cachedInput:
-                                      description: "Input that was read from the provider's cache; as other input when absent."
+                                      description: "The price of input tokens read from the provider's cache. Defaults to `input`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     hourCacheInput:
-                                      description: "Such input that the provider keeps for an hour rather than some minutes; as cacheCreationInput when absent."
+                                      description: "The price of input tokens that are cached for an hour instead of a few minutes. Defaults to `cacheCreationInput`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     imageInput:
-                                      description: "Images in the input; as other input when absent."
+                                      description: "The price of image input tokens. Defaults to `input`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     imageOutput:
-                                      description: "Images that the model makes; as other output when absent."
+                                      description: "The price of image output tokens. Defaults to `output`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     input:
-                                      description: Input.
+                                      description: The price of input tokens.
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     output:
-                                      description: "Output; nothing when absent, as for embeddings."
+                                      description: "The price of output tokens. Defaults to 0, as for embeddings."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     reasoning:
-                                      description: "Output that was reasoning; as other output when absent."
+                                      description: "The price of reasoning tokens. Defaults to `output`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -6293,9 +6293,9 @@ spec:
                         - name
                         type: object
                         x-kubernetes-validations:
-                        - message: a tier has either factor or perMillionTokens
+                        - message: "must have exactly one of factor, perMillionTokens"
                           rule: "has(self.factor) != has(self.perMillionTokens)"
-                        - message: tiers come with perMillionTokens
+                        - message: tiers requires perMillionTokens
                           rule: "!has(self.tiers) || has(self.perMillionTokens)"
                       maxItems: 16
                       type: array
@@ -6303,87 +6303,87 @@ spec:
                       - name
                       x-kubernetes-list-type: map
                     tiers:
-                      description: "Other prices for all tokens of requests with long inputs, by rising length."
+                      description: "Prices for requests with long inputs, in ascending order of length. A tier applies to all tokens of the request. At most 16."
                       items:
                         description: Prices for requests with long inputs.
                         properties:
                           overInputTokens:
-                            description: For requests of more input tokens than this.
+                            description: The tier applies to requests with more input tokens than this.
                             format: int64
                             maximum: 4294967295
                             minimum: 1
                             type: integer
                           perMillionTokens:
-                            description: What a million tokens cost then.
+                            description: Prices per million tokens in this tier.
                             properties:
                               audioInput:
-                                description: "Sound in the input; as other input when absent."
+                                description: "The price of audio input tokens. Defaults to `input`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               audioOutput:
-                                description: "Sound that the model makes; as other output when absent."
+                                description: "The price of audio output tokens. Defaults to `output`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               cacheCreationInput:
-                                description: "Input that was written to the provider's cache; as other input when absent."
+                                description: "The price of input tokens written to the provider's cache. Defaults to `input`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               cachedAudioInput:
-                                description: "Such sound that was read from the provider's cache; as audioInput when absent."
+                                description: "The price of audio input tokens read from the provider's cache. Defaults to `audioInput`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               cachedImageInput:
-                                description: "Such images that were read from the provider's cache; as imageInput when absent."
+                                description: "The price of image input tokens read from the provider's cache. Defaults to `imageInput`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               cachedInput:
-                                description: "Input that was read from the provider's cache; as other input when absent."
+                                description: "The price of input tokens read from the provider's cache. Defaults to `input`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               hourCacheInput:
-                                description: "Such input that the provider keeps for an hour rather than some minutes; as cacheCreationInput when absent."
+                                description: "The price of input tokens that are cached for an hour instead of a few minutes. Defaults to `cacheCreationInput`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               imageInput:
-                                description: "Images in the input; as other input when absent."
+                                description: "The price of image input tokens. Defaults to `input`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               imageOutput:
-                                description: "Images that the model makes; as other output when absent."
+                                description: "The price of image output tokens. Defaults to `output`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               input:
-                                description: Input.
+                                description: The price of input tokens.
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               output:
-                                description: "Output; nothing when absent, as for embeddings."
+                                description: "The price of output tokens. Defaults to 0, as for embeddings."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               reasoning:
-                                description: "Output that was reasoning; as other output when absent."
+                                description: "The price of reasoning tokens. Defaults to `output`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -6401,9 +6401,9 @@ spec:
                   - models
                   type: object
                   x-kubernetes-validations:
-                  - message: prices are by backends or by provider
+                  - message: backends and provider are mutually exclusive
                     rule: "!(has(self.backends) && has(self.provider))"
-                  - message: perMillionTokens or perRequest is needed
+                  - message: perMillionTokens or perRequest is required
                     rule: "has(self.perMillionTokens) || has(self.perRequest)"
                 maxItems: 1024
                 minItems: 1
@@ -6412,41 +6412,41 @@ spec:
             - prices
             type: object
           status:
-            description: Written by the gateway.
+            description: "The status of the resource, set by the gateway."
             properties:
               conditions:
-                description: "What became of the resource; the newest last."
+                description: "The conditions of the resource, with the latest one last."
                 items:
-                  description: One statement about the resource.
+                  description: "One aspect of the resource's current state."
                   properties:
                     lastTransitionTime:
                       description: When the status last changed.
                       format: date-time
                       type: string
                     message:
-                      description: The reason for people.
+                      description: A human-readable explanation.
                       maxLength: 32768
                       type: string
                     observedGeneration:
-                      description: Generation that the statement is about.
+                      description: The generation that the condition is based on.
                       format: int64
                       minimum: 0
                       type: integer
                     reason:
-                      description: The reason for programs.
+                      description: A machine-readable reason.
                       maxLength: 1024
                       minLength: 1
                       pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
                       type: string
                     status:
-                      description: Whether the statement holds.
+                      description: Status of the condition.
                       enum:
                       - "True"
                       - "False"
                       - Unknown
                       type: string
                     type:
-                      description: "What is stated: Accepted or NotAccepted."
+                      description: "Type of the condition: Accepted or NotAccepted."
                       maxLength: 316
                       pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
                       type: string
