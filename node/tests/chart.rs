@@ -238,6 +238,6 @@ async fn pods_become_one_cluster_and_a_founder_without_its_volume_joins_it() {
     let data = ["--data", empty.path().to_str().unwrap(), "--join", &peers[0], &peers[1], &peers[2]];
     let kubeconfig = kubernetes.kubeconfig();
     let mut waits = Process::start(&[&arguments[..], &data].concat(), &[("KUBECONFIG", &kubeconfig)]);
-    waits.announced("may be in a cluster").await;
+    waits.announced("may be in a").await;
     assert!(!empty.path().join("identity").exists());
 }

@@ -212,6 +212,22 @@ async fn a_request_budget_counts_each_request_once() {
 }
 
 #[tokio::test]
+async fn a_request_without_tokens_is_charged_while_its_stream_is_open() {
+    let budget = "---\nkind: Budget\nmetadata: {name: one}\nspec: {unit: requests, limit: 1, window: {lifetime: true}}\n";
+    for kind in [Kind::Http, Kind::Mcp] {
+        let setup = Setup::start(&(ALICE.to_owned() + budget)).await;
+        let _running = setup.gateway.client.open(&kind.request_as("alice")).await;
+        until("the open request in the ledger", async || {
+            (setup.gateway.admin_json("/v1/ledger").await["rows"][0]["requests"] == 1).then_some(())
+        })
+        .await;
+        setup.gateway.send(&kind.request_as("alice")).await;
+        let refused = until("a log line", async || setup.gateway.log().pop()).await;
+        assert_eq!(refused["end"], "budget_exhausted", "{kind:?}");
+    }
+}
+
+#[tokio::test]
 async fn more_streams_run_than_one_http2_connection_allows() {
     for kind in KINDS {
         let setup = Setup::start("").await;

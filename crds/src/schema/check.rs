@@ -111,8 +111,7 @@ impl Checker<'_> {
                 (None, None) => {
                     let known: Vec<&str> = shape.fields.keys().map(String::as_str).collect();
                     let expected = format!("a known field name ({})", known.join(", "));
-                    let summary = summarize(value);
-                    self.at_key(name, |checker| checker.report(summary, expected));
+                    self.at_key(name, |checker| checker.report(name.clone(), expected));
                 }
             }
         }

@@ -5,7 +5,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use tollgate_ratelimit::RowKey;
-use tollgate_ratelimit::journal::{FundingSource, Intent, Part as Noted, Record, Spent as Notes};
+use tollgate_ratelimit::journal::{
+    FundingSource, Intent, Part as JournalPart, Record, Spent as JournalSpent,
+};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::{
     Allotment, Enqueued, Part, Refused, ReservedPart, Wallet, WalletReservation,
@@ -111,7 +113,7 @@ impl World {
         };
         let intent =
             Intent { key: key.clone().into(), usage: usage(bound), cost_nano_usd: bound * PRICE, prices: 1 };
-        let journal_parts: Vec<Noted> =
+        let journal_parts: Vec<JournalPart> =
             reservation.reserved_parts().map(|one| journal_part(&one, &parts)).collect();
         let record = Record::Reserved {
             hold: reservation.id(),
@@ -219,11 +221,11 @@ fn amounts(parts: &[(Arc<Allotment>, Unit)], tokens: u64) -> Vec<(&Arc<Allotment
     parts.iter().map(|(allotment, unit)| (allotment, amount(unit, tokens))).collect()
 }
 
-fn journal_part(reserved: &ReservedPart, parts: &[(Arc<Allotment>, Unit)]) -> Noted {
+fn journal_part(reserved: &ReservedPart, parts: &[(Arc<Allotment>, Unit)]) -> JournalPart {
     let bucket = || FundingSource::Bucket(parts[reserved.part].0.name().clone());
-    Noted {
+    JournalPart {
         source: reserved.lease.map_or_else(bucket, FundingSource::Lease),
-        spent: Notes { leased: reserved.leased, overrun: reserved.allowance },
+        spent: JournalSpent { leased: reserved.leased, overrun: reserved.allowance },
     }
 }
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::budget::BucketName;
-use tollgate_ratelimit::journal::{FundingSource, Part as Noted, Record, Spent as Notes};
+use tollgate_ratelimit::journal::{FundingSource, Part as JournalPart, Record, Spent as JournalSpent};
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{PaidPart, PendingSettlement, ReservedPart};
 
@@ -94,10 +94,10 @@ impl World {
         let host = &mut self.nodes[node];
         let Some(ending) = host.settling.get_mut(&number) else { return };
         // Look up the lease now, because the first lease may have arrived since the amount was spent.
-        let parts = ending.spending.parts().map(|PaidPart { part, lease, paid }| Noted {
+        let parts = ending.spending.parts().map(|PaidPart { part, lease, paid }| JournalPart {
             source: lease
                 .map_or_else(|| FundingSource::Bucket(ending.buckets[part].clone()), FundingSource::Lease),
-            spent: Notes { leased: paid.leased, overrun: paid.overrun },
+            spent: JournalSpent { leased: paid.leased, overrun: paid.overrun },
         });
         let record = Record::Settled {
             hold: ending.spending.id(),

@@ -286,7 +286,13 @@ fn find(active: &ActiveConfig, segments: &[String]) -> Result<(ResourceKey, Arc<
         |key: &ResourceKey| is_kind(kind, &key.kind) && key.namespace == namespace && key.name == *name;
     let found = active.view.resources.iter().find(|(key, _)| is_match(key));
     let found = found.map(|(key, stored)| (key.clone(), Arc::clone(stored)));
-    found.ok_or_else(|| ApiError::not_found(format!("there is no {kind} {namespace}/{name}")))
+    found.ok_or_else(|| {
+        ApiError::not_found(if namespace.is_empty() {
+            format!("there is no {kind} {name} without a namespace; use {kind}/NAMESPACE/{name}")
+        } else {
+            format!("there is no {kind} {namespace}/{name}")
+        })
+    })
 }
 
 /// Matches a kind case-insensitively, in singular or plural: `budgets` matches `Budget`.

@@ -114,6 +114,7 @@ async fn unmatched(State(admin): State<Arc<Admin>>, request: Request) -> Respons
     let is_lookup = matches!(*method, Method::GET | Method::HEAD)
         || (method == Method::DELETE && path.starts_with(resources::PATH));
     let status = if is_lookup { StatusCode::NOT_FOUND } else { StatusCode::METHOD_NOT_ALLOWED };
-    let error = ApiError::new(status, format!("there is no operation {method} {path}; GET / lists them"));
+    let error =
+        ApiError::new(status, format!("unknown operation {method} {path}; GET / lists all operations"));
     authenticate(admin.token.as_deref(), &request).err().unwrap_or(error).into_response()
 }

@@ -7,7 +7,7 @@
 //!
 //! Model calls, HTTPRoute requests and MCP messages are the three kinds of request ([`accept::Kind`]). They share
 //! authentication, routing, admission, the upstream call and settlement. Only model calls are translated and metered.
-//! The response body owns the reservation and every permit until its last byte.
+//! The response body owns every permit, and the reservation if it is still open, until its last byte.
 
 pub(crate) mod accept;
 mod admit;

@@ -8,7 +8,9 @@ use std::task::{Context, Poll};
 
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
-use tollgate_ratelimit::journal::{FundingSource, Intent, Part as Noted, Record, Spent as Notes};
+use tollgate_ratelimit::journal::{
+    FundingSource, Intent, Part as JournalPart, Record, Spent as JournalSpent,
+};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{
@@ -57,7 +59,7 @@ impl Reservation {
     ) -> Result<Self, Refused> {
         let appended = {
             let mut file = shared.journal.lock();
-            let parts: Vec<Noted> =
+            let parts: Vec<JournalPart> =
                 hold.reserved_parts().map(|part| to_journal_part(&part, allotments)).collect();
             let (parts, intent) = (Cow::Owned(parts), Cow::Borrowed(intent));
             shared.journal.append(&mut file, Record::Reserved { hold: hold.id(), parts, intent })
@@ -146,7 +148,7 @@ impl Reservation {
         let Some(hold) = &self.hold else { return Ok(()) };
         let journal = &self.shared.journal;
         let mut file = journal.lock();
-        let parts: Vec<Noted> = difference(before, hold.reserved_parts())
+        let parts: Vec<JournalPart> = difference(before, hold.reserved_parts())
             .map(|part| to_journal_part(&part, &self.allotments))
             .collect();
         let record = Record::Extended { hold: hold.id(), parts: Cow::Owned(parts), usage, cost_nano_usd };
@@ -197,11 +199,11 @@ impl Shared {
     pub(super) fn settle(&self, ended: Unsettled) {
         let appended = {
             let mut file = self.journal.lock();
-            let parts = ended.spending.parts().map(|part| Noted {
+            let parts = ended.spending.parts().map(|part| JournalPart {
                 source: funding_source(part.lease, part.part, &ended.allotments),
-                spent: Notes { leased: part.paid.leased, overrun: part.paid.overrun },
+                spent: JournalSpent { leased: part.paid.leased, overrun: part.paid.overrun },
             });
-            let parts: SmallVec<[Noted; INLINE_BUDGETS]> = parts.collect();
+            let parts: SmallVec<[JournalPart; INLINE_BUDGETS]> = parts.collect();
             let record = Record::Settled {
                 hold: ended.spending.id(),
                 parts: Cow::Borrowed(&parts),
@@ -220,10 +222,10 @@ impl Shared {
     }
 }
 
-fn to_journal_part(held: &ReservedPart, allotments: &[Arc<Allotment>]) -> Noted {
-    Noted {
+fn to_journal_part(held: &ReservedPart, allotments: &[Arc<Allotment>]) -> JournalPart {
+    JournalPart {
         source: funding_source(held.lease, held.part, allotments),
-        spent: Notes { leased: held.leased, overrun: held.allowance },
+        spent: JournalSpent { leased: held.leased, overrun: held.allowance },
     }
 }
 

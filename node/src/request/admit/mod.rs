@@ -218,6 +218,12 @@ impl Admission {
         };
     }
 
+    /// Whether the reservation counts toward a concurrency limit, and so must last until the response ends.
+    pub(crate) fn limits_concurrency(&self) -> bool {
+        let mut shares = self.active.iter().flat_map(|active| active.account.shares.iter());
+        shares.any(|share| share.budget.reservation_mode == ReservationMode::Concurrency)
+    }
+
     /// Whether the upstream received the current attempt.
     pub(crate) const fn was_received(&self) -> bool {
         matches!(self.attempt, AttemptState::Started { .. })

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use jiff::Timestamp;
 use tollgate_api::endpoint::Dialect;
-use tollgate_crds::CompiledBudget;
+use tollgate_crds::{CompiledBudget, ReservationMode};
 use tollgate_ratelimit::budget::Budget;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::unit::{Amount, Unit};
@@ -59,6 +59,7 @@ pub(crate) struct BudgetState {
     budget: String,
     unit: Unit,
     limit: Amount,
+    is_concurrency_limit: bool,
     /// The max amount that the request may use.
     requested: Amount,
     remaining: Remaining,
@@ -67,7 +68,15 @@ pub(crate) struct BudgetState {
 impl BudgetState {
     pub(crate) fn new(budget: &CompiledBudget, requested: Amount, remaining: Remaining) -> Self {
         let Budget { unit, limit, .. } = &budget.budget;
-        Self { budget: budget.resource.clone(), unit: unit.clone(), limit: *limit, requested, remaining }
+        let is_concurrency_limit = budget.reservation_mode == ReservationMode::Concurrency;
+        Self {
+            budget: budget.resource.clone(),
+            unit: unit.clone(),
+            limit: *limit,
+            is_concurrency_limit,
+            requested,
+            remaining,
+        }
     }
 
     /// The budget's kind and name, such as `Budget default/acme`.
@@ -155,6 +164,9 @@ fn header_names(unit: &Unit, dialect: Dialect) -> Option<&'static HeaderNames> {
 
 impl fmt::Display for BudgetState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_concurrency_limit {
+            return write!(f, "the concurrency limit of {} (requestsAtOnce: {})", self.budget, self.limit);
+        }
         write!(f, "{} (limit: {})", self.budget, format_amount(self.limit, &self.unit))
     }
 }
@@ -209,6 +221,7 @@ mod tests {
     fn state(unit: Unit, until: Option<u64>) -> BudgetState {
         let left = Remaining { amount: 33, until_ms: until };
         BudgetState {
+            is_concurrency_limit: false,
             budget: "Budget default/b".to_owned(),
             unit,
             limit: 600,

@@ -88,6 +88,10 @@ pub(crate) fn unmetered(
         }
     })?;
     context.status = response.status();
+    // The cost is final now. Charging it at once lets an exhausted budget refuse others without waiting for this stream.
+    if !admission.limits_concurrency() {
+        context.cost_nano_usd = admission.settle(MeteredUsage::no_tokens(), &ResponseStats::default());
+    }
     let mut settlement = SettlementGuard { admission: Some(admission), context: context.take() };
     Ok(response.map(|body| match body {
         Unmetered::Complete(body) => {
@@ -114,8 +118,8 @@ impl SettlementGuard {
     /// Settles a request that has no tokens. Later calls do nothing.
     pub(crate) fn finish_unmetered(&mut self) {
         if let Some(mut admission) = self.admission.take() {
-            self.context.cost_nano_usd =
-                admission.settle(MeteredUsage::no_tokens(), &ResponseStats::default());
+            let cost = admission.settle(MeteredUsage::no_tokens(), &ResponseStats::default());
+            self.context.cost_nano_usd = cost.or(self.context.cost_nano_usd);
         }
     }
 

@@ -136,7 +136,10 @@ pub(crate) fn prepare(
     }
     let to_refusal = |reason| match reason {
         NoCredential::NotSent(header) => Refusal::MissingCredential { header },
-        NoCredential::InvalidKey => Refusal::NoBackend { route: backend.name.to_string() },
+        NoCredential::InvalidKey => Refusal::Unreachable {
+            backend: backend.name.to_string(),
+            reason: "its API key is not a valid header value",
+        },
     };
     credentials::inject(backend, &accepted.headers, &mut headers).map_err(to_refusal)?;
     let client_aws_keys = credentials::client_aws_keys(backend, &accepted.headers).map_err(to_refusal)?;

@@ -29,8 +29,8 @@ use tonic_prost::ProstCodec;
 
 use dial::PickerConnector;
 use messages::{
-    FULL_DUPLEX_STREAMED, HeaderValue as Sent, HttpBody, HttpHeaders, Kind, ListValue, Metadata, PROCESS,
-    ProcessingRequest, ProcessingResponse, ProtocolConfiguration, Request, Struct, Value,
+    FULL_DUPLEX_STREAMED, HeaderValue as ProtoHeader, HttpBody, HttpHeaders, Kind, ListValue, Metadata,
+    PROCESS, ProcessingRequest, ProcessingResponse, ProtocolConfiguration, Request, Struct, Value,
 };
 use response::PickerResponse;
 
@@ -198,7 +198,7 @@ fn metadata((namespace, name): (&str, &str), value: Value) -> Metadata {
 }
 
 fn headers(pseudo: &[(&str, &str)], headers: &HeaderMap) -> HttpHeaders {
-    let sent = |key: &str, value: &[u8]| Sent {
+    let sent = |key: &str, value: &[u8]| ProtoHeader {
         key: key.to_owned(),
         value: String::new(),
         raw_value: value.to_vec(),

@@ -136,12 +136,18 @@ impl PickerResponse {
 
 #[cfg(test)]
 mod tests {
-    use super::super::messages::{HeaderValue as Sent, HeaderValueOption, HttpStatus, Kind, Struct, Value};
+    use super::super::messages::{
+        HeaderValue as ProtoHeader, HeaderValueOption, HttpStatus, Kind, Struct, Value,
+    };
     use super::*;
 
     fn headers(set: &[(&str, &str)], metadata: Option<&str>) -> ProcessingResponse {
         let option = |(key, value): &(&str, &str)| HeaderValueOption {
-            header: Some(Sent { key: (*key).into(), raw_value: value.as_bytes().into(), ..Sent::default() }),
+            header: Some(ProtoHeader {
+                key: (*key).into(),
+                raw_value: value.as_bytes().into(),
+                ..ProtoHeader::default()
+            }),
         };
         let header_mutation = Some(HeaderMutation {
             set_headers: set.iter().map(option).collect(),
