@@ -345,7 +345,7 @@ async fn what_must_not_be_seen_does_not_stop_the_rest() {
     wait_for_status(&gateway.client, "open", 200).await;
     let reported =
         kubernetes.condition(("backendsecuritypolicy", "provider"), ("NotAccepted", "False")).await;
-    assert!(reported["message"].as_str().unwrap().contains("a Secret that exists"), "{reported}");
+    assert!(reported["message"].as_str().unwrap().contains("an existing Secret"), "{reported}");
     kubernetes.kubectl(&["delete", "aigatewayroute", "open"], "");
     wait_for_status(&gateway.client, "open", 404).await;
 }

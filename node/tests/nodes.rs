@@ -232,7 +232,7 @@ async fn a_node_that_is_promoted_votes() {
     })
     .await;
     let (code, output) = tollgate(any, &["node", "promote", &stopped.to_string()]).await;
-    assert!(code != 0 && output.contains("not there"), "{output}");
+    assert!(code != 0 && output.contains("is unreachable or leaving"), "{output}");
 
     let (code, output) = tollgate(any, &["top", "--once"]).await;
     assert!(code == 0 && output.contains("anonymous") && output.contains("default/all"), "{output}");

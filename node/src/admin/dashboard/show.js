@@ -91,7 +91,7 @@ const incidents = async () => {
   fill("incidents", ["last seen", "type", "reason", "consumer", "model", "message"], [...grouped.values()].slice(0, MAX_ROWS).map(one => [
     [when(one.time_ms), "faint"], `${count(one.count)}${found.more ? "+" : ""} ${one.kind.replace("_", " ")}`, one.reason,
     one.consumer && link(one.consumer, { consumer: one.consumer }), [one.model, one.model.length > 40 ? "text" : ""], [one.message, "text"]]), "none");
-  at("silent").textContent = found.unresponseed.map(node => `node ${node.name} returned incomplete results: ${node.why}`).join("; ");
+  at("silent").textContent = found.unanswered.map(node => `node ${node.name} returned incomplete results: ${node.why}`).join("; ");
 };
 
 const nodes = async () => {
