@@ -153,8 +153,9 @@ fn every_link_resolves() {
             }
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { path.clone() } else { path.parent().unwrap().join(file) };
-            let text = std::fs::read_to_string(&target);
-            let text = text.unwrap_or_else(|error| panic!("{}: {link}: {error}", path.display()));
+            let bytes = std::fs::read(&target);
+            let bytes = bytes.unwrap_or_else(|error| panic!("{}: {link}: {error}", path.display()));
+            let text = String::from_utf8_lossy(&bytes); // The target may be an image.
             let mut headings = text.lines().filter_map(|line| line.strip_prefix('#')).map(|line| {
                 let plain = line.trim_start_matches('#').trim().to_lowercase();
                 plain.replace(' ', "-").replace([',', '\'', '"', '.'], "")

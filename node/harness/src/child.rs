@@ -104,7 +104,7 @@ pub fn gateway(file: &Path) -> Server {
     let mut command = Command::new(crate::binary());
     command
         .args(["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"])
-        .args(["--access-log", "off", "-f"])
+        .args(["--cluster", "127.0.0.1:0", "--access-log", "off", "-f"])
         .arg(file);
     Server::start(&mut command, &["clients on ", "admin on "])
 }

@@ -53,9 +53,13 @@ impl Process {
                 command.env_remove(&name);
             }
         }
+        command.args(arguments);
+        // A node takes the default cluster port if it is free, and the tests of the manual need that port.
+        if arguments.first() == Some(&"run") && !arguments.contains(&"--cluster") {
+            command.args(["--cluster", "127.0.0.1:0"]);
+        }
         let data = tempfile::tempdir().unwrap();
         let mut child = command
-            .args(arguments)
             .env("TOLLGATE_DATA", data.path())
             .envs(variables.iter().copied())
             .env("NO_COLOR", "1") // Escape sequences would break matching on the output.

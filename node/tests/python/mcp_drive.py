@@ -114,7 +114,7 @@ def gateway(program, manifest, server):
     with tempfile.TemporaryDirectory() as folder:
         file, log = pathlib.Path(folder, "manifest.yaml"), pathlib.Path(folder, "output")
         file.write_text(text)
-        flags = "--listen 127.0.0.1:0 --admin 127.0.0.1:0 --access-log off"
+        flags = "--listen 127.0.0.1:0 --admin 127.0.0.1:0 --cluster 127.0.0.1:0 --access-log off"
         variables = {**os.environ, "TOLLGATE_DATA": f"{folder}/data", "NO_COLOR": "1"}
         with log.open("w") as output:
             process = subprocess.Popen(
