@@ -157,7 +157,7 @@ async fn startup_errors_name_their_cause() {
         (&["--admin", "127.0.0.1:0"],           &[("OPENAI_API_KEY", "k"), ("OPENAI_BASE_URL", "ftp://x")], 1, &["OPENAI_BASE_URL", "ftp://x"]),
         (&["--admim", "127.0.0.1:0"],           &[],                          2, &["--admim", "--admin"]),
         (&["--max-running", "0"],               &[],                          2, &["--max-running"]),
-        (&["--access-log", "/nowhere/at/all"],  &[],                          1, &["--access-log /nowhere/at/all"]),
+        (&["--admin", "127.0.0.1:0", "--access-log", "/nowhere/at/all"], &[], 1, &["--access-log /nowhere/at/all"]),
     ];
     for (arguments, variables, code, words) in cases {
         let arguments: Vec<&str> = run.iter().chain(arguments).copied().collect();

@@ -262,7 +262,8 @@ async fn a_node_that_stays_a_learner_never_votes() {
         !cluster.voter_ids().await.contains(&learner),
         "the learner does not vote although it joined earlier"
     );
-    let (code, output) = Process::run(&["run", "--learner"], &[]).await;
+    let (code, output) =
+        Process::run(&["run", "--learner", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"], &[]).await;
     assert!(code == 2 && output.contains("--join"), "a cluster needs a voter: {output}");
 }
 
