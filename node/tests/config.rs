@@ -391,7 +391,7 @@ async fn an_invalid_edit_keeps_the_last_good_version() {
         }
         fs::write(gateway.file(), good(&format!("good-{}", index + 1))).unwrap();
         arrives_as(&gateway, &simulator, &format!("good-{}", index + 1)).await;
-        assert_eq!(problems(&gateway).await, Vec::<Value>::new(), "{why}");
+        until(why, async || problems(&gateway).await.is_empty().then_some(())).await;
         problems_counted(&gateway, |count| count == 0).await;
     }
 }
