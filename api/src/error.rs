@@ -3,6 +3,8 @@
 //! An error is described once, independent of dialect. Only the tables below map an [`ErrorKind`] to strings on the
 //! wire. They have no wildcard arm, so a new kind does not compile until every table handles it.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
 use http::StatusCode;
 use serde::Serialize;
@@ -51,6 +53,11 @@ impl Untranslatable {
     /// The target does not support the field at `path`.
     pub fn at(path: impl Into<String>, message: impl Into<String>) -> Self {
         Self { message: message.into(), param: Some(path.into()) }
+    }
+
+    /// Refuses the field at `path` with the standard message. `reason` completes the sentence and ends with a period.
+    pub(crate) fn unsupported(path: impl Display, reason: &str) -> Self {
+        Self::at(path.to_string(), format!("`{path}` cannot be translated for this model: {reason}"))
     }
 }
 
@@ -116,13 +123,7 @@ impl ErrorKind {
                 Self::InvalidRequest
             }
             image if image.starts_with("invalid_") || image.starts_with("image_") => Self::InvalidRequest,
-            _ => {
-                return code
-                    .parse()
-                    .ok()
-                    .and_then(|status| StatusCode::from_u16(status).ok())
-                    .map(Self::from_status);
-            }
+            _ => Self::from_status(StatusCode::from_u16(code.parse().ok()?).ok()?),
         })
     }
 
@@ -170,7 +171,7 @@ impl ApiError {
         let error = error.unwrap_or(&event);
         let message = error["message"].as_str().or(error.as_str()).unwrap_or("the upstream failed");
         let kind_of = |field: &str| match &error[field] {
-            Value::String(kind_of) => ErrorKind::from_code(kind_of),
+            Value::String(code) => ErrorKind::from_code(code),
             Value::Number(number) => ErrorKind::from_code(&number.to_string()),
             Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => None,
         };
@@ -246,10 +247,11 @@ struct AnthropicBody<'a> {
     request_id: &'a str,
 }
 
+/// The error object that Anthropic clients read, both in response bodies and in streams.
 #[derive(Serialize)]
-struct AnthropicError<'a> {
-    r#type: &'static str,
-    message: &'a str,
+pub(crate) struct AnthropicError<'a> {
+    pub(crate) r#type: &'static str,
+    pub(crate) message: &'a str,
 }
 
 #[derive(Serialize)]

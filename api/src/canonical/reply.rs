@@ -83,3 +83,10 @@ pub(crate) enum ToolsCalled {
     None,
     Some,
 }
+
+impl ToolsCalled {
+    pub(crate) fn of(blocks: &[Block]) -> Self {
+        let has_calls = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
+        if has_calls { Self::Some } else { Self::None }
+    }
+}

@@ -64,6 +64,13 @@ pub(crate) struct Turn {
     pub(crate) parts: Vec<Part>,
 }
 
+impl Turn {
+    /// A turn that the gateway adds, so it has no path in the client's request.
+    pub(crate) fn from_text(role: Role, text: String) -> Self {
+        Self { role, parts: vec![Part::new(Content::Text(text), JsonPath::default())] }
+    }
+}
+
 /// A content part of a turn.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Part {
@@ -72,6 +79,20 @@ pub(crate) struct Part {
     pub(crate) cache: Option<Json>,
     /// The part's location in the client's request, for refusals.
     pub(crate) path: JsonPath,
+}
+
+impl Part {
+    /// A part without a cache marker.
+    pub(crate) fn new(content: Content, path: JsonPath) -> Self {
+        Self { content, cache: None, path }
+    }
+
+    /// The part's cache marker. A marker inside a tool result moves to the result itself, because Anthropic and Bedrock
+    /// reject it inside.
+    pub(crate) fn cache_marker(&self) -> Option<&Json> {
+        let Content::ToolResult { parts, .. } = &self.content else { return self.cache.as_ref() };
+        self.cache.as_ref().or(parts.iter().rev().find_map(|part| part.cache.as_ref()))
+    }
 }
 
 /// The content of a part.
@@ -201,14 +222,6 @@ impl Effort {
             0..=4096 => Self::Low,
             4097..=16_384 => Self::Medium,
             _ => Self::High,
-        }
-    }
-
-    /// Whether this is one of the higher levels that only newer models support.
-    pub(crate) const fn is_above_high(self) -> bool {
-        match self {
-            Self::None | Self::Minimal | Self::Low | Self::Medium | Self::High => false,
-            Self::Xhigh | Self::Max => true,
         }
     }
 

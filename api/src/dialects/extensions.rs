@@ -59,13 +59,8 @@ pub(super) fn take(fields: &mut Fields<'_>) -> Result<Vec<VendorExtension>, Untr
     for (vendor, name, is_required) in OTHER_VENDOR_FIELDS {
         let (value, path) = (fields.json(name)?, fields.path_of(name));
         let value = value.filter(|value| value.0.get() != "[]");
-        extensions.extend(value.map(|value| VendorExtension {
-            vendor,
-            kind: ExtensionKind::Field(name),
-            value,
-            path,
-            is_required,
-        }));
+        let kind = ExtensionKind::Field(name);
+        extensions.extend(value.map(|value| VendorExtension { vendor, kind, value, path, is_required }));
     }
     let Some(mut extra) = fields.object("extra_body")? else { return Ok(extensions) };
     if let Some(mut google) = extra.object("google")? {
@@ -111,17 +106,12 @@ pub(super) fn tool(
     fields: &mut Fields<'_>,
 ) -> Result<Option<VendorExtension>, Untranslatable> {
     let path = fields.path();
+    let extension =
+        |vendor, value| VendorExtension { vendor, kind: ExtensionKind::Tool, value, path, is_required: true };
     if let Some(kind) = kind.filter(|kind| is_dated(kind)) {
         let members = fields.take_remaining();
         let value = fields.validate_json("type", format!(r#"{{"type":"{kind}"{members}}}"#))?;
-        let vendor = Vendor::Anthropic;
-        return Ok(Some(VendorExtension {
-            vendor,
-            kind: ExtensionKind::Tool,
-            value,
-            path,
-            is_required: true,
-        }));
+        return Ok(Some(extension(Vendor::Anthropic, value)));
     }
     for (name, google_key) in GOOGLE_TOOLS {
         let is_match = kind.map_or_else(|| fields.has(name) || fields.has(google_key), |kind| kind == name);
@@ -129,10 +119,7 @@ pub(super) fn tool(
             let settings = fields.raw(name).or_else(|| fields.raw(google_key));
             let settings = settings.map_or("{}", |settings| settings.json);
             let value = fields.validate_json(name, format!(r#"{{"{google_key}":{settings}}}"#))?;
-            return Ok(Some(VendorExtension {
-                is_required: true,
-                ..VendorExtension::optional_google(ExtensionKind::Tool, value, path)
-            }));
+            return Ok(Some(extension(Vendor::Google, value)));
         }
     }
     Ok(None)
@@ -162,11 +149,7 @@ pub(crate) fn supported(
     match foreign.iter().find(|entry| entry.is_required) {
         None => Ok(accepted),
         Some(VendorExtension { vendor, path, .. }) => {
-            let vendor_name = vendor.name();
-            let message = format!(
-                "`{path}` cannot be translated for this model: only {vendor_name}'s API supports it."
-            );
-            Err(Untranslatable::at(path.to_string(), message))
+            Err(Untranslatable::unsupported(path, &format!("only {}'s API supports it.", vendor.name())))
         }
     }
 }

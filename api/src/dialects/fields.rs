@@ -131,6 +131,11 @@ impl<'a> Fields<'a> {
         self.raw(name).map(|value| Self::of(value, || self.path_of(name))).transpose()
     }
 
+    /// Consumes a required object field.
+    pub(super) fn required_object(&mut self, name: &str) -> Result<Self, Untranslatable> {
+        self.object(name)?.ok_or_else(|| self.refuse(name, "it is missing."))
+    }
+
     /// Consumes a list of objects. An absent field is an empty list.
     pub(super) fn objects(&mut self, name: &str) -> Result<Objects<'a>, Untranslatable> {
         self.raw(name).map_or(Ok(Objects::default()), |value| list(value, || self.path_of(name)))
@@ -169,9 +174,7 @@ impl<'a> Fields<'a> {
 
     /// Consumes a string or a list of objects.
     pub(super) fn text_or_parts(&mut self, name: &str) -> Result<Option<TextOrParts<'a>>, Untranslatable> {
-        let Some(value) = self.raw(name) else {
-            return Ok(None);
-        };
+        let Some(value) = self.raw(name) else { return Ok(None) };
         if value.json.starts_with('[') {
             list(value, || self.path_of(name)).map(|parts| Some(TextOrParts::Parts(parts)))
         } else {
@@ -198,9 +201,7 @@ impl<'a> Fields<'a> {
 
     /// The error that refuses the field `name`. `reason` completes the sentence and ends with a period.
     pub(super) fn refuse(&self, name: &str, reason: &str) -> Untranslatable {
-        let path = self.path_of(name);
-        let message = format!("`{path}` cannot be translated for this model: {reason}");
-        Untranslatable::at(path.to_string(), message)
+        Untranslatable::unsupported(self.path_of(name), reason)
     }
 
     /// Refuses the field `name` unless it is absent or equal to one of the raw JSON values in `allowed`.

@@ -23,6 +23,5 @@ pub(super) fn from_modalities(
 /// Rejects a request for image output.
 pub(super) fn refuse(request: &Request) -> Result<(), Untranslatable> {
     let Some(ImageOutput { path, .. }) = &request.image_output else { return Ok(()) };
-    let message = format!("`{path}` cannot be translated for this model: it returns only text.");
-    Err(Untranslatable::at(path.to_string(), message))
+    Err(Untranslatable::unsupported(path, "it returns only text."))
 }

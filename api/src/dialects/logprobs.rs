@@ -73,8 +73,5 @@ impl<'a> From<&'a ChosenToken> for TokenWritten<'a> {
 /// Refuses a request for logprobs.
 pub(super) fn refuse(request: &Request) -> Result<(), Untranslatable> {
     let Some(requested) = &request.logprobs else { return Ok(()) };
-    let path = &requested.path;
-    let message =
-        format!("`{path}` cannot be translated for this model: log probabilities are not available.");
-    Err(Untranslatable::at(path.to_string(), message))
+    Err(Untranslatable::unsupported(&requested.path, "log probabilities are not available."))
 }

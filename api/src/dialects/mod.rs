@@ -165,6 +165,7 @@ mod open_calls;
 mod schema;
 mod signature_envelope;
 mod thinking;
+mod tool_input;
 mod writer;
 
 pub(crate) mod anthropic_messages;
@@ -176,6 +177,8 @@ pub(crate) mod openai_chat;
 pub(crate) mod openai_responses;
 
 use std::sync::Arc;
+
+use serde::Deserialize;
 
 pub(crate) use openai_chat::{ChatFields, MaxTokensField, ReasoningReplay};
 pub(crate) use schema::is_closed;
@@ -203,8 +206,7 @@ pub(crate) struct Codec {
 
 /// The error for a part that the upstream API does not support, with the part's path in the client's request.
 fn refuse(part: &Part, reason: &str) -> Untranslatable {
-    let path = &part.path;
-    Untranslatable::at(path.to_string(), format!("`{path}` cannot be translated for this model: {reason}"))
+    Untranslatable::unsupported(&part.path, reason)
 }
 
 /// The upstream that a request is encoded for.
@@ -244,6 +246,21 @@ pub(crate) trait EventEncoder {
 /// Treats an empty string as absent. Many servers send `""` instead of `null`.
 fn non_empty(text: Option<Text<'_>>) -> Option<String> {
     text.filter(|text| !text.is_empty()).map(|text| text.0.into_owned())
+}
+
+/// Parses an upstream's response or stream event. `what` names it in the error.
+fn parse<'a, T: Deserialize<'a>>(json: &'a [u8], what: &str) -> Result<T, Malformed> {
+    serde_json::from_slice(json).map_err(|error| Malformed::new(format!("Invalid {what}: {error}.")))
+}
+
+/// The lower of the client's and the gateway's limits on output tokens.
+fn max_output(requested: Option<u64>, cap: Option<u64>) -> Option<u64> {
+    requested.into_iter().chain(cap).min()
+}
+
+/// Corrects the common misspelling `image/jpg`. Anthropic and Google accept only the registered media type.
+fn normalize_media_type(media_type: &str) -> &str {
+    if media_type.eq_ignore_ascii_case("image/jpg") { "image/jpeg" } else { media_type }
 }
 
 #[cfg(test)]

@@ -228,7 +228,7 @@ fn reasoning(rng: &mut SeededRng, wire_format: WireFormat) -> Reasoning {
         }
         // Gemini accepts a budget or a level but not both, and has no level above `high`.
         WireFormat::Gemini => {
-            let effort = effort.filter(|effort| mode.is_none() && !effort.is_above_high());
+            let effort = effort.filter(|effort| mode.is_none() && *effort <= Effort::High);
             Reasoning { mode, effort, display: None }
         }
     }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::anthropic_messages::NO_PARAMETERS;
-use crate::canonical::{Json, Tool};
+use crate::canonical::{Json, JsonSchema, OutputFormat, Tool};
 
 /// A schema's members, unparsed.
 type Members<'a> = BTreeMap<String, &'a RawValue>;
@@ -39,12 +39,17 @@ pub(super) fn with_properties(schema: &Json) -> Cow<'_, Json> {
     }
 }
 
+/// The output format for a client whose API always enforces the schema. Other providers reject strict mode unless the
+/// schema is closed.
+pub(super) fn output_format(schema: Json) -> OutputFormat {
+    let strict = Some(is_closed(&schema));
+    OutputFormat::JsonSchema(JsonSchema { name: None, description: None, schema, strict })
+}
+
 /// Whether the schema meets OpenAI's rule for strict mode: the root is an object, and every object requires all its
 /// properties and forbids others.
 pub(crate) fn is_closed(schema: &Json) -> bool {
-    let Ok(schema) = serde_json::from_str::<Value>(schema.0.get()) else {
-        return false;
-    };
+    let Ok(schema) = serde_json::from_str::<Value>(schema.0.get()) else { return false };
     schema["type"] == "object" && all_closed(&schema)
 }
 

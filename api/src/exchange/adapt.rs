@@ -21,7 +21,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::{billing_line, image_history, turn_order};
-use crate::canonical::{Content, JsonPath, Part, Request, Role, Tool, ToolChoice, Turn};
+use crate::canonical::{Content, Part, Request, Role, Tool, ToolChoice, Turn};
 use crate::dialects::anthropic_messages::{JSON_OBJECT_INSTRUCTION, adapt_schemas, rejects_prefill};
 use crate::dialects::bedrock_converse::{accepts_result_images, accepts_tool_choice_none};
 use crate::dialects::is_closed;
@@ -205,10 +205,8 @@ fn add_json_instruction(turns: &mut Vec<Turn>) {
     // Only the opening turns decide, so that a later one does not change the cached prefix.
     let opening = turns.iter().take_while(|turn| turn.role != Role::Assistant);
     if !opening.flat_map(|turn| &turn.parts).any(mentions_json) {
-        let content = Content::Text(JSON_OBJECT_INSTRUCTION.to_owned());
-        let part = Part { content, cache: None, path: JsonPath::default() };
         let first = turns.iter().take_while(|turn| turn.role == Role::System).count();
-        turns.insert(first, Turn { role: Role::System, parts: vec![part] });
+        turns.insert(first, Turn::from_text(Role::System, JSON_OBJECT_INSTRUCTION.to_owned()));
     }
 }
 
@@ -216,9 +214,8 @@ fn add_json_instruction(turns: &mut Vec<Turn>) {
 fn add_continue_turn(turns: &mut Vec<Turn>) {
     let last = turns.iter().rfind(|turn| turn.role != Role::System);
     if last.is_some_and(|last| last.role == Role::Assistant) {
-        let content = Content::Text("Go on exactly where you stopped, and repeat nothing.".to_owned());
-        let part = Part { content, cache: None, path: JsonPath::default() };
-        turns.push(Turn { role: Role::User, parts: vec![part] });
+        let text = "Go on exactly where you stopped, and repeat nothing.";
+        turns.push(Turn::from_text(Role::User, text.to_owned()));
     }
 }
 
@@ -245,7 +242,7 @@ fn tool_calls_to_text(turns: &mut [Turn]) {
                     continue;
                 }
             };
-            turn.parts.push(Part { content: Content::Text(text), cache: None, path });
+            turn.parts.push(Part::new(Content::Text(text), path));
             turn.parts.extend(rest.into_iter().flatten());
             if let Some(last) = turn.parts.last_mut() {
                 last.cache = cache.or(last.cache.take());

@@ -3,7 +3,7 @@
 //! Only Gemini accepts an image in an assistant turn. Other models with known image input get it in the next user turn.
 //! The rest get a note, so that a conversation can continue on a text-only model.
 
-use crate::canonical::{Content, Image, JsonPath, Part, Role, Source, Turn};
+use crate::canonical::{Content, Image, Part, Role, Source, Turn};
 use crate::wire::Wire;
 
 const MOVED: &str = "[The generated image is attached to the next message.]";
@@ -28,7 +28,7 @@ pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
                 }
                 if accepts(model, source) {
                     let image = std::mem::replace(&mut part.content, Content::Text(MOVED.to_owned()));
-                    moved.push(plain(image, &part.path));
+                    moved.push(Part::new(image, part.path.clone()));
                 } else {
                     part.content = Content::Text(OMITTED.to_owned());
                 }
@@ -47,10 +47,8 @@ fn parse_markdown(parts: &mut Vec<Part>) {
         if let Content::Text(text) = &mut part.content {
             let mut rest = text.as_str();
             while let Some((before, image, after)) = Image::split_markdown(rest) {
-                parts.extend(
-                    [Content::Text(before.to_owned()), image.into()]
-                        .map(|content| plain(content, &part.path)),
-                );
+                parts.push(Part::new(Content::Text(before.to_owned()), part.path.clone()));
+                parts.push(Part::new(image.into(), part.path.clone()));
                 rest = after;
             }
             text.drain(..text.len() - rest.len());
@@ -72,8 +70,4 @@ fn accepts(model: &str, source: &Source) -> bool {
 /// OpenAI generates SVG, which no model accepts as an image.
 fn is_svg(source: &Source) -> bool {
     matches!(source, Source::Base64 { media_type, .. } if media_type == "image/svg+xml")
-}
-
-fn plain(content: Content, path: &JsonPath) -> Part {
-    Part { content, cache: None, path: path.clone() }
 }

@@ -7,6 +7,7 @@
 
 use super::models::{self, ThinkingSupport};
 use crate::canonical::{Effort, Reasoning, ReasoningMode};
+use crate::dialects::max_output;
 
 /// Anthropic requires `max_tokens` but OpenAI does not. This value fits a long response, and every Claude model allows
 /// it.
@@ -47,10 +48,7 @@ pub(in crate::dialects) struct OutputLimits<'a> {
 /// Fits the requested thinking within the output limit. Thinking is omitted if it does not fit: Anthropic rejects a
 /// budget below its minimum, and effort is only a hint.
 pub(in crate::dialects) fn fit(reasoning: &Reasoning, limits: OutputLimits<'_>) -> Budget {
-    let limit = match (limits.max_output, limits.cap) {
-        (Some(requested), Some(cap)) => Some(requested.min(cap)),
-        (requested, cap) => requested.or(cap),
-    };
+    let limit = max_output(limits.max_output, limits.cap);
     let thinking = models::thinking_support(limits.model);
     let (mode, effort) =
         if models::never_thinks(limits.model) { (None, None) } else { adapt_to_model(thinking, reasoning) };
@@ -100,7 +98,7 @@ fn adapt_to_model(
         (ThinkingSupport::Always, Some(ReasoningMode::Off)) => (None, Some(Effort::Low)),
         // With thinking disabled, the model rejects an effort above `high`.
         (ThinkingSupport::Adaptive, Some(ReasoningMode::Off)) => {
-            (mode, effort.map(|effort| if effort.is_above_high() { Effort::High } else { effort }))
+            (mode, effort.map(|effort| effort.min(Effort::High)))
         }
         (ThinkingSupport::Budget, Some(ReasoningMode::Budget(_) | ReasoningMode::Off) | None)
         | (ThinkingSupport::Any, _)

@@ -43,7 +43,7 @@ fn parts(
     match fields.text_or_parts(name)? {
         None => Ok(Vec::new()),
         Some(TextOrParts::Text(text)) if text.is_empty() => Ok(Vec::new()),
-        Some(TextOrParts::Text(text)) => Ok(vec![Part { content: Content::Text(text), cache: None, path }]),
+        Some(TextOrParts::Text(text)) => Ok(vec![Part::new(Content::Text(text), path)]),
         Some(TextOrParts::Parts(blocks)) => {
             blocks.filter_map(|block| block.and_then(|block| part(block, decode_block)).transpose()).collect()
         }
@@ -88,7 +88,10 @@ fn block(kind: &str, fields: &mut Fields<'_>) -> Result<Content, Untranslatable>
 fn leaf_block(kind: &str, fields: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     match kind {
         "text" => Ok(Content::Text(fields.required("text")?)),
-        "image" => Ok(Content::Image(image_source(fields)?)),
+        "image" => {
+            fields.allow_only("transformations", &[], "image transformations are not supported.")?;
+            Ok(Content::Image(source(fields, kind)?))
+        }
         "document" => Ok(Content::Document(document(fields)?)),
         // Claude Code's tool search returns these blocks. Other providers get all tools up front.
         "tool_reference" => {
@@ -99,19 +102,6 @@ fn leaf_block(kind: &str, fields: &mut Fields<'_>) -> Result<Content, Untranslat
     }
 }
 
-fn image_source(block: &mut Fields<'_>) -> Result<Source, Untranslatable> {
-    block.allow_only("transformations", &[], "image transformations are not supported.")?;
-    let mut source = required_source(block)?;
-    let kind: Cow<'_, str> = source.required("type")?;
-    let decoded = match &*kind {
-        "base64" => base64(&mut source)?,
-        "url" => Source::Url(source.required("url")?),
-        _ => return Err(unsupported_source(&source, &kind)),
-    };
-    source.finish()?;
-    Ok(decoded)
-}
-
 /// Decodes a document. `context` is extra text for the model, and no other API has a field for it.
 fn document(block: &mut Fields<'_>) -> Result<Document, Untranslatable> {
     if let Some(mut citations) = block.object("citations")? {
@@ -119,39 +109,34 @@ fn document(block: &mut Fields<'_>) -> Result<Document, Untranslatable> {
     }
     block.allow_only("context", &[r#""""#], "document context is not supported.")?;
     let title = block.optional("title")?;
-    let mut source = required_source(block)?;
+    Ok(Document { source: source(block, "document")?, title })
+}
+
+/// Decodes the source of an image or document block.
+fn source(block: &mut Fields<'_>, block_kind: &str) -> Result<Source, Untranslatable> {
+    let mut source = block.required_object("source")?;
     let kind: Cow<'_, str> = source.required("type")?;
     let decoded = match &*kind {
-        "base64" => base64(&mut source)?,
+        "base64" => {
+            Source::Base64 { media_type: source.required("media_type")?, data: source.required("data")? }
+        }
         "url" => Source::Url(source.required("url")?),
-        "text" => {
+        "text" if block_kind == "document" => {
             source.ignore(&["media_type"]);
             Source::Text(source.required("data")?)
         }
-        _ => return Err(unsupported_source(&source, &kind)),
+        // For example, a file ID refers to the client's Anthropic workspace.
+        _ => {
+            let reason = format!("a source of type `{kind}` cannot be read by another provider.");
+            return Err(source.refuse("type", &reason));
+        }
     };
     source.finish()?;
-    Ok(Document { source: decoded, title })
-}
-
-fn required_source<'a>(block: &mut Fields<'a>) -> Result<Fields<'a>, Untranslatable> {
-    block.object("source")?.ok_or_else(|| block.refuse("source", "it is missing."))
-}
-
-/// The error for an unsupported source. For example, a file ID refers to the client's Anthropic workspace.
-fn unsupported_source(source: &Fields<'_>, kind: &str) -> Untranslatable {
-    source.refuse("type", &format!("a source of type `{kind}` cannot be read by another provider."))
-}
-
-fn base64(source: &mut Fields<'_>) -> Result<Source, Untranslatable> {
-    Ok(Source::Base64 { media_type: source.required("media_type")?, data: source.required("data")? })
+    Ok(decoded)
 }
 
 fn tool_input(block: &mut Fields<'_>) -> Result<String, Untranslatable> {
-    let Some(input) = block.raw("input") else {
-        return Ok("{}".to_owned());
-    };
-    let text = input.json;
+    let text = block.raw("input").map_or("{}", |input| input.json);
     if text.starts_with('{') {
         Ok(text.to_owned())
     } else {

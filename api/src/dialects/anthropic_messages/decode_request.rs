@@ -3,12 +3,9 @@
 use std::borrow::Cow;
 
 use super::decode_message;
-use crate::canonical::{
-    Echo, Effort, JsonSchema, OutputFormat, Reasoning, Request, Role, Sampling, Tier, Tool, ToolChoice, Turn,
-};
+use crate::canonical::{Effort, OutputFormat, Request, Role, Sampling, Tier, Tool, ToolChoice, Turn};
 use crate::dialects::fields::Fields;
-use crate::dialects::schema;
-use crate::dialects::thinking;
+use crate::dialects::{schema, thinking};
 use crate::error::Untranslatable;
 
 /// Caching and context management that only Anthropic's servers do. Dropping these fields does not change the response.
@@ -26,8 +23,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     fields.allow_only("speed", &[r#""standard""#], "only the standard speed is supported.")?;
     fields.allow_only("mcp_servers", &["[]"], "only Anthropic can call MCP servers.")?;
     let (tool_choice, parallel_tool_calls) = tool_choice(&mut fields)?;
-    let mut reasoning =
-        fields.object("thinking")?.map_or(Ok(Reasoning::default()), thinking::decode_settings)?;
+    let mut reasoning = thinking::decode_settings(&mut fields)?;
     let (effort, format) = output_config(&mut fields)?;
     reasoning.effort = effort;
     let request = Request {
@@ -52,10 +48,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         format,
         user: user(&mut fields)?,
         tier: tier(&mut fields)?,
-        logprobs: None,
-        extensions: Vec::new(),
-        image_output: None,
-        echo: Echo::default(),
+        ..Request::default()
     };
     fields.ignore(IGNORED_FIELDS);
     fields.finish()?;
@@ -101,9 +94,7 @@ fn tool(mut fields: Fields<'_>) -> Result<Option<Tool>, Untranslatable> {
 pub(in crate::dialects) fn tool_choice(
     fields: &mut Fields<'_>,
 ) -> Result<(Option<ToolChoice>, Option<bool>), Untranslatable> {
-    let Some(mut choice) = fields.object("tool_choice")? else {
-        return Ok((None, None));
-    };
+    let Some(mut choice) = fields.object("tool_choice")? else { return Ok((None, None)) };
     let kind: Cow<'_, str> = choice.required("type")?;
     let one_at_a_time: Option<bool> = choice.optional("disable_parallel_tool_use")?;
     let decoded = match &*kind {
@@ -123,13 +114,7 @@ fn output_config(fields: &mut Fields<'_>) -> Result<(Option<Effort>, Option<Outp
     let Some(mut config) = fields.object("output_config")? else {
         return Ok((None, old.map(format).transpose()?));
     };
-    let effort = match config.optional::<String>("effort")? {
-        None => None,
-        Some(name) => Some(
-            Effort::from_name(&name)
-                .ok_or_else(|| config.refuse("effort", &format!("`{name}` is not a known effort.")))?,
-        ),
-    };
+    let effort = thinking::decode_effort(&mut config, "effort")?;
     let new = config.object("format")?;
     config.finish()?;
     Ok((effort, new.or(old).map(format).transpose()?))
@@ -142,17 +127,11 @@ fn format(mut fields: Fields<'_>) -> Result<OutputFormat, Untranslatable> {
     }
     let schema = fields.json("schema")?.ok_or_else(|| fields.refuse("schema", "it is missing."))?;
     fields.finish()?;
-    // Anthropic guarantees that the response matches the schema. Other providers reject strict mode unless the schema
-    // is closed.
-    let strict = Some(schema::is_closed(&schema));
-    Ok(OutputFormat::JsonSchema(JsonSchema { name: None, description: None, schema, strict }))
+    Ok(schema::output_format(schema))
 }
 
 fn user(fields: &mut Fields<'_>) -> Result<Option<String>, Untranslatable> {
-    match fields.object("metadata")? {
-        None => Ok(None),
-        Some(mut metadata) => metadata.optional("user_id"),
-    }
+    fields.object("metadata")?.map_or(Ok(None), |mut metadata| metadata.optional("user_id"))
 }
 
 fn tier(fields: &mut Fields<'_>) -> Result<Option<Tier>, Untranslatable> {

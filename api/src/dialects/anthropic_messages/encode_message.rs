@@ -4,9 +4,9 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::canonical::{Content, Document, Json, Part, Role, Source, Turn};
-use crate::dialects::refuse;
 use crate::dialects::signature_envelope::is_anthropic_signature;
 use crate::dialects::writer::long;
+use crate::dialects::{normalize_media_type, refuse, tool_input};
 use crate::error::Untranslatable;
 
 /// The `system` and `messages` fields of a request.
@@ -111,10 +111,8 @@ pub(super) fn conversation(turns: &[Turn]) -> Result<Conversation<'_>, Untransla
         // Tool results must come first in a user message. The sort is stable.
         message.content.sort_by_key(|block| !matches!(block, Block::ToolResult { .. }));
     }
-    for block in &system {
-        if !matches!(block, Block::Text { .. }) {
-            return Err(non_text_system_error(turns));
-        }
+    if system.iter().any(|block| !matches!(block, Block::Text { .. })) {
+        return Err(non_text_system_error(turns));
     }
     Ok(Conversation { system, messages })
 }
@@ -143,19 +141,11 @@ fn non_text_system_error(turns: &[Turn]) -> Untranslatable {
     let mut parts = system.flat_map(|turn| &turn.parts);
     let part = parts.find(|part| !matches!(part.content, Content::Text(_)));
     let path = part.map_or_else(String::new, |part| part.path.to_string());
-    let message = format!("`{path}` cannot be translated for this model: a system prompt must be text only.");
-    Untranslatable::at(path, message)
+    Untranslatable::unsupported(path, "a system prompt must be text only.")
 }
 
 fn blocks(parts: &[Part]) -> Result<Vec<Block<'_>>, Untranslatable> {
-    parts.iter().filter_map(|part| block(part, cache_marker(part)).transpose()).collect()
-}
-
-/// The part's cache marker. A marker inside a tool result moves to the result itself, because Anthropic rejects it
-/// inside.
-fn cache_marker(part: &Part) -> Option<&Json> {
-    let Content::ToolResult { parts, .. } = &part.content else { return part.cache.as_ref() };
-    part.cache.as_ref().or(parts.iter().rev().find_map(|part| part.cache.as_ref()))
+    parts.iter().filter_map(|part| block(part, part.cache_marker()).transpose()).collect()
 }
 
 /// Returns `None` for content that Anthropic rejects and that is safe to drop: blank text, and thinking that Claude did
@@ -169,30 +159,19 @@ fn block<'a>(part: &'a Part, cache_control: Option<&'a Json>) -> Result<Option<B
             Block::Document { source: source(document), title: title.as_deref(), cache_control }
         }
         Content::Audio(_) => return Err(refuse(part, "audio input is not supported.")),
-        Content::Thinking { signature: None, .. } => return Ok(None),
-        Content::Thinking { signature: Some(signature), .. } if !is_anthropic_signature(signature) => {
-            return Ok(None);
-        }
-        Content::Thinking { text, signature: Some(signature) } => {
+        Content::Thinking { text, signature: Some(signature) } if is_anthropic_signature(signature) => {
             Block::Thinking { thinking: text, signature }
         }
+        Content::Thinking { .. } => return Ok(None),
         Content::RedactedThinking { data } => Block::RedactedThinking { data },
         Content::ToolCall { id, name, arguments } => {
-            let input = serde_json::from_str(arguments).map_err(|error| {
-                let message = format!("The arguments of tool call `{id}` are not JSON: {error}.");
-                Untranslatable::at(part.path.to_string(), message)
-            })?;
-            Block::ToolUse { id, name, input, cache_control }
+            Block::ToolUse { id, name, input: tool_input::validate(part, id, arguments)?, cache_control }
         }
-        Content::ToolResult { call_id, parts, is_error } => Block::ToolResult {
-            tool_use_id: call_id,
-            content: parts
-                .iter()
-                .filter_map(|part| block(part, None).transpose())
-                .collect::<Result<_, _>>()?,
-            is_error: *is_error,
-            cache_control,
-        },
+        Content::ToolResult { call_id, parts, is_error } => {
+            let content =
+                parts.iter().filter_map(|part| block(part, None).transpose()).collect::<Result<_, _>>()?;
+            Block::ToolResult { tool_use_id: call_id, content, is_error: *is_error, cache_control }
+        }
     }))
 }
 
@@ -204,9 +183,4 @@ fn source(source: &Source) -> WireSource<'_> {
         Source::Url(url) => WireSource::Url { url },
         Source::Text(data) => WireSource::Text { media_type: "text/plain", data },
     }
-}
-
-/// Corrects the common misspelling `image/jpg`. Anthropic accepts only the registered media type.
-fn normalize_media_type(media_type: &str) -> &str {
-    if media_type.eq_ignore_ascii_case("image/jpg") { "image/jpeg" } else { media_type }
 }

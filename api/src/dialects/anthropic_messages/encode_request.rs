@@ -123,6 +123,10 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     logprobs::refuse(request)?;
     let conversation = encode_message::conversation(&request.turns)?;
     let (budget, sampling) = fit_to_model(request, &conversation, target);
+    // Anthropic rejects a stop sequence that is only whitespace.
+    let stop = request.stop.iter().map(String::as_str).filter(|stop| !stop.trim().is_empty());
+    // Anthropic forbids personal data here and rejects values that look like an email address.
+    let user_id = request.user.as_deref().filter(|user| !user.contains('@'));
     let body = Body {
         model: target.model,
         max_tokens: budget.max_tokens,
@@ -132,13 +136,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         temperature: sampling.temperature,
         top_p: sampling.top_p,
         top_k: sampling.top_k,
-        // Anthropic rejects a stop sequence that is only whitespace.
-        stop_sequences: request
-            .stop
-            .iter()
-            .map(String::as_str)
-            .filter(|stop| !stop.trim().is_empty())
-            .collect(),
+        stop_sequences: stop.collect(),
         tools: request.tools.iter().map(tool).collect(),
         tool_choice: tool_choice(request),
         thinking: thinking(&budget, &request.reasoning),
@@ -146,12 +144,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             effort: budget.effort.map(budget::effort_name),
             format: request.format.as_ref().and_then(format),
         },
-        // Anthropic forbids personal data here and rejects values that look like an email address.
-        metadata: request
-            .user
-            .as_deref()
-            .filter(|user| !user.contains('@'))
-            .map(|user_id| Metadata { user_id }),
+        metadata: user_id.map(|user_id| Metadata { user_id }),
         service_tier: request.tier.map(|tier| match tier {
             Tier::Auto => "auto",
             Tier::Standard => "standard_only",
@@ -251,7 +244,7 @@ pub(in crate::dialects) fn tool_choice(request: &Request) -> Option<WireChoice<'
         return None;
     }
     let one_at_a_time = request.parallel_tool_calls == Some(false);
-    let choice = match &request.tool_choice {
+    let (r#type, name) = match &request.tool_choice {
         None if !one_at_a_time => return None,
         None | Some(ToolChoice::Auto) => ("auto", None),
         // The `none` choice has no `disable_parallel_tool_use` field.
@@ -261,7 +254,6 @@ pub(in crate::dialects) fn tool_choice(request: &Request) -> Option<WireChoice<'
         Some(ToolChoice::Required) => ("any", None),
         Some(ToolChoice::Named(name)) => ("tool", Some(name.as_str())),
     };
-    let (r#type, name) = choice;
     Some(WireChoice { r#type, name, disable_parallel_tool_use: one_at_a_time })
 }
 

@@ -1,12 +1,12 @@
-//! Errors inside an Anthropic Messages stream.
+//! Decodes errors inside an Anthropic Messages stream.
 //!
-//! The error types match `crate::error`, which renders non-streaming errors. A stream event has no request ID.
+//! The error types match `crate::error`, which renders non-streaming errors.
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use crate::borrowed::Text;
 use crate::canonical::Event;
-use crate::error::{ErrorKind, anthropic_type};
+use crate::error::ErrorKind;
 
 #[derive(Deserialize)]
 struct ErrorRead<'a> {
@@ -14,19 +14,6 @@ struct ErrorRead<'a> {
     r#type: Text<'a>,
     #[serde(borrow, default)]
     message: Text<'a>,
-}
-
-/// The `error` field of an `error` event.
-#[derive(Serialize)]
-pub(super) struct ErrorWritten<'a> {
-    r#type: &'static str,
-    message: &'a str,
-}
-
-impl<'a> ErrorWritten<'a> {
-    pub(super) const fn new(message: &'a str, kind: ErrorKind) -> Self {
-        Self { r#type: anthropic_type(kind), message }
-    }
 }
 
 /// Decodes the `error` field. If it cannot be parsed, its raw text becomes the message.

@@ -1,14 +1,14 @@
 //! Decodes and encodes non-streaming Anthropic Messages responses.
 
-use super::wire::{BlockRead, BlockWritten, MessageRead, MessageWritten, ToolInput, UsageWritten};
+use super::wire::{BlockRead, BlockWritten, MessageRead, MessageWritten, UsageWritten};
 use super::{stop_reason, stop_reason_name};
 use crate::canonical::{Block, Reply, Stop, StopReason, Usage};
-use crate::dialects::{non_empty, writer};
+use crate::dialects::tool_input::ToolInput;
+use crate::dialects::{non_empty, parse, writer};
 use crate::error::Malformed;
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let message: MessageRead<'_> = serde_json::from_slice(body)
-        .map_err(|error| Malformed::new(format!("Invalid Anthropic Messages response: {error}.")))?;
+    let message: MessageRead<'_> = parse(body, "Anthropic Messages response")?;
     let Some(content) = message.content else {
         let message = "Invalid Anthropic Messages response: `content` is missing.";
         return Err(Malformed::at("content", message));
@@ -61,9 +61,9 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
 
 fn encode_block(block: &Block) -> BlockWritten<'_> {
     match block {
-        Block::Text(text) => BlockWritten::Text { text },
+        Block::Text(text) => BlockWritten::Text { text: text.into() },
         // `ContentBlock` in Anthropic's SDK has no image.
-        Block::Image(image) => BlockWritten::MarkdownImage { text: image.markdown() },
+        Block::Image(image) => BlockWritten::Text { text: image.markdown().into() },
         Block::Thinking { text, signature } => {
             BlockWritten::Thinking { thinking: text, signature: signature.as_deref().unwrap_or_default() }
         }

@@ -11,7 +11,6 @@
 //! An unsupported response schema is sent in the system prompt instead, unless the client requires strict mode. A tool
 //! with an unsupported schema loses `strict`.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -19,7 +18,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::canonical::{Content, Json, JsonPath, OutputFormat, Part, Request, Role, Turn};
+use crate::canonical::{Json, OutputFormat, Request, Role, Turn};
 use crate::error::Untranslatable;
 
 /// Limits recursion to protect the stack. Real schemas are not this deep.
@@ -73,14 +72,12 @@ pub(crate) fn adapt_schemas(request: &mut Request) -> Result<(), Untranslatable>
         match capacity.take(&response_schema.schema) {
             Ok(schema) => response_schema.schema = schema,
             Err(reason) if response_schema.strict == Some(true) => {
-                let message = format!("`response_format` cannot be translated for this model: {reason}");
-                return Err(Untranslatable::at("response_format", message));
+                return Err(Untranslatable::unsupported("response_format", &reason.to_string()));
             }
             Err(_) => {
                 let instruction = "Answer with JSON that matches this schema, and nothing else:";
                 let text = format!("{instruction}\n{}", response_schema.schema.0.get());
-                let part = Part { content: Content::Text(text), cache: None, path: JsonPath::default() };
-                request.turns.push(Turn { role: Role::System, parts: vec![part] });
+                request.turns.push(Turn::from_text(Role::System, text));
                 request.format = None;
             }
         }
@@ -151,7 +148,7 @@ fn adapt(schema: &Json) -> Result<AdaptedSchema, UnsupportedSchema> {
 }
 
 /// The members of a JSON object, in order.
-struct Members<'a>(Vec<(Cow<'a, str>, &'a RawValue)>);
+struct Members<'a>(Vec<(String, &'a RawValue)>);
 
 impl<'a> Members<'a> {
     fn get(&self, name: &str) -> Option<&'a RawValue> {
@@ -171,8 +168,8 @@ impl<'de> Deserialize<'de> for Members<'de> {
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
                 let mut members = Vec::new();
-                while let Some((name, value)) = map.next_entry::<String, &'de RawValue>()? {
-                    members.push((Cow::Owned(name), value));
+                while let Some(member) = map.next_entry::<String, &'de RawValue>()? {
+                    members.push(member);
                 }
                 Ok(Members(members))
             }
@@ -225,19 +222,16 @@ impl<'a> SchemaAdapter<'a> {
         let has_union = members.get("anyOf").or(members.get("oneOf")).is_some();
         let mut builder = SchemaBuilder::default();
         for (name, value) in &members.0 {
-            match &**name {
+            match name.as_str() {
                 // Claude does not allow a union next to `properties`.
                 "anyOf" | "oneOf" if members.get("properties").is_some() => {
                     builder.describe_constraint(name, value);
                 }
                 "type" if has_union && !is_object => {}
-                "properties" | "$defs" | "definitions" => {
-                    let named = self.named(value, depth)?;
-                    builder.add(name, &named);
-                }
+                "properties" | "$defs" | "definitions" => builder.add(name, &self.named(value, depth)?),
                 "items" | "anyOf" | "oneOf" | "allOf" | "prefixItems" => {
                     let adapted = self.one_or_several(value, depth)?;
-                    let name = if &**name == "oneOf" { "anyOf" } else { &**name };
+                    let name = if name == "oneOf" { "anyOf" } else { name.as_str() };
                     self.unions += usize::from(name == "anyOf");
                     builder.add(name, &adapted);
                 }
@@ -295,8 +289,7 @@ impl<'a> SchemaAdapter<'a> {
         let Members(named) = serde_json::from_str(value.get()).map_err(|_| UnsupportedSchema::Invalid)?;
         let mut builder = SchemaBuilder::default();
         for (name, schema) in named {
-            let adapted = self.schema(schema, depth + 1)?;
-            builder.add(&name, &adapted);
+            builder.add(&name, &self.schema(schema, depth + 1)?);
         }
         Ok(builder.finish())
     }

@@ -10,7 +10,7 @@ use super::wire::{BlockRead, MessageRead, UsageRead};
 use super::{failure, stop_reason};
 use crate::borrowed::{Count, Text};
 use crate::canonical::{Event, Stop, Usage};
-use crate::dialects::{EventDecoder, non_empty};
+use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::Malformed;
 
 #[derive(Default)]
@@ -65,8 +65,7 @@ struct Delta<'a> {
 
 impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
-        let read: EventRead<'_> = serde_json::from_slice(data)
-            .map_err(|error| Malformed::new(format!("Invalid Anthropic Messages stream event: {error}.")))?;
+        let read: EventRead<'_> = parse(data, "Anthropic Messages stream event")?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
         let block = read.index.0.unwrap_or(0);
         match kind {
@@ -85,9 +84,7 @@ impl EventDecoder for Decoder {
 
 impl Decoder {
     fn start(&mut self, message: Option<MessageRead<'_>>, out: &mut Vec<Event>) {
-        let Some(message) = message.filter(|_| !self.started) else {
-            return;
-        };
+        let Some(message) = message.filter(|_| !self.started) else { return };
         self.started = true;
         if let Some(usage) = &message.usage {
             self.usage.update(usage);

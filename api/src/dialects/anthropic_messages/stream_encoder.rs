@@ -11,12 +11,14 @@
 
 use serde::Serialize;
 
-use super::wire::{BlockWritten, MessageWritten, ToolInput, UsageWritten};
-use super::{failure, stop_reason_name};
+use super::stop_reason_name;
+use super::wire::{BlockWritten, MessageWritten, UsageWritten};
 use crate::canonical::{Event, Stop, ToolsCalled, Usage};
 use crate::dialects::EventEncoder;
 use crate::dialects::call_sequencer::CallSequencer;
+use crate::dialects::tool_input::ToolInput;
 use crate::dialects::writer::write_event;
+use crate::error::{AnthropicError, anthropic_type};
 
 #[derive(Default)]
 pub(super) struct Encoder {
@@ -48,7 +50,7 @@ enum EventWritten<'a> {
     ContentBlockStop { index: u32 },
     MessageDelta { delta: StopDelta<'a>, usage: UsageWritten },
     MessageStop {},
-    Error { error: failure::ErrorWritten<'a> },
+    Error { error: AnthropicError<'a> },
 }
 
 impl EventWritten<'_> {
@@ -113,7 +115,8 @@ impl EventEncoder for Encoder {
             }
             Event::Ended => self.end(out),
             Event::Failed { message, kind } => {
-                let error = failure::ErrorWritten::new(message, *kind);
+                // Unlike an error response, the event has no request ID.
+                let error = AnthropicError { r#type: anthropic_type(*kind), message };
                 write(&EventWritten::Error { error }, out);
             }
         }
@@ -144,7 +147,7 @@ impl Encoder {
         match event {
             Event::Text(text) => {
                 if self.open != OpenBlock::Text {
-                    self.open(OpenBlock::Text, BlockWritten::Text { text: "" }, out);
+                    self.open(OpenBlock::Text, BlockWritten::Text { text: "".into() }, out);
                 }
                 self.delta(Delta::Text { text }, out);
             }
@@ -164,11 +167,8 @@ impl Encoder {
             }
             Event::ToolCallStarted { index: _, id, name } => {
                 self.tools = ToolsCalled::Some;
-                self.open(
-                    OpenBlock::Call,
-                    BlockWritten::ToolUse { id, name, input: ToolInput::Empty {} },
-                    out,
-                );
+                let block = BlockWritten::ToolUse { id, name, input: ToolInput::Empty {} };
+                self.open(OpenBlock::Call, block, out);
             }
             Event::ToolCallArguments { index: _, text } => {
                 self.delta(Delta::InputJson { partial_json: text }, out);

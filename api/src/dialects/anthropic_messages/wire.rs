@@ -1,10 +1,13 @@
 //! Wire types shared by streaming and non-streaming Anthropic Messages responses.
 
+use std::borrow::Cow;
+
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::borrowed::{Count, Text};
 use crate::canonical::Usage;
+use crate::dialects::tool_input::ToolInput;
 
 /// A complete message, or the message in `message_start`.
 #[derive(Deserialize)]
@@ -97,17 +100,13 @@ impl From<&UsageRead> for Usage {
         let uncached = read.input_tokens.0.unwrap_or(0);
         let input = uncached.saturating_add(cached_input).saturating_add(cache_creation_input);
         let output = read.output_tokens.0.unwrap_or(0);
+        let cache_creation = read.cache_creation.unwrap_or_default();
         let details = read.output_tokens_details.unwrap_or_default();
         Self {
             input,
             cached_input,
             cache_creation_input,
-            hour_cache_input: read
-                .cache_creation
-                .unwrap_or_default()
-                .ephemeral_1h_input_tokens
-                .0
-                .unwrap_or(0),
+            hour_cache_input: cache_creation.ephemeral_1h_input_tokens.0.unwrap_or(0),
             output,
             reasoning: details.thinking_tokens.0.unwrap_or(0),
             total: input.saturating_add(output),
@@ -181,49 +180,8 @@ pub(super) struct MessageWritten<'a> {
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum BlockWritten<'a> {
-    #[serde(rename = "text")]
-    MarkdownImage {
-        text: String,
-    },
-    Text {
-        text: &'a str,
-    },
-    Thinking {
-        thinking: &'a str,
-        signature: &'a str,
-    },
-    RedactedThinking {
-        data: &'a str,
-    },
-    ToolUse {
-        id: &'a str,
-        name: &'a str,
-        input: ToolInput<'a>,
-    },
-}
-
-/// A tool's input, which must be an object.
-#[derive(Serialize)]
-#[serde(untagged)]
-pub(super) enum ToolInput<'a> {
-    Given(&'a RawValue),
-    Empty {},
-    /// Model output that is not a JSON object, from a truncated response or a weak model. It is wrapped so that it is
-    /// not lost.
-    Broken {
-        raw_arguments: &'a str,
-    },
-}
-
-impl<'a> ToolInput<'a> {
-    pub(super) fn of(arguments: &'a str) -> Self {
-        let arguments = arguments.trim();
-        if arguments.is_empty() {
-            return Self::Empty {};
-        }
-        match serde_json::from_str::<&RawValue>(arguments) {
-            Ok(input) if arguments.starts_with('{') => Self::Given(input),
-            Ok(_) | Err(_) => Self::Broken { raw_arguments: arguments },
-        }
-    }
+    Text { text: Cow<'a, str> },
+    Thinking { thinking: &'a str, signature: &'a str },
+    RedactedThinking { data: &'a str },
+    ToolUse { id: &'a str, name: &'a str, input: ToolInput<'a> },
 }

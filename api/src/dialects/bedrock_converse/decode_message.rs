@@ -35,19 +35,23 @@ pub(super) fn parts(blocks: Objects<'_>) -> Result<Vec<Part>, Untranslatable> {
             }
             continue;
         }
-        let path = block.path();
-        let content = content(&mut block)?;
-        block.finish()?;
-        parts.push(Part { content, cache: None, path });
+        parts.push(part(block, content)?);
     }
     Ok(parts)
 }
 
+fn part(
+    mut block: Fields<'_>,
+    decode: fn(&mut Fields<'_>) -> Result<Content, Untranslatable>,
+) -> Result<Part, Untranslatable> {
+    let part = Part::new(decode(&mut block)?, block.path());
+    block.finish()?;
+    Ok(part)
+}
+
 /// Converts a cache point to Anthropic's `cache_control`.
 pub(super) fn cache_marker(block: &mut Fields<'_>) -> Result<Option<Json>, Untranslatable> {
-    let Some(mut point) = block.object("cachePoint")? else {
-        return Ok(None);
-    };
+    let Some(mut point) = block.object("cachePoint")? else { return Ok(None) };
     point.ignore(&["type"]);
     let ttl: Option<String> = point.optional("ttl")?;
     point.finish()?;
@@ -75,24 +79,17 @@ fn content(block: &mut Fields<'_>) -> Result<Content, Untranslatable> {
         let call_id = result.required("toolUseId")?;
         let blocks = result.objects("content")?;
         result.finish()?;
-        let parts = blocks.map(|block| leaf_part(block?)).collect::<Result<_, _>>()?;
+        let parts = blocks.map(|block| part(block?, leaf_block)).collect::<Result<_, _>>()?;
         return Ok(Content::ToolResult { call_id, parts, is_error: status.as_deref() == Some("error") });
     }
     leaf_block(block)
 }
 
-/// Decodes a block inside a tool result. These blocks never nest, which bounds the recursion depth.
-fn leaf_part(mut block: Fields<'_>) -> Result<Part, Untranslatable> {
-    let path = block.path();
-    let content = leaf_block(&mut block)?;
-    block.finish()?;
-    Ok(Part { content, cache: None, path })
-}
-
+/// Decodes a block that is also valid inside a tool result. These blocks never nest, which bounds the recursion depth.
 fn leaf_block(block: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     if let Some(mut image) = block.object("image")? {
         let format: String = image.required("format")?;
-        let Some(media_type) = files::image_type(&format) else {
+        let Some(media_type) = files::media_type(&files::IMAGES, &format) else {
             return Err(image.refuse("format", &format!("`{format}` is not a known format.")));
         };
         let data = bytes(&mut image)?;
@@ -117,7 +114,7 @@ fn file(document: &mut Fields<'_>) -> Result<Content, Untranslatable> {
             text.ok_or_else(|| document.refuse("source", "`bytes` must be base64-encoded UTF-8 text."))?;
         return Ok(Content::Document(Document { source: Source::Text(text), title }));
     }
-    let Some(media_type) = files::document_type(&format) else {
+    let Some(media_type) = files::media_type(&files::DOCUMENTS, &format) else {
         return Err(document.refuse("format", &format!("`{format}` is not a known format.")));
     };
     let source = Source::Base64 { media_type: media_type.to_owned(), data };
@@ -125,7 +122,7 @@ fn file(document: &mut Fields<'_>) -> Result<Content, Untranslatable> {
 }
 
 fn bytes(file: &mut Fields<'_>) -> Result<String, Untranslatable> {
-    let mut source = file.object("source")?.ok_or_else(|| file.refuse("source", "it is missing."))?;
+    let mut source = file.required_object("source")?;
     let data = source.required("bytes")?;
     source.finish()?;
     Ok(data)

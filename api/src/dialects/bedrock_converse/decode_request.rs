@@ -4,12 +4,9 @@
 use serde_json::value::RawValue;
 
 use super::decode_message;
-use crate::canonical::{
-    Effort, Json, JsonSchema, OutputFormat, Reasoning, Request, Role, Sampling, Tool, ToolChoice, Turn,
-};
-use crate::dialects::anthropic_messages;
+use crate::canonical::{Json, JsonSchema, OutputFormat, Request, Role, Sampling, Tool, ToolChoice, Turn};
 use crate::dialects::fields::Fields;
-use crate::dialects::{schema, thinking};
+use crate::dialects::{anthropic_messages, schema, thinking};
 use crate::error::Untranslatable;
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
@@ -86,10 +83,7 @@ fn tools(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untranslat
 }
 
 fn tool(mut spec: Fields<'_>) -> Result<Tool, Untranslatable> {
-    let schema = match spec.object("inputSchema")? {
-        Some(mut schema) => schema.json("json")?,
-        None => None,
-    };
+    let schema = spec.object("inputSchema")?.map_or(Ok(None), |mut schema| schema.json("json"))?;
     let tool = Tool {
         name: spec.required("name")?,
         description: spec.optional("description")?,
@@ -104,8 +98,7 @@ fn tool(mut spec: Fields<'_>) -> Result<Tool, Untranslatable> {
 /// Decodes the Anthropic fields in `additionalModelRequestFields`.
 fn anthropic_fields(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
     request.sampling.top_k = fields.optional("top_k")?;
-    request.reasoning =
-        fields.object("thinking")?.map_or(Ok(Reasoning::default()), thinking::decode_settings)?;
+    request.reasoning = thinking::decode_settings(&mut fields)?;
     if let (Some(choice), parallel) = anthropic_messages::tool_choice(&mut fields)? {
         request.tool_choice = Some(choice);
         request.parallel_tool_calls = parallel;
@@ -114,11 +107,7 @@ fn anthropic_fields(mut fields: Fields<'_>, request: &mut Request) -> Result<(),
 }
 
 fn output(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
-    if let Some(name) = config.optional::<String>("effort")? {
-        let effort = Effort::from_name(&name);
-        request.reasoning.effort =
-            Some(effort.ok_or_else(|| config.refuse("effort", &format!("`{name}` is not a known effort.")))?);
-    }
+    request.reasoning.effort = thinking::decode_effort(&mut config, "effort")?;
     if let Some(mut format) = config.object("textFormat")? {
         format.allow_only("type", &[r#""json_schema""#], "only `json_schema` is supported.")?;
         let structure = format.object("structure")?;

@@ -8,11 +8,12 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use super::family::Family;
 use super::files::{self, DocumentNames};
 use crate::canonical::{Content, Document, Json, Part, Role, Source, Turn};
-use crate::dialects::refuse;
 use crate::dialects::signature_envelope::is_anthropic_signature;
 use crate::dialects::writer::long;
+use crate::dialects::{refuse, tool_input};
 use crate::error::Untranslatable;
 
 /// The `system` and `messages` fields of a request.
@@ -67,7 +68,8 @@ pub(super) enum ReasoningBlock<'a> {
     ReasoningText {
         #[serde(serialize_with = "long")]
         text: &'a str,
-        signature: &'a str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        signature: Option<&'a str>,
     },
     RedactedContent(&'a str),
 }
@@ -89,10 +91,7 @@ impl CachePoint {
 }
 
 /// Moves all system turns to the system prompt and merges consecutive turns of the same role.
-pub(super) fn conversation(
-    turns: &[Turn],
-    cache_points: CachePoints,
-) -> Result<Conversation<'_>, Untranslatable> {
+pub(super) fn conversation(turns: &[Turn], family: Family) -> Result<Conversation<'_>, Untranslatable> {
     let mut system = Vec::new();
     let mut messages: Vec<(&'static str, Vec<&Part>)> = Vec::with_capacity(turns.len());
     for turn in turns {
@@ -112,29 +111,22 @@ pub(super) fn conversation(
     if let Some(part) = system.iter().find(|part| !matches!(part.content, Content::Text(_))) {
         return Err(refuse(part, "a system prompt must be text only."));
     }
-    let mut encoder = BlockEncoder { cache_points, names: DocumentNames::default() };
-    let mut turns_json = Vec::new();
+    let mut encoder = BlockEncoder { family, names: DocumentNames::default() };
+    let mut wire_messages = Vec::new();
     for (role, mut parts) in messages {
         // Tool results must come first in a user message. The sort is stable.
         parts.sort_by_key(|part| !matches!(part.content, Content::ToolResult { .. }));
         let content = encoder.blocks(parts)?;
         // Bedrock rejects an empty message.
         if !content.is_empty() {
-            turns_json.push(Message { role, content });
+            wire_messages.push(Message { role, content });
         }
     }
-    Ok(Conversation { system: encoder.blocks(system)?, messages: turns_json })
-}
-
-/// Whether cache markers become cache points.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CachePoints {
-    Supported,
-    Unsupported,
+    Ok(Conversation { system: encoder.blocks(system)?, messages: wire_messages })
 }
 
 struct BlockEncoder {
-    cache_points: CachePoints,
+    family: Family,
     names: DocumentNames,
 }
 
@@ -142,11 +134,9 @@ impl BlockEncoder {
     fn blocks<'a>(&mut self, parts: Vec<&'a Part>) -> Result<Vec<Block<'a>>, Untranslatable> {
         let mut blocks = Vec::with_capacity(parts.len());
         for part in parts {
-            let Some(block) = self.block(part)? else {
-                continue;
-            };
+            let Some(block) = self.block(part)? else { continue };
             blocks.push(block);
-            let marker = cache_marker(part).filter(|_| self.cache_points == CachePoints::Supported);
+            let marker = part.cache_marker().filter(|_| self.family.accepts_cache_points());
             blocks.extend(marker.map(|marker| Block::CachePoint(CachePoint::of(marker))));
         }
         Ok(blocks)
@@ -161,22 +151,16 @@ impl BlockEncoder {
             Content::Image(source) => image(part, source)?,
             Content::Document(document) => self.document(part, document)?,
             Content::Audio(_) => return Err(refuse(part, "audio input is not supported.")),
-            Content::Thinking { signature: None, .. } => return Ok(None),
-            Content::Thinking { signature: Some(signature), .. } if !is_anthropic_signature(signature) => {
-                return Ok(None);
-            }
-            Content::Thinking { text, signature: Some(signature) } => {
+            Content::Thinking { text, signature: Some(signature) } if is_anthropic_signature(signature) => {
+                let signature = Some(signature.as_str());
                 Block::ReasoningContent(ReasoningBlock::ReasoningText { text, signature })
             }
+            Content::Thinking { .. } => return Ok(None),
             Content::RedactedThinking { data } => {
                 Block::ReasoningContent(ReasoningBlock::RedactedContent(data))
             }
             Content::ToolCall { id, name, arguments } => {
-                let input = serde_json::from_str(arguments).map_err(|error| {
-                    let message = format!("The arguments of tool call `{id}` are not JSON: {error}.");
-                    Untranslatable::at(part.path.to_string(), message)
-                })?;
-                Block::ToolUse { tool_use_id: id, name, input }
+                Block::ToolUse { tool_use_id: id, name, input: tool_input::validate(part, id, arguments)? }
             }
             Content::ToolResult { call_id, parts, is_error } => {
                 let mut content = Vec::with_capacity(parts.len());
@@ -191,7 +175,7 @@ impl BlockEncoder {
     fn document<'a>(&mut self, part: &Part, document: &'a Document) -> Result<Block<'a>, Untranslatable> {
         let (format, bytes) = match &document.source {
             Source::Base64 { media_type, data } => {
-                let format = files::document_format(media_type).ok_or_else(|| {
+                let format = files::format(&files::DOCUMENTS, media_type).ok_or_else(|| {
                     refuse(part, &format!("documents of type `{media_type}` are not supported."))
                 })?;
                 (format, Cow::Borrowed(data.as_str()))
@@ -207,26 +191,10 @@ impl BlockEncoder {
 fn image<'a>(part: &Part, source: &'a Source) -> Result<Block<'a>, Untranslatable> {
     match source {
         Source::Base64 { media_type, data } => {
-            let format = files::image_format(media_type)
+            let format = files::format(&files::IMAGES, media_type)
                 .ok_or_else(|| refuse(part, &format!("images of type `{media_type}` are not supported.")))?;
             Ok(Block::Image { format, source: Bytes { bytes: Cow::Borrowed(data) } })
         }
         Source::Url(_) | Source::Text(_) => Err(refuse(part, "image URLs are not supported; send the data.")),
     }
-}
-
-/// The part's cache marker. A marker inside a tool result moves to the result itself, because a result cannot contain a
-/// cache point.
-fn cache_marker(part: &Part) -> Option<&Json> {
-    let inside = match &part.content {
-        Content::ToolResult { parts, .. } => parts.iter().rev().find_map(|part| part.cache.as_ref()),
-        Content::Text(_)
-        | Content::Image(_)
-        | Content::Document(_)
-        | Content::Audio(_)
-        | Content::Thinking { .. }
-        | Content::RedactedThinking { .. }
-        | Content::ToolCall { .. } => None,
-    };
-    part.cache.as_ref().or(inside)
 }

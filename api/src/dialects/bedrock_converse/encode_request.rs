@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use serde::Serialize;
 
-use super::encode_message::{self, Block, CachePoint, CachePoints, Message};
+use super::encode_message::{self, Block, CachePoint, Message};
 use super::family::Family;
 use crate::canonical::{
     Effort, Json, JsonSchema, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tool, ToolChoice,
@@ -172,11 +172,9 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     image_output::refuse(request)?;
     logprobs::refuse(request)?;
     let family = Family::of(target.model);
-    let cache_points =
-        if family.accepts_cache_points() { CachePoints::Supported } else { CachePoints::Unsupported };
-    let conversation = encode_message::conversation(&request.turns, cache_points)?;
+    let conversation = encode_message::conversation(&request.turns, family)?;
     let (budget, sampling) = budget_and_sampling(request, target, family)?;
-    let (tool_config, tool_choice) = tools(request, (family, cache_points))?;
+    let (tool_config, tool_choice) = tools(request, family)?;
     // `maxTokens` is optional in Converse, but a thinking budget requires a larger `maxTokens`.
     let has_limit = request.max_output.is_some() || target.output_cap.is_some();
     let has_thinking_budget = matches!(budget.mode, Some(ReasoningMode::Budget(_)));
@@ -225,12 +223,12 @@ fn budget_and_sampling(
 /// Anthropic's `tool_choice` for these.
 fn tools(
     request: &Request,
-    (family, cache_points): (Family, CachePoints),
+    family: Family,
 ) -> Result<(Option<ToolConfig<'_>>, Option<WireChoice<'_>>), Untranslatable> {
     if request.tools.is_empty() {
         return Ok((None, None));
     }
-    let tools = request.tools.iter().flat_map(|tool| tool_blocks(tool, cache_points)).collect();
+    let tools = request.tools.iter().flat_map(|tool| tool_blocks(tool, family)).collect();
     let needs_vendor_choice =
         request.parallel_tool_calls == Some(false) || request.tool_choice == Some(ToolChoice::None);
     if needs_vendor_choice && family.accepts_anthropic_fields() {
@@ -239,7 +237,7 @@ fn tools(
     }
     if request.parallel_tool_calls == Some(false) {
         let reason = "parallel tool calls cannot be disabled.";
-        return Err(refuse("parallel_tool_calls", reason));
+        return Err(Untranslatable::unsupported("parallel_tool_calls", reason));
     }
     let choice = match &request.tool_choice {
         Some(ToolChoice::None) => return Ok((None, None)),
@@ -251,7 +249,7 @@ fn tools(
     Ok((Some(ToolConfig { tools, tool_choice: choice }), None))
 }
 
-fn tool_blocks(tool: &Tool, cache_points: CachePoints) -> impl Iterator<Item = WireTool<'_>> {
+fn tool_blocks(tool: &Tool, family: Family) -> impl Iterator<Item = WireTool<'_>> {
     let Tool { name, description, schema: _, strict, cache } = tool;
     let spec = WireTool::ToolSpec {
         name,
@@ -259,7 +257,7 @@ fn tool_blocks(tool: &Tool, cache_points: CachePoints) -> impl Iterator<Item = W
         input_schema: InputSchema { json: schema::of_tool(tool) },
         strict: *strict,
     };
-    let marker = cache.as_ref().filter(|_| cache_points == CachePoints::Supported);
+    let marker = cache.as_ref().filter(|_| family.accepts_cache_points());
     std::iter::once(spec).chain(marker.map(|marker| WireTool::CachePoint(CachePoint::of(marker))))
 }
 
@@ -320,8 +318,4 @@ fn system<'a>(mut system: Vec<Block<'a>>, format: Option<&OutputFormat>) -> Vec<
         system.push(Block::Text(JSON_OBJECT_INSTRUCTION));
     }
     system
-}
-
-fn refuse(field: &str, reason: &str) -> Untranslatable {
-    Untranslatable::at(field, format!("`{field}` cannot be translated for this model: {reason}"))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 /// Media types and their Bedrock formats. A format with several entries decodes to the first.
-const IMAGES: [(&str, &str); 5] = [
+pub(super) const IMAGES: [(&str, &str); 5] = [
     ("image/png", "png"),
     ("image/jpeg", "jpeg"),
     ("image/jpg", "jpeg"),
@@ -11,7 +11,7 @@ const IMAGES: [(&str, &str); 5] = [
     ("image/webp", "webp"),
 ];
 
-const DOCUMENTS: [(&str, &str); 9] = [
+pub(super) const DOCUMENTS: [(&str, &str); 9] = [
     ("application/pdf", "pdf"),
     ("text/csv", "csv"),
     ("application/msword", "doc"),
@@ -29,27 +29,11 @@ const DEFAULT_NAME: &str = "document";
 /// Bedrock's limit on name length, minus space for a numeric suffix.
 const MAX_NAME_CHARS: usize = 190;
 
-pub(super) fn image_format(media_type: &str) -> Option<&'static str> {
-    format(&IMAGES, media_type)
-}
-
-pub(super) fn document_format(media_type: &str) -> Option<&'static str> {
-    format(&DOCUMENTS, media_type)
-}
-
-pub(super) fn image_type(format: &str) -> Option<&'static str> {
-    media_type(&IMAGES, format)
-}
-
-pub(super) fn document_type(format: &str) -> Option<&'static str> {
-    media_type(&DOCUMENTS, format)
-}
-
-fn format(known: &[(&str, &'static str)], media_type: &str) -> Option<&'static str> {
+pub(super) fn format(known: &[(&str, &'static str)], media_type: &str) -> Option<&'static str> {
     known.iter().find(|(name, _)| name.eq_ignore_ascii_case(media_type)).map(|(_, format)| *format)
 }
 
-fn media_type(known: &[(&'static str, &str)], format: &str) -> Option<&'static str> {
+pub(super) fn media_type(known: &[(&'static str, &str)], format: &str) -> Option<&'static str> {
     known.iter().find(|(_, name)| *name == format).map(|(media_type, _)| *media_type)
 }
 

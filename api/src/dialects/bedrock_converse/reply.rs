@@ -1,13 +1,16 @@
 //! Decodes and encodes non-streaming Converse responses.
 
+use std::borrow::Cow;
+
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::encode_message::ReasoningBlock;
 use super::wire::{BlockRead, Metrics, ReasoningRead, ToolUseRead, UsageRead, UsageWritten};
 use super::{is_failure, stop_reason, stop_reason_name};
 use crate::borrowed::Text;
 use crate::canonical::{Block, Reply, Stop, StopReason, Usage};
-use crate::dialects::{non_empty, writer};
+use crate::dialects::{non_empty, parse, writer};
 use crate::error::Malformed;
 
 #[derive(Deserialize)]
@@ -33,8 +36,7 @@ struct Message<'a> {
 }
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let response: ResponseRead<'_> = serde_json::from_slice(body)
-        .map_err(|error| Malformed::new(format!("Invalid Bedrock Converse response: {error}.")))?;
+    let response: ResponseRead<'_> = parse(body, "Bedrock Converse response")?;
     let Some(message) = response.output.and_then(|output| output.message) else {
         let message = "Invalid Bedrock Converse response: `output.message` is missing.";
         return Err(Malformed::at("output.message", message));
@@ -43,17 +45,14 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         return Err(Malformed::new(format!("the model failed: {}", &**name)));
     }
     Ok(Reply {
-        // A Converse response has no ID, model name or timestamp.
-        id: String::new(),
-        model: String::new(),
-        created_s: 0,
         blocks: message.content.into_iter().filter_map(decode_block).collect(),
         stop: Stop {
             reason: response.stop_reason.map_or(StopReason::EndTurn, |name| stop_reason(&name)),
             sequence: None,
         },
         usage: response.usage.as_ref().map(Usage::from),
-        logprobs: Vec::new(),
+        // A Converse response has no ID, model name or timestamp.
+        ..Reply::default()
     })
 }
 
@@ -65,11 +64,8 @@ fn decode_block(read: BlockRead<'_>) -> Option<Block> {
     }
     if let Some(ToolUseRead { tool_use_id, name, input }) = tool_use {
         let arguments = input.map_or("{}", RawValue::get).to_owned();
-        return Some(Block::ToolCall {
-            id: tool_use_id.0.into_owned(),
-            name: name.0.into_owned(),
-            arguments,
-        });
+        let (id, name) = (tool_use_id.0.into_owned(), name.0.into_owned());
+        return Some(Block::ToolCall { id, name, arguments });
     }
     non_empty(text).map(Block::Text)
 }
@@ -105,26 +101,9 @@ struct MessageWritten<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 enum BlockWritten<'a> {
-    #[serde(rename = "text")]
-    MarkdownImage(String),
-    Text(&'a str),
-    ReasoningContent(ReasoningWritten<'a>),
-    ToolUse {
-        tool_use_id: &'a str,
-        name: &'a str,
-        input: ToolInput<'a>,
-    },
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-enum ReasoningWritten<'a> {
-    ReasoningText {
-        text: &'a str,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        signature: Option<&'a str>,
-    },
-    RedactedContent(&'a str),
+    Text(Cow<'a, str>),
+    ReasoningContent(ReasoningBlock<'a>),
+    ToolUse { tool_use_id: &'a str, name: &'a str, input: ToolInput<'a> },
 }
 
 /// A tool's input. Invalid JSON is kept as a JSON string.
@@ -148,14 +127,14 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
 
 fn encode_block(block: &Block) -> BlockWritten<'_> {
     match block {
-        Block::Text(text) => BlockWritten::Text(text),
-        Block::Image(image) => BlockWritten::MarkdownImage(image.markdown()),
+        Block::Text(text) => BlockWritten::Text(text.into()),
+        Block::Image(image) => BlockWritten::Text(image.markdown().into()),
         Block::Thinking { text, signature } => {
             let signature = signature.as_deref();
-            BlockWritten::ReasoningContent(ReasoningWritten::ReasoningText { text, signature })
+            BlockWritten::ReasoningContent(ReasoningBlock::ReasoningText { text, signature })
         }
         Block::RedactedThinking { data } => {
-            BlockWritten::ReasoningContent(ReasoningWritten::RedactedContent(data))
+            BlockWritten::ReasoningContent(ReasoningBlock::RedactedContent(data))
         }
         Block::ToolCall { id, name, arguments } => {
             let input =

@@ -9,7 +9,7 @@ use super::{is_failure, stop_reason};
 use crate::borrowed::{Count, Text};
 use crate::canonical::{Event, Stop, Usage};
 use crate::dialects::open_calls::OpenCalls;
-use crate::dialects::{EventDecoder, non_empty};
+use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::{ApiError, ErrorKind, Malformed};
 
 #[derive(Default)]
@@ -37,8 +37,7 @@ struct EventRead<'a> {
 impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
         let name = event.unwrap_or_default();
-        let read: EventRead<'_> = serde_json::from_slice(data)
-            .map_err(|error| Malformed::new(format!("Invalid Bedrock Converse stream event: {error}.")))?;
+        let read: EventRead<'_> = parse(data, "Bedrock Converse stream event")?;
         let block = read.content_block_index.0.unwrap_or(0);
         match name {
             "messageStart" => self.start(out),
@@ -82,9 +81,7 @@ impl Decoder {
     }
 
     fn delta(&mut self, block: u64, delta: Option<BlockRead<'_>>, out: &mut Vec<Event>) {
-        let Some(BlockRead { text, reasoning_content, tool_use }) = delta else {
-            return;
-        };
+        let Some(BlockRead { text, reasoning_content, tool_use }) = delta else { return };
         out.extend(non_empty(text).map(Event::Text));
         if let Some(ReasoningRead { reasoning_text: _, redacted_content, text, signature }) =
             reasoning_content

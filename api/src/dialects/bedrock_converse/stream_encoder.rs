@@ -56,15 +56,11 @@ impl EventEncoder for Encoder {
                 self.delta(BlockKind::Thinking, &json!({"reasoningContent": {"redactedContent": data}}), out);
                 self.close(out);
             }
-            Event::ToolCallStarted { index, id, name } => self.call(*index, &[id, name], out),
+            Event::ToolCallStarted { index, id, name } => self.call(*index, id, name, out),
             Event::ToolCallArguments { index, text } => {
                 if let Some(block) = self.calls.get(index) {
-                    let delta = json!({"toolUse": {"input": text}});
-                    write_event(
-                        "contentBlockDelta",
-                        &json!({"contentBlockIndex": block, "delta": delta}),
-                        out,
-                    );
+                    let event = json!({"contentBlockIndex": block, "delta": {"toolUse": {"input": text}}});
+                    write_event("contentBlockDelta", &event, out);
                 }
             }
             // Converse has no logprobs.
@@ -100,7 +96,7 @@ impl Encoder {
         write_event("contentBlockDelta", &json!({"contentBlockIndex": block, "delta": delta}), out);
     }
 
-    fn call(&mut self, index: usize, [id, name]: &[&String; 2], out: &mut Vec<u8>) {
+    fn call(&mut self, index: usize, id: &str, name: &str, out: &mut Vec<u8>) {
         self.start(out);
         self.close(out);
         let block = self.next;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::canonical::{Content, Document, Part, Role, Source, Turn};
 use crate::dialects::fields::{Fields, Objects, TextOrObject};
-use crate::dialects::openai_chat::{self, content, plain_part};
+use crate::dialects::openai_chat::{self, content};
 use crate::error::Untranslatable;
 
 pub(super) fn turns(messages: Objects<'_>) -> Result<Vec<Turn>, Untranslatable> {
@@ -14,14 +14,14 @@ pub(super) fn turns(messages: Objects<'_>) -> Result<Vec<Turn>, Untranslatable> 
 fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
     let role: Cow<'_, str> = message.required("role")?;
     let (role, parts) = match &*role {
-        "system" => (Role::System, content(&mut message, part)?),
-        "user" => (Role::User, content(&mut message, part)?),
+        "system" => (Role::System, content(&mut message, "content", part)?),
+        "user" => (Role::User, content(&mut message, "content", part)?),
         "assistant" => (Role::Assistant, assistant(&mut message)?),
         "tool" => {
             let call_id = message.required("tool_call_id")?;
-            let result =
-                Content::ToolResult { call_id, parts: content(&mut message, part)?, is_error: false };
-            (Role::User, vec![plain_part(result, message.path())])
+            let parts = content(&mut message, "content", part)?;
+            let result = Content::ToolResult { call_id, parts, is_error: false };
+            (Role::User, vec![Part::new(result, message.path())])
         }
         _ => return Err(message.refuse("role", &format!("`{role}` is not a supported role."))),
     };
@@ -35,8 +35,8 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     message.ignore(&["citations"]);
     let plan: Option<String> = message.optional("tool_plan")?;
     let plan = plan.filter(|text| !text.is_empty()).map(|text| Content::Thinking { text, signature: None });
-    let mut parts: Vec<Part> = plan.map(|plan| plain_part(plan, message.path())).into_iter().collect();
-    parts.extend(content(message, part)?);
+    let mut parts: Vec<Part> = plan.map(|plan| Part::new(plan, message.path())).into_iter().collect();
+    parts.extend(content(message, "content", part)?);
     for call in message.objects("tool_calls")? {
         parts.push(openai_chat::earlier_call(call?)?);
     }
@@ -49,17 +49,12 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
         "text" => Content::Text(fields.required("text")?),
         "thinking" => Content::Thinking { text: fields.required("thinking")?, signature: None },
         "image_url" => Content::Image(openai_chat::image(&mut fields)?),
-        "document" => {
-            let document = fields.object("document")?;
-            Content::Text(
-                document_data(document.ok_or_else(|| fields.refuse("document", "it is missing."))?)?.text,
-            )
-        }
+        "document" => Content::Text(document_data(fields.required_object("document")?)?.text),
         _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported."))),
     };
     let path = fields.path();
     fields.finish()?;
-    Ok(plain_part(content, path))
+    Ok(Part::new(content, path))
 }
 
 /// Inserts `documents` at the start of the last user message. Documents change with each query, so a late position
@@ -75,7 +70,7 @@ pub(super) fn documents(fields: &mut Fields<'_>, turns: &mut Vec<Turn>) -> Resul
             }
         };
         let title = title.or_else(|| Some(format!("Document {number}")));
-        documents.push(plain_part(Content::Document(Document { source: Source::Text(text), title }), path));
+        documents.push(Part::new(Content::Document(Document { source: Source::Text(text), title }), path));
     }
     if documents.is_empty() {
         return Ok(());

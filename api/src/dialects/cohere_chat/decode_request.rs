@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use super::decode_message;
 use crate::canonical::{
-    Content, Echo, Effort, JsonSchema, LogprobsRequest, OutputFormat, Reasoning, ReasoningMode, Request,
-    Role, Sampling, Tool, ToolChoice, Turn,
+    Content, Effort, LogprobsRequest, OutputFormat, Reasoning, ReasoningMode, Request, Role, Sampling, Tool,
+    ToolChoice, Turn,
 };
 use crate::dialects::fields::Fields;
 use crate::dialects::{openai_chat, schema};
@@ -39,18 +39,13 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         stop: fields.optional("stop_sequences")?.unwrap_or_default(),
         tools: tools(&mut fields)?,
         tool_choice,
-        parallel_tool_calls: None,
         reasoning,
         format: format(&mut fields)?,
-        user: None,
-        tier: None,
         logprobs: fields
             .optional("logprobs")?
-            .filter(|enabled| *enabled)
-            .map(|_| LogprobsRequest { top_count: 0, path }),
-        extensions: Vec::new(),
-        image_output: None,
-        echo: Echo::default(),
+            .unwrap_or(false)
+            .then_some(LogprobsRequest { top_count: 0, path }),
+        ..Request::default()
     };
     fields.ignore(IGNORED_FIELDS);
     fields.finish()?;
@@ -123,11 +118,7 @@ fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
     let decoded = match (&*kind, schema) {
         ("text", _) => None,
         ("json_object", None) => Some(OutputFormat::JsonObject),
-        ("json_object", Some(schema)) => {
-            // Other providers reject strict mode unless the schema is closed.
-            let strict = Some(schema::is_closed(&schema));
-            Some(OutputFormat::JsonSchema(JsonSchema { name: None, description: None, schema, strict }))
-        }
+        ("json_object", Some(schema)) => Some(schema::output_format(schema)),
         _ => return Err(format.refuse("type", &format!("`{kind}` is not a supported format."))),
     };
     format.finish()?;

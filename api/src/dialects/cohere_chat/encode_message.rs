@@ -23,7 +23,7 @@ pub(super) enum Message<'a> {
         #[serde(skip_serializing_if = "Vec::is_empty")]
         tool_calls: Vec<CallWritten<'a>>,
     },
-    AsOpenAis(openai_chat::Message<'a>),
+    OpenAi(openai_chat::Message<'a>),
 }
 
 pub(super) fn messages(turns: &[Turn]) -> Result<Vec<Message<'_>>, Untranslatable> {
@@ -42,7 +42,7 @@ fn message(message: openai_chat::Message<'_>) -> Message<'_> {
             let tool_plan = reasoning_content.filter(|_| !tool_calls.is_empty());
             Message::Assistant { role: "assistant", content, tool_plan, tool_calls }
         }
-        other @ (System { .. } | User { .. } | Tool { .. }) => Message::AsOpenAis(other),
+        other @ (System { .. } | User { .. } | Tool { .. }) => Message::OpenAi(other),
     }
 }
 

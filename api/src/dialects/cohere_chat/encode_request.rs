@@ -1,7 +1,5 @@
 //! Encodes a canonical request for a Cohere upstream. `encode_message` handles the messages.
 
-use std::borrow::Cow;
-
 use serde::Serialize;
 
 use super::encode_message::{self, Message};
@@ -9,8 +7,8 @@ use crate::canonical::{
     Effort, Json, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tool, ToolChoice,
 };
 use crate::dialects::anthropic_messages::budget_for_effort;
-use crate::dialects::openai_chat::max_output;
-use crate::dialects::{EncodeTarget, image_output, schema, to_json};
+use crate::dialects::openai_chat::{Function, WireTool};
+use crate::dialects::{EncodeTarget, image_output, max_output, schema, to_json};
 use crate::error::Untranslatable;
 
 /// Cohere's ranges for sampling parameters. The parameters are hints, so values outside a range are clamped.
@@ -67,20 +65,6 @@ struct Body<'a> {
 }
 
 #[derive(Serialize)]
-struct WireTool<'a> {
-    r#type: &'static str,
-    function: Function<'a>,
-}
-
-#[derive(Serialize)]
-struct Function<'a> {
-    name: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    description: Option<&'a str>,
-    parameters: Cow<'a, Json>,
-}
-
-#[derive(Serialize)]
 struct Thinking {
     r#type: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -97,10 +81,8 @@ struct Format<'a> {
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
     image_output::refuse(request)?;
     if let Some(logprobs) = request.logprobs.as_ref().filter(|logprobs| logprobs.top_count > 0) {
-        let path = &logprobs.path;
         let reason = "log probabilities are available only for the chosen tokens.";
-        let message = format!("`{path}` cannot be translated for this model: {reason}");
-        return Err(Untranslatable::at(path.to_string(), message));
+        return Err(Untranslatable::unsupported(&logprobs.path, reason));
     }
     let limit = max_output(request.max_output, target.output_cap);
     let Sampling { temperature, top_p, top_k, frequency_penalty, presence_penalty, seed } = request.sampling;
@@ -149,7 +131,8 @@ fn tool(tool: &Tool) -> WireTool<'_> {
     let function = Function {
         name: &tool.name,
         description: tool.description.as_deref(),
-        parameters: schema::of_tool(tool),
+        parameters: Some(schema::of_tool(tool)),
+        strict: None,
     };
     WireTool { r#type: "function", function }
 }

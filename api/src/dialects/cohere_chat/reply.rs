@@ -1,5 +1,7 @@
 //! Decodes and encodes non-streaming Cohere chat responses.
 
+use std::borrow::Cow;
+
 use serde::{Deserialize, Serialize};
 
 use super::wire::{LogprobsRead, LogprobsWritten, UsageRead, UsageWritten};
@@ -8,7 +10,7 @@ use crate::borrowed::Text;
 use crate::canonical::{Block, ChosenToken, Reply, Stop, ToolsCalled, Usage};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::openai_chat::{self, CallRead, CallWritten, ContentRead};
-use crate::dialects::{non_empty, writer};
+use crate::dialects::{non_empty, parse, writer};
 use crate::error::Malformed;
 
 #[derive(Deserialize)]
@@ -35,8 +37,7 @@ struct Message<'a> {
 }
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let response: ResponseRead<'_> = serde_json::from_slice(body)
-        .map_err(|error| Malformed::new(format!("Invalid Cohere chat response: {error}.")))?;
+    let response: ResponseRead<'_> = parse(body, "Cohere chat response")?;
     let Some(message) = response.message else {
         let message = "Invalid Cohere chat response: `message` is missing.";
         return Err(Malformed::at("message", message));
@@ -46,8 +47,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         return Err(Malformed::at("finish_reason", message));
     }
     let blocks = blocks(message, &mut CallIds::of(&response.id, 0));
-    let tool_use = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
-    let tool_use = if tool_use { ToolsCalled::Some } else { ToolsCalled::None };
+    let tool_use = ToolsCalled::of(&blocks);
     Ok(Reply {
         id: response.id.0.into_owned(),
         // A Cohere response has no model name or timestamp.
@@ -95,16 +95,8 @@ struct MessageWritten<'a> {
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 enum PartWritten<'a> {
-    #[serde(rename = "text")]
-    MarkdownImage {
-        text: String,
-    },
-    Text {
-        text: &'a str,
-    },
-    Thinking {
-        thinking: &'a str,
-    },
+    Text { text: Cow<'a, str> },
+    Thinking { thinking: &'a str },
 }
 
 pub(super) fn encode(reply: &Reply) -> Vec<u8> {
@@ -125,10 +117,8 @@ fn message(blocks: &[Block]) -> MessageWritten<'_> {
     let has_calls = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
     for block in blocks {
         match block {
-            Block::Text(text) => message.content.push(PartWritten::Text { text }),
-            Block::Image(image) => {
-                message.content.push(PartWritten::MarkdownImage { text: image.markdown() });
-            }
+            Block::Text(text) => message.content.push(PartWritten::Text { text: text.into() }),
+            Block::Image(image) => message.content.push(PartWritten::Text { text: image.markdown().into() }),
             Block::Thinking { text, .. } if text.is_empty() => {}
             Block::Thinking { text, .. } if has_calls => {
                 message.tool_plan.get_or_insert_default().push_str(text);

@@ -10,7 +10,7 @@ use crate::canonical::{ChosenToken, Event, Stop, Usage};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::open_calls::OpenCalls;
 use crate::dialects::openai_chat::CallRead;
-use crate::dialects::{EventDecoder, non_empty};
+use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::Malformed;
 
 #[derive(Default)]
@@ -69,7 +69,7 @@ impl EventDecoder for Decoder {
         if data.trim_ascii() == b"[DONE]" {
             return Ok(());
         }
-        let read: EventRead<'_> = serde_json::from_slice(data).map_err(|error| malformed(&error))?;
+        let read: EventRead<'_> = parse(data, "Cohere chat stream event")?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
         let block = read.index.0.unwrap_or(0);
         match kind {
@@ -104,13 +104,12 @@ impl Decoder {
     }
 
     fn call(&mut self, block: u64, call: CallRead<'_>, is_start: bool, out: &mut Vec<Event>) {
-        let (name, arguments) =
-            call.function.map(|function| (function.name, function.arguments)).unwrap_or_default();
+        let function = call.function.unwrap_or_default();
         if is_start {
             let id = self.ids.next(non_empty(call.id));
-            out.push(self.calls.start(block, id, non_empty(name).unwrap_or_default()));
+            out.push(self.calls.start(block, id, non_empty(function.name).unwrap_or_default()));
         }
-        out.extend(self.calls.append_arguments(block, non_empty(arguments)));
+        out.extend(self.calls.append_arguments(block, non_empty(function.arguments)));
     }
 
     fn end(&mut self, end: &MessageEndRead<'_>, out: &mut Vec<Event>) {
@@ -128,10 +127,5 @@ impl Decoder {
 }
 
 fn delta<'a, T: Default + Deserialize<'a>>(raw: Option<&'a RawValue>) -> Result<T, Malformed> {
-    let read = raw.map(|raw| serde_json::from_str(raw.get())).transpose();
-    Ok(read.map_err(|error| malformed(&error))?.unwrap_or_default())
-}
-
-fn malformed(error: &serde_json::Error) -> Malformed {
-    Malformed::new(format!("Invalid Cohere chat stream event: {error}."))
+    raw.map_or_else(|| Ok(T::default()), |raw| parse(raw.get().as_bytes(), "Cohere chat stream event"))
 }

@@ -84,12 +84,9 @@ pub(super) fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
         serde_json::from_str(response.embeddings.get())
     };
     let billed = response.meta.and_then(|meta| meta.billed_units);
+    let vectors = vectors.map_err(|error| super::invalid_response(&error))?;
     Ok(Reply {
-        vectors: vectors
-            .map_err(|error| super::invalid_response(&error))?
-            .into_iter()
-            .map(Cow::Borrowed)
-            .collect(),
+        vectors: vectors.into_iter().map(Cow::Borrowed).collect(),
         input_tokens: billed.and_then(|billed| billed.input_tokens.0),
     })
 }

@@ -89,11 +89,8 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
         EmbedMethod::BatchEmbedContents => {
             let one = |text| {
                 let one = json!({"model": format!("models/{}", target.model), "content": content(text)});
-                with_optional(
-                    with_optional(one, "taskType", task),
-                    "outputDimensionality",
-                    request.dimensions,
-                )
+                let one = with_optional(one, "taskType", task);
+                with_optional(one, "outputDimensionality", request.dimensions)
             };
             json!({"requests": request.texts.iter().map(one).collect::<Vec<_>>()})
         }

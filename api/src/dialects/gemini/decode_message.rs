@@ -5,13 +5,14 @@
 
 use std::borrow::Cow;
 
-use super::field_names::{either_case, object, objects};
-use super::signature;
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
 
+use super::field_names::{either_case, object, objects};
+use super::signature;
 use crate::canonical::{Audio, Content, Document, JsonPath, Part, Role, Source, Turn};
 use crate::dialects::fields::Fields;
+use crate::dialects::openai_chat::is_http_url;
 use crate::dialects::signature_envelope::SignatureData;
 use crate::error::Untranslatable;
 
@@ -106,7 +107,7 @@ impl ContentDecoder {
             })?;
             part.ignore(IGNORED_PART_FIELDS);
             part.finish()?;
-            parts.push(Part { content, cache: None, path });
+            parts.push(Part::new(content, path));
         }
         response.ignore(&["willContinue", "scheduling"]);
         let (text, is_error) = function_result(&mut response)?;
@@ -118,7 +119,7 @@ impl ContentDecoder {
             .ok_or_else(|| response.refuse("name", &format!("there is no unanswered call of `{name}`.")))?;
         response.finish()?;
         if !text.is_empty() {
-            parts.insert(0, Part { content: Content::Text(text), cache: None, path });
+            parts.insert(0, Part::new(Content::Text(text), path));
         }
         Ok(Content::ToolResult { call_id, parts, is_error })
     }
@@ -167,7 +168,7 @@ impl PartsBuilder {
     }
 
     fn push(&mut self, content: Option<Content>, path: JsonPath) {
-        self.parts.extend(content.map(|content| Part { content, cache: None, path }));
+        self.parts.extend(content.map(|content| Part::new(content, path)));
     }
 
     fn finish(mut self) -> Vec<Part> {
@@ -179,9 +180,7 @@ impl PartsBuilder {
 /// Returns the result text and whether it is an error. A sole `error` field is a failure and a sole `output` field is
 /// the result. Otherwise the result is the entire object.
 fn function_result(fields: &mut Fields<'_>) -> Result<(String, bool), Untranslatable> {
-    let Some(raw) = fields.raw("response") else {
-        return Ok((String::new(), false));
-    };
+    let Some(raw) = fields.raw("response") else { return Ok((String::new(), false)) };
     let json = raw.json;
     let mut response = Fields::of(raw, || fields.path_of("response"))?;
     let (output, error) = (response.raw("output"), response.raw("error"));
@@ -209,21 +208,23 @@ fn inline_data(mut data: Fields<'_>) -> Result<Content, Untranslatable> {
     let media_type: String = data.required("mimeType")?;
     let bytes: String = data.required("data")?;
     let title: Option<String> = data.optional("displayName")?;
-    let content = match media_kind(&media_type) {
-        MediaKind::Image => Content::Image(Source::Base64 { media_type, data: to_standard_base64(bytes) }),
-        MediaKind::Pdf => Content::Document(Document {
-            source: Source::Base64 { media_type, data: to_standard_base64(bytes) },
-            title,
-        }),
-        MediaKind::Text => {
+    let content = match media_type.as_str() {
+        "application/pdf" => {
+            let source = Source::Base64 { media_type, data: to_standard_base64(bytes) };
+            Content::Document(Document { source, title })
+        }
+        "text/plain" => {
             let text = decode_base64(&bytes).and_then(|bytes| String::from_utf8(bytes).ok());
             let text = text.ok_or_else(|| data.refuse("data", "it must be base64-encoded UTF-8 text."))?;
             Content::Document(Document { source: Source::Text(text), title })
         }
-        MediaKind::Audio => Content::Audio(Audio { media_type, data: to_standard_base64(bytes) }),
-        MediaKind::Other => {
-            return Err(data.refuse("mimeType", &format!("data of type `{media_type}` is not supported.")));
+        _ if media_type.starts_with("image/") => {
+            Content::Image(Source::Base64 { media_type, data: to_standard_base64(bytes) })
         }
+        _ if media_type.starts_with("audio/") => {
+            Content::Audio(Audio { media_type, data: to_standard_base64(bytes) })
+        }
+        _ => return Err(data.refuse("mimeType", &format!("data of type `{media_type}` is not supported."))),
     };
     data.finish()?;
     Ok(content)
@@ -234,36 +235,16 @@ fn file_data(mut file: Fields<'_>) -> Result<Content, Untranslatable> {
     let uri: String = file.required("fileUri")?;
     let media_type: String = file.optional("mimeType")?.unwrap_or_default();
     let title: Option<String> = file.optional("displayName")?;
-    if !uri.starts_with("https://") && !uri.starts_with("http://") {
+    if !is_http_url(&uri) {
         return Err(file.refuse("fileUri", "only http(s) URLs can be read by other providers."));
     }
-    let content = match media_kind(&media_type) {
-        MediaKind::Image => Content::Image(Source::Url(uri)),
-        MediaKind::Pdf => Content::Document(Document { source: Source::Url(uri), title }),
-        MediaKind::Text | MediaKind::Audio | MediaKind::Other => {
-            return Err(file.refuse("mimeType", &format!("files of type `{media_type}` are not supported.")));
-        }
+    let content = match media_type.as_str() {
+        "application/pdf" => Content::Document(Document { source: Source::Url(uri), title }),
+        _ if media_type.starts_with("image/") => Content::Image(Source::Url(uri)),
+        _ => return Err(file.refuse("mimeType", &format!("files of type `{media_type}` are not supported."))),
     };
     file.finish()?;
     Ok(content)
-}
-
-enum MediaKind {
-    Image,
-    Pdf,
-    Text,
-    Audio,
-    Other,
-}
-
-fn media_kind(media_type: &str) -> MediaKind {
-    match media_type {
-        "application/pdf" => MediaKind::Pdf,
-        "text/plain" => MediaKind::Text,
-        _ if media_type.starts_with("image/") => MediaKind::Image,
-        _ if media_type.starts_with("audio/") => MediaKind::Audio,
-        _ => MediaKind::Other,
-    }
 }
 
 /// Converts URL-safe base64, which Google's SDKs send, to the standard alphabet that other providers require.

@@ -3,9 +3,7 @@
 use super::decode_message::ContentDecoder;
 use super::field_names::{either_case, object, objects};
 use super::{openapi, thinking};
-use crate::canonical::{
-    JsonSchema, LogprobsRequest, OutputFormat, Request, Role, Sampling, Tool, ToolChoice, Turn,
-};
+use crate::canonical::{LogprobsRequest, OutputFormat, Request, Role, Sampling, Tool, ToolChoice, Turn};
 use crate::dialects::fields::Fields;
 use crate::dialects::{image_output, schema};
 use crate::error::Untranslatable;
@@ -18,7 +16,7 @@ const IGNORED_CONFIG_FIELDS: &[&str] = &["mediaResolution", "audioTimestamp", "e
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = either_case(Fields::of_body(body)?);
-    let mut config = object(&mut fields, "generationConfig")?;
+    let config = object(&mut fields, "generationConfig")?;
     let (turns, mut tools) = (turns(&mut fields)?, tools(&mut fields)?);
     let choice = object(&mut fields, "toolConfig")?.map_or(Ok((None, Vec::new())), tool_choice)?;
     let (tool_choice, allowed) = choice;
@@ -26,7 +24,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         tools.retain(|tool| allowed.contains(&tool.name));
     }
     let mut request = Request { turns, tools, tool_choice, ..Request::default() };
-    if let Some(config) = config.take() {
+    if let Some(config) = config {
         read_config(config, &mut request)?;
     }
     fields.allow_only("cachedContent", &[r#""""#], "cached content is available only at Google.")?;
@@ -84,11 +82,9 @@ fn tool(mut function: Fields<'_>) -> Result<Tool, Untranslatable> {
 /// Decodes the tool choice and the allowed function names (empty means all). Other APIs have no allowlist, so the
 /// caller removes the other functions.
 fn tool_choice(mut config: Fields<'_>) -> Result<(Option<ToolChoice>, Vec<String>), Untranslatable> {
-    let Some(mut calling) = object(&mut config, "functionCallingConfig")? else {
-        config.finish()?;
-        return Ok((None, Vec::new()));
-    };
+    let calling = object(&mut config, "functionCallingConfig")?;
     config.finish()?;
+    let Some(mut calling) = calling else { return Ok((None, Vec::new())) };
     let mode: Option<String> = calling.optional("mode")?;
     let mut allowed: Vec<String> = calling.optional("allowedFunctionNames")?.unwrap_or_default();
     calling.ignore(&["streamFunctionCallArguments"]);
@@ -155,11 +151,7 @@ fn format(config: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
     match (config.optional::<String>("responseMimeType")?.as_deref(), schema) {
         (None | Some("" | "text/plain"), None) => Ok(None),
         (Some("application/json"), None) => Ok(Some(OutputFormat::JsonObject)),
-        (Some("application/json"), Some(schema)) => {
-            let strict = Some(schema::is_closed(&schema));
-            let schema = JsonSchema { name: None, description: None, schema, strict };
-            Ok(Some(OutputFormat::JsonSchema(schema)))
-        }
+        (Some("application/json"), Some(schema)) => Ok(Some(schema::output_format(schema))),
         (other, _) => {
             let other = other.unwrap_or_default();
             let reason =

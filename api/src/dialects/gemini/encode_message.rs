@@ -16,7 +16,7 @@ use super::wire::{
     ContentWritten, FileData, FunctionResponseWritten, FunctionResult, InlineData, PartWritten,
 };
 use crate::canonical::{Audio, Content, Document, Part, Role, Source, Turn};
-use crate::dialects::refuse;
+use crate::dialects::{normalize_media_type, refuse};
 use crate::error::Untranslatable;
 
 /// Google's placeholder that skips validation, used when a signature is missing.
@@ -62,30 +62,18 @@ pub(super) fn conversation(
 /// Maps call IDs to function names.
 fn function_names(turns: &[Turn]) -> HashMap<&str, &str> {
     let parts = turns.iter().flat_map(|turn| &turn.parts);
-    let calls = parts.filter_map(|part| match &part.content {
-        Content::ToolCall { id, name, .. } => Some((id.as_str(), name.as_str())),
-        Content::Text(_)
-        | Content::Image(_)
-        | Content::Document(_)
-        | Content::Audio(_)
-        | Content::Thinking { .. }
-        | Content::RedactedThinking { .. }
-        | Content::ToolResult { .. } => None,
+    let calls = parts.filter_map(|part| {
+        let Content::ToolCall { id, name, .. } = &part.content else { return None };
+        Some((id.as_str(), name.as_str()))
     });
     calls.collect()
 }
 
 fn system_text(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
-    match &part.content {
-        Content::Text(text) => Ok((!text.is_empty()).then(|| PartWritten::text(text))),
-        Content::Image(_)
-        | Content::Document(_)
-        | Content::Audio(_)
-        | Content::Thinking { .. }
-        | Content::RedactedThinking { .. }
-        | Content::ToolCall { .. }
-        | Content::ToolResult { .. } => Err(refuse(part, "a system prompt must be text only.")),
-    }
+    let Content::Text(text) = &part.content else {
+        return Err(refuse(part, "a system prompt must be text only."));
+    };
+    Ok((!text.is_empty()).then(|| PartWritten::text(text)))
 }
 
 struct ContentsBuilder<'a> {
@@ -99,32 +87,21 @@ impl<'a> ContentsBuilder<'a> {
     fn user(&mut self, parts: &'a [Part]) -> Result<(), Untranslatable> {
         let mut rest = Vec::new();
         for part in parts {
-            match &part.content {
-                Content::ToolResult { call_id, parts, is_error } => {
-                    let name = self.function_names.get(call_id.as_str()).copied().ok_or_else(|| {
-                        let reason = format!(
-                            "no message contains the tool call `{call_id}`, so its function name is unknown."
-                        );
-                        refuse(part, &reason)
-                    })?;
-                    let text = result_text(parts);
-                    let response =
-                        if *is_error { FunctionResult::Error(text) } else { FunctionResult::Output(text) };
-                    let response = FunctionResponseWritten { id: call_id, name, response };
-                    self.push_response(PartWritten {
-                        function_response: Some(response),
-                        ..PartWritten::default()
-                    });
-                    rest.extend(files(call_id, parts)?);
-                }
-                Content::Text(_)
-                | Content::Image(_)
-                | Content::Document(_)
-                | Content::Audio(_)
-                | Content::Thinking { .. }
-                | Content::RedactedThinking { .. }
-                | Content::ToolCall { .. } => rest.extend(encode_part(part)?),
-            }
+            let Content::ToolResult { call_id, parts, is_error } = &part.content else {
+                rest.extend(encode_part(part)?);
+                continue;
+            };
+            let Some(&name) = self.function_names.get(call_id.as_str()) else {
+                let reason = format!(
+                    "no message contains the tool call `{call_id}`, so its function name is unknown."
+                );
+                return Err(refuse(part, &reason));
+            };
+            let text = result_text(parts);
+            let response = if *is_error { FunctionResult::Error(text) } else { FunctionResult::Output(text) };
+            let function_response = Some(FunctionResponseWritten { id: call_id, name, response });
+            self.push_response(PartWritten { function_response, ..PartWritten::default() });
+            rest.extend(files(call_id, parts)?);
         }
         self.push("user", rest);
         Ok(())
@@ -153,17 +130,10 @@ impl<'a> ContentsBuilder<'a> {
 fn result_text(parts: &[Part]) -> String {
     let mut text = String::new();
     for part in parts {
-        match &part.content {
-            Content::Text(more) | Content::Document(Document { source: Source::Text(more), .. }) => {
-                text.push_str(more);
-            }
-            Content::Image(_)
-            | Content::Document(_)
-            | Content::Audio(_)
-            | Content::Thinking { .. }
-            | Content::RedactedThinking { .. }
-            | Content::ToolCall { .. }
-            | Content::ToolResult { .. } => {}
+        if let Content::Text(more) | Content::Document(Document { source: Source::Text(more), .. }) =
+            &part.content
+        {
+            text.push_str(more);
         }
     }
     if text.is_empty() && parts.iter().any(is_file) {
@@ -287,11 +257,6 @@ fn file<'a>(part: &Part, source: &'a Source, kind: &str) -> Result<PartWritten<'
         }
         Source::Text(text) => PartWritten::text(text),
     })
-}
-
-/// Corrects the common misspelling `image/jpg`. Google accepts only the registered media type.
-fn normalize_media_type(media_type: &str) -> &str {
-    if media_type.eq_ignore_ascii_case("image/jpg") { "image/jpeg" } else { media_type }
 }
 
 /// Infers the media type from the file extension in the URL.

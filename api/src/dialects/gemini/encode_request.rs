@@ -6,9 +6,9 @@ use serde::Serialize;
 use super::encode_message;
 use super::models;
 use super::thinking::{self, ThinkingConfig};
-use super::wire::{ContentWritten, PartWritten};
+use super::wire::ContentWritten;
 use crate::canonical::{Json, OutputFormat, Request, Tool, ToolChoice};
-use crate::dialects::{EncodeTarget, image_output, to_json};
+use crate::dialects::{EncodeTarget, image_output, max_output, to_json};
 use crate::error::Untranslatable;
 
 #[derive(Serialize)]
@@ -16,17 +16,12 @@ use crate::error::Untranslatable;
 struct Body<'a> {
     contents: Vec<ContentWritten<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    system_instruction: Option<System<'a>>,
+    system_instruction: Option<ContentWritten<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tools: Option<[Tools<'a>; 1]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tool_config: Option<ToolConfig<'a>>,
     generation_config: GenerationConfig<'a>,
-}
-
-#[derive(Serialize)]
-struct System<'a> {
-    parts: Vec<PartWritten<'a>>,
 }
 
 #[derive(Serialize)]
@@ -110,7 +105,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     let functions = || request.tools.iter().map(function).collect();
     let body = Body {
         contents: conversation.contents,
-        system_instruction: Some(System { parts: conversation.system })
+        system_instruction: Some(ContentWritten { role: None, parts: conversation.system })
             .filter(|system| !system.parts.is_empty()),
         tools: has_tools.then(|| [Tools { function_declarations: functions() }]),
         tool_config: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_config),
@@ -136,10 +131,9 @@ fn tool_config(choice: &ToolChoice) -> ToolConfig<'_> {
 
 fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> GenerationConfig<'a> {
     let (sampling, accepts_penalties) = (&request.sampling, models::accepts_penalties(target.model));
-    let max_output_tokens = match (request.max_output, target.output_cap) {
-        (Some(requested), Some(cap)) => Some(requested.min(cap)),
-        (requested, cap) => requested.or(cap),
-    };
+    let max_output_tokens = max_output(request.max_output, target.output_cap);
+    let (logprobs, image_output) = (request.logprobs.as_ref(), request.image_output.as_ref());
+    let aspect_ratio = image_output.and_then(|output| output.aspect_ratio);
     GenerationConfig {
         temperature: sampling.temperature,
         top_p: sampling.top_p,
@@ -155,18 +149,10 @@ fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> Gen
             Some(OutputFormat::JsonObject) | None => None,
         },
         thinking_config: thinking::config(&request.reasoning, target.model, max_output_tokens),
-        response_logprobs: request.logprobs.as_ref().map(|_| true),
-        logprobs: request
-            .logprobs
-            .as_ref()
-            .map(|logprobs| logprobs.top_count)
-            .filter(|top_count| *top_count > 0),
-        response_modalities: request.image_output.as_ref().map(|_| ["TEXT", "IMAGE"]),
-        image_config: request
-            .image_output
-            .as_ref()
-            .and_then(|output| output.aspect_ratio)
-            .map(|aspect_ratio| ImageConfig { aspect_ratio }),
+        response_logprobs: logprobs.map(|_| true),
+        logprobs: logprobs.map(|requested| requested.top_count).filter(|top_count| *top_count > 0),
+        response_modalities: image_output.map(|_| ["TEXT", "IMAGE"]),
+        image_config: aspect_ratio.map(|aspect_ratio| ImageConfig { aspect_ratio }),
     }
 }
 

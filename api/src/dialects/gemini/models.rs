@@ -47,9 +47,7 @@ pub(super) enum SignaturePolicy {
 }
 
 pub(super) fn thinking_support(model: &str) -> ThinkingSupport {
-    let Some((version, variant)) = parse_model_id(model) else {
-        return ThinkingSupport::Any;
-    };
+    let Some((version, variant)) = parse_model_id(model) else { return ThinkingSupport::Any };
     match version {
         (0 | 1, _) | (2, 0..=4) => ThinkingSupport::Never,
         (2, _) if generates_images(model) => ThinkingSupport::Never,

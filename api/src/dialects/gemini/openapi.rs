@@ -15,9 +15,7 @@ pub(super) fn json_schema(schema: Slice<'_>) -> String {
 
 fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
     let json = schema.json;
-    let Some(members) = schema.members() else {
-        return out.push_str(json);
-    };
+    let Some(members) = schema.members() else { return out.push_str(json) };
     let is_nullable = members.iter().any(|member| member == ("nullable", "true"));
     out.push('{');
     for (name, value) in members.each().take_while(|_| depth > 0) {
@@ -53,9 +51,7 @@ fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
 /// Writes a map of schemas. The keys are the client's names and are not converted.
 fn write_named(schemas: Slice<'_>, depth: usize, out: &mut String) {
     let json = schemas.json;
-    let Some(schemas) = schemas.members() else {
-        return out.push_str(json);
-    };
+    let Some(schemas) = schemas.members() else { return out.push_str(json) };
     out.push('{');
     for (name, schema) in schemas.each() {
         write_name(name, out);
@@ -66,9 +62,7 @@ fn write_named(schemas: Slice<'_>, depth: usize, out: &mut String) {
 
 fn write_list(schemas: Slice<'_>, depth: usize, out: &mut String) {
     let json = schemas.json;
-    let Some(schemas) = schemas.elements() else {
-        return out.push_str(json);
-    };
+    let Some(schemas) = schemas.elements() else { return out.push_str(json) };
     out.push('[');
     for (index, schema) in schemas.into_iter().enumerate() {
         out.push_str(if index > 0 { "," } else { "" });

@@ -11,12 +11,11 @@ use super::{finish_reason, is_failure, signature, stop_reason};
 use crate::canonical::{Block, Reply, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::signature_envelope::{self, SignatureData};
-use crate::dialects::{non_empty, writer};
+use crate::dialects::{non_empty, parse, writer};
 use crate::error::Malformed;
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let response: ResponseRead<'_> = serde_json::from_slice(body)
-        .map_err(|error| Malformed::new(format!("Invalid Gemini response: {error}.")))?;
+    let response: ResponseRead<'_> = parse(body, "Gemini response")?;
     let is_blocked =
         response.prompt_feedback.is_some_and(|feedback| non_empty(feedback.block_reason).is_some());
     let mut candidate = response.candidates.into_iter().flatten().next();
@@ -49,11 +48,10 @@ fn decode_candidate(
     let mut blocks = Vec::new();
     let mut pending_thinking = None;
     for part in parts {
-        self::part(part, (&mut blocks, &mut pending_thinking), ids);
+        self::part(part, &mut blocks, &mut pending_thinking, ids);
     }
     blocks.extend(pending_thinking.map(|text| Block::Thinking { text, signature: None }));
-    let tool_use = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
-    let tool_use = if tool_use { ToolsCalled::Some } else { ToolsCalled::None };
+    let tool_use = ToolsCalled::of(&blocks);
     let name = non_empty(candidate.finish_reason).unwrap_or_default();
     if is_failure(&name) {
         return Err(Malformed::new(format!("the model failed: {name}")));
@@ -64,7 +62,8 @@ fn decode_candidate(
 /// Decodes one part. `pending_thinking` is thinking that has no signature yet; the signature is on the part after it.
 fn part(
     mut part: Part<'_>,
-    (blocks, pending_thinking): (&mut Vec<Block>, &mut Option<String>),
+    blocks: &mut Vec<Block>,
+    pending_thinking: &mut Option<String>,
     ids: &mut CallIds,
 ) {
     let image = part.take_image();
@@ -119,7 +118,7 @@ fn encode_block(block: &Block) -> Vec<PartWritten<'_>> {
         Block::Image(image) => vec![PartWritten::image(image)],
         Block::Thinking { text, signature } => {
             let thought = (!text.is_empty()).then(|| PartWritten::thought(text));
-            let signature = signature.as_deref().map(|by| PartWritten::signature(signature::encode(by)));
+            let signature = signature.as_deref().map(signature::encode).map(PartWritten::signature);
             thought.into_iter().chain(signature).collect()
         }
         Block::RedactedThinking { data } => {

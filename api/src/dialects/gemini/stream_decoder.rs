@@ -9,7 +9,7 @@ use super::{is_failure, signature, stop_reason};
 use crate::canonical::{Event, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::signature_envelope::SignatureData;
-use crate::dialects::{EventDecoder, non_empty};
+use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::{ApiError, ErrorKind, Malformed};
 
 #[derive(Default)]
@@ -22,8 +22,7 @@ pub(super) struct Decoder {
 
 impl EventDecoder for Decoder {
     fn decode(&mut self, _event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
-        let response: ResponseRead<'_> = serde_json::from_slice(data)
-            .map_err(|error| Malformed::new(format!("Invalid Gemini stream event: {error}.")))?;
+        let response: ResponseRead<'_> = parse(data, "Gemini stream event")?;
         if response.error.is_some() {
             let ApiError { message, kind, .. } = ApiError::from_event(data);
             out.push(Event::Failed { message, kind });

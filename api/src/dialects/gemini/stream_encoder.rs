@@ -55,11 +55,8 @@ impl EventEncoder for Encoder {
             }
             Event::Logprobs(chosen) => {
                 let logprobs_result = LogprobsWritten::of(chosen);
-                self.chunk(
-                    CandidateWritten { logprobs_result, ..CandidateWritten::of(Vec::new()) },
-                    None,
-                    out,
-                );
+                let candidate = CandidateWritten { logprobs_result, ..CandidateWritten::of(Vec::new()) };
+                self.chunk(candidate, None, out);
             }
             Event::Usage(usage) => self.usage = Some(*usage),
             Event::Stopped(stop) => self.stop = stop.clone(),

@@ -33,8 +33,11 @@ pub(super) fn config(reasoning: &Reasoning, model: &str, max_output: Option<u64>
     }
     let (thinking_budget, thinking_level) = match models::thinking_support(model) {
         ThinkingSupport::Never => return None,
-        ThinkingSupport::Budget(range) => (Some(budget(*mode, *effort, (range, max_output))), None),
-        ThinkingSupport::Level { medium } => (None, level(*mode, *effort, medium)),
+        ThinkingSupport::Budget(range) => (Some(budget(*mode, *effort, range, max_output)), None),
+        // Models with levels cannot disable thinking. Without a level, the model's default applies.
+        ThinkingSupport::Level { medium } => {
+            (None, reasoning.effort_level().map(|effort| level_name(effort, medium)))
+        }
         ThinkingSupport::MinimalOrHigh => {
             let level = |effort| if effort < Effort::Medium { "MINIMAL" } else { "HIGH" };
             (None, reasoning.effort_level().map(level))
@@ -55,7 +58,8 @@ pub(super) fn config(reasoning: &Reasoning, model: &str, max_output: Option<u64>
 fn budget(
     mode: Option<ReasoningMode>,
     effort: Option<Effort>,
-    (range, max_output): (BudgetRange, Option<u64>),
+    range: BudgetRange,
+    max_output: Option<u64>,
 ) -> i64 {
     let tokens = match (mode, effort) {
         (Some(ReasoningMode::Off), _) | (None, Some(Effort::None)) => return to_i64(range.off),
@@ -67,17 +71,6 @@ fn budget(
         (Some(ReasoningMode::Adaptive) | None, None) => return DYNAMIC,
     };
     to_i64(tokens.clamp(range.min, range.max))
-}
-
-/// Returns `None` to use the model's default level.
-fn level(mode: Option<ReasoningMode>, effort: Option<Effort>, medium: MediumLevel) -> Option<&'static str> {
-    match (mode, effort) {
-        // Models with levels cannot disable thinking.
-        (Some(ReasoningMode::Off), _) => Some(level_name(Effort::Low, medium)),
-        (_, Some(effort)) => Some(level_name(effort, medium)),
-        (Some(ReasoningMode::Budget(tokens)), None) => Some(level_name(Effort::from_budget(tokens), medium)),
-        (Some(ReasoningMode::Adaptive) | None, None) => None,
-    }
 }
 
 /// The `thinkingLevel` for an effort. `MINIMAL` is not used, because newer models reject it.
@@ -113,17 +106,13 @@ pub(super) fn decode(mut config: Fields<'_>) -> Result<Reasoning, Untranslatable
         Some(0) => Some(ReasoningMode::Off),
         Some(tokens) => Some(u64::try_from(tokens).map_or(ReasoningMode::Adaptive, ReasoningMode::Budget)),
     };
-    let effort =
-        match config.optional::<String>("thinkingLevel")? {
-            None => None,
-            Some(level) if level == "THINKING_LEVEL_UNSPECIFIED" => None,
-            Some(level) => {
-                let effort = Effort::from_name(&level.to_ascii_lowercase());
-                Some(effort.ok_or_else(|| {
-                    config.refuse("thinkingLevel", &format!("`{level}` is not a known level."))
-                })?)
-            }
-        };
+    let level =
+        config.optional::<String>("thinkingLevel")?.filter(|level| level != "THINKING_LEVEL_UNSPECIFIED");
+    let effort = level.map(|level| {
+        let unknown = || config.refuse("thinkingLevel", &format!("`{level}` is not a known level."));
+        Effort::from_name(&level.to_ascii_lowercase()).ok_or_else(unknown)
+    });
+    let effort = effort.transpose()?;
     config.finish()?;
     Ok(Reasoning { mode, effort, display: None })
 }

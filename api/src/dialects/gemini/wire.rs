@@ -9,6 +9,7 @@ use super::logprobs::{LogprobsRead, LogprobsWritten};
 use super::usage::{UsageRead, UsageWritten};
 use crate::borrowed::{Count, Text};
 use crate::canonical::Image;
+use crate::dialects::tool_input::ToolInput;
 use crate::dialects::writer::{long, long_if_any};
 
 /// A response or a stream chunk.
@@ -182,7 +183,7 @@ impl<'a> PartWritten<'a> {
     }
 
     pub(super) fn call(id: &'a str, name: &'a str, arguments: &'a str) -> Self {
-        let call = CallWritten { id, name, args: Arguments::of(arguments) };
+        let call = CallWritten { id, name, args: ToolInput::of(arguments) };
         Self { function_call: Some(call), ..Self::default() }
     }
 }
@@ -206,7 +207,7 @@ pub(super) struct FileData<'a> {
 pub(super) struct CallWritten<'a> {
     id: &'a str,
     name: &'a str,
-    args: Arguments<'a>,
+    args: ToolInput<'a>,
 }
 
 #[derive(Serialize)]
@@ -222,29 +223,4 @@ pub(super) struct FunctionResponseWritten<'a> {
 pub(super) enum FunctionResult {
     Output(#[serde(serialize_with = "long")] String),
     Error(String),
-}
-
-/// A call's arguments, which must be an object.
-#[derive(Serialize)]
-#[serde(untagged)]
-enum Arguments<'a> {
-    Given(&'a RawValue),
-    Empty {},
-    /// Model output that is not a JSON object. It is wrapped so that it is not lost.
-    Broken {
-        raw_arguments: &'a str,
-    },
-}
-
-impl<'a> Arguments<'a> {
-    fn of(arguments: &'a str) -> Self {
-        let arguments = arguments.trim();
-        if arguments.is_empty() {
-            return Self::Empty {};
-        }
-        match serde_json::from_str::<&RawValue>(arguments) {
-            Ok(given) if arguments.starts_with('{') => Self::Given(given),
-            Ok(_) | Err(_) => Self::Broken { raw_arguments: arguments },
-        }
-    }
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::{AUDIO_FORMATS, images};
-use crate::canonical::{Audio, Content, Document, JsonPath, Part, Role, Source, Turn};
+use crate::canonical::{Audio, Content, Document, Part, Role, Source, Turn};
 use crate::dialects::fields::{Fields, Objects, TextOrParts};
 use crate::dialects::thinking;
 use crate::error::Untranslatable;
@@ -24,13 +24,11 @@ fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
     let role: Cow<'_, str> = message.required("role")?;
     let cache = message.json("cache_control")?;
     let (role, mut parts) = match &*role {
-        "system" | "developer" => (Role::System, content(&mut message, part)?),
-        "user" => (Role::User, content(&mut message, part)?),
+        "system" | "developer" => (Role::System, content(&mut message, "content", part)?),
+        "user" => (Role::User, content(&mut message, "content", part)?),
         "assistant" => (Role::Assistant, assistant(&mut message)?),
         "tool" => (Role::User, vec![tool_result(&mut message)?]),
-        _ => {
-            return Err(message.refuse("role", &format!("`{role}` is not a supported role.")));
-        }
+        _ => return Err(message.refuse("role", &format!("`{role}` is not a supported role."))),
     };
     message.ignore(IGNORED_MESSAGE_FIELDS);
     message.finish()?;
@@ -46,7 +44,7 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     message.allow_only("audio", &[], "audio responses are not supported.")?;
     message.allow_only("function_call", &[], "it is deprecated; use `tool_calls`.")?;
     let mut parts = thinking(message)?;
-    parts.extend(content(message, part)?);
+    parts.extend(content(message, "content", part)?);
     let generated = message.objects("images")?.map(|image| {
         let mut image = image?;
         image.ignore(&["index"]);
@@ -54,7 +52,7 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     });
     images::append(&mut parts, generated.collect::<Result<_, _>>()?);
     let refusal: Option<String> = message.optional("refusal")?;
-    parts.extend(refusal.map(|text| plain_part(Content::Text(text), message.path())));
+    parts.extend(refusal.map(|text| Part::new(Content::Text(text), message.path())));
     for call in message.objects("tool_calls")? {
         parts.push(tool_call(call?)?);
     }
@@ -68,21 +66,22 @@ fn thinking(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     if blocks.peek().is_none() {
         let text = text.filter(|text| !text.is_empty());
         let content = text.map(|text| Content::Thinking { text, signature: None });
-        return Ok(content.map(|content| plain_part(content, message.path())).into_iter().collect());
+        return Ok(content.map(|content| Part::new(content, message.path())).into_iter().collect());
     }
     blocks.map(|block| thinking::block(block?)).collect()
 }
 
-/// Decodes `content`: a string, or a list whose elements `part` decodes.
+/// Decodes the field `name`: a string, or a list whose elements `part` decodes.
 pub(in crate::dialects) fn content(
     message: &mut Fields<'_>,
+    name: &str,
     part: fn(Fields<'_>) -> Result<Part, Untranslatable>,
 ) -> Result<Vec<Part>, Untranslatable> {
-    let path = message.path_of("content");
-    match message.text_or_parts("content")? {
+    let path = message.path_of(name);
+    match message.text_or_parts(name)? {
         None => Ok(Vec::new()),
         Some(TextOrParts::Text(text)) if text.is_empty() => Ok(Vec::new()),
-        Some(TextOrParts::Text(text)) => Ok(vec![plain_part(Content::Text(text), path)]),
+        Some(TextOrParts::Text(text)) => Ok(vec![Part::new(Content::Text(text), path)]),
         Some(TextOrParts::Parts(parts)) => parts.map(|fields| part(fields?)).collect(),
     }
 }
@@ -95,9 +94,7 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
         "image_url" => Content::Image(image(&mut fields)?),
         "file" => Content::Document(file(&mut fields)?),
         "input_audio" => Content::Audio(audio(&mut fields)?),
-        _ => {
-            return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported.")));
-        }
+        _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported."))),
     };
     let part = Part { content, cache: fields.json("cache_control")?, path: fields.path() };
     fields.ignore(IGNORED_PART_FIELDS);
@@ -107,21 +104,32 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
 
 /// Decodes `image_url`. `detail` is dropped, because the API documents it as a hint.
 pub(in crate::dialects) fn image(part: &mut Fields<'_>) -> Result<Source, Untranslatable> {
-    let mut image = part.object("image_url")?.ok_or_else(|| part.refuse("image_url", "it is missing."))?;
-    let url: String = image.required("url")?;
+    let mut image = part.required_object("image_url")?;
+    let source = image_source(&mut image, "url")?;
     image.ignore(&["detail"]);
-    let source = match data_url(&url) {
-        Some(source) => source,
-        None if url.starts_with("https://") || url.starts_with("http://") => Source::Url(url),
-        None => return Err(image.refuse("url", "it must be an http(s) URL or a base64 data URL.")),
-    };
     image.finish()?;
     Ok(source)
 }
 
+/// Decodes the image URL in the field `name`.
+pub(in crate::dialects) fn image_source(
+    fields: &mut Fields<'_>,
+    name: &str,
+) -> Result<Source, Untranslatable> {
+    let url: String = fields.required(name)?;
+    match data_url(&url) {
+        Some(source) => Ok(source),
+        None if is_http_url(&url) => Ok(Source::Url(url)),
+        None => Err(fields.refuse(name, "it must be an http(s) URL or a base64 data URL.")),
+    }
+}
+
+pub(in crate::dialects) fn is_http_url(url: &str) -> bool {
+    url.starts_with("https://") || url.starts_with("http://")
+}
+
 fn audio(part: &mut Fields<'_>) -> Result<Audio, Untranslatable> {
-    let mut input_audio =
-        part.object("input_audio")?.ok_or_else(|| part.refuse("input_audio", "it is missing."))?;
+    let mut input_audio = part.required_object("input_audio")?;
     let (data, format): (_, String) = (input_audio.required("data")?, input_audio.required("format")?);
     let media_type =
         AUDIO_FORMATS.iter().find(|(known, _)| *known == format).map(|(_, media_type)| *media_type);
@@ -132,29 +140,30 @@ fn audio(part: &mut Fields<'_>) -> Result<Audio, Untranslatable> {
 
 /// Decodes `file`. A file ID refers to the client's OpenAI account, which other providers cannot read.
 fn file(part: &mut Fields<'_>) -> Result<Document, Untranslatable> {
-    let mut file = part.object("file")?.ok_or_else(|| part.refuse("file", "it is missing."))?;
-    file.allow_only(
-        "file_id",
-        &[],
-        "a file stored at one provider cannot be read by another; send `file_data`.",
-    )?;
+    let mut file = part.required_object("file")?;
+    let reason = "a file stored at one provider cannot be read by another; send `file_data`.";
+    file.allow_only("file_id", &[], reason)?;
     let data: String = file.required("file_data")?;
     let title = file.optional("filename")?;
-    match data_url(&data) {
-        Some(source @ Source::Base64 { .. }) if is_pdf(&source) => {
-            file.finish()?;
-            Ok(Document { source, title })
+    let source = pdf_source(&file, &data)?;
+    file.finish()?;
+    Ok(Document { source, title })
+}
+
+/// Parses `data`, the value of `file_data` in `file`.
+pub(in crate::dialects) fn pdf_source(file: &Fields<'_>, data: &str) -> Result<Source, Untranslatable> {
+    match data_url(data) {
+        Some(Source::Base64 { media_type, data }) if media_type == "application/pdf" => {
+            Ok(Source::Base64 { media_type, data })
         }
-        _ => Err(file.refuse("file_data", "it must be a base64 data URL of type application/pdf.")),
+        Some(_) | None => {
+            Err(file.refuse("file_data", "it must be a base64 data URL of type application/pdf."))
+        }
     }
 }
 
-pub(in crate::dialects) fn is_pdf(source: &Source) -> bool {
-    matches!(source, Source::Base64 { media_type, .. } if media_type == "application/pdf")
-}
-
 /// Parses `data:<media type>;base64,<data>` (RFC 2397), ignoring media type parameters.
-pub(in crate::dialects) fn data_url(url: &str) -> Option<Source> {
+pub(super) fn data_url(url: &str) -> Option<Source> {
     let (header, data) = url.strip_prefix("data:")?.split_once(',')?;
     let header = header.strip_suffix(";base64")?;
     let media_type = header.split(';').next().filter(|media_type| !media_type.is_empty())?;
@@ -169,13 +178,12 @@ pub(in crate::dialects) fn tool_call(mut call: Fields<'_>) -> Result<Part, Untra
         return Err(call.refuse("type", &format!("calls of type `{kind}` are not supported.")));
     }
     let cache = call.json("cache_control")?;
-    let mut function = call.object("function")?.ok_or_else(|| call.refuse("function", "it is missing."))?;
+    let mut function = call.required_object("function")?;
     // `index` is present if the client stored a stream delta unchanged.
     call.ignore(&["index"]);
     call.finish()?;
     let name = function.required("name")?;
-    let arguments: String = function.required("arguments")?;
-    let arguments = arguments_object(arguments);
+    let arguments = arguments_object(function.required("arguments")?);
     function.finish()?;
     Ok(Part { content: Content::ToolCall { id, name, arguments }, cache, path })
 }
@@ -199,13 +207,8 @@ fn is_json_object(text: &str) -> bool {
 fn tool_result(message: &mut Fields<'_>) -> Result<Part, Untranslatable> {
     let content = Content::ToolResult {
         call_id: message.required("tool_call_id")?,
-        parts: content(message, part)?,
+        parts: content(message, "content", part)?,
         is_error: message.optional("is_error")?.unwrap_or(false),
     };
-    Ok(plain_part(content, message.path()))
-}
-
-/// A part without a cache marker.
-pub(in crate::dialects) fn plain_part(content: Content, path: JsonPath) -> Part {
-    Part { content, cache: None, path }
+    Ok(Part::new(content, message.path()))
 }

@@ -8,7 +8,7 @@ use crate::canonical::{
     Tier, Tool, ToolChoice,
 };
 use crate::dialects::fields::Fields;
-use crate::dialects::{extensions, image_output};
+use crate::dialects::{extensions, image_output, thinking};
 use crate::error::Untranslatable;
 
 /// Provider hints, and fields that the gateway handles itself. Dropping them does not change the response.
@@ -27,10 +27,7 @@ const IGNORED_FIELDS: &[&str] = &[
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
     refuse_unsupported(&mut fields)?;
-    let user = match fields.optional("user")? {
-        Some(user) => Some(user),
-        None => fields.optional("safety_identifier")?,
-    };
+    let user = user(&mut fields)?;
     let extensions = extensions::take(&mut fields)?;
     let mut request = Request {
         model: fields.required("model")?,
@@ -67,6 +64,13 @@ fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
     fields.allow_only("function_call", &[], "it is deprecated; use `tool_choice`.")
 }
 
+pub(in crate::dialects) fn user(fields: &mut Fields<'_>) -> Result<Option<String>, Untranslatable> {
+    match fields.optional("user")? {
+        Some(user) => Ok(Some(user)),
+        None => fields.optional("safety_identifier"),
+    }
+}
+
 /// `top_logprobs` has no effect without `logprobs`.
 fn decode_logprobs(fields: &mut Fields<'_>) -> Result<Option<LogprobsRequest>, Untranslatable> {
     let path = fields.path_of("logprobs");
@@ -95,9 +99,7 @@ fn sampling(fields: &mut Fields<'_>) -> Result<Sampling, Untranslatable> {
 
 fn stop(fields: &mut Fields<'_>) -> Result<Vec<String>, Untranslatable> {
     let path = "stop";
-    let Some(raw) = fields.raw(path) else {
-        return Ok(Vec::new());
-    };
+    let Some(raw) = fields.raw(path) else { return Ok(Vec::new()) };
     let stop = match raw.json.as_bytes().first() {
         Some(b'[') => serde_json::from_str(raw.json),
         _ => serde_json::from_str(raw.json).map(|one| vec![one]),
@@ -125,7 +127,7 @@ fn tool(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslata
 
 /// Decodes a tool's `function`. The caller has already consumed `type`.
 pub(in crate::dialects) fn function(mut tool: Fields<'_>) -> Result<Tool, Untranslatable> {
-    let mut function = tool.object("function")?.ok_or_else(|| tool.refuse("function", "it is missing."))?;
+    let mut function = tool.required_object("function")?;
     tool.finish()?;
     let decoded = Tool {
         name: function.required("name")?,
@@ -143,9 +145,7 @@ pub(in crate::dialects) fn tool_choice(
     fields: &mut Fields<'_>,
     named: fn(Fields<'_>) -> Result<ToolChoice, Untranslatable>,
 ) -> Result<Option<ToolChoice>, Untranslatable> {
-    let Some(raw) = fields.raw("tool_choice") else {
-        return Ok(None);
-    };
+    let Some(raw) = fields.raw("tool_choice") else { return Ok(None) };
     let choice = match raw.json {
         r#""auto""# => ToolChoice::Auto,
         r#""none""# => ToolChoice::None,
@@ -174,17 +174,8 @@ fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
 
 /// Decodes `reasoning_effort` and Anthropic's `thinking`, which multi-provider clients also send.
 fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
-    let effort =
-        match fields.optional::<String>("reasoning_effort")? {
-            None => None,
-            Some(name) => Some(Effort::from_name(&name).ok_or_else(|| {
-                fields.refuse("reasoning_effort", &format!("`{name}` is not a known effort."))
-            })?),
-        };
-    let mut reasoning = match fields.object("thinking")? {
-        Some(thinking) => crate::dialects::thinking::decode_settings(thinking)?,
-        None => Reasoning::default(),
-    };
+    let effort = thinking::decode_effort(fields, "reasoning_effort")?;
+    let mut reasoning = thinking::decode_settings(fields)?;
     if effort == Some(Effort::None) {
         reasoning.mode = reasoning.mode.or(Some(ReasoningMode::Off));
     } else {
@@ -194,32 +185,38 @@ fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
 }
 
 fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatable> {
-    let Some(mut format) = fields.object("response_format")? else {
-        return Ok(None);
-    };
+    let Some(format) = fields.object("response_format")? else { return Ok(None) };
+    output_format(format, |format| {
+        let mut schema = format.required_object("json_schema")?;
+        let decoded = json_schema(&mut schema)?;
+        schema.finish()?;
+        Ok(decoded)
+    })
+}
+
+/// Decodes an output format. `schema` decodes the other fields of a `json_schema` format.
+pub(in crate::dialects) fn output_format(
+    mut format: Fields<'_>,
+    schema: fn(&mut Fields<'_>) -> Result<JsonSchema, Untranslatable>,
+) -> Result<Option<OutputFormat>, Untranslatable> {
     let kind: Cow<'_, str> = format.required("type")?;
     let decoded = match &*kind {
         "text" => None,
         "json_object" => Some(OutputFormat::JsonObject),
-        "json_schema" => {
-            let mut schema = format
-                .object("json_schema")?
-                .ok_or_else(|| format.refuse("json_schema", "it is missing."))?;
-            let decoded = JsonSchema {
-                name: schema.optional("name")?,
-                description: schema.optional("description")?,
-                schema: schema.json("schema")?.ok_or_else(|| schema.refuse("schema", "it is missing."))?,
-                strict: schema.optional("strict")?,
-            };
-            schema.finish()?;
-            Some(OutputFormat::JsonSchema(decoded))
-        }
-        _ => {
-            return Err(format.refuse("type", &format!("`{kind}` is not a supported format.")));
-        }
+        "json_schema" => Some(OutputFormat::JsonSchema(schema(&mut format)?)),
+        _ => return Err(format.refuse("type", &format!("`{kind}` is not a supported format."))),
     };
     format.finish()?;
     Ok(decoded)
+}
+
+pub(in crate::dialects) fn json_schema(fields: &mut Fields<'_>) -> Result<JsonSchema, Untranslatable> {
+    Ok(JsonSchema {
+        name: fields.optional("name")?,
+        description: fields.optional("description")?,
+        schema: fields.json("schema")?.ok_or_else(|| fields.refuse("schema", "it is missing."))?,
+        strict: fields.optional("strict")?,
+    })
 }
 
 pub(in crate::dialects) fn tier(fields: &mut Fields<'_>) -> Result<Option<Tier>, Untranslatable> {

@@ -67,7 +67,7 @@ pub(in crate::dialects) enum WirePart<'a> {
 
 #[derive(Serialize)]
 pub(in crate::dialects) struct ImageUrl<'a> {
-    url: Url<'a>,
+    pub(super) url: Url<'a>,
 }
 
 #[derive(Serialize)]
@@ -242,10 +242,7 @@ fn wire_document<'a>(document: &'a Document, part: &Part) -> Result<WirePart<'a>
     match &document.source {
         Source::Url(_) => Err(refuse(part, "files must be sent with their data, not by URL.")),
         Source::Text(text) => Ok(WirePart::Text {
-            text: match title {
-                Some(title) => WireText::Titled { title, text },
-                None => WireText::Text(text),
-            },
+            text: title.map_or(WireText::Text(text), |title| WireText::Titled { title, text }),
         }),
         Source::Base64 { .. } => Ok(WirePart::File {
             file: File { filename: title.unwrap_or(DEFAULT_FILE_NAME), file_data: url(&document.source) },

@@ -6,15 +6,15 @@ use serde::Serialize;
 
 use super::encode_message::{self, Message};
 use super::{MaxTokensField, models};
-use crate::canonical::{Effort, Json, OutputFormat, Request, Sampling, Tier, Tool, ToolChoice};
-use crate::dialects::{EncodeTarget, image_output, schema, to_json};
+use crate::canonical::{Effort, Json, JsonSchema, OutputFormat, Request, Sampling, Tier, Tool, ToolChoice};
+use crate::dialects::{EncodeTarget, image_output, max_output, schema, to_json};
 use crate::error::Untranslatable;
 
 /// OpenAI rejects a longer `user`. The field is a hint, so a longer value is dropped.
 pub(in crate::dialects) const MAX_USER_BYTES: usize = 64;
 
 /// OpenAI requires a schema name, but Anthropic's format has none.
-pub(in crate::dialects) const DEFAULT_SCHEMA_NAME: &str = "response";
+const DEFAULT_SCHEMA_NAME: &str = "response";
 
 #[derive(Serialize)]
 struct Body<'a> {
@@ -66,20 +66,20 @@ struct StreamOptions {
 }
 
 #[derive(Serialize)]
-struct WireTool<'a> {
-    r#type: &'static str,
-    function: Function<'a>,
+pub(in crate::dialects) struct WireTool<'a> {
+    pub(in crate::dialects) r#type: &'static str,
+    pub(in crate::dialects) function: Function<'a>,
 }
 
 #[derive(Serialize)]
-struct Function<'a> {
-    name: &'a str,
+pub(in crate::dialects) struct Function<'a> {
+    pub(in crate::dialects) name: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    description: Option<&'a str>,
+    pub(in crate::dialects) description: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    parameters: Option<Cow<'a, Json>>,
+    pub(in crate::dialects) parameters: Option<Cow<'a, Json>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    strict: Option<bool>,
+    pub(in crate::dialects) strict: Option<bool>,
 }
 
 #[derive(Serialize)]
@@ -102,7 +102,7 @@ enum Format<'a> {
 }
 
 #[derive(Serialize)]
-struct NamedSchema<'a> {
+pub(in crate::dialects) struct NamedSchema<'a> {
     name: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     description: Option<&'a str>,
@@ -111,19 +111,25 @@ struct NamedSchema<'a> {
     strict: Option<bool>,
 }
 
+impl<'a> From<&'a JsonSchema> for NamedSchema<'a> {
+    fn from(JsonSchema { name, description, schema, strict }: &'a JsonSchema) -> Self {
+        let name = name.as_deref().unwrap_or(DEFAULT_SCHEMA_NAME);
+        Self { name, description: description.as_deref(), schema, strict: *strict }
+    }
+}
+
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
     image_output::refuse(request)?;
     let has_tools = !request.tools.is_empty();
     let effort = effort(request, target.model);
     let is_reasoning = models::is_reasoning(target.model, effort);
     if is_reasoning && !request.stop.is_empty() {
-        let message =
-            "`stop` cannot be translated for this model: stop sequences are not supported with reasoning.";
-        return Err(Untranslatable::at("stop", message));
+        return Err(Untranslatable::unsupported("stop", "stop sequences are not supported with reasoning."));
     }
     // A model that is reasoning also rejects sampling parameters.
     let sampling = if is_reasoning { &Sampling::default() } else { &request.sampling };
     let limit = max_output(request.max_output, target.output_cap);
+    let logprobs = request.logprobs.as_ref();
     let body = Body {
         model: target.model,
         messages: encode_message::messages(&request.turns, target.fields.reasoning_replay)?,
@@ -152,12 +158,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             Tier::Auto => "auto",
             Tier::Standard => "default",
         }),
-        logprobs: request.logprobs.as_ref().map(|_| true),
-        top_logprobs: request
-            .logprobs
-            .as_ref()
-            .map(|logprobs| logprobs.top_count)
-            .filter(|top_count| *top_count > 0),
+        logprobs: logprobs.map(|_| true),
+        top_logprobs: logprobs.map(|requested| requested.top_count).filter(|top_count| *top_count > 0),
     };
     Ok(to_json(&body))
 }
@@ -177,13 +179,6 @@ fn effort(request: &Request, model: &str) -> Option<Effort> {
     let disable_for_stop =
         !request.stop.is_empty() && effort.is_none() && models::can_disable_reasoning(model);
     if disable_for_stop { Some(Effort::None) } else { effort }
-}
-
-pub(in crate::dialects) fn max_output(requested: Option<u64>, cap: Option<u64>) -> Option<u64> {
-    match (requested, cap) {
-        (Some(requested), Some(cap)) => Some(requested.min(cap)),
-        (requested, cap) => requested.or(cap),
-    }
 }
 
 fn tool(tool: &Tool) -> WireTool<'_> {
@@ -211,13 +206,6 @@ fn tool_choice(choice: &ToolChoice) -> WireChoice<'_> {
 fn format(format: &OutputFormat) -> Format<'_> {
     match format {
         OutputFormat::JsonObject => Format::JsonObject,
-        OutputFormat::JsonSchema(schema) => Format::JsonSchema {
-            json_schema: NamedSchema {
-                name: schema.name.as_deref().unwrap_or(DEFAULT_SCHEMA_NAME),
-                description: schema.description.as_deref(),
-                schema: &schema.schema,
-                strict: schema.strict,
-            },
-        },
+        OutputFormat::JsonSchema(schema) => Format::JsonSchema { json_schema: schema.into() },
     }
 }

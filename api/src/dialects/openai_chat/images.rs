@@ -3,7 +3,8 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Url, data_url};
+use super::decode_message::data_url;
+use super::encode_message::{ImageUrl, Url};
 use crate::canonical::{Content, Image, Part, Source};
 
 /// One element of `images`. OpenAI's SDK needs `index` to merge lists in a stream.
@@ -12,11 +13,6 @@ use crate::canonical::{Content, Image, Part, Source};
 pub(super) struct ImageWritten<'a> {
     index: usize,
     image_url: ImageUrl<'a>,
-}
-
-#[derive(Serialize)]
-struct ImageUrl<'a> {
-    url: Url<'a>,
 }
 
 impl<'a> ImageWritten<'a> {

@@ -27,17 +27,17 @@ mod wire;
 
 pub(crate) use api_choice::{deployed_model, needs_responses};
 pub(super) use decode_message::{
-    arguments_object, content, data_url, image, is_pdf, plain_part, tool_call as earlier_call,
+    arguments_object, content, image, image_source, is_http_url, pdf_source, tool_call as earlier_call,
 };
-pub(super) use decode_request::{function, tier, tool_choice};
+pub(super) use decode_request::{function, json_schema, output_format, tier, tool_choice, user};
 pub(super) use encode_message::{Message, MessageContent, Url, WireText, messages, url};
-pub(super) use encode_request::{DEFAULT_SCHEMA_NAME, MAX_USER_BYTES, max_output};
+pub(super) use encode_request::{Function, MAX_USER_BYTES, NamedSchema, WireTool};
 pub(super) use models::{closest_effort, is_reasoning, never_reasons};
 pub(super) use reply::tool_call as call;
-pub(super) use wire::{CallRead, CallWritten, ContentRead};
+pub(super) use wire::{CallRead, CallWritten, ContentRead, InputDetailsWritten, OutputDetailsWritten};
 
 use super::Codec;
-use crate::canonical::StopReason;
+use crate::canonical::{StopReason, ToolsCalled};
 
 /// OpenAI's audio format names and their media types.
 const AUDIO_FORMATS: [(&str, &str); 3] = [("wav", "audio/wav"), ("mp3", "audio/mp3"), ("mp3", "audio/mpeg")];
@@ -136,4 +136,9 @@ fn stop_reason(finish_reason: &str) -> StopReason {
         "content_filter" => StopReason::Refusal,
         _ => StopReason::EndTurn,
     }
+}
+
+/// Corrects the stop reason. Both OpenAI APIs report a normal end for a refusal, and can report one for a tool call.
+pub(super) fn effective_stop_reason(reason: StopReason, refused: bool, tool_use: ToolsCalled) -> StopReason {
+    if refused && reason == StopReason::EndTurn { StopReason::Refusal } else { reason.or_tool_use(tool_use) }
 }

@@ -7,15 +7,14 @@ use super::wire::{
     CallRead, CallWritten, ContentRead, LogprobsRead, LogprobsWritten, MessageRead, ResponseRead,
     ThinkingRead, ThinkingWritten, UsageWritten,
 };
-use super::{finish_reason, stop_reason};
+use super::{effective_stop_reason, finish_reason, stop_reason};
 use crate::canonical::{Block, Reply, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
-use crate::dialects::{non_empty, writer};
+use crate::dialects::{non_empty, parse, writer};
 use crate::error::Malformed;
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let response: ResponseRead<'_> = serde_json::from_slice(body)
-        .map_err(|error| Malformed::new(format!("Invalid Chat Completions response: {error}.")))?;
+    let response: ResponseRead<'_> = parse(body, "Chat Completions response")?;
     let mut choice = response.choices.into_iter().flatten().next();
     let logprobs = choice.as_mut().and_then(|choice| choice.logprobs.take());
     let Some((message, finish)) = choice.and_then(|c| c.message.map(|m| (m, c.finish_reason))) else {
@@ -26,24 +25,16 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let mut ids = CallIds::of(&response.id, response.created.0.unwrap_or(0));
     let blocks = blocks(message, &mut ids);
     let reason = finish.map_or(StopReason::EndTurn, |finish| stop_reason(&finish));
+    let reason = effective_stop_reason(reason, refused, ToolsCalled::of(&blocks));
     Ok(Reply {
         id: response.id.0.into_owned(),
         model: response.model.0.into_owned(),
         created_s: response.created.0.unwrap_or(0),
-        stop: Stop { reason: effective_stop_reason(reason, refused, &blocks), sequence: None },
+        stop: Stop { reason, sequence: None },
         blocks,
         usage: response.usage.map(|usage| usage.usage()),
         logprobs: logprobs.map(LogprobsRead::into_tokens).unwrap_or_default(),
     })
-}
-
-/// Corrects the stop reason. OpenAI reports `stop` for a refusal, and for a call of a tool that was forced by name.
-fn effective_stop_reason(reason: StopReason, refused: bool, blocks: &[Block]) -> StopReason {
-    if refused && reason == StopReason::EndTurn {
-        return StopReason::Refusal;
-    }
-    let has_calls = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
-    reason.or_tool_use(if has_calls { ToolsCalled::Some } else { ToolsCalled::None })
 }
 
 fn blocks(message: MessageRead<'_>, ids: &mut CallIds) -> Vec<Block> {
@@ -74,12 +65,11 @@ fn thinking(block: ThinkingRead<'_>) -> Option<Block> {
 }
 
 pub(in crate::dialects) fn tool_call(call: CallRead<'_>, ids: &mut CallIds) -> Block {
-    let (name, arguments) =
-        call.function.map(|function| (function.name, function.arguments)).unwrap_or_default();
+    let function = call.function.unwrap_or_default();
     Block::ToolCall {
         id: ids.next(non_empty(call.id)),
-        name: non_empty(name).unwrap_or_default(),
-        arguments: non_empty(arguments).unwrap_or_else(|| "{}".to_owned()),
+        name: non_empty(function.name).unwrap_or_default(),
+        arguments: non_empty(function.arguments).unwrap_or_else(|| "{}".to_owned()),
     }
 }
 
@@ -102,7 +92,7 @@ struct ChoiceWritten<'a> {
     finish_reason: &'static str,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct MessageWritten<'a> {
     role: &'static str,
     content: Option<String>,
@@ -135,15 +125,7 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
 }
 
 fn message(blocks: &[Block]) -> MessageWritten<'_> {
-    let mut message = MessageWritten {
-        role: "assistant",
-        content: None,
-        refusal: None,
-        reasoning_content: None,
-        thinking_blocks: Vec::new(),
-        tool_calls: Vec::new(),
-        images: Vec::new(),
-    };
+    let mut message = MessageWritten { role: "assistant", ..MessageWritten::default() };
     for block in blocks {
         match block {
             Block::Text(text) => message.content.get_or_insert_default().push_str(text),

@@ -11,7 +11,7 @@ use crate::borrowed::Text;
 use crate::canonical::{Event, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::json_depth::JsonDepth;
-use crate::dialects::{EventDecoder, non_empty};
+use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::{ErrorKind, Malformed};
 
 #[derive(Default)]
@@ -70,8 +70,7 @@ impl EventDecoder for Decoder {
             out.push(Event::Ended);
             return Ok(());
         }
-        let chunk: ResponseRead<'_> = serde_json::from_slice(data)
-            .map_err(|error| Malformed::new(format!("Invalid Chat Completions stream event: {error}.")))?;
+        let chunk: ResponseRead<'_> = parse(data, "Chat Completions stream event")?;
         if let Some(error) = chunk.error {
             out.push(failure(error.get()));
             return Ok(());
@@ -163,11 +162,9 @@ impl Decoder {
     fn call(&mut self, read: CallRead<'_>, out: &mut Vec<Event>) {
         let upstream_index = read.index.0.unwrap_or(0);
         let id = non_empty(read.id);
-        let (name, text) = read
-            .function
-            .map(|function| (non_empty(function.name), non_empty(function.arguments)))
-            .unwrap_or_default();
-        let (name, text) = (name.unwrap_or_default(), text.unwrap_or_default());
+        let function = read.function.unwrap_or_default();
+        let name = non_empty(function.name).unwrap_or_default();
+        let text = non_empty(function.arguments).unwrap_or_default();
         let known = self.calls.iter().rposition(|call| {
             let same = id.is_none() || id == call.upstream_id;
             call.upstream_index == upstream_index && same
@@ -176,12 +173,8 @@ impl Decoder {
         let index = known.unwrap_or(self.calls.len());
         if known.is_none() {
             out.push(Event::ToolCallStarted { index, id: self.ids.next(id.clone()), name: name.clone() });
-            self.calls.push(StartedCall {
-                upstream_index,
-                upstream_id: id,
-                name,
-                arguments: JsonDepth::default(),
-            });
+            let arguments = JsonDepth::default();
+            self.calls.push(StartedCall { upstream_index, upstream_id: id, name, arguments });
         }
         if !text.is_empty() {
             self.calls[index].arguments.feed(&text);

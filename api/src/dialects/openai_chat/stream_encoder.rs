@@ -1,6 +1,5 @@
 //! Encodes a chat completions stream: content chunks, a chunk with the finish reason, usage if requested, and `[DONE]`.
 
-use http::StatusCode;
 use serde::{Serialize, Serializer};
 
 use super::finish_reason;
@@ -11,6 +10,7 @@ use crate::dialects::{EncoderOptions, EventEncoder, writer};
 use crate::endpoint::Dialect;
 use crate::error::{ApiError, ErrorKind};
 
+#[derive(Default)]
 pub(super) struct Encoder {
     /// Whether the client requested the usage chunk.
     show_usage: bool,
@@ -117,14 +117,6 @@ impl<'a> Call<'a> {
 }
 
 impl<'a> Delta<'a> {
-    fn text(text: &'a str) -> Self {
-        Self { content: Some(text), ..Self::default() }
-    }
-
-    fn reasoning(text: &'a str) -> Self {
-        Self { reasoning_content: Some(text), ..Self::default() }
-    }
-
     fn block(block: ThinkingWritten<'a>) -> Self {
         Self { thinking_blocks: Some([block]), ..Self::default() }
     }
@@ -149,7 +141,7 @@ impl EventEncoder for Encoder {
             Event::Text(text) => {
                 // Once text starts, the preceding thinking will not get a signature.
                 self.thinking.clear();
-                self.delta(Delta::text(text), out);
+                self.delta(Delta { content: Some(text), ..Delta::default() }, out);
             }
             Event::Image(image) => {
                 let images = Some([ImageWritten::new(self.images, image)]);
@@ -158,7 +150,7 @@ impl EventEncoder for Encoder {
             }
             Event::Thinking(text) => {
                 self.thinking.push_str(text);
-                self.delta(Delta::reasoning(text), out);
+                self.delta(Delta { reasoning_content: Some(text), ..Delta::default() }, out);
             }
             Event::Signature(signature) => self.signed_block(signature, out),
             Event::RedactedThinking { data } => {
@@ -188,18 +180,7 @@ impl EventEncoder for Encoder {
 
 impl Encoder {
     pub(super) fn new(options: &EncoderOptions) -> Self {
-        Self {
-            id: String::new(),
-            model: String::new(),
-            created_s: options.created_s,
-            show_usage: options.show_usage,
-            usage: None,
-            started: false,
-            stopped: false,
-            thinking: String::new(),
-            blocks: 0,
-            images: 0,
-        }
+        Self { created_s: options.created_s, show_usage: options.show_usage, ..Self::default() }
     }
 
     /// Sends the first chunk, which has the role.
@@ -271,13 +252,7 @@ impl Encoder {
 
 /// Writes an error. No `[DONE]` follows, because clients treat it as success.
 fn fail(message: &str, kind: ErrorKind, out: &mut Vec<u8>) {
-    let error = ApiError {
-        status: StatusCode::BAD_GATEWAY,
-        kind,
-        message: message.to_owned(),
-        code: None,
-        param: None,
-    };
+    let error = ApiError::from_kind(kind, message.to_owned());
     out.extend_from_slice(b"data: ");
     // Error bodies in this dialect have no request ID.
     out.extend_from_slice(&error.render(Dialect::OpenAi, ""));

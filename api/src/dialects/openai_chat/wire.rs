@@ -161,7 +161,7 @@ pub(in crate::dialects) struct CallRead<'a> {
     pub(in crate::dialects) function: Option<FunctionRead<'a>>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub(in crate::dialects) struct FunctionRead<'a> {
     #[serde(borrow)]
     pub(in crate::dialects) name: Option<Text<'a>>,
@@ -196,19 +196,19 @@ pub(super) struct UsageWritten {
     prompt_tokens: u64,
     completion_tokens: u64,
     total_tokens: u64,
-    prompt_tokens_details: PromptDetailsWritten,
-    completion_tokens_details: CompletionDetailsWritten,
+    prompt_tokens_details: InputDetailsWritten,
+    completion_tokens_details: OutputDetailsWritten,
 }
 
 #[derive(Serialize)]
-struct PromptDetailsWritten {
-    cached_tokens: u64,
-    cache_write_tokens: u64,
+pub(in crate::dialects) struct InputDetailsWritten {
+    pub(in crate::dialects) cached_tokens: u64,
+    pub(in crate::dialects) cache_write_tokens: u64,
 }
 
 #[derive(Serialize)]
-struct CompletionDetailsWritten {
-    reasoning_tokens: u64,
+pub(in crate::dialects) struct OutputDetailsWritten {
+    pub(in crate::dialects) reasoning_tokens: u64,
 }
 
 impl From<Usage> for UsageWritten {
@@ -226,11 +226,11 @@ impl From<Usage> for UsageWritten {
             prompt_tokens: input,
             completion_tokens: output,
             total_tokens: total,
-            prompt_tokens_details: PromptDetailsWritten {
+            prompt_tokens_details: InputDetailsWritten {
                 cached_tokens: cached_input,
                 cache_write_tokens: cache_creation_input,
             },
-            completion_tokens_details: CompletionDetailsWritten { reasoning_tokens: reasoning },
+            completion_tokens_details: OutputDetailsWritten { reasoning_tokens: reasoning },
         }
     }
 }

@@ -6,9 +6,9 @@ use serde_json::value::RawValue;
 
 use super::tools::{self, SEARCH, ToolSet};
 use super::{images, signature};
-use crate::canonical::{Content, Document, JsonPath, Part, Role, Source, Turn};
-use crate::dialects::fields::{Fields, Objects, TextOrParts};
-use crate::dialects::openai_chat::{arguments_object, data_url, is_pdf};
+use crate::canonical::{Content, Document, Part, Role, Source, Turn};
+use crate::dialects::fields::{Fields, Objects};
+use crate::dialects::openai_chat::{arguments_object, content, image_source, is_http_url, pdf_source};
 use crate::dialects::signature_envelope::SignatureData;
 use crate::error::Untranslatable;
 
@@ -49,8 +49,7 @@ fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<P
         Some("image_generation_call") => {
             let format: Option<String> = item.optional("output_format")?;
             let data = item.optional::<String>("result")?.filter(|data| !data.is_empty());
-            let image =
-                data.map(|data| plain_part(images::read(data, format.as_deref()).into(), item.path()));
+            let image = data.map(|data| Part::new(images::read(data, format.as_deref()).into(), item.path()));
             return Ok((Role::Assistant, image.into_iter().collect()));
         }
         Some("function_call") => {
@@ -62,7 +61,7 @@ fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<P
             (Role::Assistant, vec![call(&mut item, tools, tools::arguments(&input))?])
         }
         Some("function_call_output" | "custom_tool_call_output") => {
-            let parts = content(&mut item, "output")?;
+            let parts = content(&mut item, "output", part)?;
             (Role::User, vec![result(&mut item, parts)?])
         }
         Some("tool_search_call" | "tool_search_output") if is_hosted(&item) => {
@@ -77,7 +76,7 @@ fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<P
                 name: SEARCH.to_owned(),
                 arguments: arguments_object(arguments.get().to_owned()),
             };
-            (Role::Assistant, vec![plain_part(content, item.path())])
+            (Role::Assistant, vec![Part::new(content, item.path())])
         }
         Some("tool_search_output") => (Role::User, vec![search_result(&mut item, tools)?]),
         Some("additional_tools") => {
@@ -87,9 +86,7 @@ fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<P
         Some("item_reference") => {
             return Err(item.refuse("type", "the gateway does not store items; send the item itself."));
         }
-        Some(kind) => {
-            return Err(item.refuse("type", &format!("items of type `{kind}` are not supported.")));
-        }
+        Some(kind) => return Err(item.refuse("type", &format!("items of type `{kind}` are not supported."))),
     };
     item.ignore(IGNORED_ITEM_FIELDS);
     item.finish()?;
@@ -110,17 +107,7 @@ fn message(item: &mut Fields<'_>) -> Result<(Role, Vec<Part>), Untranslatable> {
         "assistant" => Role::Assistant,
         _ => return Err(item.refuse("role", &format!("`{role}` is not a supported role."))),
     };
-    Ok((role, content(item, "content")?))
-}
-
-fn content(item: &mut Fields<'_>, field: &str) -> Result<Vec<Part>, Untranslatable> {
-    let path = item.path_of(field);
-    match item.text_or_parts(field)? {
-        None => Ok(Vec::new()),
-        Some(TextOrParts::Text(text)) if text.is_empty() => Ok(Vec::new()),
-        Some(TextOrParts::Text(text)) => Ok(vec![plain_part(Content::Text(text), path)]),
-        Some(TextOrParts::Parts(parts)) => parts.map(|fields| part(fields?)).collect(),
-    }
+    Ok((role, content(item, "content", part)?))
 }
 
 fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
@@ -140,12 +127,7 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
 
 fn image(part: &mut Fields<'_>) -> Result<Source, Untranslatable> {
     refuse_file_id(part, "send `image_url`.")?;
-    let url: String = part.required("image_url")?;
-    match data_url(&url) {
-        Some(source) => Ok(source),
-        None if is_http_url(&url) => Ok(Source::Url(url)),
-        None => Err(part.refuse("image_url", "it must be an http(s) URL or a base64 data URL.")),
-    }
+    image_source(part, "image_url")
 }
 
 fn file(part: &mut Fields<'_>) -> Result<Document, Untranslatable> {
@@ -159,12 +141,7 @@ fn file(part: &mut Fields<'_>) -> Result<Document, Untranslatable> {
         };
     }
     let data: String = part.required("file_data")?;
-    match data_url(&data) {
-        Some(source) if is_pdf(&source) => Ok(Document { source, title }),
-        Some(_) | None => {
-            Err(part.refuse("file_data", "it must be a base64 data URL of type application/pdf."))
-        }
-    }
+    Ok(Document { source: pdf_source(part, &data)?, title })
 }
 
 /// Refuses `file_id`. It refers to the client's OpenAI account, which other providers cannot read.
@@ -173,22 +150,18 @@ fn refuse_file_id(part: &mut Fields<'_>, advice: &str) -> Result<(), Untranslata
     part.allow_only("file_id", &[], &reason)
 }
 
-fn is_http_url(url: &str) -> bool {
-    url.starts_with("https://") || url.starts_with("http://")
-}
-
-fn call(item: &mut Fields<'_>, toolbox: &ToolSet, arguments: String) -> Result<Part, Untranslatable> {
+fn call(item: &mut Fields<'_>, tools: &ToolSet, arguments: String) -> Result<Part, Untranslatable> {
     let namespace: Option<String> = item.optional("namespace")?;
     let name: String = item.required("name")?;
-    let name = toolbox.called_name(namespace.as_deref(), name);
+    let name = tools.called_name(namespace.as_deref(), name);
     item.ignore(&["async"]);
     let content = Content::ToolCall { id: item.required("call_id")?, name, arguments };
-    Ok(plain_part(content, item.path()))
+    Ok(Part::new(content, item.path()))
 }
 
 fn result(item: &mut Fields<'_>, parts: Vec<Part>) -> Result<Part, Untranslatable> {
     let content = Content::ToolResult { call_id: item.required("call_id")?, parts, is_error: false };
-    Ok(plain_part(content, item.path()))
+    Ok(Part::new(content, item.path()))
 }
 
 /// Adds the tools that a search found to the request, and returns a tool result that lists their names.
@@ -201,7 +174,7 @@ fn search_result(item: &mut Fields<'_>, tools: &mut ToolSet) -> Result<Part, Unt
     } else {
         format!("Found, and ready to be called: {}", names.join(", "))
     };
-    let text = plain_part(Content::Text(text), item.path());
+    let text = Part::new(Content::Text(text), item.path());
     result(item, vec![text])
 }
 
@@ -217,7 +190,7 @@ fn reasoning(item: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
         None if text.is_empty() => return Ok(Vec::new()),
         None => Content::Thinking { text, signature: None },
     };
-    Ok(vec![plain_part(content, item.path())])
+    Ok(vec![Part::new(content, item.path())])
 }
 
 fn texts(item: &mut Fields<'_>, field: &str) -> Result<String, Untranslatable> {
@@ -227,8 +200,4 @@ fn texts(item: &mut Fields<'_>, field: &str) -> Result<String, Untranslatable> {
         texts.push(part.required("text")?);
     }
     Ok(texts.join(super::SUMMARY_SEPARATOR))
-}
-
-fn plain_part(content: Content, path: JsonPath) -> Part {
-    Part { content, cache: None, path }
 }

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use super::decode_message;
 use super::tools::{ToolSet, function_name};
 use crate::canonical::{
-    Content, Echo, Effort, Json, JsonPath, JsonSchema, LogprobsRequest, OutputFormat, Part, Reasoning,
-    ReasoningMode, Request, Role, Sampling, ToolChoice, Turn,
+    Content, Echo, Effort, Json, JsonPath, LogprobsRequest, OutputFormat, Part, Reasoning, ReasoningMode,
+    Request, Role, Sampling, ToolChoice, Turn,
 };
-use crate::dialects::extensions;
 use crate::dialects::fields::{Fields, TextOrParts};
-use crate::dialects::openai_chat::{tier, tool_choice};
+use crate::dialects::openai_chat::{json_schema, output_format, tier, tool_choice, user};
+use crate::dialects::{extensions, thinking};
 use crate::error::Untranslatable;
 
 /// Provider hints, limits on server-side tools, and settings for state stored at OpenAI.
@@ -59,10 +59,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
     let members = echoed_fields(&fields)?;
     refuse_unsupported(&mut fields)?;
-    let user = match fields.optional("user")? {
-        Some(user) => Some(user),
-        None => fields.optional("safety_identifier")?,
-    };
+    let user = user(&mut fields)?;
     let mut tools = ToolSet::default();
     tools.add(fields.objects("tools")?)?;
     let mut extensions = extensions::take(&mut fields)?;
@@ -100,9 +97,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
 fn echoed_fields(fields: &Fields<'_>) -> Result<BTreeMap<&'static str, Json>, Untranslatable> {
     let mut echoed = BTreeMap::new();
     for name in ECHOED_FIELDS {
-        let Some(value) = fields.peek(name).filter(|value| value.len() <= MAX_ECHOED_BYTES) else {
-            continue;
-        };
+        let Some(value) = fields.peek(name).filter(|value| value.len() <= MAX_ECHOED_BYTES) else { continue };
         // A line break would end an SSE `data` line. JSON strings cannot contain raw line breaks, so replacing them is
         // safe.
         echoed.insert(name, fields.validate_json(name, value.replace(['\n', '\r'], " "))?);
@@ -144,7 +139,7 @@ fn turns(fields: &mut Fields<'_>, tools: &mut ToolSet) -> Result<Vec<Turn>, Untr
 
 fn text_turn(role: Role, text: String, field: &str) -> Turn {
     let path = JsonPath::default().member(field);
-    Turn { role, parts: vec![Part { content: Content::Text(text), cache: None, path }] }
+    Turn { role, parts: vec![Part::new(Content::Text(text), path)] }
 }
 
 fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
@@ -164,16 +159,8 @@ fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
 
 /// Decodes `reasoning`. Requesting a summary makes the thinking visible.
 fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
-    let Some(mut config) = fields.object("reasoning")? else {
-        return Ok(Reasoning::default());
-    };
-    let effort = match config.optional::<String>("effort")? {
-        None => None,
-        Some(name) => Some(
-            Effort::from_name(&name)
-                .ok_or_else(|| config.refuse("effort", &format!("`{name}` is not a known effort.")))?,
-        ),
-    };
+    let Some(mut config) = fields.object("reasoning")? else { return Ok(Reasoning::default()) };
+    let effort = thinking::decode_effort(&mut config, "effort")?;
     let old: Option<String> = config.optional("generate_summary")?;
     let summary = config.optional::<String>("summary")?.or(old);
     config.allow_only("mode", &[r#""standard""#], "only the standard reasoning mode is supported.")?;
@@ -189,29 +176,9 @@ fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
 
 /// Decodes `text.format`. `verbosity` is a hint and is dropped.
 fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatable> {
-    let Some(mut text) = fields.object("text")? else {
-        return Ok(None);
-    };
+    let Some(mut text) = fields.object("text")? else { return Ok(None) };
     text.ignore(&["verbosity"]);
     let format = text.object("format")?;
     text.finish()?;
-    let Some(mut format) = format else {
-        return Ok(None);
-    };
-    let kind: Cow<'_, str> = format.required("type")?;
-    let decoded = match &*kind {
-        "text" => None,
-        "json_object" => Some(OutputFormat::JsonObject),
-        "json_schema" => Some(OutputFormat::JsonSchema(JsonSchema {
-            name: format.optional("name")?,
-            description: format.optional("description")?,
-            schema: format.json("schema")?.ok_or_else(|| format.refuse("schema", "it is missing."))?,
-            strict: format.optional("strict")?,
-        })),
-        _ => {
-            return Err(format.refuse("type", &format!("`{kind}` is not a supported format.")));
-        }
-    };
-    format.finish()?;
-    Ok(decoded)
+    format.map_or(Ok(None), |format| output_format(format, json_schema))
 }

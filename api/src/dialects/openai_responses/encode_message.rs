@@ -109,10 +109,8 @@ fn push<'a>(role: &'static str, part: &'a Part, items: &mut Vec<Item<'a>>) -> Re
         Content::ToolCall { id, name, arguments } => Item::FunctionCall { call_id: id, name, arguments },
         Content::ToolResult { call_id, parts, is_error } => {
             let parts = parts.iter().map(|part| wire_part("user", part)).collect::<Result<Vec<_>, _>>()?;
-            Item::FunctionCallOutput {
-                call_id,
-                output: Output { parts: if *is_error { mark_as_error(parts) } else { parts } },
-            }
+            let parts = if *is_error { mark_as_error(parts) } else { parts };
+            Item::FunctionCallOutput { call_id, output: Output { parts } }
         }
     };
     items.push(item);
@@ -153,10 +151,7 @@ fn file(document: &Document) -> WirePart<'_> {
     match &document.source {
         Source::Url(file_url) => WirePart::InputFile(File::Linked { file_url }),
         Source::Text(text) => WirePart::InputText {
-            text: match title {
-                Some(title) => WireText::Titled { title, text },
-                None => WireText::Text(text),
-            },
+            text: title.map_or(WireText::Text(text), |title| WireText::Titled { title, text }),
         },
         Source::Base64 { .. } => {
             let filename = title.unwrap_or(DEFAULT_FILE_NAME);

@@ -7,8 +7,8 @@ use serde::Serialize;
 use super::decode_request::LOGPROBS;
 use super::encode_message::{self, Item};
 use crate::canonical::{Effort, Json, OutputFormat, Reasoning, Request, Tier, Tool, ToolChoice};
-use crate::dialects::openai_chat::{self, DEFAULT_SCHEMA_NAME, MAX_USER_BYTES, max_output};
-use crate::dialects::{EncodeTarget, schema, to_json};
+use crate::dialects::openai_chat::{self, MAX_USER_BYTES, NamedSchema};
+use crate::dialects::{EncodeTarget, max_output, schema, to_json};
 use crate::error::Untranslatable;
 
 /// Requests encrypted reasoning. The next turn needs it, because nothing is stored.
@@ -89,20 +89,12 @@ struct Text<'a> {
 #[serde(tag = "type", rename_all = "snake_case")]
 enum Format<'a> {
     JsonObject,
-    JsonSchema {
-        name: &'a str,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        description: Option<&'a str>,
-        schema: &'a Json,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        strict: Option<bool>,
-    },
+    JsonSchema(NamedSchema<'a>),
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
     if !request.stop.is_empty() {
-        let message = "`stop` cannot be translated for this model: its API has no stop sequences.";
-        return Err(Untranslatable::at("stop", message));
+        return Err(Untranslatable::unsupported("stop", "its API has no stop sequences."));
     }
     let effort = openai_chat::closest_effort(target.model, request.reasoning.effort_level());
     let accepts_sampling = !openai_chat::is_reasoning(target.model, effort);
@@ -180,11 +172,6 @@ fn reasoning(requested: &Reasoning, effort: Option<Effort>) -> Option<WireReason
 fn format(format: &OutputFormat) -> Format<'_> {
     match format {
         OutputFormat::JsonObject => Format::JsonObject,
-        OutputFormat::JsonSchema(schema) => Format::JsonSchema {
-            name: schema.name.as_deref().unwrap_or(DEFAULT_SCHEMA_NAME),
-            description: schema.description.as_deref(),
-            schema: &schema.schema,
-            strict: schema.strict,
-        },
+        OutputFormat::JsonSchema(schema) => Format::JsonSchema(schema.into()),
     }
 }

@@ -2,15 +2,15 @@
 
 use super::signature;
 use super::wire::{ItemRead, ItemWritten, ResponseRead, ResponseWritten, Status, item_id};
-use crate::canonical::{Block, ChosenToken, Echo, Reply, Stop, StopReason, ToolsCalled, Usage};
+use crate::canonical::{Block, ChosenToken, Echo, Reply, Stop, ToolsCalled, Usage};
 use crate::dialects::call_ids::CallIds;
+use crate::dialects::openai_chat::effective_stop_reason;
 use crate::dialects::signature_envelope::SignatureData;
-use crate::dialects::{non_empty, writer};
+use crate::dialects::{non_empty, parse, writer};
 use crate::error::{ApiError, Malformed};
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let mut response: ResponseRead<'_> = serde_json::from_slice(body)
-        .map_err(|error| Malformed::new(format!("Invalid Responses API response: {error}.")))?;
+    let mut response: ResponseRead<'_> = parse(body, "Responses API response")?;
     if response.error.0 {
         return Err(Malformed::at("error", ApiError::from_event(body).message));
     }
@@ -25,12 +25,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let chosen =
         parts.flat_map(|part| part.logprobs.take().unwrap_or_default()).map(ChosenToken::from).collect();
     let blocks: Vec<Block> = output.into_iter().flat_map(|item| blocks(item, &mut ids)).collect();
-    let has_calls = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));
-    let reason = effective_stop_reason(
-        response.stop_reason(),
-        refused,
-        if has_calls { ToolsCalled::Some } else { ToolsCalled::None },
-    );
+    let reason = effective_stop_reason(response.stop_reason(), refused, ToolsCalled::of(&blocks));
     Ok(Reply {
         id: response.id.0.into_owned(),
         model: response.model.0.into_owned(),
@@ -40,11 +35,6 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         usage: response.usage.map(Usage::from),
         logprobs: chosen,
     })
-}
-
-/// Corrects the stop reason. The response status does not indicate refusals or tool calls.
-pub(super) fn effective_stop_reason(reason: StopReason, refused: bool, tool_use: ToolsCalled) -> StopReason {
-    if refused && reason == StopReason::EndTurn { StopReason::Refusal } else { reason.or_tool_use(tool_use) }
 }
 
 fn is_refusal(item: &ItemRead<'_>) -> bool {

@@ -5,15 +5,15 @@
 
 use serde::Deserialize;
 
-use super::reply::effective_stop_reason;
 use super::signature;
 use super::wire::{ItemRead, ResponseRead};
 use crate::borrowed::{Count, Text};
 use crate::canonical::{ChosenToken, Event, Stop, ToolsCalled, Usage};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::logprobs::TokenRead;
+use crate::dialects::openai_chat::effective_stop_reason;
 use crate::dialects::signature_envelope::SignatureData;
-use crate::dialects::{EventDecoder, non_empty};
+use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::{ApiError, Malformed};
 
 #[derive(Default)]
@@ -53,8 +53,7 @@ impl EventDecoder for Decoder {
         if data.trim_ascii() == b"[DONE]" {
             return Ok(());
         }
-        let read: EventRead<'_> = serde_json::from_slice(data)
-            .map_err(|error| Malformed::new(format!("Invalid Responses API stream event: {error}.")))?;
+        let read: EventRead<'_> = parse(data, "Responses API stream event")?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
         let output_index = read.output_index.0.unwrap_or(0);
         match kind {
@@ -128,12 +127,9 @@ impl Decoder {
             "message" if !was_streamed => {
                 for part in item.content.into_iter().flatten() {
                     self.refused |= !part.refusal.is_empty();
-                    out.extend(
-                        [part.text, part.refusal]
-                            .into_iter()
-                            .filter_map(|text| non_empty(Some(text)))
-                            .map(Event::Text),
-                    );
+                    let texts =
+                        [part.text, part.refusal].into_iter().filter_map(|text| non_empty(Some(text)));
+                    out.extend(texts.map(Event::Text));
                 }
             }
             "image_generation_call" => {
@@ -172,13 +168,9 @@ impl Decoder {
         out.extend(output.into_iter().filter_map(ItemRead::into_image).skip(self.images).map(Event::Image));
         let tool_use = if self.calls.is_empty() { ToolsCalled::None } else { ToolsCalled::Some };
         let reason = response.as_ref().map(ResponseRead::stop_reason).unwrap_or_default();
-        out.extend(
-            response.and_then(|response| response.usage).map(|usage| Event::Usage(Usage::from(usage))),
-        );
-        out.push(Event::Stopped(Stop {
-            reason: effective_stop_reason(reason, self.refused, tool_use),
-            sequence: None,
-        }));
+        let reason = effective_stop_reason(reason, self.refused, tool_use);
+        out.extend(response.and_then(|response| response.usage).map(Usage::from).map(Event::Usage));
+        out.push(Event::Stopped(Stop { reason, sequence: None }));
         out.push(Event::Ended);
     }
 }

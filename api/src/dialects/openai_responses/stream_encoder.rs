@@ -192,12 +192,8 @@ impl Encoder {
             | ErrorKind::Upstream
             | ErrorKind::Internal => "server_error",
         };
-        self.write_response_event(
-            "response.failed",
-            Status::Failed,
-            Some(ErrorWritten { code, message }),
-            out,
-        );
+        let error = ErrorWritten { code, message };
+        self.write_response_event("response.failed", Status::Failed, Some(error), out);
     }
 
     /// Writes an event that contains the current state of the response.

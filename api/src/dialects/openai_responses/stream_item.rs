@@ -90,6 +90,12 @@ pub(super) struct EventSink<'a> {
     pub(super) out: &'a mut Vec<u8>,
 }
 
+impl EventSink<'_> {
+    fn write(&mut self, name: &'static str, event: &impl Serialize) {
+        self.events.write(name, event, self.out);
+    }
+}
+
 impl Item {
     /// Starts the item at `output_index` in the response `response_id`.
     pub(super) fn begin(
@@ -111,12 +117,7 @@ impl Item {
 
     /// False only for a tool call whose arguments are incomplete.
     pub(super) fn is_complete(&self) -> bool {
-        match self.block {
-            Block::ToolCall { .. } => self.arguments_depth.is_complete(),
-            Block::Text(_) | Block::Thinking { .. } | Block::Image(_) | Block::RedactedThinking { .. } => {
-                true
-            }
-        }
+        !matches!(self.block, Block::ToolCall { .. }) || self.arguments_depth.is_complete()
     }
 
     /// Appends a fragment of text or arguments and writes its delta event.
@@ -149,13 +150,10 @@ impl Item {
             Block::Image(_) | Block::RedactedThinking { .. } => return,
         };
         if is_first {
-            sink.events.write(
-                part,
-                &ContentEvent { logprobs: None, part: self.part("", &[]), ..self.content_event() },
-                sink.out,
-            );
+            let added = ContentEvent { logprobs: None, part: self.part("", &[]), ..self.content_event() };
+            sink.write(part, &added);
         }
-        sink.events.write(delta, &ContentEvent { delta: Some(fragment), ..self.content_event() }, sink.out);
+        sink.write(delta, &ContentEvent { delta: Some(fragment), ..self.content_event() });
     }
 
     /// Adds logprobs for text that was already sent, in a delta with empty text.
@@ -166,7 +164,7 @@ impl Item {
         self.logprobs.extend_from_slice(chosen);
         let logprobs = Some(chosen.iter().map(TokenWritten::from).collect());
         let event = ContentEvent { delta: Some(""), logprobs, ..self.content_event() };
-        sink.events.write("response.output_text.delta", &event, sink.out);
+        sink.write("response.output_text.delta", &event);
     }
 
     /// Writes the `done` events, which repeat the complete content. The item does not change afterwards.
@@ -190,11 +188,7 @@ impl Item {
                 ("response.reasoning_summary_text.done", "response.reasoning_summary_part.done")
             }
             Block::Image(_) => {
-                return sink.events.write(
-                    "response.image_generation_call.completed",
-                    &self.content_event(),
-                    sink.out,
-                );
+                return sink.write("response.image_generation_call.completed", &self.content_event());
             }
             Block::RedactedThinking { .. } => return,
             Block::ToolCall { name, arguments, .. } => return self.write_call_done(name, arguments, sink),
@@ -202,13 +196,9 @@ impl Item {
         let text = self.text();
         let logprobs =
             self.content_event().logprobs.map(|_| self.logprobs.iter().map(TokenWritten::from).collect());
-        sink.events.write(text_done, &ContentEvent { logprobs, text, ..self.content_event() }, sink.out);
+        sink.write(text_done, &ContentEvent { logprobs, text, ..self.content_event() });
         let full_part = self.part(text.unwrap_or_default(), &self.logprobs);
-        sink.events.write(
-            part,
-            &ContentEvent { logprobs: None, part: full_part, ..self.content_event() },
-            sink.out,
-        );
+        sink.write(part, &ContentEvent { logprobs: None, part: full_part, ..self.content_event() });
     }
 
     fn write_call_done(&self, name: &str, arguments: &str, sink: &mut EventSink<'_>) {
@@ -220,14 +210,14 @@ impl Item {
                     arguments: Some(arguments),
                     ..self.content_event()
                 };
-                sink.events.write("response.function_call_arguments.done", &done, sink.out);
+                sink.write("response.function_call_arguments.done", &done);
             }
             ToolKind::Custom => {
                 let input = tools::input(arguments);
                 let delta = ContentEvent { delta: Some(&input), ..self.content_event() };
-                sink.events.write("response.custom_tool_call_input.delta", &delta, sink.out);
+                sink.write("response.custom_tool_call_input.delta", &delta);
                 let done = ContentEvent { input: Some(&input), ..self.content_event() };
-                sink.events.write("response.custom_tool_call_input.done", &done, sink.out);
+                sink.write("response.custom_tool_call_input.done", &done);
             }
             ToolKind::Search => {}
         }
@@ -235,7 +225,7 @@ impl Item {
 
     fn write_item_event(&self, name: &'static str, sink: &mut EventSink<'_>) {
         let event = ItemEvent { output_index: self.output_index, item: self.to_wire(sink.echo) };
-        sink.events.write(name, &event, sink.out);
+        sink.write(name, &event);
     }
 
     fn text(&self) -> Option<&str> {

@@ -176,9 +176,7 @@ fn decode_client_tool(
 
 /// The function name that the model sees for a tool.
 pub(super) fn function_name(namespace: Option<&str>, name: &str) -> String {
-    let Some(namespace) = namespace.filter(|namespace| !namespace.is_empty()) else {
-        return name.to_owned();
-    };
+    let Some(namespace) = namespace.filter(|namespace| !namespace.is_empty()) else { return name.to_owned() };
     let mut full_name = format!("{namespace}__{name}");
     let excess = full_name.len().saturating_sub(MAX_NAME_BYTES);
     let start = (excess..=full_name.len()).find(|index| full_name.is_char_boundary(*index)).unwrap_or(0);

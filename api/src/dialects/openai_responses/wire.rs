@@ -10,6 +10,7 @@ use super::{images, signature, tools};
 use crate::borrowed::{Count, Present, Text};
 use crate::canonical::{Block, ChosenToken, Echo, Image, Json, StopReason, ToolKind, Usage};
 use crate::dialects::logprobs::{TokenRead, TokenWritten};
+use crate::dialects::openai_chat::{InputDetailsWritten, OutputDetailsWritten};
 use crate::dialects::{non_empty, signature_envelope};
 
 /// The response object, as a body or inside a stream event.
@@ -251,17 +252,6 @@ struct UsageWritten {
     output_tokens: u64,
     output_tokens_details: OutputDetailsWritten,
     total_tokens: u64,
-}
-
-#[derive(Serialize)]
-struct InputDetailsWritten {
-    cached_tokens: u64,
-    cache_write_tokens: u64,
-}
-
-#[derive(Serialize)]
-struct OutputDetailsWritten {
-    reasoning_tokens: u64,
 }
 
 impl From<Usage> for UsageWritten {
