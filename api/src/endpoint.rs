@@ -1,5 +1,11 @@
 //! Identifiers for client endpoints, client dialects and upstream API schemas.
 
+use Endpoint::{
+    ChatCompletions, CohereChat, Completions, CountContents, CountTokens, Embeddings, GenerateContent,
+    ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Rerank, Responses, Speech,
+    SystemOne, Tokenize, Transcriptions, Translations,
+};
+
 /// The API family that a client uses. It determines the format of errors and headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Dialect {
@@ -59,126 +65,105 @@ pub enum Endpoint {
 impl Endpoint {
     /// Every endpoint.
     pub const ALL: [Self; 19] = [
-        Self::ChatCompletions,
-        Self::Completions,
-        Self::Embeddings,
-        Self::Responses,
-        Self::Messages,
-        Self::GenerateContent,
-        Self::ImageGenerations,
-        Self::InputTokens,
-        Self::CountTokens,
-        Self::Tokenize,
-        Self::Rerank,
-        Self::CohereChat,
-        Self::CountContents,
-        Self::Speech,
-        Self::Transcriptions,
-        Self::Translations,
-        Self::ImageEdits,
-        Self::ImageVariations,
-        Self::SystemOne,
+        ChatCompletions,
+        Completions,
+        Embeddings,
+        Responses,
+        Messages,
+        GenerateContent,
+        ImageGenerations,
+        InputTokens,
+        CountTokens,
+        Tokenize,
+        Rerank,
+        CohereChat,
+        CountContents,
+        Speech,
+        Transcriptions,
+        Translations,
+        ImageEdits,
+        ImageVariations,
+        SystemOne,
     ];
 
     /// The path after the version prefix. It is the same for clients and for providers of the same dialect.
     pub const fn path(self) -> &'static str {
         match self {
-            Self::ChatCompletions => "/chat/completions",
-            Self::Completions => "/completions",
-            Self::Embeddings => "/embeddings",
-            Self::Responses => "/responses",
-            Self::Messages => "/messages",
+            ChatCompletions => "/chat/completions",
+            Completions => "/completions",
+            Embeddings => "/embeddings",
+            Responses => "/responses",
+            Messages => "/messages",
             // This suffix follows the model name in the path.
-            Self::GenerateContent => ":generateContent",
-            Self::ImageGenerations => "/images/generations",
-            Self::InputTokens => "/responses/input_tokens",
-            Self::CountTokens => "/messages/count_tokens",
-            Self::Tokenize => "/tokenize",
-            Self::Rerank => "/rerank",
-            Self::CohereChat => "/chat",
-            Self::CountContents => ":countTokens",
-            Self::Speech => "/audio/speech",
-            Self::Transcriptions => "/audio/transcriptions",
-            Self::Translations => "/audio/translations",
-            Self::ImageEdits => "/images/edits",
-            Self::ImageVariations => "/images/variations",
-            Self::SystemOne => "/systemone",
+            GenerateContent => ":generateContent",
+            ImageGenerations => "/images/generations",
+            InputTokens => "/responses/input_tokens",
+            CountTokens => "/messages/count_tokens",
+            Tokenize => "/tokenize",
+            Rerank => "/rerank",
+            CohereChat => "/chat",
+            CountContents => ":countTokens",
+            Speech => "/audio/speech",
+            Transcriptions => "/audio/transcriptions",
+            Translations => "/audio/translations",
+            ImageEdits => "/images/edits",
+            ImageVariations => "/images/variations",
+            SystemOne => "/systemone",
         }
     }
 
     /// The dialect of this endpoint's responses and errors.
     pub const fn dialect(self) -> Dialect {
         match self {
-            Self::ChatCompletions
-            | Self::Completions
-            | Self::Embeddings
-            | Self::Responses
-            | Self::ImageGenerations
-            | Self::InputTokens
-            | Self::Tokenize
-            | Self::Speech
-            | Self::Transcriptions
-            | Self::Translations
-            | Self::ImageEdits
-            | Self::ImageVariations
-            | Self::SystemOne => Dialect::OpenAi,
-            Self::Messages | Self::CountTokens => Dialect::Anthropic,
-            Self::GenerateContent | Self::CountContents => Dialect::Gemini,
-            Self::Rerank | Self::CohereChat => Dialect::Cohere,
+            ChatCompletions | Completions | Embeddings | Responses | ImageGenerations | InputTokens
+            | Tokenize | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
+            | SystemOne => Dialect::OpenAi,
+            Messages | CountTokens => Dialect::Anthropic,
+            GenerateContent | CountContents => Dialect::Gemini,
+            Rerank | CohereChat => Dialect::Cohere,
         }
     }
 
     /// OpenTelemetry's `gen_ai.operation.name`, with Envoy AI Gateway's values.
     pub const fn operation(self) -> &'static str {
         match self {
-            Self::ChatCompletions | Self::CohereChat => "chat",
-            Self::Completions => "completion",
-            Self::Embeddings => "embeddings",
-            Self::Responses => "responses",
-            Self::Messages => "messages",
-            Self::GenerateContent => "generate_content",
-            Self::ImageGenerations => "image_generation",
-            Self::InputTokens => "responses_input_tokens",
-            Self::CountTokens | Self::CountContents => "count_tokens",
-            Self::Tokenize => "tokenize",
-            Self::Rerank => "rerank",
-            Self::Speech => "speech",
-            Self::Transcriptions => "transcription",
-            Self::Translations => "translation",
-            Self::ImageEdits => "image_edit",
-            Self::ImageVariations => "image_variation",
-            Self::SystemOne => "system_one",
+            ChatCompletions | CohereChat => "chat",
+            Completions => "completion",
+            Embeddings => "embeddings",
+            Responses => "responses",
+            Messages => "messages",
+            GenerateContent => "generate_content",
+            ImageGenerations => "image_generation",
+            InputTokens => "responses_input_tokens",
+            CountTokens | CountContents => "count_tokens",
+            Tokenize => "tokenize",
+            Rerank => "rerank",
+            Speech => "speech",
+            Transcriptions => "transcription",
+            Translations => "translation",
+            ImageEdits => "image_edit",
+            ImageVariations => "image_variation",
+            SystemOne => "system_one",
         }
     }
 
     /// Whether the response is generated text of variable length. Images have a fixed size, and token counting is free.
     pub const fn has_output(self) -> bool {
         match self {
-            Self::ChatCompletions
-            | Self::Completions
-            | Self::Responses
-            | Self::Messages
-            | Self::GenerateContent
-            | Self::CohereChat => true,
-            Self::Embeddings
-            | Self::ImageGenerations
-            | Self::InputTokens
-            | Self::CountTokens
-            | Self::Tokenize
-            | Self::Rerank
-            | Self::CountContents
-            | Self::Speech
-            | Self::Transcriptions
-            | Self::Translations
-            | Self::ImageEdits
-            | Self::ImageVariations
-            | Self::SystemOne => false,
+            ChatCompletions | Completions | Responses | Messages | GenerateContent | CohereChat => true,
+            Embeddings | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank | CountContents
+            | Speech | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne => false,
         }
+    }
+
+    /// Whether the endpoint is a chat API. These are translated into one another.
+    pub(crate) const fn is_chat(self) -> bool {
+        matches!(self, ChatCompletions | Responses | Messages | GenerateContent | CohereChat)
     }
 
     /// Whether the endpoint only counts tokens, which costs nothing.
     pub const fn only_counts(self) -> bool {
-        matches!(self, Self::InputTokens | Self::CountTokens | Self::Tokenize | Self::CountContents)
+        matches!(self, InputTokens | CountTokens | Tokenize | CountContents)
     }
 }
 

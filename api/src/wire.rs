@@ -1,5 +1,12 @@
 //! The wire formats of upstream APIs. Most correspond to a client endpoint, but some are only used upstream.
 
+use Wire::{
+    AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Completions, Converse, CountContents,
+    CountConverse, CountInvoke, CountTokens, Embeddings, GenerateContent, GoogleEmbeddings, ImageEdits,
+    ImageGenerations, ImageVariations, InputTokens, Messages, Rerank, Responses, Speech, SystemOne, Tokenize,
+    Transcriptions, Translations,
+};
+
 use crate::dialects::{self, Codec, embeddings};
 use crate::endpoint::{Dialect, Endpoint};
 
@@ -63,43 +70,14 @@ impl Wire {
     }
 
     /// The client endpoint that uses this format, if any.
-    pub(crate) const fn endpoint(self) -> Option<Endpoint> {
-        match self {
-            Self::ChatCompletions => Some(Endpoint::ChatCompletions),
-            Self::Completions => Some(Endpoint::Completions),
-            Self::Embeddings => Some(Endpoint::Embeddings),
-            Self::Responses => Some(Endpoint::Responses),
-            Self::Messages => Some(Endpoint::Messages),
-            Self::GenerateContent => Some(Endpoint::GenerateContent),
-            Self::ImageGenerations => Some(Endpoint::ImageGenerations),
-            Self::InputTokens => Some(Endpoint::InputTokens),
-            Self::CountTokens => Some(Endpoint::CountTokens),
-            Self::Tokenize => Some(Endpoint::Tokenize),
-            Self::Rerank => Some(Endpoint::Rerank),
-            Self::CohereChat => Some(Endpoint::CohereChat),
-            Self::CountContents => Some(Endpoint::CountContents),
-            Self::Speech => Some(Endpoint::Speech),
-            Self::Transcriptions => Some(Endpoint::Transcriptions),
-            Self::Translations => Some(Endpoint::Translations),
-            Self::ImageEdits => Some(Endpoint::ImageEdits),
-            Self::ImageVariations => Some(Endpoint::ImageVariations),
-            Self::SystemOne => Some(Endpoint::SystemOne),
-            Self::Converse
-            | Self::CountConverse
-            | Self::CountInvoke
-            | Self::GoogleEmbeddings
-            | Self::AmazonEmbeddings
-            | Self::CohereEmbeddings => None,
-        }
+    pub(crate) fn endpoint(self) -> Option<Endpoint> {
+        Endpoint::ALL.into_iter().find(|endpoint| Self::of(*endpoint) == self)
     }
 
     /// The format's path after the version prefix.
-    pub(crate) const fn path(self) -> &'static str {
-        match self.endpoint() {
-            Some(endpoint) => endpoint.path(),
-            // Only Cohere's embeddings use this. The other upstream-only formats have model-specific paths.
-            None => "/embed",
-        }
+    pub(crate) fn path(self) -> &'static str {
+        // Only Cohere's embeddings use the default. The other upstream-only formats have model-specific paths.
+        self.endpoint().map_or("/embed", Endpoint::path)
     }
 
     /// The dialect of the format's errors, if it is a client format.
@@ -110,62 +88,29 @@ impl Wire {
     /// The codec for translating this format, if there is one.
     pub(crate) fn codec(self) -> Option<&'static Codec> {
         match self {
-            Self::ChatCompletions => Some(&dialects::openai_chat::CODEC),
-            Self::Messages => Some(&dialects::anthropic_messages::CODEC),
-            Self::GenerateContent => Some(&dialects::gemini::CODEC),
-            Self::Responses => Some(&dialects::openai_responses::CODEC),
-            Self::Converse => Some(&dialects::bedrock_converse::CODEC),
-            Self::CohereChat => Some(&dialects::cohere_chat::CODEC),
-            Self::Completions
-            | Self::Embeddings
-            | Self::ImageGenerations
-            | Self::InputTokens
-            | Self::CountTokens
-            | Self::Tokenize
-            | Self::Rerank
-            | Self::CountContents
-            | Self::CountConverse
-            | Self::CountInvoke
-            | Self::GoogleEmbeddings
-            | Self::AmazonEmbeddings
-            | Self::CohereEmbeddings
-            | Self::Speech
-            | Self::Transcriptions
-            | Self::Translations
-            | Self::ImageEdits
-            | Self::ImageVariations
-            | Self::SystemOne => None,
+            ChatCompletions => Some(&dialects::openai_chat::CODEC),
+            Messages => Some(&dialects::anthropic_messages::CODEC),
+            GenerateContent => Some(&dialects::gemini::CODEC),
+            Responses => Some(&dialects::openai_responses::CODEC),
+            Converse => Some(&dialects::bedrock_converse::CODEC),
+            CohereChat => Some(&dialects::cohere_chat::CODEC),
+            Completions | Embeddings | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank
+            | CountContents | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings
+            | CohereEmbeddings | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
+            | SystemOne => None,
         }
     }
 
     /// The codec for an upstream-only embeddings format.
     pub(crate) fn embeddings(self) -> Option<&'static embeddings::Codec> {
         match self {
-            Self::GoogleEmbeddings => Some(&embeddings::google::CODEC),
-            Self::AmazonEmbeddings => Some(&embeddings::amazon::CODEC),
-            Self::CohereEmbeddings => Some(&embeddings::cohere::CODEC),
-            Self::ChatCompletions
-            | Self::Completions
-            | Self::Embeddings
-            | Self::Responses
-            | Self::Messages
-            | Self::GenerateContent
-            | Self::ImageGenerations
-            | Self::InputTokens
-            | Self::CountTokens
-            | Self::Tokenize
-            | Self::Rerank
-            | Self::CohereChat
-            | Self::Speech
-            | Self::Transcriptions
-            | Self::Translations
-            | Self::ImageEdits
-            | Self::ImageVariations
-            | Self::SystemOne
-            | Self::CountContents
-            | Self::Converse
-            | Self::CountConverse
-            | Self::CountInvoke => None,
+            GoogleEmbeddings => Some(&embeddings::google::CODEC),
+            AmazonEmbeddings => Some(&embeddings::amazon::CODEC),
+            CohereEmbeddings => Some(&embeddings::cohere::CODEC),
+            ChatCompletions | Completions | Embeddings | Responses | Messages | GenerateContent
+            | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank | CohereChat | Speech
+            | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne | CountContents
+            | Converse | CountConverse | CountInvoke => None,
         }
     }
 }

@@ -40,6 +40,11 @@ const CONVERSE_FIELDS: &[&str] = &["messages", "system", "toolConfig"];
 
 /// Returns `None` if `wire` is not a token counting format.
 pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
+    use Wire::{
+        AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Completions, Converse, Embeddings,
+        GenerateContent, GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, Messages, Rerank,
+        Responses, Speech, SystemOne, Transcriptions, Translations,
+    };
     match wire {
         Wire::InputTokens => Some(&Envelope {
             inner: Wire::Responses,
@@ -89,25 +94,11 @@ pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
             count_field: "inputTokens",
             write: |tokens| json!({"inputTokens": tokens}),
         }),
-        Wire::ChatCompletions
-        | Wire::Completions
-        | Wire::Embeddings
-        | Wire::Responses
-        | Wire::Messages
-        | Wire::GenerateContent
-        | Wire::ImageGenerations
-        | Wire::Rerank
-        | Wire::CohereChat
-        | Wire::Speech
-        | Wire::Transcriptions
-        | Wire::Translations
-        | Wire::ImageEdits
-        | Wire::ImageVariations
-        | Wire::SystemOne
-        | Wire::Converse
-        | Wire::GoogleEmbeddings
-        | Wire::AmazonEmbeddings
-        | Wire::CohereEmbeddings => None,
+        ChatCompletions | Completions | Embeddings | Responses | Messages | GenerateContent
+        | ImageGenerations | Rerank | CohereChat | Speech | Transcriptions | Translations | ImageEdits
+        | ImageVariations | SystemOne | Converse | GoogleEmbeddings | AmazonEmbeddings | CohereEmbeddings => {
+            None
+        }
     }
 }
 

@@ -40,25 +40,10 @@ const VERSION: HeaderName = HeaderName::from_static("anthropic-version");
 const DEFAULT_VERSION: HeaderValue = HeaderValue::from_static("2023-06-01");
 
 fn wire(endpoint: Endpoint) -> Option<Wire> {
-    match endpoint {
-        Endpoint::Messages
-        | Endpoint::ChatCompletions
-        | Endpoint::Responses
-        | Endpoint::GenerateContent
-        | Endpoint::CohereChat => Some(Wire::Messages),
-        Endpoint::CountTokens | Endpoint::CountContents | Endpoint::InputTokens | Endpoint::Tokenize => {
-            Some(Wire::CountTokens)
-        }
-        Endpoint::Completions
-        | Endpoint::Embeddings
-        | Endpoint::ImageGenerations
-        | Endpoint::Rerank
-        | Endpoint::Speech
-        | Endpoint::Transcriptions
-        | Endpoint::Translations
-        | Endpoint::ImageEdits
-        | Endpoint::ImageVariations
-        | Endpoint::SystemOne => None,
+    if endpoint.is_chat() {
+        Some(Wire::Messages)
+    } else {
+        endpoint.only_counts().then_some(Wire::CountTokens)
     }
 }
 

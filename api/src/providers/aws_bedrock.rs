@@ -24,25 +24,12 @@ pub(super) const PROVIDER: Provider = Provider {
 };
 
 fn wire(endpoint: Endpoint) -> Option<Wire> {
-    match endpoint {
-        Endpoint::ChatCompletions
-        | Endpoint::Responses
-        | Endpoint::Messages
-        | Endpoint::GenerateContent
-        | Endpoint::CohereChat => Some(Wire::Converse),
-        Endpoint::InputTokens | Endpoint::CountTokens | Endpoint::Tokenize | Endpoint::CountContents => {
-            Some(Wire::CountConverse)
-        }
-        Endpoint::Embeddings => Some(Wire::AmazonEmbeddings),
-        Endpoint::Completions
-        | Endpoint::ImageGenerations
-        | Endpoint::Rerank
-        | Endpoint::Speech
-        | Endpoint::Transcriptions
-        | Endpoint::Translations
-        | Endpoint::ImageEdits
-        | Endpoint::ImageVariations
-        | Endpoint::SystemOne => None,
+    if endpoint.is_chat() {
+        Some(Wire::Converse)
+    } else if endpoint.only_counts() {
+        Some(Wire::CountConverse)
+    } else {
+        (endpoint == Endpoint::Embeddings).then_some(Wire::AmazonEmbeddings)
     }
 }
 

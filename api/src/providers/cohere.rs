@@ -14,25 +14,11 @@ pub(super) const PROVIDER: Provider = Provider {
 };
 
 fn wire(endpoint: Endpoint) -> Option<Wire> {
-    match endpoint {
-        Endpoint::Rerank => Some(Wire::Rerank),
-        Endpoint::Embeddings => Some(Wire::CohereEmbeddings),
-        Endpoint::CohereChat
-        | Endpoint::ChatCompletions
-        | Endpoint::Responses
-        | Endpoint::Messages
-        | Endpoint::GenerateContent => Some(Wire::CohereChat),
-        Endpoint::Completions
-        | Endpoint::ImageGenerations
-        | Endpoint::InputTokens
-        | Endpoint::CountTokens
-        | Endpoint::Tokenize
-        | Endpoint::CountContents
-        | Endpoint::Speech
-        | Endpoint::Transcriptions
-        | Endpoint::Translations
-        | Endpoint::ImageEdits
-        | Endpoint::ImageVariations
-        | Endpoint::SystemOne => None,
+    if endpoint.is_chat() {
+        Some(Wire::CohereChat)
+    } else if endpoint == Endpoint::Rerank {
+        Some(Wire::Rerank)
+    } else {
+        (endpoint == Endpoint::Embeddings).then_some(Wire::CohereEmbeddings)
     }
 }

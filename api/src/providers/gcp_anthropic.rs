@@ -11,11 +11,8 @@ pub(super) const PROVIDER: Provider = Provider {
     path: |address| {
         if address.wire == Wire::CountTokens {
             // All models share one counting path, and the body names the model.
-            return gcp_vertex_ai::model_path(
-                &Address { model: "count-tokens", ..*address },
-                "anthropic",
-                "rawPredict",
-            );
+            let address = Address { model: "count-tokens", ..*address };
+            return gcp_vertex_ai::model_path(&address, "anthropic", "rawPredict");
         }
         let verb = if address.stream { "streamRawPredict" } else { "rawPredict" };
         gcp_vertex_ai::model_path(address, "anthropic", verb)

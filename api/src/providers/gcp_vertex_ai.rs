@@ -17,25 +17,12 @@ pub(super) const PROVIDER: Provider = Provider {
 };
 
 fn wire(endpoint: Endpoint) -> Option<Wire> {
-    match endpoint {
-        Endpoint::ChatCompletions
-        | Endpoint::Responses
-        | Endpoint::Messages
-        | Endpoint::GenerateContent
-        | Endpoint::CohereChat => Some(Wire::GenerateContent),
-        Endpoint::InputTokens | Endpoint::CountTokens | Endpoint::Tokenize | Endpoint::CountContents => {
-            Some(Wire::CountContents)
-        }
-        Endpoint::Embeddings => Some(Wire::GoogleEmbeddings),
-        Endpoint::Completions
-        | Endpoint::ImageGenerations
-        | Endpoint::Rerank
-        | Endpoint::Speech
-        | Endpoint::Transcriptions
-        | Endpoint::Translations
-        | Endpoint::ImageEdits
-        | Endpoint::ImageVariations
-        | Endpoint::SystemOne => None,
+    if endpoint.is_chat() {
+        Some(Wire::GenerateContent)
+    } else if endpoint.only_counts() {
+        Some(Wire::CountContents)
+    } else {
+        (endpoint == Endpoint::Embeddings).then_some(Wire::GoogleEmbeddings)
     }
 }
 
