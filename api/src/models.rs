@@ -1,7 +1,6 @@
 //! Model list responses in each dialect. They are built from the configuration, never fetched from an upstream.
 
 use bytes::Bytes;
-use http::StatusCode;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -104,10 +103,8 @@ impl PageQuery {
                 ("after_id", PageStart::Start) => parsed.from = PageStart::After(value.into_owned()),
                 ("before_id", PageStart::Start) => parsed.from = PageStart::Before(value.into_owned()),
                 ("after_id" | "before_id", PageStart::After(_) | PageStart::Before(_)) => {
-                    return Err(invalid_param(
-                        &name,
-                        "set only one of `after_id` and `before_id`".to_owned(),
-                    ));
+                    let message = "set only one of `after_id` and `before_id`".to_owned();
+                    return Err(invalid_param(&name, message));
                 }
                 _ => {}
             }
@@ -139,13 +136,7 @@ fn limit(value: &str) -> Result<usize, ApiError> {
 }
 
 fn invalid_param(param: &str, message: String) -> ApiError {
-    ApiError {
-        status: StatusCode::BAD_REQUEST,
-        kind: ErrorKind::InvalidRequest,
-        message,
-        code: None,
-        param: Some(param.to_owned()),
-    }
+    ApiError { param: Some(param.to_owned()), ..ApiError::from_kind(ErrorKind::InvalidRequest, message) }
 }
 
 /// Formats Unix seconds as RFC 3339 in UTC, saturating at the end of year 9999.

@@ -54,8 +54,8 @@ impl ClientStream {
             // Without this event, `responses.stream()` in OpenAI's SDK raises an error of its own instead.
             let response = json!({"id": format!("resp_{request_id}"), "object": "response", "status": "in_progress", "output": []});
             let created = json!({"type": "response.created", "sequence_number": 0, "response": response});
-            let _cannot_fail =
-                processor.feed(format!("event: response.created\ndata: {created}\n\n").into(), &mut events);
+            let event = format!("event: response.created\ndata: {created}\n\n");
+            let _ = processor.feed(event.into(), &mut events); // A valid event cannot fail.
         }
         processor.fail(error, request_id, &mut events);
         events

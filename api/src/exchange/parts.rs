@@ -58,9 +58,7 @@ pub fn parts(
         part.set("input", Bytes::from(format!("[{}]", texts.join(","))));
         part.finish().concat()
     };
-    Ok(Some(batches)
-        .filter(|batches| batches.len() > 1)
-        .map(|batches| batches.into_iter().map(part).collect()))
+    Ok((batches.len() > 1).then(|| batches.into_iter().map(part).collect()))
 }
 
 fn batch_limits(wire: Wire, target: &Target<'_>) -> Option<BatchLimit> {
@@ -137,8 +135,6 @@ pub fn join(parts: &[(ResponseProcessor, Bytes)]) -> Result<(ResponseProcessor, 
         .expect("writing to a string cannot fail");
     let response_model = parts.iter().find_map(|(processor, _)| processor.stats().response_model.clone());
     let stats = ResponseStats { usage, response_model, complete: true, ..ResponseStats::default() };
-    Ok((
-        ResponseContext::new(Wire::Embeddings, Wire::Embeddings, false).local_response(stats),
-        Bytes::from(out),
-    ))
+    let processor = ResponseContext::new(Wire::Embeddings, Wire::Embeddings, false).local_response(stats);
+    Ok((processor, Bytes::from(out)))
 }

@@ -33,9 +33,7 @@ pub(super) fn read(lines: &[u8]) -> Result<Disposition, String> {
         match &*parameter {
             "name" if name.is_some() => return Err("expected one `name`, not two".to_owned()),
             // Parsers disagree on whether a backslash is an escape.
-            "name" if value.contains('\\') => {
-                return Err("expected a `name` without backslashes".to_owned());
-            }
+            "name" if value.contains('\\') => return Err("expected a `name` without backslashes".to_owned()),
             "name" => name = Some(value),
             "name*" => return Err("expected a plain `name`, not `name*`".to_owned()),
             "filename" | "filename*" => kind = PartKind::File,

@@ -34,7 +34,7 @@ impl<'a> FormDraft<'a> {
         for (field, value) in edits.set() {
             let text = match serde_json::from_slice::<Option<String>>(value) {
                 Ok(text) => text.map(Bytes::from),
-                Err(_not_a_string) => Some(value.clone()),
+                Err(_) => Some(value.clone()),
             };
             self.change(field, text);
         }

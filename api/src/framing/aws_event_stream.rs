@@ -59,13 +59,9 @@ impl Splitter {
     /// Returns the next frame if it is complete.
     pub(crate) fn next(&mut self) -> Result<Option<Message<'_>>, Malformed> {
         let remaining = &self.buffer[self.consumed..];
-        let Some(prelude) = remaining.first_chunk::<PRELUDE_BYTES>() else {
-            return Ok(None);
-        };
-        let Lengths { total, headers } = lengths(prelude)?;
-        let Some(frame) = remaining.get(..total) else {
-            return Ok(None);
-        };
+        let Some(prelude) = remaining.first_chunk::<PRELUDE_BYTES>() else { return Ok(None) };
+        let (total, headers) = lengths(prelude)?;
+        let Some(frame) = remaining.get(..total) else { return Ok(None) };
         let (checked, checksum) = frame.split_at(total - TRAILER_BYTES);
         check("message", checked, checksum)?;
         let (headers, payload) = checked[PRELUDE_BYTES..].split_at(headers);
@@ -79,12 +75,8 @@ impl Splitter {
     }
 }
 
-struct Lengths {
-    total: usize,
-    headers: usize,
-}
-
-fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<Lengths, Malformed> {
+/// The length of the frame and the length of its headers.
+fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<(usize, usize), Malformed> {
     let (numbers, checksum) = prelude.split_at(PRELUDE_BYTES - TRAILER_BYTES);
     check("prelude", numbers, checksum)?;
     let (total, headers) = numbers.split_at(4);
@@ -100,7 +92,7 @@ fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<Lengths, Malformed> {
             "the upstream sent an event of {total} bytes that is too short for its {headers} header bytes"
         )));
     }
-    Ok(Lengths { total, headers })
+    Ok((total, headers))
 }
 
 fn check(what: &str, bytes: &[u8], expected: &[u8]) -> Result<(), Malformed> {
@@ -116,7 +108,8 @@ fn kind(mut headers: &[u8]) -> Result<Kind<'_>, Malformed> {
     let (mut message_type, mut event, mut exception) = ("event", "", "");
     let (mut code, mut message) = ("", "");
     while !headers.is_empty() {
-        let (name, value) = header(&mut headers).ok_or_else(invalid_headers)?;
+        let (name, value) = header(&mut headers)
+            .ok_or_else(|| Malformed::new("the upstream sent an event whose headers cannot be read"))?;
         match name {
             b":message-type" => message_type = value,
             b":event-type" => event = value,
@@ -136,8 +129,9 @@ fn kind(mut headers: &[u8]) -> Result<Kind<'_>, Malformed> {
 
 /// Reads the next header. The value is empty unless it is a string.
 fn header<'a>(headers: &mut &'a [u8]) -> Option<(&'a [u8], &'a str)> {
-    let name = byte(headers).and_then(|length| take(headers, usize::from(length)))?;
-    let length = match byte(headers)? {
+    let name_length = usize::from(*headers.split_off_first()?);
+    let name = headers.split_off(..name_length)?;
+    let length = match *headers.split_off_first()? {
         TRUE | FALSE => 0,
         BYTE => 1,
         SHORT => 2,
@@ -147,11 +141,11 @@ fn header<'a>(headers: &mut &'a [u8]) -> Option<(&'a [u8], &'a str)> {
         BYTES => length(headers)?,
         TEXT => {
             let length = length(headers)?;
-            return Some((name, std::str::from_utf8(take(headers, length)?).ok()?));
+            return Some((name, std::str::from_utf8(headers.split_off(..length)?).ok()?));
         }
         _ => return None,
     };
-    take(headers, length)?;
+    headers.split_off(..length)?;
     Some((name, ""))
 }
 
@@ -166,22 +160,8 @@ const TEXT: u8 = 7;
 const TIMESTAMP: u8 = 8;
 const UUID: u8 = 9;
 
-fn byte(bytes: &mut &[u8]) -> Option<u8> {
-    take(bytes, 1).map(|taken| taken[0])
-}
-
 fn length(bytes: &mut &[u8]) -> Option<usize> {
-    take(bytes, 2).map(|taken| usize::from(u16::from_be_bytes([taken[0], taken[1]])))
-}
-
-fn take<'a>(bytes: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
-    let (taken, rest) = bytes.split_at_checked(length)?;
-    *bytes = rest;
-    Some(taken)
-}
-
-fn invalid_headers() -> Malformed {
-    Malformed::new("the upstream sent an event whose headers cannot be read")
+    bytes.split_off(..2).map(|taken| usize::from(u16::from_be_bytes([taken[0], taken[1]])))
 }
 
 /// Encodes a frame, for tests.

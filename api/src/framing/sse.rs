@@ -208,9 +208,7 @@ pub(crate) fn block(mut lines: &[u8], first: bool) -> Event<'_> {
 
 /// Splits a line into field name and value. The name is empty for a comment.
 pub(crate) fn field(line: &[u8]) -> (&[u8], &[u8]) {
-    let Some(colon) = memchr::memchr(b':', line) else {
-        return (line, b"");
-    };
+    let Some(colon) = memchr::memchr(b':', line) else { return (line, b"") };
     let value = &line[colon + 1..];
     (&line[..colon], value.strip_prefix(b" ").unwrap_or(value))
 }

@@ -22,12 +22,15 @@ impl Message {
             Some(Value::Object(part)) => part,
             _ => Map::new(),
         };
-        match part_of(&mut part) {
-            Part::Message(message) => update(&mut self.members, message),
-            Part::Block(block) => drop(self.blocks.insert(index, block)),
-            Part::Delta(delta) if delta.contains_key("type") => self.apply_delta(index, &delta),
-            Part::Delta(delta) => update(&mut self.members, delta),
-            Part::Nothing => {}
+        let (message, block, delta) = (part("message"), part("content_block"), part("delta"));
+        if !message.is_empty() {
+            update(&mut self.members, message);
+        } else if !block.is_empty() {
+            self.blocks.insert(index, block);
+        } else if delta.contains_key("type") {
+            self.apply_delta(index, &delta);
+        } else {
+            update(&mut self.members, delta);
         }
         let usage = part("usage");
         if !usage.is_empty()
@@ -72,21 +75,4 @@ impl Message {
         self.members.insert("content".to_owned(), Value::Array(content));
         Some(Value::Object(self.members))
     }
-}
-
-enum Part {
-    Message(Map<String, Value>),
-    Block(Map<String, Value>),
-    Delta(Map<String, Value>),
-    Nothing,
-}
-
-/// A constructor of [`Part`].
-type AsPart = fn(Map<String, Value>) -> Part;
-
-fn part_of(part: &mut impl FnMut(&str) -> Map<String, Value>) -> Part {
-    let kinds: [(&str, AsPart); 3] =
-        [("message", Part::Message), ("content_block", Part::Block), ("delta", Part::Delta)];
-    let mut parts = kinds.into_iter().map(|(name, kind)| (part(name), kind));
-    parts.find(|(part, _)| !part.is_empty()).map_or(Part::Nothing, |(part, kind)| kind(part))
 }

@@ -129,11 +129,11 @@ fn merge_instructions(results: &[(&str, Fields)], result: &mut Fields) {
     let text = match &texts[..] {
         [] => return,
         [(_, text)] if results.len() == 1 => text.clone(),
-        several => several
-            .iter()
-            .map(|(server, text)| format!("# {server}\n{text}"))
-            .collect::<Vec<_>>()
-            .join("\n\n"),
+        several => {
+            let sections: Vec<_> =
+                several.iter().map(|(server, text)| format!("# {server}\n{text}")).collect();
+            sections.join("\n\n")
+        }
     };
     result.set("instructions", &text);
 }

@@ -39,20 +39,17 @@ impl Message {
                 "JSON-RPC batches are not supported; send one message per request",
             ));
         }
-        let fields: Fields = serde_json::from_slice(body).map_err(|error| match error.classify() {
-            serde_json::error::Category::Data => {
+        let fields: Fields = serde_json::from_slice(body).map_err(|error| {
+            if error.is_data() {
                 JsonRpcError::invalid(format!("a message must be a JSON object: {error}"))
+            } else {
+                JsonRpcError::parse_error(format!("Parse error: {error}"))
             }
-            serde_json::error::Category::Io
-            | serde_json::error::Category::Syntax
-            | serde_json::error::Category::Eof => JsonRpcError::parse_error(format!("Parse error: {error}")),
         })?;
         if fields.text("jsonrpc").as_deref() != Some("2.0") {
             return Err(JsonRpcError::invalid("`jsonrpc` must be \"2.0\""));
         }
-        let is_id = |id: &RawValue| {
-            id.get().starts_with(['"', '-']) || id.get().starts_with(|c: char| c.is_ascii_digit())
-        };
+        let is_id = |id: &RawValue| matches!(id.get().as_bytes(), [b'"' | b'-' | b'0'..=b'9', ..]);
         // The error response to an unparsable request has a null ID.
         let is_error_response = fields.get("error").is_some() && fields.get("method").is_none();
         let has_id = match fields.get("id") {

@@ -148,9 +148,8 @@ impl Relay {
                 cursor.last_ids.insert(self.naming.index, id);
                 cursor.encode()
             });
-            if data.is_empty() {
-                Block { id, retry, data }.write(out);
-            } else if let Some(data) = self.message(data) {
+            let data = if data.is_empty() { Some(data) } else { self.message(data) };
+            if let Some(data) = data {
                 Block { id, retry, data }.write(out);
             }
         }
