@@ -2,6 +2,8 @@
 //!
 //! Every stream event is parsed with these types. They do not allocate in the common case and do not fail on an
 //! unexpected type, so a partly understood response is still forwarded and metered.
+//!
+//! `#[serde(borrow)]` on one field lets the whole struct borrow, so its other fields do not need the attribute.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -15,7 +15,6 @@ pub(super) struct TokenRead<'a> {
     #[serde(borrow, default)]
     token: Text<'a>,
     logprob: Option<f64>,
-    #[serde(borrow)]
     top_logprobs: Option<Vec<LogprobRead<'a>>>,
 }
 

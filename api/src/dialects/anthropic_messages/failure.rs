@@ -12,7 +12,7 @@ use crate::error::ErrorKind;
 struct ErrorRead<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     message: Text<'a>,
 }
 

@@ -36,14 +36,10 @@ struct EventRead<'a> {
     r#type: Text<'a>,
     #[serde(default)]
     index: Count,
-    #[serde(borrow)]
     message: Option<MessageRead<'a>>,
-    #[serde(borrow)]
     content_block: Option<BlockRead<'a>>,
-    #[serde(borrow)]
     delta: Option<Delta<'a>>,
     usage: Option<UsageRead>,
-    #[serde(borrow)]
     error: Option<&'a RawValue>,
 }
 
@@ -51,15 +47,10 @@ struct EventRead<'a> {
 struct Delta<'a> {
     #[serde(borrow)]
     text: Option<Text<'a>>,
-    #[serde(borrow)]
     thinking: Option<Text<'a>>,
-    #[serde(borrow)]
     signature: Option<Text<'a>>,
-    #[serde(borrow)]
     partial_json: Option<Text<'a>>,
-    #[serde(borrow)]
     stop_reason: Option<Text<'a>>,
-    #[serde(borrow)]
     stop_sequence: Option<Text<'a>>,
 }
 

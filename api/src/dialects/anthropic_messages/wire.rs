@@ -14,13 +14,10 @@ use crate::dialects::tool_input::ToolInput;
 pub(super) struct MessageRead<'a> {
     #[serde(borrow, default)]
     pub(super) id: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     pub(super) model: Text<'a>,
-    #[serde(borrow)]
     pub(super) content: Option<Vec<BlockRead<'a>>>,
-    #[serde(borrow)]
     pub(super) stop_reason: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) stop_sequence: Option<Text<'a>>,
     pub(super) usage: Option<UsageRead>,
 }
@@ -29,19 +26,12 @@ pub(super) struct MessageRead<'a> {
 pub(super) struct BlockRead<'a> {
     #[serde(borrow, default)]
     pub(super) r#type: Text<'a>,
-    #[serde(borrow)]
     pub(super) text: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) thinking: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) signature: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) data: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) id: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) name: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) input: Option<&'a RawValue>,
 }
 

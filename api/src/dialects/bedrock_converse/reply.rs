@@ -18,7 +18,6 @@ use crate::error::Malformed;
 struct ResponseRead<'a> {
     #[serde(borrow)]
     output: Option<Output<'a>>,
-    #[serde(borrow)]
     stop_reason: Option<Text<'a>>,
     usage: Option<UsageRead>,
 }

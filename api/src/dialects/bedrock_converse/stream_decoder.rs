@@ -27,9 +27,7 @@ struct EventRead<'a> {
     content_block_index: Count,
     #[serde(borrow)]
     start: Option<BlockRead<'a>>,
-    #[serde(borrow)]
     delta: Option<BlockRead<'a>>,
-    #[serde(borrow)]
     stop_reason: Option<Text<'a>>,
     usage: Option<UsageRead>,
 }

@@ -12,9 +12,7 @@ use crate::canonical::Usage;
 pub(super) struct BlockRead<'a> {
     #[serde(borrow)]
     pub(super) text: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) reasoning_content: Option<ReasoningRead<'a>>,
-    #[serde(borrow)]
     pub(super) tool_use: Option<ToolUseRead<'a>>,
 }
 
@@ -24,11 +22,8 @@ pub(super) struct BlockRead<'a> {
 pub(super) struct ReasoningRead<'a> {
     #[serde(borrow)]
     pub(super) reasoning_text: Option<ReasoningText<'a>>,
-    #[serde(borrow)]
     pub(super) redacted_content: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) text: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) signature: Option<Text<'a>>,
 }
 
@@ -36,7 +31,6 @@ pub(super) struct ReasoningRead<'a> {
 pub(super) struct ReasoningText<'a> {
     #[serde(borrow, default)]
     pub(super) text: Text<'a>,
-    #[serde(borrow)]
     pub(super) signature: Option<Text<'a>>,
 }
 
@@ -46,9 +40,8 @@ pub(super) struct ReasoningText<'a> {
 pub(super) struct ToolUseRead<'a> {
     #[serde(borrow, default)]
     pub(super) tool_use_id: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     pub(super) name: Text<'a>,
-    #[serde(borrow)]
     pub(super) input: Option<&'a RawValue>,
 }
 

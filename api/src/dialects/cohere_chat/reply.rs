@@ -17,12 +17,10 @@ use crate::error::Malformed;
 struct ResponseRead<'a> {
     #[serde(borrow, default)]
     id: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     finish_reason: Text<'a>,
-    #[serde(borrow)]
     message: Option<Message<'a>>,
     usage: Option<UsageRead>,
-    #[serde(borrow)]
     logprobs: Option<Vec<LogprobsRead<'a>>>,
 }
 
@@ -30,9 +28,7 @@ struct ResponseRead<'a> {
 struct Message<'a> {
     #[serde(borrow)]
     tool_plan: Option<Text<'a>>,
-    #[serde(borrow)]
     content: Option<ContentRead<'a>>,
-    #[serde(borrow)]
     tool_calls: Option<Vec<CallRead<'a>>>,
 }
 

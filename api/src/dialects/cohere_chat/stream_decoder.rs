@@ -24,14 +24,12 @@ pub(super) struct Decoder {
 struct EventRead<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     id: Text<'a>,
     #[serde(default)]
     index: Count,
     /// The shape depends on the event type.
-    #[serde(borrow)]
     delta: Option<&'a RawValue>,
-    #[serde(borrow)]
     logprobs: Option<LogprobsRead<'a>>,
 }
 
@@ -48,9 +46,7 @@ struct Delta<'a> {
 struct MessageDelta<'a> {
     #[serde(borrow)]
     content: Option<ContentDelta<'a>>,
-    #[serde(borrow)]
     tool_plan: Option<Text<'a>>,
-    #[serde(borrow)]
     tool_calls: Option<CallRead<'a>>,
 }
 
@@ -59,7 +55,6 @@ struct MessageDelta<'a> {
 struct ContentDelta<'a> {
     #[serde(borrow)]
     text: Option<Text<'a>>,
-    #[serde(borrow)]
     thinking: Option<Text<'a>>,
 }
 

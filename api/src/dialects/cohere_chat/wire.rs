@@ -130,7 +130,6 @@ impl<'a> MessageEndWritten<'a> {
 pub(crate) struct MessageEndRead<'a> {
     #[serde(borrow)]
     error: Option<Text<'a>>,
-    #[serde(borrow)]
     finish_reason: Option<Text<'a>>,
     pub(crate) usage: Option<UsageRead>,
 }

@@ -111,9 +111,7 @@ fn with_optional(mut object: Value, member: &str, value: Option<impl Into<Value>
 struct ResponseRead<'a> {
     #[serde(borrow)]
     predictions: Option<Vec<Prediction<'a>>>,
-    #[serde(borrow)]
     embedding: Option<Vector<'a>>,
-    #[serde(borrow)]
     embeddings: Option<Vec<Vector<'a>>>,
     usage_metadata: Option<UsageMetadata>,
 }

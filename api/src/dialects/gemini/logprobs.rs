@@ -10,7 +10,6 @@ use crate::canonical::{ChosenToken, TokenLogprob};
 pub(super) struct LogprobsRead<'a> {
     #[serde(borrow)]
     chosen_candidates: Option<Vec<LogprobRead<'a>>>,
-    #[serde(borrow)]
     top_candidates: Option<Vec<TopCandidatesRead<'a>>>,
 }
 

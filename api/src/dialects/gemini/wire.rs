@@ -18,15 +18,12 @@ use crate::dialects::writer::{long, long_if_any};
 pub(super) struct ResponseRead<'a> {
     #[serde(borrow, default)]
     pub(super) response_id: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     pub(super) model_version: Text<'a>,
-    #[serde(borrow)]
     pub(super) candidates: Option<Vec<Candidate<'a>>>,
-    #[serde(borrow)]
     pub(super) prompt_feedback: Option<PromptFeedback<'a>>,
     pub(super) usage_metadata: Option<UsageRead>,
     /// Sent instead of a chunk when a stream fails.
-    #[serde(borrow)]
     pub(super) error: Option<&'a RawValue>,
 }
 
@@ -37,9 +34,7 @@ pub(super) struct Candidate<'a> {
     pub(super) index: Count,
     #[serde(borrow)]
     pub(super) content: Option<Content<'a>>,
-    #[serde(borrow)]
     pub(super) finish_reason: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) logprobs_result: Option<LogprobsRead<'a>>,
 }
 
@@ -56,11 +51,8 @@ pub(super) struct Part<'a> {
     #[serde(borrow)]
     pub(super) text: Option<Text<'a>>,
     pub(super) thought: Option<bool>,
-    #[serde(borrow)]
     pub(super) thought_signature: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) function_call: Option<Call<'a>>,
-    #[serde(borrow)]
     inline_data: Option<Blob<'a>>,
 }
 
@@ -69,7 +61,7 @@ pub(super) struct Part<'a> {
 struct Blob<'a> {
     #[serde(borrow, default)]
     mime_type: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     data: Text<'a>,
 }
 
@@ -86,9 +78,8 @@ impl Part<'_> {
 pub(super) struct Call<'a> {
     #[serde(borrow)]
     pub(super) id: Option<Text<'a>>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     pub(super) name: Text<'a>,
-    #[serde(borrow)]
     pub(super) args: Option<&'a RawValue>,
 }
 

@@ -57,9 +57,9 @@ impl StartedCall {
 struct ErrorRead<'a> {
     #[serde(borrow, default)]
     message: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     r#type: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     code: Text<'a>,
 }
 

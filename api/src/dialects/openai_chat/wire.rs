@@ -18,16 +18,14 @@ use crate::passthrough::{GroqMetadata, OpenAiTokens};
 pub(super) struct ResponseRead<'a> {
     #[serde(borrow, default)]
     pub(super) id: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     pub(super) model: Text<'a>,
     #[serde(default)]
     pub(super) created: Count,
-    #[serde(borrow)]
     pub(super) choices: Option<Vec<Choice<'a>>>,
     pub(super) usage: Option<OpenAiTokens>,
     pub(super) x_groq: Option<GroqMetadata>,
     /// Some upstreams send an error instead of a chunk.
-    #[serde(borrow)]
     pub(super) error: Option<&'a RawValue>,
 }
 
@@ -37,11 +35,8 @@ pub(super) struct Choice<'a> {
     pub(super) index: Count,
     #[serde(borrow)]
     pub(super) delta: Option<MessageRead<'a>>,
-    #[serde(borrow)]
     pub(super) message: Option<MessageRead<'a>>,
-    #[serde(borrow)]
     pub(super) finish_reason: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) logprobs: Option<LogprobsRead<'a>>,
 }
 
@@ -77,15 +72,10 @@ impl<'a> LogprobsWritten<'a> {
 pub(super) struct MessageRead<'a> {
     #[serde(borrow)]
     pub(super) content: Option<ContentRead<'a>>,
-    #[serde(borrow)]
     pub(super) refusal: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) reasoning_content: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) reasoning: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) thinking_blocks: Option<Vec<ThinkingRead<'a>>>,
-    #[serde(borrow)]
     pub(super) tool_calls: Option<Vec<CallRead<'a>>>,
     #[serde(default)]
     pub(super) images: serde_json::Value,
@@ -137,7 +127,6 @@ impl<'de: 'a, 'a> Deserialize<'de> for ContentRead<'a> {
 struct PartRead<'a> {
     #[serde(borrow, default)]
     text: Text<'a>,
-    #[serde(borrow)]
     thinking: Option<Box<ContentRead<'a>>>,
 }
 
@@ -145,9 +134,7 @@ struct PartRead<'a> {
 pub(super) struct ThinkingRead<'a> {
     #[serde(borrow)]
     pub(super) thinking: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) signature: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) data: Option<Text<'a>>,
 }
 
@@ -157,7 +144,6 @@ pub(in crate::dialects) struct CallRead<'a> {
     pub(in crate::dialects) index: Count,
     #[serde(borrow)]
     pub(in crate::dialects) id: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(in crate::dialects) function: Option<FunctionRead<'a>>,
 }
 
@@ -165,7 +151,6 @@ pub(in crate::dialects) struct CallRead<'a> {
 pub(in crate::dialects) struct FunctionRead<'a> {
     #[serde(borrow)]
     pub(in crate::dialects) name: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(in crate::dialects) arguments: Option<Text<'a>>,
 }
 

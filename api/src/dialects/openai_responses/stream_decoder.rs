@@ -37,13 +37,9 @@ struct EventRead<'a> {
     output_index: Count,
     #[serde(default)]
     summary_index: Count,
-    #[serde(borrow)]
     delta: Option<Text<'a>>,
-    #[serde(borrow)]
     logprobs: Option<Vec<TokenRead<'a>>>,
-    #[serde(borrow)]
     item: Option<ItemRead<'a>>,
-    #[serde(borrow)]
     response: Option<ResponseRead<'a>>,
 }
 

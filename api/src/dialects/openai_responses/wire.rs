@@ -18,15 +18,13 @@ use crate::dialects::{non_empty, signature_envelope};
 pub(super) struct ResponseRead<'a> {
     #[serde(borrow, default)]
     pub(super) id: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     pub(super) model: Text<'a>,
     #[serde(default)]
     pub(super) created_at: Count,
     #[serde(default)]
     pub(super) error: Present,
-    #[serde(borrow)]
     pub(super) incomplete_details: Option<Incomplete<'a>>,
-    #[serde(borrow)]
     pub(super) output: Option<Vec<ItemRead<'a>>>,
     pub(super) usage: Option<UsageRead>,
 }
@@ -52,23 +50,15 @@ impl ResponseRead<'_> {
 pub(super) struct ItemRead<'a> {
     #[serde(borrow, default)]
     pub(super) r#type: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     pub(super) id: Text<'a>,
-    #[serde(borrow)]
     pub(super) call_id: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) name: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) arguments: Option<Text<'a>>,
-    #[serde(borrow)]
     pub(super) content: Option<Vec<PartRead<'a>>>,
-    #[serde(borrow)]
     pub(super) summary: Option<Vec<PartRead<'a>>>,
-    #[serde(borrow)]
     pub(super) encrypted_content: Option<Text<'a>>,
-    #[serde(borrow)]
     result: Option<Text<'a>>,
-    #[serde(borrow)]
     output_format: Option<Text<'a>>,
 }
 
@@ -76,9 +66,8 @@ pub(super) struct ItemRead<'a> {
 pub(super) struct PartRead<'a> {
     #[serde(borrow, default)]
     pub(super) text: Text<'a>,
-    #[serde(borrow, default)]
+    #[serde(default)]
     pub(super) refusal: Text<'a>,
-    #[serde(borrow)]
     pub(super) logprobs: Option<Vec<TokenRead<'a>>>,
 }
 
