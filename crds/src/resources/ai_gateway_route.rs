@@ -35,7 +35,7 @@ pub struct AiGatewayRouteSpec {
     pub(crate) rules: Vec<RouteRule>,
     /// The costs to calculate for each completed request. An entry overrides the entry with the same key in the
     /// Gateway's GatewayConfig. At most 36.
-    #[serde(default, rename = "llmRequestCosts")]
+    #[serde(default)]
     #[schemars(length(max = 36))]
     pub(crate) llm_request_costs: Vec<LlmRequestCost>,
 }
@@ -143,7 +143,7 @@ pub(crate) struct BackendRef {
     /// Changes to the request body for this backend. They take precedence over those of the AIServiceBackend.
     pub(crate) body_mutation: Option<BodyMutation>,
     /// Relative share of requests among backends of the same priority, from 0 to 1000000. Defaults to 1.
-    #[serde(default = "one")]
+    #[serde(default = "super::reference::default_weight")]
     #[schemars(range(min = 0, max = 1_000_000))]
     pub(crate) weight: u32,
     /// Backends with a lower number are tried first. Defaults to 0, or to 1 if the Backend sets `fallback`.
@@ -163,13 +163,7 @@ pub(crate) struct Timeouts {
     pub(crate) backend_request: Option<GatewayDuration>,
 }
 
-fn one() -> u32 {
-    1
-}
-
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<AiGatewayRouteSpec>("AIGatewayRoute", AI_GROUP, &["v1beta1", "v1alpha1"], |spec| {
-        Resource::AiGatewayRoute(Box::new(spec))
-    })
-    .with_crd(Crd { plural: "aigatewayroutes", short_names: &[] })
+    definition_of_spec("AIGatewayRoute", AI_GROUP, &["v1beta1", "v1alpha1"], Resource::AiGatewayRoute)
+        .with_crd(Crd { plural: "aigatewayroutes", short_names: &[] })
 }

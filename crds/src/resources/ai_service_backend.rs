@@ -79,7 +79,7 @@ pub(crate) struct BackendObjectReference {
     #[serde(default = "super::reference::core_group")]
     pub(crate) group: Group,
     /// Kind of the object: Backend, Service or Host. Defaults to Service.
-    #[serde(default = "service_kind")]
+    #[serde(default = "super::reference::service_kind")]
     pub(crate) kind: KindName,
     /// Name of the object. For a Host, its address as host:port.
     #[schemars(length(min = 1, max = 253))]
@@ -117,16 +117,7 @@ pub(crate) enum FilterMode {
     Allowlist,
 }
 
-fn service_kind() -> KindName {
-    KindName("Service".to_owned())
-}
-
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<AiServiceBackendSpec>(
-        "AIServiceBackend",
-        AI_GROUP,
-        &["v1beta1", "v1alpha1"],
-        |spec| Resource::AiServiceBackend(Box::new(spec)),
-    )
-    .with_crd(Crd { plural: "aiservicebackends", short_names: &[] })
+    definition_of_spec("AIServiceBackend", AI_GROUP, &["v1beta1", "v1alpha1"], Resource::AiServiceBackend)
+        .with_crd(Crd { plural: "aiservicebackends", short_names: &[] })
 }

@@ -129,17 +129,13 @@ pub(crate) struct BackendTls {
     /// Cipher suites. Not supported.
     pub(crate) ciphers: Option<Untyped>,
     /// Key exchange groups. Not supported.
-    #[serde(rename = "ecdhCurves")]
     pub(crate) ecdh_curves: Option<Untyped>,
     /// Signature algorithms. Not supported.
     pub(crate) signature_algorithms: Option<Untyped>,
     /// The protocols to offer with ALPN: `http/1.1` and, optionally, `h2`. Defaults to both.
-    #[serde(rename = "alpnProtocols")]
     pub(crate) alpn_protocols: Option<Vec<String>>,
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<BackendSpec>("Backend", ENVOY_GROUP, &["v1alpha1"], |spec| {
-        Resource::Backend(Box::new(spec))
-    })
+    definition_of_spec("Backend", ENVOY_GROUP, &["v1alpha1"], Resource::Backend)
 }

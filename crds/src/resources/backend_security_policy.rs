@@ -303,11 +303,11 @@ fn default_profile() -> String {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<BackendSecurityPolicySpec>(
+    definition_of_spec(
         "BackendSecurityPolicy",
         AI_GROUP,
         &["v1beta1", "v1alpha1"],
-        |spec| Resource::BackendSecurityPolicy(Box::new(spec)),
+        Resource::BackendSecurityPolicy,
     )
     .with_crd(Crd { plural: "backendsecuritypolicies", short_names: &[] })
 }

@@ -99,10 +99,10 @@ pub(crate) enum AltNameType {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<BackendTlsPolicySpec>(
+    definition_of_spec(
         "BackendTLSPolicy",
         GATEWAY_GROUP,
         &["v1", "v1alpha3", "v1beta1"],
-        |spec| Resource::BackendTlsPolicy(Box::new(spec)),
+        Resource::BackendTlsPolicy,
     )
 }

@@ -241,10 +241,5 @@ pub(crate) struct CostMetadata {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<BackendTrafficPolicySpec>(
-        "BackendTrafficPolicy",
-        ENVOY_GROUP,
-        &["v1alpha1"],
-        |spec| Resource::BackendTrafficPolicy(Box::new(spec)),
-    )
+    definition_of_spec("BackendTrafficPolicy", ENVOY_GROUP, &["v1alpha1"], Resource::BackendTrafficPolicy)
 }

@@ -79,7 +79,7 @@ pub(crate) struct PathSelector {
     #[serde(default, rename = "type")]
     pub(crate) selector_type: PathSelectorType,
     /// The path, prefix or regular expression. Defaults to `/`. At most 1024 characters.
-    #[serde(default = "root")]
+    #[serde(default = "root_path")]
     #[schemars(length(max = 1024))]
     pub(crate) value: String,
     /// If true, all other paths match instead.
@@ -121,6 +121,6 @@ pub(crate) enum SourceSelectorType {
     Distinct,
 }
 
-fn root() -> String {
+pub(super) fn root_path() -> String {
     "/".to_owned()
 }

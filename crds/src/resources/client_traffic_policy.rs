@@ -43,7 +43,5 @@ pub(crate) struct ClientConnection {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<ClientTrafficPolicySpec>("ClientTrafficPolicy", ENVOY_GROUP, &["v1alpha1"], |spec| {
-        Resource::ClientTrafficPolicy(Box::new(spec))
-    })
+    definition_of_spec("ClientTrafficPolicy", ENVOY_GROUP, &["v1alpha1"], Resource::ClientTrafficPolicy)
 }

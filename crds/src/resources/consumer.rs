@@ -109,8 +109,6 @@ pub(crate) struct JwtSubject {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<ConsumerSpec>("Consumer", TOLLGATE_GROUP, &["v1alpha1"], |spec| {
-        Resource::Consumer(Box::new(spec))
-    })
-    .with_crd(Crd { plural: "consumers", short_names: &[] })
+    definition_of_spec("Consumer", TOLLGATE_GROUP, &["v1alpha1"], Resource::Consumer)
+        .with_crd(Crd { plural: "consumers", short_names: &[] })
 }

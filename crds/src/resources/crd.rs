@@ -26,26 +26,8 @@ fn crd_document(definition: &Definition, crd: &Crd) -> Value {
     if !short_names.is_empty() {
         names["shortNames"] = json!(short_names);
     }
-    let storage_version = definition.versions.first();
-    let versions: Vec<Value> = definition
-        .versions
-        .iter()
-        .map(|version| {
-            let mut entry = version_entry(definition, version);
-            if Some(version) == storage_version {
-                entry["storage"] = json!(true);
-            } else {
-                entry["deprecated"] = json!(true);
-                entry["deprecationWarning"] = json!(format!(
-                    "{}/{version} {} is deprecated; use {}",
-                    definition.group,
-                    definition.kind,
-                    storage_version.expect("every kind has a version")
-                ));
-            }
-            entry
-        })
-        .collect();
+    let versions: Vec<_> =
+        definition.versions.iter().map(|version| version_entry(definition, version)).collect();
     json!({
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -69,10 +51,11 @@ fn version_entry(definition: &Definition, version: &str) -> Value {
     schema["properties"]["metadata"] = json!({"type": "object"}); // The API server forbids a description here.
     schema["properties"]["status"] = status_schema(definition.kind);
     schema["description"] = schema["properties"]["spec"]["description"].clone();
-    json!({
+    let storage_version = definition.versions[0];
+    let mut entry = json!({
         "name": version,
         "served": true,
-        "storage": false,
+        "storage": version == storage_version,
         "schema": {"openAPIV3Schema": schema},
         "subresources": {"status": {}},
         "additionalPrinterColumns": [{
@@ -81,7 +64,14 @@ fn version_entry(definition: &Definition, version: &str) -> Value {
             "description": "Type of the latest condition.",
             "jsonPath": ".status.conditions[-1:].type",
         }],
-    })
+    });
+    if version != storage_version {
+        let Definition { group, kind, .. } = definition;
+        entry["deprecated"] = json!(true);
+        entry["deprecationWarning"] =
+            json!(format!("{group}/{version} {kind} is deprecated; use {storage_version}"));
+    }
+    entry
 }
 
 fn status_schema(kind: &str) -> Value {

@@ -66,8 +66,5 @@ impl EndpointSliceContent {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_content::<EndpointSliceContent>("EndpointSlice", |content| {
-        Resource::EndpointSlice(Box::new(content))
-    })
-    .with_group("discovery.k8s.io")
+    definition_of_content("EndpointSlice", Resource::EndpointSlice).with_group("discovery.k8s.io")
 }

@@ -13,6 +13,5 @@ use super::{ENVOY_GROUP, Resource};
 pub struct EnvoyProxySpec {}
 
 pub(super) fn definition() -> Definition {
-    let make = |spec| Resource::EnvoyProxy(Box::new(spec));
-    definition_of_spec::<EnvoyProxySpec>("EnvoyProxy", ENVOY_GROUP, &["v1alpha1"], make)
+    definition_of_spec("EnvoyProxy", ENVOY_GROUP, &["v1alpha1"], Resource::EnvoyProxy)
 }

@@ -27,7 +27,5 @@ pub struct ExtensionPolicySpec {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<ExtensionPolicySpec>("EnvoyExtensionPolicy", ENVOY_GROUP, &["v1alpha1"], |spec| {
-        Resource::ExtensionPolicy(Box::new(spec))
-    })
+    definition_of_spec("EnvoyExtensionPolicy", ENVOY_GROUP, &["v1alpha1"], Resource::ExtensionPolicy)
 }

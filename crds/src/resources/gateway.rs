@@ -148,7 +148,5 @@ pub(crate) struct RouteKind {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<GatewaySpec>("Gateway", GATEWAY_GROUP, &["v1", "v1beta1"], |spec| {
-        Resource::Gateway(Box::new(spec))
-    })
+    definition_of_spec("Gateway", GATEWAY_GROUP, &["v1", "v1beta1"], Resource::Gateway)
 }

@@ -45,8 +45,6 @@ pub(crate) struct ParametersReference {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<GatewayClassSpec>("GatewayClass", GATEWAY_GROUP, &["v1", "v1beta1"], |spec| {
-        Resource::GatewayClass(Box::new(spec))
-    })
-    .cluster_scoped()
+    definition_of_spec("GatewayClass", GATEWAY_GROUP, &["v1", "v1beta1"], Resource::GatewayClass)
+        .cluster_scoped()
 }

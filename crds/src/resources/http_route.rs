@@ -84,7 +84,7 @@ pub(crate) struct HttpPathMatch {
     #[serde(default, rename = "type")]
     pub(crate) match_type: PathMatchType,
     /// The path, prefix or regular expression. Defaults to `/`.
-    #[serde(default = "root")]
+    #[serde(default = "super::client_selector::root_path")]
     #[schemars(length(max = 1024))]
     pub(crate) value: String,
 }
@@ -223,7 +223,7 @@ pub(crate) struct HttpBackendRef {
     #[serde(default = "super::reference::core_group")]
     pub(crate) group: Group,
     /// Kind of the backend. Defaults to `Service`.
-    #[serde(default = "service")]
+    #[serde(default = "super::reference::service_kind")]
     pub(crate) kind: KindName,
     /// Name of the backend.
     pub(crate) name: ObjectName,
@@ -233,7 +233,7 @@ pub(crate) struct HttpBackendRef {
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) port: Option<u16>,
     /// Relative share of requests, from 0 to 1000000. Defaults to 1.
-    #[serde(default = "one")]
+    #[serde(default = "super::reference::default_weight")]
     #[schemars(range(min = 0, max = 1_000_000))]
     pub(crate) weight: u32,
     /// Filters for this backend only. Only header changes are supported.
@@ -242,20 +242,6 @@ pub(crate) struct HttpBackendRef {
     pub(crate) filters: Vec<HttpRouteFilter>,
 }
 
-fn one() -> u32 {
-    1
-}
-
-fn root() -> String {
-    "/".to_owned()
-}
-
-fn service() -> KindName {
-    KindName("Service".to_owned())
-}
-
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<HttpRouteSpec>("HTTPRoute", GATEWAY_GROUP, &["v1", "v1beta1"], |spec| {
-        Resource::HttpRoute(Box::new(spec))
-    })
+    definition_of_spec("HTTPRoute", GATEWAY_GROUP, &["v1", "v1beta1"], Resource::HttpRoute)
 }

@@ -57,7 +57,7 @@ pub(crate) struct EndpointPickerRef {
     #[serde(default = "super::reference::core_group")]
     pub(crate) group: Group,
     /// Kind of the picker. Defaults to `Service`.
-    #[serde(default = "service")]
+    #[serde(default = "super::reference::service_kind")]
     pub(crate) kind: KindName,
     /// Name of the picker, in the pool's namespace.
     pub(crate) name: ObjectName,
@@ -78,12 +78,6 @@ pub(crate) enum FailureMode {
     FailOpen,
 }
 
-fn service() -> KindName {
-    KindName("Service".to_owned())
-}
-
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<InferencePoolSpec>("InferencePool", POOL_GROUP, &["v1"], |spec| {
-        Resource::InferencePool(Box::new(spec))
-    })
+    definition_of_spec("InferencePool", POOL_GROUP, &["v1"], Resource::InferencePool)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use super::definitions;
+use super::{Definition, definitions};
 
 /// A supported resource kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,13 +26,7 @@ impl Kind {
 /// Returns all supported kinds.
 pub fn kinds() -> &'static [Kind] {
     static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
-        let all = definitions().into_iter();
-        all.map(|definition| Kind {
-            group: definition.group,
-            kind: definition.kind,
-            versions: definition.versions,
-        })
-        .collect()
+        definitions().map(|Definition { group, kind, versions, .. }| Kind { group, kind, versions }).into()
     });
     &KINDS
 }

@@ -357,8 +357,6 @@ pub(crate) struct McpTool {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<McpRouteSpec>("MCPRoute", AI_GROUP, &["v1beta1", "v1alpha1"], |spec| {
-        Resource::McpRoute(Box::new(spec))
-    })
-    .with_crd(Crd { plural: "mcproutes", short_names: &[] })
+    definition_of_spec("MCPRoute", AI_GROUP, &["v1beta1", "v1alpha1"], Resource::McpRoute)
+        .with_crd(Crd { plural: "mcproutes", short_names: &[] })
 }

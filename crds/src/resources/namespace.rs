@@ -12,6 +12,5 @@ use super::definition::{Definition, definition_of_content};
 pub struct NamespaceContent {}
 
 pub(super) fn definition() -> Definition {
-    let make = |content| Resource::Namespace(Box::new(content));
-    definition_of_content::<NamespaceContent>("Namespace", make).cluster_scoped()
+    definition_of_content("Namespace", Resource::Namespace).cluster_scoped()
 }

@@ -51,5 +51,5 @@ impl PodContent {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_content::<PodContent>("Pod", |content| Resource::Pod(Box::new(content)))
+    definition_of_content("Pod", Resource::Pod)
 }

@@ -121,8 +121,6 @@ pub(crate) enum QuotaDuration {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<QuotaPolicySpec>("QuotaPolicy", AI_GROUP, &["v1alpha1"], |spec| {
-        Resource::QuotaPolicy(Box::new(spec))
-    })
-    .with_crd(Crd { plural: "quotapolicies", short_names: &[] })
+    definition_of_spec("QuotaPolicy", AI_GROUP, &["v1alpha1"], Resource::QuotaPolicy)
+        .with_crd(Crd { plural: "quotapolicies", short_names: &[] })
 }

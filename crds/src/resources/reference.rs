@@ -174,6 +174,14 @@ pub(super) fn core_group() -> Group {
     Group(String::new())
 }
 
-pub(super) fn secret_kind() -> KindName {
+fn secret_kind() -> KindName {
     KindName("Secret".to_owned())
+}
+
+pub(super) fn service_kind() -> KindName {
+    KindName("Service".to_owned())
+}
+
+pub(super) fn default_weight() -> u32 {
+    1
 }

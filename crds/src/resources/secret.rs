@@ -99,7 +99,7 @@ impl std::fmt::Debug for SecretContent {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_content::<SecretContent>("Secret", |content| Resource::Secret(Box::new(content)))
+    definition_of_content("Secret", Resource::Secret)
 }
 
 #[cfg(test)]

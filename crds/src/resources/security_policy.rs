@@ -244,7 +244,5 @@ pub(crate) struct ExtractFrom {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<SecurityPolicySpec>("SecurityPolicy", ENVOY_GROUP, &["v1alpha1"], |spec| {
-        Resource::SecurityPolicy(Box::new(spec))
-    })
+    definition_of_spec("SecurityPolicy", ENVOY_GROUP, &["v1alpha1"], Resource::SecurityPolicy)
 }

@@ -44,5 +44,5 @@ impl ServiceSpec {
 }
 
 pub(super) fn definition() -> Definition {
-    definition_of_spec::<ServiceSpec>("Service", "", &["v1"], |spec| Resource::Service(Box::new(spec)))
+    definition_of_spec("Service", "", &["v1"], Resource::Service)
 }
