@@ -63,36 +63,14 @@ async fn start(mut options: Options) -> Result<u8, String> {
     let runs = stream::iter(first..last)
         .map(|seed| run(options, seed, available, out))
         .buffer_unordered(options.parallel_runs);
-    let counts = runs.fold(RunCounts::default(), |counts, result| async move { counts.record(result) });
     tokio::select! {
-        totals = counts => {
-            println!("{} runs: {} passed, {} failed, {} could not run", totals.total(), totals.passed, totals.failed, totals.not_run);
-            Ok(u8::from(totals.failed + totals.not_run > 0))
+        codes = runs.collect::<Vec<Option<i32>>>() => {
+            let count = |code: i32| codes.iter().filter(|found| **found == Some(code)).count();
+            let (total, passed, failed) = (codes.len(), count(0), count(1));
+            println!("{total} runs: {passed} passed, {failed} failed, {} could not run", total - passed - failed);
+            Ok(u8::from(passed < total))
         }
         interrupted = signals.any() => Ok(interrupted),
-    }
-}
-
-/// The number of runs with each result.
-#[derive(Clone, Copy, Debug, Default)]
-struct RunCounts {
-    passed: u64,
-    failed: u64,
-    not_run: u64,
-}
-
-impl RunCounts {
-    fn record(mut self, result: Option<i32>) -> Self {
-        match result {
-            Some(0) => self.passed += 1,
-            Some(1) => self.failed += 1,
-            Some(_) | None => self.not_run += 1,
-        }
-        self
-    }
-
-    fn total(self) -> u64 {
-        self.passed + self.failed + self.not_run
     }
 }
 

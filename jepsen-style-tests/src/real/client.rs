@@ -18,8 +18,6 @@ use tokio::time::{sleep, timeout};
 pub(super) const ADMIN_TOKEN: &str = "token-of-the-run";
 /// The API key that nodes send to the provider.
 pub(super) const PROVIDER_KEY: &str = "key-at-the-provider";
-/// The content type of admin API requests.
-pub(super) const YAML: &str = "application/yaml";
 /// The delay between two chunks of a slow client.
 const SLOW_DELAY: Duration = Duration::from_millis(60);
 const SLOW_CHUNKS: usize = 4;
@@ -54,14 +52,8 @@ pub(super) struct RequestSpec<'a> {
 impl<'a> RequestSpec<'a> {
     /// A GET request for the admin API.
     pub(super) fn admin(path: &'a str) -> Self {
-        Self {
-            method: "GET",
-            path,
-            token: ADMIN_TOKEN,
-            content_type: YAML,
-            body: String::new(),
-            speed: Speed::Fast,
-        }
+        let (token, content_type) = (ADMIN_TOKEN, "application/yaml");
+        Self { method: "GET", path, token, content_type, body: String::new(), speed: Speed::Fast }
     }
 }
 

@@ -75,22 +75,16 @@ impl Fleet {
     /// Sets the quality of a node's link. It applies while the link goes through the relay.
     pub(super) async fn set_link(&self, index: usize, quality: LinkQuality) -> Result<(), String> {
         // A packet between two nodes crosses two links, so each adds half of the distance.
-        let command = relay::format_command(
-            index,
-            LinkQuality { delay_ms: quality.delay_ms + self.testbed.distance_ms / 2, ..quality },
-        );
-        self.relay
-            .lock()
-            .await
-            .write_all(command.as_bytes())
-            .await
-            .map_err(|error| format!("cannot write to the relay: {error}"))
+        let delay_ms = quality.delay_ms + self.testbed.distance_ms / 2;
+        let command = relay::format_command(index, LinkQuality { delay_ms, ..quality });
+        let written = self.relay.lock().await.write_all(command.as_bytes()).await;
+        written.map_err(|error| format!("cannot write to the relay: {error}"))
     }
 }
 
 impl Node {
     pub(super) async fn kill(&mut self) -> Result<(), String> {
-        self.process.kill().await.map_err(|error| self.describe_error(&error))
+        self.process.kill().await.map_err(|error| format!("node-{}: {error}", self.index))
     }
 
     /// Starts the node with its existing data.
@@ -127,10 +121,6 @@ impl Node {
         let data = testbed.data(self.index);
         std::fs::remove_dir_all(&data).map_err(|error| format!("{}: {error}", data.display()))?;
         self.start(testbed)
-    }
-
-    fn describe_error(&self, error: &std::io::Error) -> String {
-        format!("node-{}: {error}", self.index)
     }
 }
 

@@ -12,7 +12,7 @@ pub(super) const USAGE: &str =
      [--distance MS] [--idle] [--binary PATH] [--older PATH] [--planted FAULT] [--out FOLDER]";
 
 /// The command-line options. Values that are not given are drawn from each seed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Options {
     pub(super) nodes: Option<usize>,
     pub(super) seconds: u64,
@@ -38,20 +38,7 @@ pub(super) struct Options {
 
 impl Options {
     pub(super) fn parse(args: &[String]) -> Result<Self, String> {
-        let mut options = Self {
-            nodes: None,
-            seconds: 60,
-            seeds: (1, 2),
-            parallel_runs: 1,
-            max_concurrent: None,
-            faults: None,
-            distance_ms: 0,
-            is_idle: false,
-            binary: None,
-            older: None,
-            planted: None,
-            out: None,
-        };
+        let mut options = Self { seconds: 60, seeds: (1, 2), parallel_runs: 1, ..Self::default() };
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             let mut value = || args.next().ok_or_else(|| format!("expected a value after {arg}"));
@@ -160,15 +147,15 @@ mod tests {
     #[test]
     fn generated_arguments_reproduce_the_plan() {
         let all = KINDS.map(|(_, kind)| kind);
-        let wish =
+        let options =
             read("--seeds 7..99 --seconds 90 --binary b/tollgate --planted X").expect("valid arguments");
         for seed in 7..99 {
-            let plan = wish.plan(seed, &all);
-            let again = Options::parse(&wish.to_args(&plan)).expect("generated arguments parse");
+            let plan = options.plan(seed, &all);
+            let again = Options::parse(&options.to_args(&plan)).expect("generated arguments parse");
             assert_eq!(again.plan(seed, &all), plan);
             assert_eq!(
                 (again.seeds, &again.binary, &again.planted),
-                ((seed, seed + 1), &wish.binary, &wish.planted)
+                ((seed, seed + 1), &options.binary, &options.planted)
             );
         }
     }
@@ -176,8 +163,8 @@ mod tests {
     #[test]
     fn seeds_vary_the_faults_and_the_cluster_size() {
         let all = KINDS.map(|(_, kind)| kind);
-        let wish = read("--seeds 0..200").expect("valid arguments");
-        let plans: Vec<Plan> = (0..200).map(|seed| wish.plan(seed, &all)).collect();
+        let options = read("--seeds 0..200").expect("valid arguments");
+        let plans: Vec<Plan> = (0..200).map(|seed| options.plan(seed, &all)).collect();
         for kind in all {
             assert!(plans.iter().any(|plan| plan.kinds == [kind]), "{kind:?} alone");
         }

@@ -1,6 +1,6 @@
 //! Network faults: partitions and degraded links.
 
-use super::{Deadline, FaultOutcome};
+use super::{DONE, Deadline, FaultResult};
 use crate::real::fleet::Fleet;
 use crate::real::schedule::{LinkQuality, PartitionKind};
 
@@ -10,12 +10,12 @@ pub(super) async fn partition(
     kind: &PartitionKind,
     targets: &[usize],
     deadline: Deadline,
-) -> Result<Option<FaultOutcome>, String> {
+) -> FaultResult {
     let (network, pairs) = (&fleet.testbed.network, blocked_pairs(fleet.testbed.nodes, kind, targets));
     pairs.iter().try_for_each(|(from, to)| network.block(*from, *to))?;
     deadline.wait().await;
     pairs.iter().try_for_each(|(from, to)| network.unblock(*from, *to))?;
-    Ok(Some(FaultOutcome::default()))
+    DONE
 }
 
 /// Adds latency, jitter and loss to the targets' links until the deadline.
@@ -24,7 +24,7 @@ pub(super) async fn degrade(
     quality: LinkQuality,
     targets: &[usize],
     deadline: Deadline,
-) -> Result<Option<FaultOutcome>, String> {
+) -> FaultResult {
     for index in targets {
         fleet.set_link(*index, quality).await?;
         fleet.testbed.network.route_via_relay(*index)?;
@@ -33,7 +33,7 @@ pub(super) async fn degrade(
     for index in targets {
         fleet.reset_link(*index).await?;
     }
-    Ok(Some(FaultOutcome::default()))
+    DONE
 }
 
 /// The directions that a partition blocks, as `(from, to)`.

@@ -6,11 +6,10 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep};
 
-use super::{Deadline, FaultOutcome};
+use super::{DONE, Deadline, FaultOutcome, FaultResult};
 use crate::real::fleet::{Fleet, Node, id_of};
 use crate::real::schedule::DataFile;
 
-const DONE: Result<Option<FaultOutcome>, String> = Ok(Some(FaultOutcome { lost_data: false }));
 /// A node that cannot start exits within this time.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The time allowed for the cluster to forget a lost node.
@@ -22,7 +21,7 @@ pub(super) async fn shift_clocks(
     ahead_s: i64,
     targets: &[usize],
     deadline: Deadline,
-) -> Result<Option<FaultOutcome>, String> {
+) -> FaultResult {
     targets.iter().try_for_each(|index| fleet.testbed.set_clock(*index, ahead_s))?;
     deadline.wait().await;
     targets.iter().try_for_each(|index| fleet.testbed.set_clock(*index, 0))?;
@@ -30,11 +29,7 @@ pub(super) async fn shift_clocks(
 }
 
 /// Fills the targets' disks until the deadline. The nodes must recover without intervention.
-pub(super) async fn fill_disks(
-    fleet: &Fleet,
-    targets: &[usize],
-    deadline: Deadline,
-) -> Result<Option<FaultOutcome>, String> {
+pub(super) async fn fill_disks(fleet: &Fleet, targets: &[usize], deadline: Deadline) -> FaultResult {
     for index in targets {
         fleet.disks[*index].fill();
     }
@@ -44,11 +39,7 @@ pub(super) async fn fill_disks(
 }
 
 /// Makes a disk fail until the deadline, then stops the node and repairs the disk as an operator would.
-pub(super) async fn fail_disks(
-    fleet: &Fleet,
-    targets: &[usize],
-    deadline: Deadline,
-) -> Result<Option<FaultOutcome>, String> {
+pub(super) async fn fail_disks(fleet: &Fleet, targets: &[usize], deadline: Deadline) -> FaultResult {
     for index in targets {
         let mut node = fleet.node(*index).await;
         if deadline.has_passed() {
@@ -70,7 +61,7 @@ pub(super) async fn corrupt_and_restart(
     kind: DataFile,
     targets: &[usize],
     deadline: Deadline,
-) -> Result<Option<FaultOutcome>, String> {
+) -> FaultResult {
     for index in targets {
         let mut node = fleet.node(*index).await;
         if deadline.has_passed() {

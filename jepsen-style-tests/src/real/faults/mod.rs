@@ -50,11 +50,16 @@ impl Deadline {
 }
 
 /// The outcome of a fault.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 struct FaultOutcome {
     /// A node lost data that was not replicated yet.
     lost_data: bool,
 }
+
+/// `None` if the fault was skipped.
+type FaultResult = Result<Option<FaultOutcome>, String>;
+
+const DONE: FaultResult = Ok(Some(FaultOutcome { lost_data: false }));
 
 /// Runs all scheduled faults and returns their records, sorted by start time.
 pub(super) async fn run_schedule(

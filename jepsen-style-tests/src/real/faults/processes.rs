@@ -1,17 +1,11 @@
 //! Process faults and operator actions: kill, pause, restart, upgrade and leave.
 
-use super::{Deadline, FaultOutcome};
-use crate::real::fleet::Fleet;
+use super::{DONE, Deadline, FaultResult};
+use crate::real::fleet::{Fleet, STOP_TIMEOUT};
 use crate::real::hosts::Version;
 
-const DONE: Result<Option<FaultOutcome>, String> = Ok(Some(FaultOutcome { lost_data: false }));
-
 /// Sends SIGKILL and restarts the node at the deadline.
-pub(super) async fn kill(
-    fleet: &Fleet,
-    targets: &[usize],
-    deadline: Deadline,
-) -> Result<Option<FaultOutcome>, String> {
+pub(super) async fn kill(fleet: &Fleet, targets: &[usize], deadline: Deadline) -> FaultResult {
     for index in targets {
         let mut node = fleet.node(*index).await;
         if deadline.has_passed() {
@@ -25,11 +19,7 @@ pub(super) async fn kill(
 }
 
 /// Suspends the process until the deadline.
-pub(super) async fn pause(
-    fleet: &Fleet,
-    targets: &[usize],
-    deadline: Deadline,
-) -> Result<Option<FaultOutcome>, String> {
+pub(super) async fn pause(fleet: &Fleet, targets: &[usize], deadline: Deadline) -> FaultResult {
     for index in targets {
         let node = fleet.node(*index).await;
         if deadline.has_passed() {
@@ -43,7 +33,7 @@ pub(super) async fn pause(
 }
 
 /// Performs a rolling restart, waiting for each node to be ready before stopping the next.
-pub(super) async fn restart(fleet: &Fleet) -> Result<Option<FaultOutcome>, String> {
+pub(super) async fn restart(fleet: &Fleet) -> FaultResult {
     for index in 0..fleet.testbed.nodes {
         let mut node = fleet.node(index).await;
         node.stop().await?;
@@ -54,7 +44,7 @@ pub(super) async fn restart(fleet: &Fleet) -> Result<Option<FaultOutcome>, Strin
 }
 
 /// Upgrades the first node that still runs the older version.
-pub(super) async fn upgrade(fleet: &Fleet) -> Result<Option<FaultOutcome>, String> {
+pub(super) async fn upgrade(fleet: &Fleet) -> FaultResult {
     for index in 0..fleet.testbed.nodes {
         let mut node = fleet.node(index).await;
         if node.version == Version::Older {
@@ -69,11 +59,7 @@ pub(super) async fn upgrade(fleet: &Fleet) -> Result<Option<FaultOutcome>, Strin
 }
 
 /// Makes a node return its leases and leave the cluster. A new node joins at the deadline.
-pub(super) async fn leave(
-    fleet: &Fleet,
-    targets: &[usize],
-    deadline: Deadline,
-) -> Result<Option<FaultOutcome>, String> {
+pub(super) async fn leave(fleet: &Fleet, targets: &[usize], deadline: Deadline) -> FaultResult {
     for index in targets {
         let mut node = fleet.node(*index).await;
         if deadline.has_passed() {
@@ -84,7 +70,7 @@ pub(super) async fn leave(
             println!("          node-{index} did not leave: {reason}");
             return Ok(None);
         }
-        if !node.exits_within(super::super::fleet::STOP_TIMEOUT).await {
+        if !node.exits_within(STOP_TIMEOUT).await {
             return Err(format!("node-{index} left the cluster but did not exit"));
         }
         deadline.wait().await;

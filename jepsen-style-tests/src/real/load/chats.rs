@@ -97,16 +97,11 @@ impl Client {
             body["stream_options"] = json!({"include_usage": true});
         }
         let speed = if behavior == Behavior::Slow { Speed::Slow } else { Speed::Fast };
-        match behavior {
-            Behavior::Disconnect(after_ms) => {
-                let outcome =
-                    send(self.node, key, &body.to_string(), speed, Duration::from_millis(after_ms)).await;
-                if outcome == RequestOutcome::Lost { RequestOutcome::Left } else { outcome }
-            }
-            Behavior::Plain | Behavior::Stream | Behavior::Slow | Behavior::Long => {
-                send(self.node, key, &body.to_string(), speed, TIMEOUT).await
-            }
-        }
+        let Behavior::Disconnect(after_ms) = behavior else {
+            return send(self.node, key, body.to_string(), speed, TIMEOUT).await;
+        };
+        let outcome = send(self.node, key, body.to_string(), speed, Duration::from_millis(after_ms)).await;
+        if outcome == RequestOutcome::Lost { RequestOutcome::Left } else { outcome }
     }
 }
 
@@ -119,19 +114,13 @@ pub(in crate::real) async fn send_plain(
 ) -> RequestOutcome {
     let messages = json!([{"role": "user", "content": prompt}]);
     let body = json!({"model": model, "max_tokens": 20, "messages": messages}).to_string();
-    send(node, budget.name(), &body, Speed::Fast, TIMEOUT).await
+    send(node, budget.name(), body, Speed::Fast, TIMEOUT).await
 }
 
-async fn send(node: usize, key: &str, body: &str, speed: Speed, timeout: Duration) -> RequestOutcome {
+async fn send(node: usize, key: &str, body: String, speed: Speed, timeout: Duration) -> RequestOutcome {
     let (token, path) = (format!("key-of-{key}"), "/v1/chat/completions");
-    let spec = RequestSpec {
-        method: "POST",
-        path,
-        token: &token,
-        content_type: "application/json",
-        body: body.to_owned(),
-        speed,
-    };
+    let spec =
+        RequestSpec { method: "POST", path, token: &token, content_type: "application/json", body, speed };
     let Some(response) = client::send(client_address(node), &spec, timeout).await else {
         return RequestOutcome::Lost;
     };

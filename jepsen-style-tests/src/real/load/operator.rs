@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::{INITIAL_LIMIT, LIMIT_INCREMENT, Run};
-use crate::real::client::{self, ADMIN_TOKEN, RequestSpec, Speed, YAML};
+use crate::real::client::{self, RequestSpec};
 use crate::real::history::{LimitChange, Switch, SwitchTarget};
 use crate::real::hosts::admin_address;
 use crate::real::manifest;
@@ -67,7 +67,7 @@ fn time_left(run: Run) -> Duration {
 /// Applies or deletes resources through a node's admin API. Returns the new revision.
 pub(in crate::real) async fn change(node: usize, method: &'static str, body: String) -> Result<u64, String> {
     let path = "/v1/resources";
-    let spec = RequestSpec { method, path, token: ADMIN_TOKEN, content_type: YAML, body, speed: Speed::Fast };
+    let spec = RequestSpec { method, body, ..RequestSpec::admin(path) };
     let Some(response) = client::send(admin_address(node), &spec, TIMEOUT).await else {
         return Err(format!("node-{node} did not respond"));
     };

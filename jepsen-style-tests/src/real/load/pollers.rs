@@ -6,7 +6,7 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::Run;
-use crate::real::client::{self, ADMIN_TOKEN, RequestSpec, Speed, YAML};
+use crate::real::client::{self, RequestSpec};
 use crate::real::history::{Budget, LeaderSample, Probe, ProviderUsage, Read, ReadKind, SpendSample};
 use crate::real::hosts::{admin_address, provider_address, reported_leader};
 use crate::real::manifest;
@@ -68,7 +68,7 @@ async fn read_once(node: usize, about: ReadKind) -> Option<u64> {
         ReadKind::Ledger => ("GET", "/v1/ledger?group_by=consumer", String::new()),
         ReadKind::Replica => ("GET", "/v1/ledger?group_by=consumer&freshness=replica", String::new()),
     };
-    let spec = RequestSpec { method, path, token: ADMIN_TOKEN, content_type: YAML, body, speed: Speed::Fast };
+    let spec = RequestSpec { method, body, ..RequestSpec::admin(path) };
     let response = client::send(admin_address(node), &spec, READ_TIMEOUT)
         .await
         .filter(|response| response.status == 200)?;
