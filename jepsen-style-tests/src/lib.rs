@@ -8,9 +8,11 @@
 //! - `tests/tidy.rs` enforces the source layout rules.
 
 pub mod efficiency;
+mod fixtures;
 pub mod model;
 mod planted;
 pub mod properties;
 pub mod raft_sim;
 pub mod real;
+pub mod seeds;
 pub mod sim;

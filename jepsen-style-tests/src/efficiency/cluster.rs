@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_ratelimit::Ledger;
-use tollgate_ratelimit::budget::{Budget, BudgetId, Enforcement, OnExhausted};
+use tollgate_ratelimit::budget::{Budget, BudgetId};
 use tollgate_ratelimit::ledger::command::{Batch, Command, Item, Keep, LeaseId, NodeId, SessionId, Target};
 use tollgate_ratelimit::ledger::outcome::{Applied, BatchResponse, ItemResponse, LeaseNotification, Outcome};
-use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
+use tollgate_ratelimit::selector::Dimension;
 use tollgate_ratelimit::time::Timestamp;
-use tollgate_ratelimit::unit::Unit;
-use tollgate_ratelimit::window::{Fixed, Period, Window};
+use tollgate_ratelimit::window::Period;
 
 use super::Scenario;
 use super::metrics::ItemCounts;
+use crate::fixtures::{short_window, strict_budget};
 
 /// The start of the simulation, on a minute boundary.
 pub(super) const START: Timestamp = Timestamp(20_700 * 24 * 3_600_000);
@@ -106,14 +106,5 @@ impl ItemCounts {
 }
 
 fn budget(name: &str, per: Vec<Dimension>, limit: u64) -> Budget {
-    Budget {
-        name: name.to_owned(),
-        covers: BudgetSelector::default(),
-        per,
-        unit: Unit::TotalTokens,
-        limit,
-        window: Window::Fixed(Fixed { every: Period::Minute, zone: "UTC".to_owned(), boundaries: vec![] }),
-        enforcement: Enforcement::Strict,
-        on_exhausted: OnExhausted::Refuse,
-    }
+    Budget { per, ..strict_budget(name, limit, short_window(Period::Minute)) }
 }

@@ -1,6 +1,6 @@
 //! Formats metrics as Markdown tables for the README.
 
-use std::fmt::Write as _;
+use std::borrow::Borrow;
 
 use super::{Design, Metrics, Phase, Regions, Scenario, Unused};
 
@@ -70,7 +70,7 @@ const DESIGN_COLUMNS: [&str; 13] = [
 ];
 
 /// Formats the row of one design.
-pub fn design_row(scenario: Scenario, metrics: &Metrics) -> String {
+fn design_row(scenario: Scenario, metrics: &Metrics) -> String {
     let Metrics { steady, tail, organisation, users, .. } = metrics;
     let mut cells = vec![
         scenario.nodes.to_string(),
@@ -170,17 +170,11 @@ fn scaling_row(scenario: Scenario, metrics: &Metrics) -> String {
 }
 
 fn header(names: &[&str]) -> String {
-    let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    let rule: Vec<String> = names.iter().map(|_| "---".to_owned()).collect();
-    format!("{}\n{}", row(&names), row(&rule))
+    format!("{}\n|{}", row(names), " --- |".repeat(names.len()))
 }
 
-fn row(cells: &[String]) -> String {
-    let mut line = String::from("|");
-    for cell in cells {
-        _ = write!(line, " {cell} |");
-    }
-    line
+fn row<S: Borrow<str>>(cells: &[S]) -> String {
+    format!("| {} |", cells.join(" | "))
 }
 
 fn ratio(numerator: u64, denominator: u64) -> String {

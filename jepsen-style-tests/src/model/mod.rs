@@ -141,7 +141,7 @@ impl Model for QuotaModel {
         if world.clock > 0 {
             actions.push(Action::Tick);
         }
-        actions.extend(self.scope.limits.get(world.spare.limits).map(|limit| Action::SetLimit(*limit)));
+        actions.extend(self.scope.limits.get(world.counts.limits).map(|limit| Action::SetLimit(*limit)));
     }
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
@@ -219,7 +219,7 @@ impl QuotaModel {
             }
         }
         let started = has_started(node);
-        if started && node.journal.is_none() && world.spare.crashes < scope.crashes {
+        if started && node.journal.is_none() && world.counts.crashes < scope.crashes {
             actions.push(Action::Crash(index));
         }
         if node.journal.is_some() {
@@ -229,7 +229,7 @@ impl QuotaModel {
                 Journals::Either => actions.extend([Action::Settle(index), Action::Forfeit(index)]),
             }
         }
-        if started && world.spare.forgotten < scope.forgotten {
+        if started && world.counts.forgotten < scope.forgotten {
             actions.push(Action::Forget(index));
         }
     }

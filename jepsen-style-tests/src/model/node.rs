@@ -13,6 +13,7 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::world::{TransitionError, WINDOW_MS};
+use crate::fixtures::empty_item;
 
 /// A node: its running process, if any, and the journal that a crashed process left.
 #[derive(Clone, Default, Serialize)]
@@ -23,7 +24,7 @@ pub(super) struct Node {
 }
 
 /// One run of a node's process.
-#[derive(Clone, Serialize)]
+#[derive(Clone, Default, Serialize)]
 pub(super) struct Run {
     pub(super) session: SessionId,
     pub(super) sequence: u64,
@@ -168,20 +169,13 @@ impl LocalLease {
 
     fn item(&self, keep: Keep) -> Item {
         let Totals { settled, overrun, returned } = self.totals;
-        Item { target: Target::Lease(self.id), want: 0, need: 0, settled, overrun, returned, idle: 0, keep }
+        Item { settled, overrun, returned, keep, ..empty_item(Target::Lease(self.id)) }
     }
 }
 
 impl Run {
-    pub(super) const fn new(session: SessionId) -> Self {
-        Self {
-            session,
-            sequence: 0,
-            in_flight: None,
-            replies: Vec::new(),
-            leases: Vec::new(),
-            rows: Tally { requests: 0, cost: 0 },
-        }
+    pub(super) fn new(session: SessionId) -> Self {
+        Self { session, ..Self::default() }
     }
 
     /// Whether nothing is in flight and everything has been reported.
@@ -232,17 +226,7 @@ impl Run {
                 items.push(item);
             }
         }
-        let (want, need) = (request.want, request.need);
-        let fresh = |target| Item {
-            target,
-            want,
-            need,
-            settled: 0,
-            overrun: 0,
-            returned: 0,
-            idle: 0,
-            keep: Keep::Open,
-        };
+        let fresh = |target| Item { want: request.want, need: request.need, ..empty_item(target) };
         match kind {
             BatchKind::Acquire => items.push(fresh(Target::Current(bucket()))),
             BatchKind::Prefetch => items.push(fresh(Target::Next(bucket()))),
@@ -332,16 +316,7 @@ impl Journal {
             }
             let (overrun, returned) = (totals.overrun, record.granted.saturating_sub(settled));
             let target = Target::Lease(record.lease);
-            items.push(Item {
-                target,
-                want: 0,
-                need: 0,
-                settled,
-                overrun,
-                returned,
-                idle: 0,
-                keep: Keep::Close,
-            });
+            items.push(Item { settled, overrun, returned, keep: Keep::Close, ..empty_item(target) });
         }
         let mut rows = tally.rows();
         if fault == Some(PlantedFault::RowsSentTwice) {

@@ -50,8 +50,7 @@ pub(super) fn all() -> Vec<Property<QuotaModel>> {
         }),
         Property::sometimes("every event in the scope has occurred", |model: &QuotaModel, state: &State| {
             let (scope, world) = (&model.scope, &state.world);
-            let counts = &world.spare;
-            let truth = &world.truth;
+            let (counts, truth) = (&world.counts, &world.truth);
             world.clock + 1 == scope.times_ms.len()
                 && (counts.crashes, counts.forgotten) == (scope.crashes, scope.forgotten)
                 && counts.limits == scope.limits.len()

@@ -4,19 +4,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
-use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::fault::PlantedFault;
 use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
 use tollgate_ratelimit::ledger::outcome::{BatchResponse, Outcome, UnfinishedSession};
-use tollgate_ratelimit::selector::BudgetSelector;
 use tollgate_ratelimit::time::Timestamp;
-use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::window::{Fixed, Period, Window};
-use tollgate_ratelimit::wire::snapshot::Writer;
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::window::Period;
 use tollgate_ratelimit::{Command, Ledger};
 
 use super::node::{Journal, Node, Run, Tally};
 use super::scopes::Duplicates;
+use crate::fixtures::{short_window, snapshot, strict_budget};
 
 /// The length of the budget's window.
 pub(super) const WINDOW_MS: u64 = 60_000;
@@ -34,12 +32,12 @@ pub struct World {
     pub(super) truth: GroundTruth,
     /// The leader's clock, as an index into `Scope::times_ms`.
     pub(super) clock: usize,
-    pub(super) spare: EventCounts,
+    pub(super) counts: EventCounts,
     pub(super) violation: Option<TransitionError>,
 }
 
 /// The actual spend and the limits that applied.
-#[derive(Clone, Serialize)]
+#[derive(Clone, Default, Serialize)]
 pub(super) struct GroundTruth {
     /// Spend per window, including the open reservations of crashed runs.
     pub(super) spent: [Amount; WINDOWS],
@@ -78,20 +76,7 @@ pub enum TransitionError {
 
 /// The command that sets the model's only budget.
 pub(super) fn budget(limit: Amount) -> Command {
-    Command::SetBudget(Box::new(Budget {
-        name: "b".to_owned(),
-        covers: BudgetSelector::default(),
-        per: Vec::new(),
-        unit: Unit::TotalTokens,
-        limit,
-        window: Window::Fixed(Fixed {
-            every: Period::Minute,
-            zone: "UTC".to_owned(),
-            boundaries: Vec::new(),
-        }),
-        enforcement: Enforcement::Strict,
-        on_exhausted: OnExhausted::Refuse,
-    }))
+    Command::SetBudget(Box::new(strict_budget("b", limit, short_window(Period::Minute))))
 }
 
 impl World {
@@ -101,16 +86,9 @@ impl World {
             ledger: Arc::new(Ledger::new(0)),
             nodes: vec![Node::default(); nodes],
             network: Vec::new(),
-            truth: GroundTruth {
-                spent: [0; WINDOWS],
-                overran: [0; WINDOWS],
-                highest: [limit; WINDOWS],
-                limit,
-                finished: Tally::default(),
-                forfeited: false,
-            },
+            truth: GroundTruth { highest: [limit; WINDOWS], limit, ..GroundTruth::default() },
             clock: 0,
-            spare: EventCounts::default(),
+            counts: EventCounts::default(),
             violation: None,
         };
         world.apply(&budget(limit), at, None);
@@ -155,23 +133,13 @@ impl World {
             let closing = Command::CloseSession { session: batch.session };
             let nothing = Command::Batches(Vec::new());
             other.apply(if is_forgotten { &closing } else { &nothing }, at, fault);
-            other.ledger_bytes()
+            snapshot(&other.ledger)
         });
         let outcome = self.apply(&Command::Batches(vec![batch.clone()]), at, fault);
-        if expected.is_some_and(|bytes| bytes != self.ledger_bytes()) {
+        if expected.is_some_and(|bytes| bytes != snapshot(&self.ledger)) {
             self.violation = Some(TransitionError::Reapplied);
         }
-        match outcome {
-            Outcome::Answers(mut responses) => responses.pop(),
-            Outcome::Done
-            | Outcome::BudgetSet { .. }
-            | Outcome::SessionOpened { .. }
-            | Outcome::Rejected(_) => None,
-        }
-    }
-
-    fn ledger_bytes(&self) -> Vec<u8> {
-        snapshot(&self.ledger)
+        if let Outcome::Answers(mut responses) = outcome { responses.pop() } else { None }
     }
 
     /// Delivers a batch to the ledger and queues the response for the run that awaits it.
@@ -224,7 +192,7 @@ impl World {
 
     /// Crashes a process and keeps its journal. In-flight requests count as having cost their full reservation.
     pub(super) fn crash(&mut self, node: usize) {
-        self.spare.crashes += 1;
+        self.counts.crashes += 1;
         self.charge_open_reservations(node);
         let node = &mut self.nodes[node];
         node.journal = node.run.take().map(|run| {
@@ -302,14 +270,14 @@ impl World {
 
     /// Forgets a node, whether or not it is still alive.
     pub(super) fn forget(&mut self, node: usize, at: Timestamp, fault: Option<PlantedFault>) {
-        self.spare.forgotten += 1;
+        self.counts.forgotten += 1;
         self.truth.forfeited = true;
         self.apply(&Command::ForgetNode { node: NodeId(node as u64) }, at, fault);
     }
 
     /// Sets the limit for the current window and all later ones.
     pub(super) fn set_limit(&mut self, limit: Amount, at: Timestamp, fault: Option<PlantedFault>) {
-        self.spare.limits += 1;
+        self.counts.limits += 1;
         self.apply(&budget(limit), at, fault);
         self.truth.limit = limit;
         let current = self.window();
@@ -322,13 +290,6 @@ impl World {
     pub(super) fn window(&self) -> usize {
         usize::try_from(self.ledger.now().0 / WINDOW_MS).map_or(WINDOWS - 1, |window| window.min(WINDOWS - 1))
     }
-}
-
-/// Serializes a ledger. Replicas with the same state produce the same bytes.
-fn snapshot(ledger: &Ledger) -> Vec<u8> {
-    let mut writer = Writer::begin([0; 16], Vec::with_capacity(512)).expect("writing to a Vec cannot fail");
-    ledger.write(&mut writer).expect("writing to a Vec cannot fail");
-    writer.finish().expect("writing to a Vec cannot fail")
 }
 
 fn as_snapshot<S: Serializer>(ledger: &Ledger, serializer: S) -> Result<S::Ok, S::Error> {

@@ -13,6 +13,8 @@ mod streams_are_charged;
 mod time_is_monotonic;
 mod totals_are_valid;
 
+use std::any::Any;
+
 use tollgate_ratelimit::ledger::Ledger;
 use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::Applied;
@@ -35,6 +37,13 @@ impl Violation {
     pub fn new(property: &'static str, detail: String) -> Self {
         Self { property, detail }
     }
+
+    /// Reports a caught panic, with its message.
+    pub(crate) fn from_panic(payload: &(dyn Any + Send)) -> Self {
+        let text = payload.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
+        Self::new("no panic", text.unwrap_or_default().to_owned())
+    }
 }
 
 impl std::fmt::Display for Violation {
@@ -43,28 +52,15 @@ impl std::fmt::Display for Violation {
     }
 }
 
-/// The ledger state that properties need from before a command.
-#[derive(Debug)]
-pub struct StateBefore {
-    now: Timestamp,
-}
-
-impl StateBefore {
-    /// Captures the state. Call this before the command is applied.
-    pub fn new(ledger: &Ledger, _command: &Command) -> Self {
-        Self { now: ledger.now() }
-    }
-}
-
-/// Checks the properties that must hold after each command.
+/// Checks the properties that must hold after each command. `before` is cluster time before the command.
 pub fn after_command(
-    before: &StateBefore,
+    before: Timestamp,
     command: &Command,
     applied: &Applied,
     world: &World,
 ) -> Result<(), Violation> {
     let ledger = &world.cluster.ledger;
-    time_is_monotonic::check(before.now, ledger)?;
+    time_is_monotonic::check(before, ledger)?;
     current_window::check(command, &applied.outcome)?;
     totals_are_valid::check(command, &applied.outcome)?;
     budget_is_restored::check(command, &applied.outcome, &world.truth, ledger)?;

@@ -2,11 +2,10 @@
 
 use std::ops::Range;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use super::{ALL, RaftFault, RunStats, run};
-use crate::properties::Violation;
+use crate::seeds::{FailedSeed, parse_fault, parse_number, parse_range, parse_seed, run_all};
 
 /// The usage text.
 pub const USAGE: &str = "raft-sim [--seeds A..B] [--fault NAME] [--threads N]\n\
@@ -21,15 +20,6 @@ pub struct Campaign {
     pub planted: Option<RaftFault>,
     /// The number of worker threads.
     pub threads: u64,
-}
-
-/// A seed that failed.
-#[derive(Clone, Debug)]
-pub struct FailedSeed {
-    /// The seed.
-    pub seed: u64,
-    /// The violation that the run found.
-    pub violation: Violation,
 }
 
 /// The results of a campaign.
@@ -57,7 +47,7 @@ impl Campaign {
                 "--seeds" => campaign.seeds = parse_range(value()?)?,
                 "--seed" => campaign.seeds = parse_seed(value()?)?,
                 "--threads" => campaign.threads = parse_number(value()?)?.max(1),
-                "--fault" => campaign.planted = Some(parse_fault(value()?)?),
+                "--fault" => campaign.planted = Some(parse_fault(value()?, &ALL)?),
                 other => return Err(format!("unknown option `{other}`")),
             }
         }
@@ -66,33 +56,15 @@ impl Campaign {
 
     /// Runs all seeds, stopping early after `max_failures` failures.
     pub fn run(&self, max_failures: usize) -> CampaignResult {
-        std::panic::set_hook(Box::new(|_| {})); // Panics are reported as violations.
-        let next = AtomicU64::new(self.seeds.start);
-        let result = Mutex::new(CampaignResult::default());
-        let lock = || result.lock().unwrap_or_else(PoisonError::into_inner);
-        std::thread::scope(|scope| {
-            for _ in 0..self.threads {
-                scope.spawn(|| {
-                    loop {
-                        let seed = next.fetch_add(1, Ordering::Relaxed);
-                        if seed >= self.seeds.end || lock().failed.len() >= max_failures {
-                            return;
-                        }
-                        let report = run(seed, self.planted);
-                        let mut result = lock();
-                        result.seeds += 1;
-                        result.stats.add(report.stats);
-                        result
-                            .failed
-                            .extend(report.violation.map(|violation| FailedSeed { seed, violation }));
-                    }
-                });
-            }
+        let totals = Mutex::new(CampaignResult::default());
+        let failed = run_all(&self.seeds, self.threads, max_failures, |seed| {
+            let report = run(seed, self.planted);
+            let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
+            totals.seeds += 1;
+            totals.stats.add(report.stats);
+            report.violation
         });
-        drop(std::panic::take_hook()); // The caller's own panics must be visible.
-        let mut result = result.into_inner().unwrap_or_else(PoisonError::into_inner);
-        result.failed.sort_by_key(|failed| failed.seed);
-        result
+        CampaignResult { failed, ..totals.into_inner().unwrap_or_else(PoisonError::into_inner) }
     }
 
     /// Runs the campaign and prints the results.
@@ -115,24 +87,4 @@ impl Campaign {
             "seed {seed} failed: {violation}\n  reproduce: SEED={seed} cargo run -p tollgate-jepsen --bin raft-sim{fault}"
         )
     }
-}
-
-fn parse_number(text: &str) -> Result<u64, String> {
-    text.replace('_', "").parse().map_err(|_| format!("expected a number, got `{text}`"))
-}
-
-fn parse_seed(text: &str) -> Result<Range<u64>, String> {
-    let seed = parse_number(text)?;
-    Ok(seed..seed + 1)
-}
-
-fn parse_range(text: &str) -> Result<Range<u64>, String> {
-    let (from, to) = text.split_once("..").ok_or_else(|| format!("expected A..B, got `{text}`"))?;
-    Ok(parse_number(from)?..parse_number(to)?)
-}
-
-fn parse_fault(name: &str) -> Result<RaftFault, String> {
-    crate::planted::require()?;
-    let found = ALL.into_iter().find(|planted| format!("{planted:?}") == name);
-    found.ok_or_else(|| format!("unknown fault `{name}`; expected one of {ALL:?}"))
 }

@@ -57,13 +57,8 @@ async fn linearizable_read(world: &World) -> Option<RunningNode> {
     let node = usize::try_from(leader?).ok()?;
     world.with(|world| {
         world.stats.reads += 1;
-        world.history.reads.push(Read {
-            from_ms,
-            until_ms: now_ms(),
-            node,
-            about: ReadKind::Revision,
-            value: reached,
-        });
+        let read = Read { from_ms, until_ms: now_ms(), node, about: ReadKind::Revision, value: reached };
+        world.history.reads.push(read);
     });
     if reached < acknowledged {
         let detail =

@@ -32,6 +32,7 @@ struct Contents {
 }
 
 /// The directory as one run of a machine sees it. After a crash, every operation fails.
+#[derive(Clone)]
 struct Mounted {
     folder: MemoryFolder,
     boot: u64,
@@ -89,7 +90,7 @@ impl Folder for Mounted {
         files.next += 1;
         files.names.insert(name.to_owned(), number);
         files.contents.insert(number, Contents::default());
-        Ok(Box::new(OpenFile { folder: self.folder.clone(), boot: self.boot, number }))
+        Ok(Box::new(OpenFile { mounted: self.clone(), number }))
     }
 
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
@@ -122,23 +123,15 @@ impl Folder for Mounted {
 
 /// A file that is being written.
 struct OpenFile {
-    folder: MemoryFolder,
-    boot: u64,
+    mounted: Mounted,
     number: u64,
 }
 
 impl OpenFile {
     fn change<T>(&self, change: impl FnOnce(&mut Contents) -> T) -> io::Result<T> {
-        let mut files = self.folder.files();
-        if files.crashes != self.boot {
-            return Err(io::Error::new(ErrorKind::BrokenPipe, "this machine has crashed"));
-        }
+        let mut files = self.mounted.files()?;
         let contents = files.contents.get_mut(&self.number).ok_or(ErrorKind::NotFound)?;
         Ok(change(contents))
-    }
-
-    fn ignores_syncs(&self) -> bool {
-        self.folder.files().ignores_syncs
     }
 }
 
@@ -155,7 +148,7 @@ impl Write for OpenFile {
 
 impl File for OpenFile {
     fn sync(&mut self) -> io::Result<()> {
-        if self.ignores_syncs() {
+        if self.mounted.folder.files().ignores_syncs {
             return Ok(());
         }
         self.change(|contents| contents.durable = contents.bytes.len())

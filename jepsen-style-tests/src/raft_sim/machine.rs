@@ -81,12 +81,12 @@ async fn boot(endpoint: NetworkEndpoint) -> io::Result<RunningNode> {
     if let Some(damaged) = damaged.first() {
         return Err(io::Error::other(format!("a published snapshot is incomplete: {}", damaged.error)));
     }
-    let (replica, shelf) = (machine.replica(), machine.snapshots());
+    let (replica, snapshots) = (machine.replica(), machine.snapshots());
     let observed = ObservedStateMachine { machine, world: world.clone(), node, run };
     let config = Arc::new(config(&world)?);
     let raft = SimRaft::new(node, config, endpoint, store, observed).await.map_err(io::Error::other)?;
     SimRuntime::spawn(timing::run(raft.clone(), node, Abstention::default(), move || world.round_trip()));
-    Ok(RunningNode { raft, replica, shelf, run })
+    Ok(RunningNode { raft, replica, snapshots, run })
 }
 
 /// The production configuration, but the log is compacted so often that followers need snapshots.

@@ -109,9 +109,7 @@ pub fn run(seed: u64, planted: Option<RaftFault>) -> Report {
     let result = catch_unwind(AssertUnwindSafe(|| runtime.block_on(drive(&world))));
     crate::planted::plant(None);
     if let Err(panic) = result {
-        let text = panic.downcast_ref::<String>().cloned();
-        let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        world.fail(Violation::new("no panic", text.unwrap_or_default()));
+        world.fail(Violation::from_panic(&*panic));
     }
     world.with(|world| {
         let stats = RunStats { acknowledged: world.observer.acknowledged, ..world.stats };

@@ -131,15 +131,13 @@ impl RaftNetworkV2<SimTypes> for Link {
         file.read_to_end(&mut bytes).map_err(|error| network_error(&error))?;
         let handler = |to: RunningNode| async move {
             sleep(bytes.len() as u64 / 10_000).await; // Transfer time at 10 MB/s.
-            let received = to.shelf.begin().and_then(|mut part| {
+            let received = to.snapshots.begin().and_then(|mut part| {
                 part.write_all(&bytes)?;
                 part.finish()
             });
             let snapshot = received.map_err(|error| network_error(&error))?;
-            to.raft
-                .install_full_snapshot(vote, Snapshot { meta, snapshot })
-                .await
-                .map_err(|error| network_error(&error))
+            let installed = to.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
+            installed.map_err(|error| network_error(&error))
         };
         Ok(self.call(option.soft_ttl().min(Duration::from_secs(10)), handler).await?)
     }

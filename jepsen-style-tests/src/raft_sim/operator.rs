@@ -10,16 +10,15 @@ use tollgate_cluster::state::cluster::{Bootstrap, FORMAT, Secrets};
 use tollgate_cluster::state::nodes::{FIRST_NODE, NodeRemoval, Registration};
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::ledger::outcome::Outcome;
-use tollgate_ratelimit::selector::BudgetSelector;
-use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::window::{Fixed, Period, Window};
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::window::{Period, Window};
 
 use super::client::propose;
 use super::machine::{provision, start};
 use super::types::SimRaft;
 use super::world::{World, sleep, with_timeout};
+use crate::fixtures::{short_window, strict_budget};
 
 const TIMEOUT_MS: u64 = 3_000;
 
@@ -31,18 +30,16 @@ pub(super) async fn bootstrap(world: &World, voters: usize) -> Option<()> {
     let first = member("first");
     let members = BTreeMap::from([(FIRST_NODE, first.clone())]);
     world.running(FIRST_NODE)?.raft.initialize(members).await.ok()?;
-    let founding =
+    let settings =
         Bootstrap { cluster: [7; 16], format: FORMAT, first, voters: 3, secrets: Secrets::default() };
-    propose(world, |_| Proposal::Bootstrap(Box::new(founding.clone()))).await?;
+    propose(world, |_| Proposal::Bootstrap(Box::new(settings.clone()))).await?;
     let mut ids = BTreeSet::from([FIRST_NODE]);
     while ids.len() < voters {
         ids.insert(join(world).await?);
     }
     change_voters(world, &ids).await?;
-    let minute = Fixed { every: Period::Minute, zone: "UTC".to_owned(), boundaries: Vec::new() };
-    let second = Fixed { every: Period::Second, ..minute };
     set_budget(world, "ever", 4_000, Window::Lifetime).await?;
-    set_budget(world, "by the second", 300, Window::Fixed(second)).await
+    set_budget(world, "by the second", 300, short_window(Period::Second)).await
 }
 
 /// Adds a learner with a new id and an empty disk.
@@ -101,16 +98,7 @@ async fn on_leader<F: Future<Output = bool> + Send>(
 }
 
 async fn set_budget(world: &World, name: &str, limit: Amount, window: Window) -> Option<()> {
-    let budget = Budget {
-        name: name.to_owned(),
-        covers: BudgetSelector::default(),
-        per: Vec::new(),
-        unit: Unit::TotalTokens,
-        limit,
-        window,
-        enforcement: Enforcement::Strict,
-        on_exhausted: OnExhausted::Refuse,
-    };
+    let budget = strict_budget(name, limit, window);
     let commands = || vec![Command::SetBudget(Box::new(budget.clone()))];
     let (_, applied) = propose(world, |at| Proposal::Quota { at, commands: commands() }).await?;
     let Applied::Quota(outcomes) = applied else { return None };

@@ -14,6 +14,7 @@ use tollgate_ratelimit::{Row, RowKey};
 
 use super::client::propose;
 use super::world::{World, sleep};
+use crate::fixtures::empty_item;
 use crate::properties::Violation;
 
 /// The maximum cost of a request.
@@ -94,20 +95,15 @@ impl Spender {
     /// Builds the next batch.
     fn batch(&mut self, keep: Keep) -> Batch {
         let budgets: Vec<BudgetId> = self.world.with(|world| world.truth.limits.keys().copied().collect());
-        let items =
-            budgets.into_iter().filter_map(|budget| {
-                let want = self.world.with_rng(|rng| rng.between(0, 3 * MAX_TOKENS));
-                match self.leases.get_mut(&budget) {
-                    Some(local) => Some(local.next_item(
-                        want,
-                        if local.lease.window.contains(self.now) { keep } else { Keep::Close },
-                    )),
-                    None if keep == Keep::Open => {
-                        Some(item(Target::Current(BucketName { budget, key: Key::default() }), want))
-                    }
-                    None => None,
-                }
-            });
+        let items = budgets.into_iter().filter_map(|budget| {
+            let want = self.world.with_rng(|rng| rng.between(0, 3 * MAX_TOKENS));
+            let Some(local) = self.leases.get_mut(&budget) else {
+                let target = Target::Current(BucketName { budget, key: Key::default() });
+                return (keep == Keep::Open).then(|| item(target, want));
+            };
+            let keep = if local.lease.window.contains(self.now) { keep } else { Keep::Close };
+            Some(local.next_item(want, keep))
+        });
         let items = items.collect();
         let row = std::mem::take(&mut self.row);
         self.world.with(|world| world.truth.report(&self.name, &row));
@@ -192,21 +188,11 @@ impl LocalLease {
 }
 
 fn item(target: Target, want: u64) -> Item {
-    Item { target, want, need: want.min(1), settled: 0, overrun: 0, returned: 0, idle: 0, keep: Keep::Open }
+    Item { want, need: want.min(1), ..empty_item(target) }
 }
 
 fn quota_outcome(applied: &Applied) -> Option<&Outcome> {
-    match applied {
-        Applied::Quota(outcomes) => outcomes.first(),
-        Applied::Nothing
-        | Applied::Refused(_)
-        | Applied::Bootstrapped
-        | Applied::ClusterChanged { .. }
-        | Applied::Registered { .. }
-        | Applied::StartRecorded
-        | Applied::Forgotten
-        | Applied::ResourcesEdited { .. } => None,
-    }
+    if let Applied::Quota(outcomes) = applied { outcomes.first() } else { None }
 }
 
 fn unexpected<T>(world: &World, applied: &Applied) -> Option<T> {

@@ -80,7 +80,7 @@ pub(super) struct Machine {
 pub(super) struct RunningNode {
     pub(super) raft: SimRaft,
     pub(super) replica: Replica,
-    pub(super) shelf: SnapshotStore,
+    pub(super) snapshots: SnapshotStore,
     pub(super) run: u64,
 }
 

@@ -43,15 +43,9 @@ impl World {
 
     pub(super) fn correct(&mut self, user: u64, tokens: i64) {
         let price = i64::try_from(PRICE).expect("a small price");
-        let key = RowKey {
-            consumer: format!("u{user}"),
-            model: format!("m{}", user % 3),
-            backend: "default/one".to_owned(),
-            hour: self.plan.config.start.plus(self.now_ms).hour(),
-        };
         let change =
             Change { output: tokens, total: tokens, cost_nano_usd: tokens * price, ..Change::default() };
-        self.adjust(Vec::new(), vec![(key, change)]);
+        self.adjust(Vec::new(), vec![(self.row_key(user), change)]);
     }
 
     /// Resubmits the last adjustment's id with different amounts. The ledger must ignore it if the original was

@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use tollgate_ratelimit::fault::{self, PlantedFault};
@@ -12,7 +11,7 @@ use super::minimise::minimise;
 use super::plan::Plan;
 use super::world::RunStats;
 use super::{Tracing, run};
-use crate::properties::Violation;
+use crate::seeds::{FailedSeed, parse_fault, parse_number, parse_range, parse_seed, run_all};
 
 /// The usage text.
 pub const USAGE: &str = "sim [--seeds A..B] [--events N] [--fault NAME] [--threads N]\n\
@@ -26,65 +25,33 @@ const MINIMISE_RUNS: usize = 400;
 /// The command-line options.
 #[derive(Clone, Debug)]
 pub struct Options {
-    seeds: Range<u64>,
-    events: u64,
-    fault: Option<PlantedFault>,
+    campaign: Campaign,
     tracing: Tracing,
-    threads: u64,
 }
 
 impl Options {
     /// Parses the command-line arguments. `seed` is the value of the `SEED` environment variable.
     pub fn parse(args: &[String], seed: Option<&str>) -> Result<Self, String> {
-        let mut options =
-            Self { seeds: 0..500, events: 10_000, fault: None, tracing: Tracing::Off, threads: 2 };
+        let mut campaign = Campaign { seeds: 0..500, events: 10_000, fault: None, threads: 2 };
+        let mut tracing = Tracing::Off;
         if let Some(seed) = seed {
-            options.seeds = parse_seed(seed)?;
+            campaign.seeds = parse_seed(seed)?;
         }
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             let mut value = || args.next().ok_or_else(|| format!("expected a value after {arg}"));
             match arg.as_str() {
-                "--seeds" => options.seeds = parse_range(value()?)?,
-                "--seed" => options.seeds = parse_seed(value()?)?,
-                "--events" => options.events = parse_number(value()?)?,
-                "--threads" => options.threads = parse_number(value()?)?.max(1),
-                "--fault" => options.fault = Some(parse_fault(value()?)?),
-                "--trace" => options.tracing = Tracing::On,
+                "--seeds" => campaign.seeds = parse_range(value()?)?,
+                "--seed" => campaign.seeds = parse_seed(value()?)?,
+                "--events" => campaign.events = parse_number(value()?)?,
+                "--threads" => campaign.threads = parse_number(value()?)?.max(1),
+                "--fault" => campaign.fault = Some(parse_fault(value()?, &fault::ALL)?),
+                "--trace" => tracing = Tracing::On,
                 other => return Err(format!("unknown option `{other}`")),
             }
         }
-        Ok(options)
+        Ok(Self { campaign, tracing })
     }
-}
-
-fn parse_number(text: &str) -> Result<u64, String> {
-    text.replace('_', "").parse().map_err(|_| format!("expected a number, got `{text}`"))
-}
-
-fn parse_seed(text: &str) -> Result<Range<u64>, String> {
-    let seed = parse_number(text)?;
-    Ok(seed..seed + 1)
-}
-
-fn parse_range(text: &str) -> Result<Range<u64>, String> {
-    let (from, to) = text.split_once("..").ok_or_else(|| format!("expected A..B, got `{text}`"))?;
-    Ok(parse_number(from)?..parse_number(to)?)
-}
-
-fn parse_fault(name: &str) -> Result<PlantedFault, String> {
-    crate::planted::require()?;
-    let found = fault::ALL.into_iter().find(|fault| format!("{fault:?}") == name);
-    found.ok_or_else(|| format!("unknown fault `{name}`; expected one of {:?}", fault::ALL))
-}
-
-/// A seed that failed.
-#[derive(Clone, Debug)]
-pub struct FailedSeed {
-    /// The seed.
-    pub seed: u64,
-    /// The violation that the run found.
-    pub violation: Violation,
 }
 
 /// A set of simulator runs.
@@ -116,56 +83,32 @@ pub struct CampaignResult {
 impl Campaign {
     /// Runs all seeds, stopping early after `max_failures` failures.
     pub fn run(&self, max_failures: usize) -> CampaignResult {
-        std::panic::set_hook(Box::new(|_| {})); // Panics are reported as violations.
-        let next = AtomicU64::new(self.seeds.start);
-        let result = Mutex::new(CampaignResult::default());
-        std::thread::scope(|scope| {
-            for _ in 0..self.threads {
-                scope.spawn(|| {
-                    loop {
-                        let seed = next.fetch_add(1, Ordering::Relaxed);
-                        let enough = lock(&result).failed.len() >= max_failures;
-                        if seed >= self.seeds.end || enough {
-                            return;
-                        }
-                        let report = run(&Plan::new(seed, self.events), self.fault, Tracing::Off);
-                        let mut result = lock(&result);
-                        result.seeds += 1;
-                        result.events += report.events;
-                        result.stats.add(report.stats);
-                        result
-                            .failed
-                            .extend(report.violation.map(|violation| FailedSeed { seed, violation }));
-                    }
-                });
-            }
+        let totals = Mutex::new(CampaignResult::default());
+        let failed = run_all(&self.seeds, self.threads, max_failures, |seed| {
+            let report = run(&Plan::new(seed, self.events), self.fault, Tracing::Off);
+            let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
+            totals.seeds += 1;
+            totals.events += report.events;
+            totals.stats.add(report.stats);
+            report.violation
         });
-        drop(std::panic::take_hook()); // The caller's own panics must be visible.
-        let mut result = result.into_inner().unwrap_or_else(PoisonError::into_inner);
-        result.failed.sort_by_key(|failed| failed.seed);
-        result
+        CampaignResult { failed, ..totals.into_inner().unwrap_or_else(PoisonError::into_inner) }
     }
-}
-
-fn lock(result: &Mutex<CampaignResult>) -> std::sync::MutexGuard<'_, CampaignResult> {
-    result.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Runs the campaign that `options` describes and prints the results.
 pub fn run_and_print(options: &Options) -> ExitCode {
-    let Options { seeds, events, fault, tracing, threads } = options.clone();
-    let campaign = Campaign { seeds: seeds.clone(), events, fault, threads };
-    let result = campaign.run(10);
+    let Campaign { seeds, events, fault, .. } = options.campaign.clone();
+    let result = options.campaign.run(10);
     println!("{} seeds, {} events: {:?}", result.seeds, result.events, result.stats);
     for FailedSeed { seed, violation } in &result.failed {
         println!("seed {seed} failed: {violation}");
     }
     let Some(first) = result.failed.first() else {
-        if tracing == Tracing::On {
-            run(&Plan::new(seeds.start, events), fault, tracing)
-                .trace
-                .iter()
-                .for_each(|line| println!("{line}"));
+        if options.tracing == Tracing::On {
+            for line in run(&Plan::new(seeds.start, events), fault, Tracing::On).trace {
+                println!("{line}");
+            }
         }
         return ExitCode::SUCCESS;
     };
@@ -184,8 +127,7 @@ pub fn minimised_trace(seed: u64, events: u64, fault: Option<PlantedFault>) -> S
     text.push_str("\ntrace:\n");
     let skipped = report.trace.len().saturating_sub(TRACE_LINES);
     for line in &report.trace[skipped..] {
-        text.push_str(line);
-        text.push('\n');
+        _ = writeln!(text, "{line}");
     }
     if let Some(violation) = report.violation {
         _ = writeln!(text, "{violation}");

@@ -7,12 +7,11 @@ use std::collections::VecDeque;
 use tollgate_ratelimit::Ledger;
 use tollgate_ratelimit::ledger::command::{Batch, Command};
 use tollgate_ratelimit::time::Timestamp;
-use tollgate_ratelimit::wire::snapshot::{Reader, Writer};
+use tollgate_ratelimit::wire::snapshot::Reader;
 
 use super::rng::Rng;
+use crate::fixtures::snapshot;
 use crate::properties::Violation;
-
-const CLUSTER_ID: [u8; 16] = *b"simulated-cluste";
 
 /// Identifies a process: the node's index and its run number.
 pub type ProcessId = (usize, u64);
@@ -31,6 +30,7 @@ pub struct Proposal {
 }
 
 /// Two ledger replicas and the state of the abstract Raft.
+#[derive(Default)]
 pub struct Cluster {
     /// Cluster time at the start of the run.
     start: Timestamp,
@@ -56,19 +56,7 @@ pub struct Cluster {
 impl Cluster {
     /// A cluster with a leader and an empty log.
     pub fn new(start: Timestamp) -> Self {
-        Self {
-            start,
-            ledger: Ledger::new(1),
-            follower: Ledger::new(2),
-            backlog: VecDeque::new(),
-            has_leader: true,
-            skew_ms: 0,
-            inbox: Vec::new(),
-            pending: VecDeque::new(),
-            next_proposal: 0,
-            last_commit_at: 0,
-            applied: 0,
-        }
+        Self { start, ledger: Ledger::new(1), follower: Ledger::new(2), has_leader: true, ..Self::default() }
     }
 
     /// Proposes a command. Returns its number and its commit time, which is never before that of an earlier proposal.
@@ -76,13 +64,14 @@ impl Cluster {
         &mut self,
         command: Command,
         senders: Vec<ProcessId>,
-        timing: ProposalTiming,
+        now_ms: u64,
+        latency_ms: u64,
     ) -> (u64, u64) {
         self.next_proposal += 1;
-        let wall = self.start.0.saturating_add(timing.now_ms).saturating_add_signed(self.skew_ms);
+        let wall = self.start.0.saturating_add(now_ms).saturating_add_signed(self.skew_ms);
         let number = self.next_proposal;
         self.pending.push_back(Proposal { number, command, timestamp: Timestamp(wall), senders });
-        self.last_commit_at = self.last_commit_at.max(timing.now_ms + timing.latency_ms);
+        self.last_commit_at = self.last_commit_at.max(now_ms + latency_ms);
         (number, self.last_commit_at)
     }
 
@@ -96,8 +85,7 @@ impl Cluster {
         self.has_leader = false;
         self.inbox.clear();
         let kept = rng.index(self.pending.len() + 1);
-        let all: Vec<Proposal> = self.pending.drain(..).collect();
-        all.into_iter().take(kept).collect()
+        self.pending.drain(..).take(kept).collect()
     }
 
     /// Queues an applied command for the follower.
@@ -115,9 +103,12 @@ impl Cluster {
     }
 
     /// Restores the follower from its own snapshot.
-    pub fn restore_follower(&mut self) -> Result<(), Violation> {
-        let bytes = serialize(&self.follower);
-        self.follower = restore(&bytes)?;
+    pub(super) fn restore_follower(&mut self) -> Result<(), Violation> {
+        let bytes = snapshot(&self.follower);
+        let mut reader = Reader::begin(bytes.as_slice()).expect("the header was just written");
+        let restored = Ledger::read(&mut reader, 3);
+        self.follower =
+            restored.map_err(|error| Violation::new("snapshots restore", format!("{error:?}")))?;
         Ok(())
     }
 
@@ -130,26 +121,6 @@ impl Cluster {
     /// Lets the follower catch up, and serializes both replicas.
     pub fn states(&mut self) -> (Vec<u8>, Vec<u8>) {
         self.catch_up(usize::MAX);
-        (serialize(&self.ledger), serialize(&self.follower))
+        (snapshot(&self.ledger), snapshot(&self.follower))
     }
-}
-
-/// The timing of a proposal.
-#[derive(Clone, Copy, Debug)]
-pub struct ProposalTiming {
-    /// The time of the proposal.
-    pub now_ms: u64,
-    /// The time from the proposal to its commit.
-    pub latency_ms: u64,
-}
-
-fn serialize(ledger: &Ledger) -> Vec<u8> {
-    let mut writer = Writer::begin(CLUSTER_ID, Vec::new()).expect("writing to a Vec cannot fail");
-    ledger.write(&mut writer).expect("writing to a Vec cannot fail");
-    writer.finish().expect("writing to a Vec cannot fail")
-}
-
-fn restore(bytes: &[u8]) -> Result<Ledger, Violation> {
-    let mut reader = Reader::begin(bytes).expect("the header was just written");
-    Ledger::read(&mut reader, 3).map_err(|error| Violation::new("snapshots restore", format!("{error:?}")))
 }

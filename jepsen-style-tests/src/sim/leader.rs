@@ -4,7 +4,7 @@ use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::{Applied, Outcome};
 use tollgate_ratelimit::time::Timestamp;
 
-use super::cluster::{ProcessId, Proposal, ProposalTiming};
+use super::cluster::{ProcessId, Proposal};
 use super::world::{Event, LeaderMessage, NodeMessage, World};
 use crate::properties::{self, Violation};
 
@@ -42,8 +42,7 @@ impl World {
     /// Proposes a command and schedules its commit.
     pub(super) fn propose(&mut self, command: Command, senders: Vec<ProcessId>) {
         let latency_ms = 1 + self.rng.delay_ms(self.plan.config.commit_ms);
-        let (number, at_ms) =
-            self.cluster.propose(command, senders, ProposalTiming { now_ms: self.now_ms, latency_ms });
+        let (number, at_ms) = self.cluster.propose(command, senders, self.now_ms, latency_ms);
         self.queue.push(at_ms, Event::Commit(number));
     }
 
@@ -52,18 +51,8 @@ impl World {
         let Some(Proposal { command, timestamp, senders, .. }) = self.cluster.committed(number) else {
             return Ok(());
         };
-        let (opened, closed) = match &command {
-            Command::OpenSession { incarnation, .. } => (*incarnation, None),
-            Command::CloseSession { session } => (0, Some(*session)),
-            Command::SetBudget(_)
-            | Command::DeleteBudget { .. }
-            | Command::ExtendCalendar { .. }
-            | Command::Batches(_)
-            | Command::ForgetNode { .. }
-            | Command::Adjust(_)
-            | Command::Region(_)
-            | Command::Tick => (0, None),
-        };
+        let opened = if let Command::OpenSession { incarnation, .. } = &command { *incarnation } else { 0 };
+        let closed = if let Command::CloseSession { session } = &command { Some(*session) } else { None };
         let Applied { outcome, notifications } = self.apply(command, timestamp)?;
         if let Outcome::Answers(responses) = outcome {
             for (process, response) in senders.into_iter().zip(responses) {
@@ -85,11 +74,11 @@ impl World {
 
     /// Applies a command to the replicas and checks the properties.
     pub(super) fn apply(&mut self, command: Command, timestamp: Timestamp) -> Result<Applied, Violation> {
-        let before = properties::StateBefore::new(&self.cluster.ledger, &command);
+        let before = self.cluster.ledger.now();
         let applied = self.cluster.ledger.apply(&command, timestamp);
         self.log(|| super::trace::applied(&command, &applied.outcome));
         self.observe(&command, &applied.outcome);
-        properties::after_command(&before, &command, &applied, self)?;
+        properties::after_command(before, &command, &applied, self)?;
         self.cluster.replicate(command, timestamp);
         Ok(applied)
     }

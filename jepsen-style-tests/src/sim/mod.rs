@@ -78,11 +78,7 @@ pub fn run(plan: &Plan, planted: Option<PlantedFault>, tracing: Tracing) -> Repo
     let outcome = catch_unwind(AssertUnwindSafe(|| drive(&mut world, &mut events)));
     let violation = match outcome {
         Ok(result) => result.err(),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-            Some(Violation::new("no panic", text.unwrap_or_default()))
-        }
+        Err(panic) => Some(Violation::from_panic(&*panic)),
     };
     crate::planted::plant(None);
     Report { events, violation, stats: world.stats, trace: world.trace.take().unwrap_or_default() }

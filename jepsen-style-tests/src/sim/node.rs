@@ -16,7 +16,7 @@ use super::rng::Rng;
 use super::settlement::Settling;
 
 /// The state of a node's machine and process.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Node {
     /// The node's id in the ledger.
     pub id: NodeId,
@@ -63,9 +63,10 @@ pub struct Node {
 }
 
 /// The state of a node's process.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub enum ProcessState {
     /// No process is running.
+    #[default]
     Down,
     /// Waiting for a session.
     Opening,
@@ -102,29 +103,8 @@ pub struct Recovery {
 impl Node {
     /// Creates a node that has never run.
     pub fn new(number: u64, drift_ppm: i64) -> Self {
-        Self {
-            id: NodeId(number),
-            run: 0,
-            incarnation: 0,
-            process: ProcessState::Down,
-            boots: 1,
-            drift_ppm,
-            clock_base: 1_000 + number * 7_919,
-            suspended_until: 0,
-            cut_off_until: 0,
-            disk: Disk::default(),
-            terms: Vec::new(),
-            running: BTreeMap::new(),
-            settling: BTreeMap::new(),
-            waiting: BTreeMap::new(),
-            growing: BTreeMap::new(),
-            model_profile: ModelProfile::default(),
-            in_flight: None,
-            send_count: 0,
-            last_sequence: 0,
-            is_poll_scheduled: false,
-            recoveries: VecDeque::new(),
-        }
+        let clock_base = 1_000 + number * 7_919;
+        Self { id: NodeId(number), boots: 1, drift_ppm, clock_base, ..Self::default() }
     }
 
     /// The node's local time at simulated time `now_ms`.

@@ -23,12 +23,8 @@ impl World {
                 self.observe_budget(*id, budget);
             }
             (Command::OpenSession { node, .. }, Outcome::SessionOpened { session, .. }) => {
-                let node = self
-                    .nodes
-                    .iter()
-                    .position(|candidate| candidate.id == *node)
-                    .expect("only nodes open sessions");
-                self.holders.insert(*session, node);
+                let index = self.nodes.iter().position(|candidate| candidate.id == *node);
+                self.holders.insert(*session, index.expect("only nodes open sessions"));
             }
             (Command::ForgetNode { node }, Outcome::Done) => {
                 let of_node = self.holders.iter().filter(|(_, holder)| self.nodes[**holder].id == *node);

@@ -8,6 +8,7 @@ use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::journal::{
     FundingSource, Intent, Part as JournalPart, Record, Spent as JournalSpent,
 };
+use tollgate_ratelimit::ledger::command::SessionId;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::{
     Allotment, Enqueued, Part, Refused, ReservedPart, Wallet, WalletReservation,
@@ -53,9 +54,9 @@ impl World {
         };
         let parts = self.allotments(node, &wallet, request.user);
         let initial_tokens = self.initial_reservation(node, &request);
-        let wanted = amounts(&parts, initial_tokens);
-        let wanted: Vec<Part<'_>> =
-            wanted.iter().map(|(allotment, amount)| Part { allotment, amount: *amount }).collect();
+        let wanted =
+            parts.iter().map(|(allotment, unit)| Part { allotment, amount: amount(unit, initial_tokens) });
+        let wanted: Vec<Part<'_>> = wanted.collect();
         let result = match wallet.reserve(&wanted, now) {
             Err(refused) if refused.reason.needs_lease() => {
                 self.stats.waited += 1;
@@ -79,10 +80,8 @@ impl World {
         let known = known.filter_map(|(number, terms)| Some((number, terms.as_ref()?)));
         let allotments = known.map(|(number, (id, terms))| {
             let name = self.bucket(number, *id, user);
-            (
-                wallet.allotment(&name, terms).expect("a run has fewer users than a wallet's capacity"),
-                terms.unit.clone(),
-            )
+            let allotment = wallet.allotment(&name, terms);
+            (allotment.expect("a run has fewer users than a wallet's capacity"), terms.unit.clone())
         });
         allotments.collect()
     }
@@ -105,12 +104,7 @@ impl World {
         };
         let Some(session) = self.nodes[node].serving().map(|one| one.session) else { return };
         self.stats.admitted += 1;
-        let key = RowKey {
-            consumer: format!("u{}", request.user),
-            model: format!("m{}", request.user % 3),
-            backend: "default/one".to_owned(),
-            hour: self.plan.config.start.plus(self.now_ms).hour(),
-        };
+        let key = self.row_key(request.user);
         let intent =
             Intent { key: key.clone().into(), usage: usage(bound), cost_nano_usd: bound * PRICE, prices: 1 };
         let journal_parts: Vec<JournalPart> =
@@ -141,12 +135,8 @@ impl World {
         let stream = match request.behavior {
             Behavior::Streams(profile) => {
                 self.queue.push(self.now_ms + profile.interval_ms, Event::Chunk(process, number));
-                Some(ResponseStream::new(
-                    profile,
-                    (bound, request.max_tokens),
-                    &self.nodes[node].model_profile,
-                    self.now_ms,
-                ))
+                let model = &self.nodes[node].model_profile;
+                Some(ResponseStream::new(profile, (bound, request.max_tokens), model, self.now_ms))
             }
             Behavior::Extends => {
                 self.queue.push(self.now_ms + request.duration_ms / 2, Event::Extend(process, number));
@@ -161,6 +151,16 @@ impl World {
         self.nodes[node]
             .running
             .insert(number, Running { reservation, parts, request, reserved: bound, sent, stream });
+    }
+
+    /// The row in which a user's request is recorded now.
+    pub(super) fn row_key(&self, user: u64) -> RowKey {
+        RowKey {
+            consumer: format!("u{user}"),
+            model: format!("m{}", user % 3),
+            backend: "default/one".to_owned(),
+            hour: self.plan.config.start.plus(self.now_ms).hour(),
+        }
     }
 
     /// The number of tokens that a request reserves before its response starts.
@@ -193,8 +193,8 @@ impl World {
 
     /// Journals the extension of a reservation to `to` tokens.
     pub(super) fn journal_extension(&mut self, node: usize, number: u64, before: &[ReservedPart], to: u64) {
-        let one = &mut self.nodes[node];
-        let Some(running) = one.running.get_mut(&number) else { return };
+        let host = &mut self.nodes[node];
+        let Some(running) = host.running.get_mut(&number) else { return };
         let more_tokens = to - running.reserved;
         let added = difference(before, running.reservation.reserved_parts());
         let record = Record::Extended {
@@ -204,7 +204,7 @@ impl World {
             cost_nano_usd: more_tokens * PRICE,
         };
         running.reserved = to;
-        let offset = one.disk.append(&record);
+        let offset = host.disk.append(&record);
         self.truth.requests[running.sent].extensions.push((offset, more_tokens));
     }
 }
@@ -217,10 +217,6 @@ impl Running {
     }
 }
 
-fn amounts(parts: &[(Arc<Allotment>, Unit)], tokens: u64) -> Vec<(&Arc<Allotment>, Amount)> {
-    parts.iter().map(|(allotment, unit)| (allotment, amount(unit, tokens))).collect()
-}
-
 fn journal_part(reserved: &ReservedPart, parts: &[(Arc<Allotment>, Unit)]) -> JournalPart {
     let bucket = || FundingSource::Bucket(parts[reserved.part].0.name().clone());
     JournalPart {
@@ -231,11 +227,11 @@ fn journal_part(reserved: &ReservedPart, parts: &[(Arc<Allotment>, Unit)]) -> Jo
 
 pub(super) fn source_of(
     reserved: &ReservedPart,
-    session: tollgate_ratelimit::ledger::command::SessionId,
+    session: SessionId,
     parts: &[(Arc<Allotment>, Unit)],
-) -> (SpendSource, ReservedPart) {
-    let unplaced = || SpendSource::Unleased(session, parts[reserved.part].0.name().clone());
-    (reserved.lease.map_or_else(unplaced, SpendSource::Lease), *reserved)
+) -> SpendSource {
+    let unleased = || SpendSource::Unleased(session, parts[reserved.part].0.name().clone());
+    reserved.lease.map_or_else(unleased, SpendSource::Lease)
 }
 
 fn difference(before: &[ReservedPart], after: impl Iterator<Item = ReservedPart>) -> Vec<ReservedPart> {

@@ -42,11 +42,9 @@ impl World {
     fn release(&mut self, node: usize, running: Running) {
         let session = self.truth.requests[running.sent].session;
         let ended_at = self.nodes[node].disk.append(&Record::Released { hold: running.reservation.id() });
-        let sources = running
-            .reservation
-            .reserved_parts()
-            .map(|reserved| source_of(&reserved, session, &running.parts));
-        let rest = sources.map(|(source, reserved)| (source, reserved.leased + reserved.allowance)).collect();
+        let unspent =
+            |part: ReservedPart| (source_of(&part, session, &running.parts), part.leased + part.allowance);
+        let rest = running.reservation.reserved_parts().map(unspent).collect();
         let sent = &mut self.truth.requests[running.sent];
         (sent.ended_at, sent.expected, sent.unspent) = (Some(ended_at), ExpectedRecord::Nothing, rest);
         sent.is_spent = true;
@@ -68,7 +66,7 @@ impl World {
         let spending = reservation.spend(&actual);
         let spent: Vec<PaidPart> = spending.parts().collect();
         for (reserved, PaidPart { paid, .. }) in reserved.iter().zip(spent) {
-            let (source, _) = source_of(reserved, session, &parts);
+            let source = source_of(reserved, session, &parts);
             let lent = paid.overrun.min(reserved.allowance);
             let beyond = paid.overrun - lent;
             self.truth
@@ -139,15 +137,15 @@ impl World {
     pub(super) fn spend_open_reservations(&mut self, node: usize) {
         for (_, running) in std::mem::take(&mut self.nodes[node].running) {
             let session = self.truth.requests[running.sent].session;
-            let vanished = running.request.behavior == Behavior::Aborts;
-            let tokens = if vanished { 0 } else { self.rng.between(1, running.reserved) };
-            let costs = |(_, unit): &(_, _)| if vanished { 0 } else { amount(unit, tokens) };
+            let is_aborted = running.request.behavior == Behavior::Aborts;
+            let tokens = if is_aborted { 0 } else { self.rng.between(1, running.reserved) };
+            let costs = |(_, unit): &(_, _)| if is_aborted { 0 } else { amount(unit, tokens) };
             let mut unpaid: Vec<Amount> = running.parts.iter().map(costs).collect();
             for reserved in running.reservation.reserved_parts() {
                 let leased = unpaid[reserved.part].min(reserved.leased);
                 let lent = (unpaid[reserved.part] - leased).min(reserved.allowance);
                 unpaid[reserved.part] -= leased + lent;
-                let (source, _) = source_of(&reserved, session, &running.parts);
+                let source = source_of(&reserved, session, &running.parts);
                 self.truth.spend(&source, Spent { leased, lent, ..Spent::default() });
                 self.truth.record_difference(running.sent, source, reserved, leased, lent);
             }

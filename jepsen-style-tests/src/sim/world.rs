@@ -293,25 +293,10 @@ impl World {
             | Event::End((node, _), _)
             | Event::Settle((node, _), _)
             | Event::RecordRow((node, _), _) => *node,
-            Event::Action(number) => match &self.plan.actions[*number].kind {
-                ActionKind::Request(request) => request.node,
-                ActionKind::Kill(..)
-                | ActionKind::PowerLoss(..)
-                | ActionKind::Suspend(..)
-                | ActionKind::CutOff(..)
-                | ActionKind::Drain(_)
-                | ActionKind::Forget(_)
-                | ActionKind::ForgetLive(..)
-                | ActionKind::NewLeader(..)
-                | ActionKind::SetLimit(..)
-                | ActionKind::RecreateBudget(..)
-                | ActionKind::OmitBudget(..)
-                | ActionKind::Credit(..)
-                | ActionKind::LateCredit(..)
-                | ActionKind::Correct(..)
-                | ActionKind::RepeatAdjustment
-                | ActionKind::RestoreFollower => return None,
-            },
+            Event::Action(number) => {
+                let ActionKind::Request(request) = &self.plan.actions[*number].kind else { return None };
+                request.node
+            }
             Event::ToLeader(..)
             | Event::Propose
             | Event::Commit(_)

@@ -1,0 +1,40 @@
+//! Budgets, batch items and snapshots that several simulators build in the same way.
+
+use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
+use tollgate_ratelimit::ledger::command::{Item, Keep, Target};
+use tollgate_ratelimit::selector::BudgetSelector;
+use tollgate_ratelimit::unit::{Amount, Unit};
+use tollgate_ratelimit::window::{Fixed, Period, Window};
+use tollgate_ratelimit::wire::snapshot::Writer;
+
+/// A strict token budget with one bucket for all requests.
+pub(crate) fn strict_budget(name: &str, limit: Amount, window: Window) -> Budget {
+    Budget {
+        name: name.to_owned(),
+        covers: BudgetSelector::default(),
+        per: Vec::new(),
+        unit: Unit::TotalTokens,
+        limit,
+        window,
+        enforcement: Enforcement::Strict,
+        on_exhausted: OnExhausted::Refuse,
+    }
+}
+
+/// A window of a second or a minute. Longer periods need boundaries.
+pub(crate) fn short_window(every: Period) -> Window {
+    Window::Fixed(Fixed { every, zone: "UTC".to_owned(), boundaries: Vec::new() })
+}
+
+/// An item that requests and reports nothing.
+pub(crate) const fn empty_item(target: Target) -> Item {
+    Item { target, want: 0, need: 0, settled: 0, overrun: 0, returned: 0, idle: 0, keep: Keep::Open }
+}
+
+/// Serializes a ledger. Replicas with the same state produce the same bytes.
+pub(crate) fn snapshot(ledger: &Ledger) -> Vec<u8> {
+    let mut writer = Writer::begin([0; 16], Vec::with_capacity(512)).expect("writing to a Vec cannot fail");
+    ledger.write(&mut writer).expect("writing to a Vec cannot fail");
+    writer.finish().expect("writing to a Vec cannot fail")
+}

@@ -1,0 +1,69 @@
+//! What the campaigns of both simulators share: running seeds in parallel, and parsing their options.
+
+use std::fmt::Debug;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+use crate::properties::Violation;
+
+/// A seed that failed.
+#[derive(Clone, Debug)]
+pub struct FailedSeed {
+    /// The seed.
+    pub seed: u64,
+    /// The violation that the run found.
+    pub violation: Violation,
+}
+
+/// Calls `run` for each seed, stopping early after `max_failures` failures. Returns the failures, sorted by seed.
+pub(crate) fn run_all(
+    seeds: &Range<u64>,
+    threads: u64,
+    max_failures: usize,
+    run: impl Fn(u64) -> Option<Violation> + Sync,
+) -> Vec<FailedSeed> {
+    std::panic::set_hook(Box::new(|_| {})); // Panics are reported as violations.
+    let next = AtomicU64::new(seeds.start);
+    let failed: Mutex<Vec<FailedSeed>> = Mutex::default();
+    let lock = || failed.lock().unwrap_or_else(PoisonError::into_inner);
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(|| {
+                loop {
+                    let seed = next.fetch_add(1, Ordering::Relaxed);
+                    if seed >= seeds.end || lock().len() >= max_failures {
+                        return;
+                    }
+                    if let Some(violation) = run(seed) {
+                        lock().push(FailedSeed { seed, violation });
+                    }
+                }
+            });
+        }
+    });
+    drop(std::panic::take_hook()); // The caller's own panics must be visible.
+    let mut failed = failed.into_inner().unwrap_or_else(PoisonError::into_inner);
+    failed.sort_by_key(|failed| failed.seed);
+    failed
+}
+
+pub(crate) fn parse_number(text: &str) -> Result<u64, String> {
+    text.replace('_', "").parse().map_err(|_| format!("expected a number, got `{text}`"))
+}
+
+pub(crate) fn parse_seed(text: &str) -> Result<Range<u64>, String> {
+    let seed = parse_number(text)?;
+    Ok(seed..seed + 1)
+}
+
+pub(crate) fn parse_range(text: &str) -> Result<Range<u64>, String> {
+    let (from, to) = text.split_once("..").ok_or_else(|| format!("expected A..B, got `{text}`"))?;
+    Ok(parse_number(from)?..parse_number(to)?)
+}
+
+pub(crate) fn parse_fault<F: Copy + Debug>(name: &str, all: &[F]) -> Result<F, String> {
+    crate::planted::require()?;
+    let found = all.iter().copied().find(|fault| format!("{fault:?}") == name);
+    found.ok_or_else(|| format!("unknown fault `{name}`; expected one of {all:?}"))
+}
