@@ -97,24 +97,13 @@ impl Budget {
         if self.limit > MAX_AMOUNT {
             return invalid("limit", format!("at most {MAX_AMOUNT}"));
         }
-        match self.enforcement {
-            Enforcement::Bounded { per_node } if per_node > MAX_AMOUNT => {
-                return invalid("enforcement.perNode", format!("at most {MAX_AMOUNT}"));
-            }
-            Enforcement::Bounded { .. } | Enforcement::Strict | Enforcement::Shadow => {}
+        if matches!(self.enforcement, Enforcement::Bounded { per_node } if per_node > MAX_AMOUNT) {
+            return invalid("enforcement.perNode", format!("at most {MAX_AMOUNT}"));
         }
-        match &self.unit {
-            Unit::Expression(source) if !(1..=MAX_EXPRESSION_BYTES).contains(&source.len()) => {
-                return invalid("unit.expression", format!("1 to {MAX_EXPRESSION_BYTES} bytes"));
-            }
-            Unit::Expression(_)
-            | Unit::Requests
-            | Unit::InputTokens
-            | Unit::OutputTokens
-            | Unit::TotalTokens
-            | Unit::CachedInputTokens
-            | Unit::ReasoningTokens
-            | Unit::Cost => {}
+        if let Unit::Expression(source) = &self.unit
+            && !(1..=MAX_EXPRESSION_BYTES).contains(&source.len())
+        {
+            return invalid("unit.expression", format!("1 to {MAX_EXPRESSION_BYTES} bytes"));
         }
         self.covers.check()?;
         selector::check_dimensions(&self.per)?;

@@ -145,30 +145,25 @@ impl BudgetSelector {
     /// Validates the selector.
     pub fn check(&self) -> Result<(), InvalidField> {
         if self.matchers.len() > MAX_MATCHERS {
-            return Err(InvalidField::new(
-                "match",
-                format!("at most {MAX_MATCHERS} conditions, not {}", self.matchers.len()),
-            ));
+            let expected = format!("at most {MAX_MATCHERS} conditions, not {}", self.matchers.len());
+            return Err(InvalidField::new("match", expected));
         }
         self.matchers.iter().try_for_each(Matcher::check)?;
         let patterns = self.matchers.iter().flat_map(|matcher| &matcher.patterns);
-        match patterns.map(String::len).sum::<usize>() {
-            bytes if bytes > MAX_PATTERN_BYTES => Err(InvalidField::new(
-                "match",
-                format!("at most {MAX_PATTERN_BYTES} bytes of patterns in total, not {bytes}"),
-            )),
-            _ => Ok(()),
+        let bytes: usize = patterns.map(String::len).sum();
+        if bytes > MAX_PATTERN_BYTES {
+            let expected = format!("at most {MAX_PATTERN_BYTES} bytes of patterns in total, not {bytes}");
+            return Err(InvalidField::new("match", expected));
         }
+        Ok(())
     }
 }
 
 /// Validates a budget's `per` dimensions.
 pub fn check_dimensions(per: &[Dimension]) -> Result<(), InvalidField> {
     if per.len() > MAX_DIMENSIONS {
-        return Err(InvalidField::new(
-            "per",
-            format!("at most {MAX_DIMENSIONS} dimensions, not {}", per.len()),
-        ));
+        let expected = format!("at most {MAX_DIMENSIONS} dimensions, not {}", per.len());
+        return Err(InvalidField::new("per", expected));
     }
     for (index, dimension) in per.iter().enumerate() {
         if per[..index].contains(dimension) {
@@ -192,43 +187,27 @@ impl Matcher {
                 format!("1 to {MAX_PATTERNS} patterns for {}, not {}", self.dimension, self.patterns.len());
             return Err(InvalidField::new("match", expected));
         }
-        match self.patterns.iter().find(|pattern| !(1..=MAX_BYTES).contains(&pattern.len())) {
-            Some(pattern) => {
-                let expected = format!(
-                    "patterns of 1 to {MAX_BYTES} bytes for {}, not {}",
-                    self.dimension,
-                    pattern.len()
-                );
-                Err(InvalidField::new("match", expected))
-            }
-            None => Ok(()),
+        if let Some(bytes) =
+            self.patterns.iter().map(String::len).find(|bytes| !(1..=MAX_BYTES).contains(bytes))
+        {
+            let expected = format!("patterns of 1 to {MAX_BYTES} bytes for {}, not {bytes}", self.dimension);
+            return Err(InvalidField::new("match", expected));
         }
+        Ok(())
     }
 }
 
 impl Dimension {
     fn check(&self, field: &'static str) -> Result<(), InvalidField> {
-        let (what, name, is_allowed): (_, _, fn(u8) -> bool) = match self {
-            Self::Organization
-            | Self::Team
-            | Self::User
-            | Self::ApiKey
-            | Self::Model
-            | Self::Route
-            | Self::Backend
-            | Self::Consumer
-            | Self::Source
-            | Self::EndUser => {
-                return Ok(());
-            }
-            Self::Label(name) => ("a label name of visible ASCII", name, |byte| byte.is_ascii_graphic()),
-            Self::Header(name) => ("a valid lowercase header name", name, is_header_char),
+        let (Self::Label(name) | Self::Header(name)) = self else { return Ok(()) };
+        let (what, is_valid) = if matches!(self, Self::Label(_)) {
+            ("a label name of visible ASCII", name.bytes().all(|byte| byte.is_ascii_graphic()))
+        } else {
+            ("a valid lowercase header name", name.bytes().all(is_header_char))
         };
-        if !(1..=MAX_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
-            return Err(InvalidField::new(
-                field,
-                format!("{what}, 1 to {MAX_BYTES} bytes long, not {name:?}"),
-            ));
+        if !(1..=MAX_BYTES).contains(&name.len()) || !is_valid {
+            let expected = format!("{what}, 1 to {MAX_BYTES} bytes long, not {name:?}");
+            return Err(InvalidField::new(field, expected));
         }
         Ok(())
     }

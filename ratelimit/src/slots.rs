@@ -66,11 +66,6 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// The output token limit to send upstream. Always `None`, because a slot covers a response of any length.
-    pub const fn output_cap(&self) -> Option<u64> {
-        None
-    }
-
     /// The bounds that the slot was reserved with.
     pub const fn need(&self) -> Need {
         self.need

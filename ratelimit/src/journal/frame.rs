@@ -14,7 +14,7 @@
 use super::record::Record;
 use super::state::JournalState;
 use crate::ledger::limits::MAX_BATCH_ROWS;
-use crate::wire::bytes;
+use crate::wire::bytes::{self, checksum};
 
 /// The first bytes of a journal file.
 pub const MAGIC: [u8; 8] = *b"tolljrnl";
@@ -59,18 +59,8 @@ impl Writer {
 
     /// Appends a record.
     pub fn append(&mut self, record: &Record<'_>, out: &mut Vec<u8>) -> Result<(), TooLong> {
-        let max = match record {
-            Record::Sent { .. } | Record::Checkpoint { .. } => MAX_FRAME_BYTES,
-            Record::Opened(_)
-            | Record::Reserved { .. }
-            | Record::Extended { .. }
-            | Record::Settled { .. }
-            | Record::Released { .. }
-            | Record::Leased { .. }
-            | Record::Ended { .. }
-            | Record::Reported { .. }
-            | Record::Clean => MAX_RECORD_BYTES,
-        };
+        let has_rows = matches!(record, Record::Sent { .. } | Record::Checkpoint { .. });
+        let max = if has_rows { MAX_FRAME_BYTES } else { MAX_RECORD_BYTES };
         let start = out.len();
         out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
         bytes::append(record, out);
@@ -97,13 +87,4 @@ impl Writer {
         }
         Ok(())
     }
-}
-
-/// The checksum of `parts`, continued from `chain`.
-pub(super) fn checksum(chain: u32, parts: &[&[u8]]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new_with_initial(chain);
-    for part in parts {
-        hasher.update(part);
-    }
-    hasher.finalize()
 }

@@ -205,23 +205,15 @@ impl Spent {
 
 impl Intent {
     /// The row to report for a request whose outcome is unknown.
-    pub const fn as_unknown(&self) -> Row {
+    pub fn as_unknown(&self) -> Row {
         Row {
             requests: 1,
-            estimated_requests: 0,
             usage: self.usage,
-            estimated_usage: Usage {
-                input: 0,
-                cached_input: 0,
-                cache_creation_input: 0,
-                output: 0,
-                reasoning: 0,
-                total: 0,
-            },
             unknown_requests: 1,
             unknown_usage: self.usage,
             cost_nano_usd: self.cost_nano_usd,
             prices: self.prices,
+            ..Row::default()
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Rebuilds the journal state from a file. Replay stops at the first damaged frame and reports where and why.
 
-use super::frame::{FRAME_HEADER_BYTES, HEADER_BYTES, MAGIC, MAX_FRAME_BYTES, VERSION, checksum};
+use super::frame::{FRAME_HEADER_BYTES, HEADER_BYTES, MAGIC, MAX_FRAME_BYTES, VERSION};
 use super::record::{BootId, Opened, Record};
 use super::state::{JournalState, Phase, RecordOrderError};
 use crate::fault;
-use crate::wire::bytes::{self, DecodeError};
+use crate::wire::bytes::{self, DecodeError, checksum};
 
 /// The result of replaying a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -100,17 +100,17 @@ type BatchContent = (Vec<(RowKey, Row)>, Vec<Item>);
 
 /// The contents of batches n and later, without lease items.
 fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> {
-    let books = &replayed.state;
+    let state = &replayed.state;
     let to_owned = |rows: Vec<(&Arc<RowKey>, &Row)>| {
         rows.into_iter().map(|(key, row)| ((**key).clone(), *row)).collect::<Vec<_>>()
     };
-    let in_flight = to_owned(sorted(&books.in_flight));
+    let in_flight = to_owned(sorted(&state.in_flight));
     let mut contents = vec![(in_flight, Vec::new()), BatchContent::default()];
-    let mut rows = books.rows.clone();
-    if next_sequence > books.sent && fault::planted(PlantedFault::RowsSentTwice) {
-        merge(&mut rows, &books.in_flight);
+    let mut rows = state.rows.clone();
+    if next_sequence > state.sent && fault::planted(PlantedFault::RowsSentTwice) {
+        merge(&mut rows, &state.in_flight);
     }
-    for open in books.open.values() {
+    for open in state.open.values() {
         merge(&mut rows, [(&open.intent.key, &open.intent.as_unknown())]);
     }
     let mut spent = spent_by_source(replayed).into_iter().filter_map(|(source, spent)| match source {

@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry::{Occupied, Vacant};
 
 use super::command::{Adjustment, BucketAdjustment};
-use super::index::BucketLookup;
 use super::limits::{MAX_ADJUSTMENT_CHANGES, MAX_ADJUSTMENTS, MAX_BUCKETS, MAX_NAME_BYTES, MAX_REASON_BYTES};
 use super::outcome::{LeaseNotification, Outcome, Rejected};
-use super::rows::RowKey;
 use super::{AppliedAdjustment, Ledger};
 use crate::key::MAX_KEY_BYTES;
 use crate::time::Timestamp;
@@ -21,7 +19,7 @@ impl Ledger {
         entry: &Adjustment,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Outcome {
-        if self.adjustments.iter().any(|booked| booked.entry.id == entry.id) {
+        if self.adjustments.iter().any(|applied| applied.entry.id == entry.id) {
             return Outcome::Done;
         }
         if let Err(rejected) = self.validate_adjustment(entry) {
@@ -62,15 +60,11 @@ impl Ledger {
         }
         let changes = entry.buckets.len() + entry.rows.len();
         if changes == 0 || changes > MAX_ADJUSTMENT_CHANGES {
-            return Err(Rejected::invalid(
-                "buckets",
-                format!("1 to {MAX_ADJUSTMENT_CHANGES} changes, including rows"),
-            ));
+            let expected = format!("1 to {MAX_ADJUSTMENT_CHANGES} changes, including rows");
+            return Err(Rejected::invalid("buckets", expected));
         }
-        let too_long = |(key, _): &&(RowKey, _)| {
-            [&key.consumer, &key.model, &key.backend].iter().any(|name| name.len() > MAX_KEY_BYTES)
-        };
-        if entry.rows.iter().any(|row| too_long(&row)) {
+        let mut names = entry.rows.iter().flat_map(|(key, _)| [&key.consumer, &key.model, &key.backend]);
+        if names.any(|name| name.len() > MAX_KEY_BYTES) {
             return Err(Rejected::invalid("rows", format!("names of at most {MAX_KEY_BYTES} bytes")));
         }
         self.validate_bucket_changes(&entry.buckets)
@@ -104,14 +98,12 @@ impl Ledger {
         &self,
         change: &BucketAdjustment,
     ) -> Result<(Timestamp, Option<i64>), Rejected> {
-        let budget = change.bucket.budget;
         if change.bucket.key.0.len() > MAX_KEY_BYTES {
             return Err(Rejected::invalid("buckets.bucket.key", format!("at most {MAX_KEY_BYTES} bytes")));
         }
         let current = self.current_window(&change.bucket)?.start;
         let start = change.window.unwrap_or(current);
-        let lookup = BucketLookup { budget, key: &change.bucket.key, start };
-        match self.index.find(lookup, &self.buckets) {
+        match self.find(&change.bucket, start) {
             Some(slot) => Ok((start, Some(self.buckets[slot].adjusted))),
             None if start == current => Ok((start, None)),
             None => Err(Rejected::invalid("buckets.window", "the start of a current or open window")),
@@ -120,9 +112,7 @@ impl Ledger {
 
     fn adjusted_bucket(&mut self, change: &BucketAdjustment) -> Result<u32, Rejected> {
         let current = self.current_window(&change.bucket)?.start;
-        let start = change.window.unwrap_or(current);
-        let lookup = BucketLookup { budget: change.bucket.budget, key: &change.bucket.key, start };
-        match self.index.find(lookup, &self.buckets) {
+        match self.find(&change.bucket, change.window.unwrap_or(current)) {
             Some(slot) => Ok(slot),
             None => self.current_bucket(&change.bucket),
         }

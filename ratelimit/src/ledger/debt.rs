@@ -3,7 +3,6 @@
 //! becomes a debt, so neither lowering a limit nor a shadow budget creates one.
 
 use super::Ledger;
-use super::index::BucketLookup;
 use crate::budget::{BucketName, Enforcement};
 use crate::fault::{self, PlantedFault};
 use crate::unit::{Amount, MAX_AMOUNT};
@@ -72,8 +71,7 @@ impl Ledger {
     /// Charges a closed bucket's debt to the current window. What that window cannot pay moves on to the next.
     pub(super) fn carry_debt(&mut self, name: &BucketName, debt: Amount) {
         let Ok(window) = self.current_window(name) else { return };
-        let lookup = BucketLookup { budget: name.budget, key: &name.key, start: window.start };
-        let open = self.index.find(lookup, &self.buckets);
+        let open = self.find(name, window.start);
         // The bucket limit does not apply, because a bucket was just closed.
         let Some(slot) = open.or_else(|| self.open_bucket(name, window)) else { return };
         self.add_debt(slot, debt);

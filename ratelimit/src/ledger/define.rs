@@ -130,22 +130,18 @@ impl Ledger {
         let Some((id, entry)) = id.and_then(|id| Some((id, self.budgets.get_mut(&id)?))) else {
             return Outcome::Rejected(Rejected::UnknownBudget);
         };
-        match &mut entry.budget.window {
-            Window::Fixed(fixed) => match fixed.extend(boundaries, self.now) {
-                Ok(()) => {
-                    for slot in self.buckets_of(id) {
-                        self.resolve_window_end(slot);
-                        self.close_if_over(slot); // A debt may have been waiting for the next window.
-                    }
-                    self.broadcast_terms(id);
-                    Outcome::Done
-                }
-                Err(invalid) => Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected)),
-            },
-            Window::Rolling(_) | Window::Lifetime => {
-                Outcome::Rejected(Rejected::invalid("window", "a calendar window"))
-            }
+        let Window::Fixed(fixed) = &mut entry.budget.window else {
+            return Outcome::Rejected(Rejected::invalid("window", "a calendar window"));
+        };
+        if let Err(invalid) = fixed.extend(boundaries, self.now) {
+            return Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected));
         }
+        for slot in self.buckets_of(id) {
+            self.resolve_window_end(slot);
+            self.close_if_over(slot); // A debt may have been waiting for the next window.
+        }
+        self.broadcast_terms(id);
+        Outcome::Done
     }
 
     /// Scans all buckets, which is acceptable because budgets rarely change.

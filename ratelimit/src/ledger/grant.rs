@@ -113,10 +113,7 @@ impl Ledger {
         lease.denied_need = 0;
         let bucket = &mut self.buckets[bucket_slot];
         bucket.denied -= u32::from(denied_before);
-        let Some(entry) = self.budgets.get(&bucket.budget) else {
-            return Decision::Deny(Verdict::NotKept);
-        };
-        if entry.deleted {
+        if self.budgets.get(&bucket.budget).is_none_or(|entry| entry.deleted) {
             return Decision::Deny(Verdict::NotKept);
         }
         if bucket.window.end <= now || is_superseded {

@@ -1,7 +1,7 @@
 //! A hash index of buckets by budget, key and window. It is derived from the buckets and never iterated, so its order
 //! does not affect replicated state. The seed protects against hash flooding with chosen keys.
 
-use std::hash::{BuildHasher, Hash, Hasher};
+use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
@@ -12,7 +12,7 @@ use crate::budget::{BudgetId, Key};
 use crate::time::Timestamp;
 
 /// The lookup key of a bucket.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct BucketLookup<'a> {
     pub(crate) budget: BudgetId,
     pub(crate) key: &'a Key,
@@ -32,7 +32,7 @@ impl Index {
     }
 
     pub(crate) fn find(&self, lookup: BucketLookup<'_>, buckets: &Slab<Bucket>) -> Option<u32> {
-        self.table.find(self.hash(lookup), |slot| is_match(&buckets[*slot], lookup)).copied()
+        self.table.find(self.hash(lookup), |slot| lookup_of(&buckets[*slot]) == lookup).copied()
     }
 
     pub(crate) fn insert(&mut self, slot: u32, buckets: &Slab<Bucket>) {
@@ -55,17 +55,9 @@ impl Index {
 }
 
 fn hash_with(seed: u64, lookup: BucketLookup<'_>) -> u64 {
-    let mut hasher = FixedState::with_seed(seed).build_hasher();
-    lookup.budget.hash(&mut hasher);
-    lookup.key.hash(&mut hasher);
-    lookup.start.hash(&mut hasher);
-    hasher.finish()
+    FixedState::with_seed(seed).hash_one(lookup)
 }
 
 fn lookup_of(bucket: &Bucket) -> BucketLookup<'_> {
     BucketLookup { budget: bucket.budget, key: &bucket.key, start: bucket.window.start }
-}
-
-fn is_match(bucket: &Bucket, lookup: BucketLookup<'_>) -> bool {
-    bucket.budget == lookup.budget && bucket.window.start == lookup.start && bucket.key == *lookup.key
 }

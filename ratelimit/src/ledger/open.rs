@@ -258,12 +258,7 @@ impl BudgetEntry {
 
     /// Adds a closed bucket to its window's total, and merges the oldest windows into one.
     fn add_closed(&mut self, closed: &ClosedWindow) {
-        match self.closed.get_mut(&closed.window.start) {
-            Some(sum) => sum.add(closed),
-            None => {
-                self.closed.insert(closed.window.start, *closed);
-            }
-        }
+        self.closed.entry(closed.window.start).and_modify(|sum| sum.add(closed)).or_insert(*closed);
         while self.closed.len() > MAX_CLOSED_WINDOWS {
             let Some((_, oldest)) = self.closed.pop_first() else { return };
             self.earlier.add(&oldest);

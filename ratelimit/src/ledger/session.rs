@@ -63,8 +63,8 @@ pub(super) fn is_superseded(session: Option<&Session>) -> bool {
 impl Session {
     /// Whether this is the live session of the given process.
     fn is_live_for(&self, node: NodeId, incarnation: u64) -> bool {
-        let may_speak = matches!(self.status, SessionStatus::Active | SessionStatus::Fenced);
-        self.node == node && self.incarnation == incarnation && may_speak
+        let is_live = matches!(self.status, SessionStatus::Active | SessionStatus::Fenced);
+        self.node == node && self.incarnation == incarnation && is_live
     }
 }
 
@@ -143,7 +143,7 @@ impl Ledger {
             .collect()
     }
 
-    fn lease_record(&self, slot: u32) -> LeaseRecord {
+    pub(super) fn lease_record(&self, slot: u32) -> LeaseRecord {
         let lease = &self.leases[slot];
         LeaseRecord {
             lease: self.lease_id(slot),

@@ -53,14 +53,13 @@ pub enum RestoreError {
 /// Restores a ledger chunk by chunk, from a snapshot that also contains other data.
 pub struct LedgerRestorer {
     ledger: Ledger,
-    seed: u64,
     regions: Vec<u8>,
 }
 
 impl LedgerRestorer {
     /// Starts with an empty ledger. See [`Ledger::new`] for `seed`.
     pub fn new(seed: u64) -> Self {
-        Self { ledger: Ledger::new(seed), seed, regions: Vec::new() }
+        Self { ledger: Ledger::new(seed), regions: Vec::new() }
     }
 
     /// Restores a chunk of one of the ledger's sections.
@@ -74,14 +73,14 @@ impl LedgerRestorer {
 
     /// Checks and returns the ledger. Call this after the end of the snapshot was read.
     pub fn finish(self) -> Result<Ledger, Violation> {
-        let Self { mut ledger, seed, regions } = self;
+        let Self { mut ledger, regions } = self;
         if !regions.is_empty() {
             ledger.regions = bytes::read(&regions).map_err(|error| Violation(format!("regions: {error}")))?;
             ledger.derive_ceded();
         }
         let named = ledger.budgets.iter().filter(|(_, entry)| !entry.deleted);
         ledger.names = named.map(|(id, entry)| (entry.budget.name.clone(), *id)).collect();
-        ledger.rebuild_indexes(seed).and_then(|()| ledger.check())?;
+        ledger.build_indexes().and_then(|()| ledger.check())?;
         Ok(ledger)
     }
 }
@@ -159,19 +158,16 @@ impl Ledger {
         Ok(())
     }
 
-    /// Rebuilds the derived indexes, which snapshots do not store.
-    fn rebuild_indexes(&mut self, seed: u64) -> Result<(), Violation> {
+    /// Fills the derived indexes, which snapshots do not store and which are still empty.
+    fn build_indexes(&mut self) -> Result<(), Violation> {
         self.buckets.check_vacant("buckets")?;
         self.leases.check_vacant("leases")?;
-        self.index = super::Index::new(seed);
-        self.due.clear();
         for (slot, bucket) in self.buckets.iter() {
             self.index.insert(slot, &self.buckets);
             if bucket.due < Timestamp::NEVER {
                 self.due.entry(bucket.due).or_default().insert(slot);
             }
         }
-        self.session_leases.clear();
         for (slot, lease) in self.leases.iter() {
             self.session_leases.entry(lease.session).or_default().insert(slot);
         }

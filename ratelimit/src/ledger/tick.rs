@@ -36,9 +36,6 @@ impl Ledger {
             }
         }
         for slot in &due {
-            self.buckets[*slot].due = Timestamp::NEVER;
-        }
-        for slot in &due {
             // Clear the stored time too, so that a member restored from a snapshot checks the same buckets as the
             // others.
             self.buckets[*slot].due = Timestamp::NEVER;

@@ -3,8 +3,7 @@
 use std::ops::Range;
 
 use super::bucket::Bucket;
-use super::command::{LeaseId, NodeId, SessionId};
-use super::index::BucketLookup;
+use super::command::{NodeId, SessionId};
 use super::lease::Recall;
 use super::outcome::{LeaseNotification, LeaseRecord, NotificationReason};
 use super::rows::Rows;
@@ -80,8 +79,7 @@ impl Ledger {
 
     /// The open bucket with this name whose window begins at `start`.
     pub fn bucket(&self, name: &BucketName, start: Timestamp) -> Option<BucketView> {
-        let lookup = BucketLookup { budget: name.budget, key: &name.key, start };
-        self.index.find(lookup, &self.buckets).map(|slot| self.view(slot))
+        self.find(name, start).map(|slot| self.view(slot))
     }
 
     /// All open buckets.
@@ -91,9 +89,7 @@ impl Ledger {
 
     /// Like [`Ledger::bucket`], but with a rolling window refilled up to the later time `at`.
     pub fn bucket_at(&self, name: &BucketName, start: Timestamp, at: Timestamp) -> Option<BucketView> {
-        let lookup = BucketLookup { budget: name.budget, key: &name.key, start };
-        let slot = self.index.find(lookup, &self.buckets)?;
-        Some(self.view_at(slot, at))
+        self.find(name, start).map(|slot| self.view_at(slot, at))
     }
 
     /// The open buckets in a range of slots, refilled up to `at`, and the next slot to read, if any.
@@ -154,24 +150,13 @@ impl Ledger {
 
     /// The leases of a bucket.
     pub fn leases(&self, name: &BucketName, start: Timestamp) -> Vec<LeaseView> {
-        let lookup = BucketLookup { budget: name.budget, key: &name.key, start };
-        let Some(bucket) = self.index.find(lookup, &self.buckets) else { return Vec::new() };
+        let Some(bucket) = self.find(name, start) else { return Vec::new() };
         self.bucket_leases(&self.buckets[bucket]).map(|(slot, _)| self.lease_view(slot)).collect()
     }
 
     fn lease_view(&self, slot: u32) -> LeaseView {
-        let lease = &self.leases[slot];
-        LeaseView {
-            session: lease.session,
-            record: LeaseRecord {
-                lease: LeaseId { slot, generation: self.leases.generation(slot) },
-                granted: lease.granted,
-                settled: lease.settled,
-                overrun: lease.overrun,
-                returned: lease.returned,
-            },
-            fenced: !self.is_active(lease.session),
-        }
+        let session = self.leases[slot].session;
+        LeaseView { session, record: self.lease_record(slot), fenced: !self.is_active(session) }
     }
 
     /// A budget's closed windows: the merged total of the oldest ones, and the recent ones individually.
@@ -195,13 +180,8 @@ impl Ledger {
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64, bool)> {
         let open = self.sessions.iter().filter(|(_, session)| session.status != SessionStatus::Forgotten);
         open.map(|(id, session)| {
-            (
-                *id,
-                session.node,
-                session.incarnation,
-                session.last_sequence,
-                session.status != SessionStatus::Active,
-            )
+            let is_inactive = session.status != SessionStatus::Active;
+            (*id, session.node, session.incarnation, session.last_sequence, is_inactive)
         })
     }
 

@@ -81,8 +81,6 @@ pub struct Allotment {
     terms: Mutex<Terms>,
     denials: Mutex<Denials>,
     is_denied: AtomicBool,
-    /// Requests that found too little balance, since the wallet was created.
-    misses: AtomicU64,
     /// The total amount that requests are waiting for.
     wanted: AtomicU64,
 }
@@ -106,7 +104,6 @@ impl Allotment {
                 terms: Mutex::new(terms),
                 denials: Mutex::default(),
                 is_denied: AtomicBool::new(false),
-                misses: AtomicU64::new(0),
                 wanted: AtomicU64::new(0),
             }
         })
@@ -165,11 +162,6 @@ impl Allotment {
         self.current.load().balance.lease.parts().held().is_some_and(|held| held > 0)
     }
 
-    /// Requests that found too little balance, since the wallet was created.
-    pub fn misses(&self) -> u64 {
-        self.misses.load(Ordering::Relaxed)
-    }
-
     pub(super) fn set_terms(&self, terms: &Terms) {
         *lock(&self.terms) = terms.clone();
     }
@@ -204,7 +196,6 @@ impl Allotment {
     }
 
     fn refuse(&self, handle: &LeaseHandle, amount: Amount, now: NodeTime) -> RefusalReason {
-        self.misses.fetch_add(1, Ordering::Relaxed);
         let budget = self.name.budget;
         let valid_until = handle.shared.valid_until();
         if valid_until != NodeTime(0) && now >= valid_until {

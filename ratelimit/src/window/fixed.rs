@@ -47,13 +47,10 @@ pub struct Fixed {
 impl Fixed {
     /// The window that contains `at`. `None` outside the known boundaries.
     pub fn span_at(&self, at: Timestamp) -> Option<Span> {
-        let length_ms = match self.every.length() {
-            Length::Ms(length_ms) => length_ms,
-            Length::Calendar => {
-                let after = self.boundaries.partition_point(|boundary| *boundary <= at);
-                let start = *self.boundaries.get(after.checked_sub(1)?)?;
-                return Some(Span { start, end: *self.boundaries.get(after)? });
-            }
+        let Some(length_ms) = self.every.length_ms() else {
+            let after = self.boundaries.partition_point(|boundary| *boundary <= at);
+            let start = *self.boundaries.get(after.checked_sub(1)?)?;
+            return Some(Span { start, end: *self.boundaries.get(after)? });
         };
         let start = Timestamp(at.0 - at.0 % length_ms);
         Some(Span { start, end: start.plus(length_ms) })
@@ -69,16 +66,13 @@ impl Fixed {
 
     /// Whether the known windows end at or before `at`.
     pub fn runs_out_before(&self, at: Timestamp) -> bool {
-        match self.every.length() {
-            Length::Ms(_) => false,
-            Length::Calendar => self.boundaries.last().is_none_or(|last| *last <= at),
-        }
+        self.every.length_ms().is_none() && self.boundaries.last().is_none_or(|last| *last <= at)
     }
 
     /// Appends the boundaries in `later` that follow the known ones. Drops windows that ended before `at`, except the
     /// last, which late settlements still refer to. Changes nothing on error.
     pub fn extend(&mut self, later: &[Timestamp], at: Timestamp) -> Result<(), InvalidField> {
-        if let Length::Ms(_) = self.every.length() {
+        if self.every.length_ms().is_some() {
             return Err(self.unexpected_boundaries(later.len()));
         }
         check_ascending(later)?;
@@ -101,18 +95,16 @@ impl Fixed {
         let zone = self.zone.as_str();
         if zone.is_empty() || zone.len() > MAX_ZONE_BYTES || !zone.bytes().all(|byte| byte.is_ascii_graphic())
         {
-            return Err(InvalidField::new(
-                "zone",
-                format!("a time zone name of 1 to {MAX_ZONE_BYTES} ASCII characters"),
-            ));
+            let expected = format!("a time zone name of 1 to {MAX_ZONE_BYTES} ASCII characters");
+            return Err(InvalidField::new("zone", expected));
         }
         let count = self.boundaries.len();
-        match self.every.length() {
-            Length::Ms(_) if count > 0 => Err(self.unexpected_boundaries(count)),
-            Length::Calendar if !(2..=MAX_BOUNDARIES).contains(&count) => {
+        match self.every.length_ms() {
+            Some(_) if count > 0 => Err(self.unexpected_boundaries(count)),
+            None if !(2..=MAX_BOUNDARIES).contains(&count) => {
                 Err(InvalidField::new("boundaries", format!("2 to {MAX_BOUNDARIES} entries, not {count}")))
             }
-            Length::Ms(_) | Length::Calendar => check_ascending(&self.boundaries),
+            Some(_) | None => check_ascending(&self.boundaries),
         }
     }
 
@@ -121,20 +113,13 @@ impl Fixed {
     }
 }
 
-/// How a period's windows are determined.
-enum Length {
-    /// Every window has this length.
-    Ms(u64),
-    /// Windows follow a list of boundaries.
-    Calendar,
-}
-
 impl Period {
-    fn length(self) -> Length {
+    /// The length of every window, or `None` if windows follow a list of boundaries.
+    fn length_ms(self) -> Option<u64> {
         match self {
-            Self::Second => Length::Ms(1_000),
-            Self::Minute => Length::Ms(60_000),
-            Self::Hour | Self::Day | Self::Week | Self::Month | Self::Year => Length::Calendar,
+            Self::Second => Some(1_000),
+            Self::Minute => Some(60_000),
+            Self::Hour | Self::Day | Self::Week | Self::Month | Self::Year => None,
         }
     }
 }

@@ -67,10 +67,8 @@ impl Rolling {
     /// Validates the window.
     pub(super) fn check(&self) -> Result<(), InvalidField> {
         if !(1..=MAX_PERIOD_MS).contains(&self.period_ms) {
-            return Err(InvalidField::new(
-                "period",
-                format!("1 to {MAX_PERIOD_MS} ms, not {}", self.period_ms),
-            ));
+            let expected = format!("1 to {MAX_PERIOD_MS} ms, not {}", self.period_ms);
+            return Err(InvalidField::new("period", expected));
         }
         if !(1..=MAX_AMOUNT).contains(&self.burst) {
             return Err(InvalidField::new("burst", format!("1 to {MAX_AMOUNT}, not {}", self.burst)));

@@ -1,5 +1,5 @@
 //! Postcard encoding for everything that this crate stores or sends. Values are appended to the caller's buffer, and
-//! `read` rejects trailing bytes.
+//! `read` rejects trailing bytes. Journals and snapshots also share their chained checksum.
 
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;
@@ -42,6 +42,15 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> 
 /// Decodes a value from the start of `bytes`, and returns it with the remaining bytes.
 pub(crate) fn take<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), DecodeError> {
     postcard::take_from_bytes(bytes).map_err(|error| DecodeError::Body { reason: error.to_string() })
+}
+
+/// The checksum of `parts`, continued from `chain`.
+pub(crate) fn checksum(chain: u32, parts: &[&[u8]]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new_with_initial(chain);
+    for part in parts {
+        hasher.update(part);
+    }
+    hasher.finalize()
 }
 
 /// Bytes that do not decode as the expected type.

@@ -14,7 +14,7 @@ use std::io::{ErrorKind, Read, Write};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::bytes::{self, DecodeError};
+use super::bytes::{self, DecodeError, checksum};
 
 /// Max total size of a chunk's items, and therefore of a single item.
 pub const MAX_CHUNK_BYTES: usize = 1 << 20;
@@ -325,14 +325,6 @@ pub enum SnapshotErrorKind {
         /// The counts read.
         got: BTreeMap<u8, u64>,
     },
-}
-
-fn checksum(chain: u32, parts: &[&[u8]]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new_with_initial(chain);
-    for part in parts {
-        hasher.update(part);
-    }
-    hasher.finalize()
 }
 
 #[cfg(test)]

@@ -382,7 +382,7 @@ impl AllotmentState {
         let (totals, reported) = (tracked.totals(), tracked.reported);
         let unreported =
             (totals.settled - reported.settled).saturating_add(totals.overrun - reported.overrun);
-        self.reported_at.is_some_and(|told_at| now.since(told_at) < minor_ms)
+        self.reported_at.is_some_and(|reported_at| now.since(reported_at) < minor_ms)
             && unreported < self.allotment.limit() / MINOR_DIVISOR
             && (self.leases.len(), tracked.recalled, self.waiting.len()) == (1, false, 0)
             && now >= self.recalled_until

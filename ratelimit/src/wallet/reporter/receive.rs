@@ -45,11 +45,10 @@ impl Clocks {
 impl Reporter {
     pub(in crate::wallet) fn handle(&mut self, response: &BatchResponse, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
-        let is_ours = |flight: &InFlightBatch| flight.batch.sequence == response.sequence;
-        if response.session != self.session || !self.in_flight.as_ref().is_some_and(is_ours) {
-            return results;
-        }
-        let Some(flight) = self.in_flight.take() else { return results };
+        let is_ours = |flight: &mut InFlightBatch| {
+            response.session == self.session && flight.batch.sequence == response.sequence
+        };
+        let Some(flight) = self.in_flight.take_if(is_ours) else { return results };
         match response.verdict {
             BatchVerdict::Applied => self.on_applied(&flight, response, now, &mut results),
             BatchVerdict::TooLarge => self.requeue(flight, now),
@@ -231,11 +230,8 @@ impl Reporter {
         if notification.session != self.session {
             return;
         }
-        match notification.reason {
-            NotificationReason::Changed if self.in_flight.is_some() => {
-                self.changed.insert(notification.lease);
-            }
-            NotificationReason::Changed | NotificationReason::Recalled => {}
+        if notification.reason == NotificationReason::Changed && self.in_flight.is_some() {
+            self.changed.insert(notification.lease);
         }
         let Some(index) = self.leases.get(&notification.lease).copied() else { return };
         let Some(entry) = self.entry(index) else { return };
@@ -314,11 +310,9 @@ impl AllotmentState {
 
     /// Installs a window's first lease: into the current balance if that has no lease, or else into a new one.
     fn install_current(&mut self, lease: LeaseId, window: Span) -> usize {
-        for tracked in self
-            .leases
-            .iter_mut()
-            .filter(|tracked| tracked.role == Role::Next && tracked.window == Some(window))
-        {
+        let is_prefetched =
+            |tracked: &&mut TrackedLease| tracked.role == Role::Next && tracked.window == Some(window);
+        for tracked in self.leases.iter_mut().filter(is_prefetched) {
             tracked.role = Role::Ended; // The new lease replaces the one prefetched for this window.
         }
         if self.current().id().is_some() {

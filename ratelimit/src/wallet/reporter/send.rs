@@ -9,7 +9,6 @@ use super::tracked::{Role, TrackedLease};
 use crate::ledger::command::{Batch, Item, Keep, LeaseId, Target};
 use crate::ledger::limits;
 use crate::time::NodeTime;
-use crate::unit::Amount;
 use crate::wallet::Heartbeats;
 
 /// A batch is full at this many items, although the last allotment may add a few more. Half of the ledger's limit.
@@ -261,8 +260,7 @@ fn update_item(tracked: &TrackedLease, lease_request: Option<LeaseRequest>, clos
 
 /// An item that requests a new lease by bucket name. All its totals are 0.
 fn request_item(target: Target, request: Option<LeaseRequest>) -> Item {
-    let none: Amount = 0;
-    let (want, need) = request.map_or((none, none), |request| (request.want, request.need));
+    let (want, need) = request.map_or((0, 0), |request| (request.want, request.need));
     Item { target, want, need, settled: 0, overrun: 0, returned: 0, idle: 0, keep: Keep::Open }
 }
 

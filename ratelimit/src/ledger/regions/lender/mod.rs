@@ -118,10 +118,8 @@ impl Ledger {
             return Ok(());
         }
         if self.borrower().is_some() || region.len() > MAX_NAME_BYTES {
-            return Err(Rejected::invalid(
-                "region",
-                format!("at most {MAX_NAME_BYTES} bytes, in the global ledger"),
-            ));
+            let expected = format!("at most {MAX_NAME_BYTES} bytes, in the global ledger");
+            return Err(Rejected::invalid("region", expected));
         }
         if self.groups().len() >= MAX_REGIONS || !self.ensure_session_capacity() {
             return Err(Rejected::full("groups", MAX_REGIONS));
