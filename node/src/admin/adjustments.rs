@@ -16,7 +16,7 @@ use tollgate_ratelimit::ledger::{AppliedAdjustment, BucketView};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Command, Ledger};
 
-use super::nodes::{LEADER_TIMEOUT, catch_up, on_cluster_runtime};
+use super::nodes::{catch_up, write_idempotent};
 use super::reply::{ApiError, JSON, Json, JsonResult};
 use super::route::Call;
 
@@ -92,14 +92,7 @@ pub(super) async fn adjust(Call { admin, uri, body, .. }: Call) -> JsonResult<Ad
     if !entries.is_empty() {
         let commands = entries.into_iter().map(|entry| Command::Adjust(Box::new(entry))).collect();
         let proposal = Proposal::Quota { at: clock::stamp(), commands };
-        let forward = member.node.forward().clone();
-        let written =
-            on_cluster_runtime(
-                member,
-                async move { forward.write_idempotent(proposal, LEADER_TIMEOUT).await },
-            )
-            .await;
-        check_applied(&written.map_err(outcome_unknown)?.applied)?;
+        check_applied(&write_idempotent(member, proposal).await.map_err(outcome_unknown)?)?;
         catch_up(member).await.map_err(outcome_unknown)?;
     }
     member.node.replica().with_state(|state| {
@@ -138,8 +131,8 @@ fn entries(
             )));
         }
     }
-    let (number, budget) = find(ledger, &request.budget)?;
-    let context = BudgetContext { ledger, budget_id: number, budget, now: now.max(ledger.now()) };
+    let (budget_id, budget) = find(ledger, &request.budget)?;
+    let context = BudgetContext { ledger, budget_id, budget, now: now.max(ledger.now()) };
     let changes = match &request.amount {
         Some(amount) => vec![top_up(context, request.whom.as_deref(), amount)?],
         None => reset(context, request.whom.as_deref())?,
@@ -179,7 +172,7 @@ fn top_up(
     selector: Option<&str>,
     amount: &Value,
 ) -> Result<BucketAdjustment, ApiError> {
-    let BudgetContext { budget_id: number, budget, now, .. } = context;
+    let BudgetContext { budget_id, budget, now, .. } = context;
     let text = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
     let amount = tollgate_crds::read_amount(&text, &budget.unit)
         .and_then(|amount| if amount > 0 { Ok(amount) } else { Err("a positive amount".to_owned()) })
@@ -193,7 +186,7 @@ fn top_up(
         },
     };
     let amount = i64::try_from(amount).map_err(|_| ApiError::bad_request("amount: value is too large"))?;
-    Ok(BucketAdjustment { bucket: BucketName { budget: number, key }, window, amount })
+    Ok(BucketAdjustment { bucket: BucketName { budget: budget_id, key }, window, amount })
 }
 
 /// Builds the adjustments that reset the selected buckets.
@@ -215,9 +208,9 @@ fn reset(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<Bucke
 
 /// Returns the current window's open buckets that match `selector`, or all of them if it is `None`.
 fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<BucketView>, ApiError> {
-    let BudgetContext { ledger, budget_id: number, budget, now } = context;
+    let BudgetContext { ledger, budget_id, budget, now } = context;
     let current = |bucket: &BucketView| {
-        bucket.name.budget == number && bucket.window.start <= now && now < bucket.window.end
+        bucket.name.budget == budget_id && bucket.window.start <= now && now < bucket.window.end
     };
     let all: Vec<BucketView> = ledger.buckets_at(now, 0..u32::MAX).0.into_iter().filter(current).collect();
     let Some(selector) = selector else { return Ok(all) };
@@ -228,42 +221,35 @@ fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<
 
 /// Builds the error for a missing, unknown or ambiguous `for`, listing the candidate buckets.
 fn selector_error(budget: &Budget, selector: Option<&str>, buckets: &[BucketView]) -> ApiError {
+    let name = &budget.name;
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
     let got = selector.map(|selector| format!(", got `{selector}`")).unwrap_or_default();
-    if per.is_empty() {
-        return ApiError::bad_request(format!(
-            "for: expected no value, because {} has no `per`{got}",
-            budget.name
-        ));
-    }
-    if buckets.is_empty() {
-        let (name, per) = (&budget.name, per.join(", "));
-        return ApiError::bad_request(format!(
-            "for: expected a {per} with recorded usage, but {name} has none in this window yet"
-        ));
-    }
-    let keys = buckets.iter().take(MAX_LISTED_KEYS).map(|bucket| bucket.name.key.describe(&budget.per));
-    let keys: Vec<String> = keys.collect();
-    let more = buckets.len().saturating_sub(MAX_LISTED_KEYS);
-    let more = if more > 0 { format!(" or {more} more") } else { String::new() };
-    ApiError::bad_request(format!("for: expected one of {}{more}{got}", keys.join("; ")))
+    let expected = if per.is_empty() {
+        format!("no value, because {name} has no `per`{got}")
+    } else if buckets.is_empty() {
+        format!("a {} with recorded usage, but {name} has none in this window yet", per.join(", "))
+    } else {
+        let keys = buckets.iter().take(MAX_LISTED_KEYS).map(|bucket| bucket.name.key.describe(&budget.per));
+        let keys: Vec<String> = keys.collect();
+        let more = buckets.len().saturating_sub(MAX_LISTED_KEYS);
+        let more = if more > 0 { format!(" or {more} more") } else { String::new() };
+        format!("one of {}{more}{got}", keys.join("; "))
+    };
+    ApiError::bad_request(format!("for: expected {expected}"))
 }
 
 fn check_applied(applied: &Applied) -> Result<(), ApiError> {
     let Applied::Quota(outcomes) = applied else {
         return Err(ApiError::conflict(format!("the ledger rejected the adjustment: {applied:?}")));
     };
-    let rejected = outcomes.iter().find_map(|outcome| match outcome {
-        Outcome::Rejected(reason) => Some(reason),
-        Outcome::Done | Outcome::BudgetSet { .. } | Outcome::SessionOpened { .. } | Outcome::Answers(_) => {
-            None
-        }
-    });
+    let rejected = outcomes
+        .iter()
+        .find_map(|outcome| if let Outcome::Rejected(reason) = outcome { Some(reason) } else { None });
     match rejected {
         None => Ok(()),
-        Some(Rejected::Invalid { field, .. }) if field == "buckets.window" => Err(ApiError::conflict(
-            "the window just ended; check whether the adjustment is still needed".to_owned(),
-        )),
+        Some(Rejected::Invalid { field, .. }) if field == "buckets.window" => {
+            Err(ApiError::conflict("the window just ended; check whether the adjustment is still needed"))
+        }
         Some(Rejected::Invalid { field, expected }) => {
             Err(ApiError::bad_request(format!("{field}: expected {expected}")))
         }
@@ -288,8 +274,7 @@ fn adjustment_record(
     ledger: &Ledger,
     AppliedAdjustment { at, entry }: &AppliedAdjustment,
 ) -> AdjustmentRecord {
-    let changes = entry.buckets.iter().map(|change| {
-        let BucketAdjustment { bucket, window, amount } = change;
+    let changes = entry.buckets.iter().map(|BucketAdjustment { bucket, window, amount }| {
         let budget = ledger.budget_by_id(bucket.budget);
         BucketChange {
             budget: budget.map(|budget| budget.name.clone()),

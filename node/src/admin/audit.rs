@@ -60,13 +60,8 @@ pub(super) fn record_operation(admin: &Admin, path: &str, by: String) {
     let history = &admin.gateway.history;
     let Some((resource, action)) = path.trim_start_matches("/v1/").rsplit_once('/') else { return };
     let detail = format!("on node {}", history.cluster.node().member().name);
-    let change = AuditEntry {
-        at: clock::stamp(),
-        by,
-        action: action.to_owned(),
-        resource: resource.to_owned(),
-        detail,
-    };
+    let (action, resource) = (action.to_owned(), resource.to_owned());
+    let change = AuditEntry { at: clock::stamp(), by, action, resource, detail };
     if history.is_detailed()
         && let Err(error) = history.cluster.record(Record::Audit(change))
     {
@@ -121,11 +116,8 @@ fn audit_record(ledger: &Ledger, AppliedAdjustment { at, entry }: &AppliedAdjust
     let first = entry.buckets.first()?;
     let budget = ledger.budget_by_id(first.bucket.budget)?;
     let sum = entry.buckets.iter().map(|item| item.amount).fold(0, i64::saturating_add);
-    let amount = if budget.unit == Unit::Cost {
-        format_usd(sum.unsigned_abs())
-    } else {
-        sum.unsigned_abs().to_string()
-    };
+    let amount = sum.unsigned_abs();
+    let amount = if budget.unit == Unit::Cost { format_usd(amount) } else { amount.to_string() };
     let target = if entry.buckets.len() == 1 {
         first.bucket.key.describe(&budget.per)
     } else {

@@ -86,9 +86,9 @@ struct BackendVerdict {
 pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explanation> {
     let request: ExplainRequest = body.json().await?;
     let headers = request.headers.iter().map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
-    let mut headers = headers.collect::<Option<HeaderMap>>().ok_or_else(|| {
-        ApiError::bad_request("headers: expected valid HTTP header names and values".to_owned())
-    })?;
+    let mut headers = headers
+        .collect::<Option<HeaderMap>>()
+        .ok_or_else(|| ApiError::bad_request("headers: expected valid HTTP header names and values"))?;
     if let Ok(model) = request.model.parse() {
         headers.insert("x-ai-eg-model", model);
     }
@@ -141,15 +141,13 @@ fn evaluate(
     let rule = rule.ok_or_else(|| {
         format!("no route serves the model `{}` for this host and these headers", request.model)
     })?;
-    let limits: [Option<&Allowlist>; 2] =
+    let allowlists: [Option<&Allowlist>; 2] =
         [consumer.map(|one| &one.allowlist), holder.and_then(|one| one.allowlist.as_deref())];
-    if let Some(what) =
-        limits.into_iter().flatten().find_map(|allowed| allowed.check(rule, &request.model).err())
-    {
-        return Err(format!(
-            "limitedTo of the consumer or its key does not allow this {}",
-            format!("{what:?}").to_lowercase()
-        ));
+    for allowlist in allowlists.into_iter().flatten() {
+        if let Err(denied) = allowlist.check(rule, &request.model) {
+            let denied = format!("{denied:?}").to_lowercase();
+            return Err(format!("limitedTo of the consumer or its key does not allow this {denied}"));
+        }
     }
     let backends = rule.candidates.iter().map(|candidate| {
         let facts = BudgetRequest {
@@ -237,11 +235,9 @@ fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &BudgetRequest<'_>) ->
             Some(_) if counts_cost && price.is_none() => Some("limits cost, but the model has no price"),
             Some(status) => (status.spent >= status.allowed).then_some("has nothing left"),
         };
-        verdicts.push((
-            configured.alternative_group,
-            reason
-                .map(|reason| (format!("{} {reason}", configured.resource), configured.budget.on_exhausted)),
-        ));
+        let unpaid = reason
+            .map(|reason| (format!("{} {reason}", configured.resource), configured.budget.on_exhausted));
+        verdicts.push((configured.alternative_group, unpaid));
         budgets.extend(status.map(|status| forecast::bucket_forecast(cluster, &status)));
     });
     let another_pays = |group: Option<u32>| {

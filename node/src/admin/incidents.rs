@@ -95,16 +95,9 @@ pub(super) fn search_cluster(history: &History, search: &Search) -> Result<Searc
     for PeerResponse { node, name, response } in others.into_iter().chain([local]) {
         let SearchResults { incidents, incomplete } = response
             .unwrap_or_else(|reason| SearchResults { incomplete: Some(reason), ..SearchResults::default() });
-        result.unanswered.extend(incomplete.map(|reason| UnansweredNode {
-            node,
-            name: name.clone(),
-            why: reason,
-        }));
-        result.incidents.extend(incidents.into_iter().map(|incident| NodeIncident {
-            incident,
-            node,
-            node_name: name.clone(),
-        }));
+        result.unanswered.extend(incomplete.map(|why| UnansweredNode { node, name: name.clone(), why }));
+        let with_node = |incident| NodeIncident { incident, node, node_name: name.clone() };
+        result.incidents.extend(incidents.into_iter().map(with_node));
     }
     result.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
     result.incidents.truncate(MAX_RESULTS);
@@ -137,10 +130,8 @@ fn parse_query(query: Option<&str>) -> Result<Search, String> {
                 search.filters.push((name.clone(), params::pattern(name, value)?));
             }
             _ => {
-                return Err(format!(
-                    "expected {}, at, since, until or time_zone, got `{name}`",
-                    Search::FIELDS.join(", ")
-                ));
+                let fields = Search::FIELDS.join(", ");
+                return Err(format!("expected {fields}, at, since, until or time_zone, got `{name}`"));
             }
         }
     }

@@ -90,15 +90,11 @@ fn last_used(admin: &Admin) -> Result<HashMap<String, String>, LedgerQueryError>
         allow_partial: true,
         ..Query::default()
     };
-    let lines = query.run(archiver)?.lines.into_iter();
-    Ok(lines
-        .map(|line| {
-            (
-                line.values().collect::<Vec<_>>().join("/"),
-                TimePeriod::of(Granularity::Hour, line.last_hour).to_string(),
-            )
-        })
-        .collect())
+    let hours = query.run(archiver)?.lines.into_iter().map(|line| {
+        let hour = TimePeriod::of(Granularity::Hour, line.last_hour);
+        (line.values().collect::<Vec<_>>().join("/"), hour.to_string())
+    });
+    Ok(hours.collect())
 }
 
 /// Adds, expires or removes a key.
@@ -109,11 +105,11 @@ pub(super) async fn edit(Call { admin, operator, body, .. }: Call) -> JsonResult
 
 impl KeyChange {
     /// Returns the Consumer with this change applied.
-    pub(super) fn updated_consumer(&self, holdings: &ResourceMap) -> Result<ResourceSource, ApiError> {
+    pub(super) fn updated_consumer(&self, resources: &ResourceMap) -> Result<ResourceSource, ApiError> {
         let (namespace, name) = self.consumer.split_once('/').unwrap_or((DEFAULT_NAMESPACE, &self.consumer));
         let is_match =
             |key: &ResourceKey| key.kind == "Consumer" && key.namespace == namespace && key.name == name;
-        let stored = holdings.iter().find(|(key, _)| is_match(key)).map(|(_, stored)| &stored.entry.written);
+        let stored = resources.iter().find(|(key, _)| is_match(key)).map(|(_, stored)| &stored.entry.written);
         let mut object = match stored {
             Some(written) => written
                 .to_raw_json()
@@ -139,17 +135,14 @@ impl KeyChange {
         let missing = |name: &str| ApiError::unprocessable(format!("{} has no key {name}", self.consumer));
         if let Some(mut add) = self.add.clone() {
             let like = add.as_object_mut().and_then(|fields| fields.remove("like"));
-            let like = like.and_then(|like| keys.iter().find(|key| key["name"] == like).cloned());
-            if let Some(limits) =
-                like.as_ref().map(|like| &like["limitedTo"]).filter(|limits| !limits.is_null())
+            if let Some(like) = like.and_then(|like| keys.iter().find(|key| key["name"] == like))
+                && !like["limitedTo"].is_null()
             {
-                add["limitedTo"] = limits.clone();
+                add["limitedTo"] = like["limitedTo"].clone();
             }
             if keys.iter().any(|key| key["name"] == add["name"]) {
-                return Err(ApiError::unprocessable(format!(
-                    "{} already has a key with that name",
-                    self.consumer
-                )));
+                let message = format!("{} already has a key with that name", self.consumer);
+                return Err(ApiError::unprocessable(message));
             }
             keys.push(add);
         }

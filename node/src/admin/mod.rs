@@ -31,6 +31,7 @@ mod volumes;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use http::uri::Authority;
@@ -49,11 +50,11 @@ use crate::request::gateway::Gateway;
 use crate::telemetry::metrics::Gauges;
 
 /// The backoff after `accept` fails, for example when file descriptors run out.
-const ACCEPT_BACKOFF: std::time::Duration = std::time::Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Pings detect dead HTTP/2 clients. HTTP/1 has a header read timeout instead.
-const PING_INTERVAL: std::time::Duration = std::time::Duration::from_secs(30);
-const PING_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
+const PING_INTERVAL: Duration = Duration::from_secs(30);
+const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum number of concurrent requests. Further requests wait.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
@@ -140,7 +141,7 @@ pub(crate) fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::R
 /// Drains raw histogram samples, which would otherwise accumulate until the next scrape.
 async fn upkeep(prometheus: PrometheusHandle) {
     loop {
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         prometheus.run_upkeep();
     }
 }

@@ -202,18 +202,16 @@ pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgott
         return Err(ApiError::conflict(reason));
     }
     let proposal = Proposal::Forget(NodeRemoval { node, at: clock::stamp() });
-    let forward = member.node.forward().clone();
-    let written =
-        on_cluster_runtime(member, async move { forward.write_idempotent(proposal, LEADER_TIMEOUT).await })
-            .await;
-    if let Applied::Refused(reason) = written.map_err(ApiError::unavailable)?.applied {
+    if let Applied::Refused(reason) =
+        write_idempotent(member, proposal).await.map_err(ApiError::unavailable)?
+    {
         return Err(ApiError::not_found(reason.to_string()));
     }
     member.node.peers().forget(node);
     Ok(Json(Forgotten { forgotten: node }))
 }
 
-/// Makes a node a voter, replacing another voter if necessary.
+/// Makes a node a voter, replacing another voter if necessary. After a timeout, the promotion stays pending.
 pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion, ApiError> {
     let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
     catch_up(member).await.map_err(ApiError::unavailable)?;
@@ -233,30 +231,18 @@ pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion,
         let reason = format!("node {node} was started with --learner and cannot vote");
         return Err(ApiError::conflict(reason));
     }
-    let forward = member.node.forward().clone();
-    let written =
-        on_cluster_runtime(member, async move { forward.write(change, LEADER_TIMEOUT).await }).await;
-    if let Applied::Refused(reason) = written.map_err(ApiError::unavailable)?.applied {
+    if let Applied::Refused(reason) = write(member, change).await.map_err(ApiError::unavailable)? {
         return Err(ApiError::conflict(reason.to_string()));
     }
-    Ok(wait_for_promotion(member, node).await)
+    if wait_until(PROMOTION_TIMEOUT, || is_voter(member, node)).await {
+        return Ok(Either::Left(Json(Promoted { promoted: node })));
+    }
+    let waits = "the node will vote once it has the full log and the number of voters would be odd";
+    Ok(Either::Right(Json(PromotionPending { preferred: node, waits })))
 }
 
 fn node_id(text: &str) -> Result<u64, ApiError> {
     text.parse().map_err(|_| ApiError::bad_request(format!("expected a node ID, got `{text}`")))
-}
-
-/// Waits for the leader to promote the node. After a timeout, the promotion stays pending.
-async fn wait_for_promotion(member: &Member, node: u64) -> Promotion {
-    let deadline = Instant::now() + PROMOTION_TIMEOUT;
-    while !is_voter(member, node) && Instant::now() < deadline {
-        sleep(POLL_INTERVAL).await;
-    }
-    if is_voter(member, node) {
-        return Either::Left(Json(Promoted { promoted: node }));
-    }
-    let reason = "the node will vote once it has the full log and the number of voters would be odd";
-    Either::Right(Json(PromotionPending { preferred: node, waits: reason }))
 }
 
 /// Permanently removes this node from the cluster.
@@ -275,15 +261,9 @@ pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWri
     on_cluster_runtime(member, async move { raft.trigger().snapshot().await })
         .await
         .map_err(ApiError::unavailable)?;
-    let deadline = Instant::now() + SNAPSHOT_TIMEOUT;
-    while written() < applied && Instant::now() < deadline {
-        sleep(POLL_INTERVAL).await;
-    }
-    if written() < applied {
-        let reason = format!(
-            "no snapshot includes entry {applied} after {} s; see the node's log",
-            SNAPSHOT_TIMEOUT.as_secs()
-        );
+    if !wait_until(SNAPSHOT_TIMEOUT, || written() >= applied).await {
+        let timeout_s = SNAPSHOT_TIMEOUT.as_secs();
+        let reason = format!("no snapshot includes entry {applied} after {timeout_s} s; see the node's log");
         return Err(ApiError::unavailable(reason));
     }
     Ok(Json(SnapshotWritten { node: member.node.id(), entry: written() }))
@@ -306,6 +286,29 @@ fn stays_learner(member: &Member, node: u64) -> bool {
     member.node.gossip().peers().borrow().get(&node).is_some_and(|peer| peer.info.stays_learner)
 }
 
+/// Polls `is_done` until it is true or `timeout` elapses. Returns its last result.
+pub(super) async fn wait_until(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + timeout;
+    while !is_done() && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+    }
+    is_done()
+}
+
+/// Commits a proposal through the leader.
+pub(super) async fn write(member: &Member, proposal: Proposal) -> Result<Applied, String> {
+    let forward = member.node.forward().clone();
+    let task = async move { forward.write(proposal, LEADER_TIMEOUT).await };
+    Ok(on_cluster_runtime(member, task).await?.applied)
+}
+
+/// Like [`write()`], but also retries if the outcome is unknown.
+pub(super) async fn write_idempotent(member: &Member, proposal: Proposal) -> Result<Applied, String> {
+    let forward = member.node.forward().clone();
+    let task = async move { forward.write_idempotent(proposal, LEADER_TIMEOUT).await };
+    Ok(on_cluster_runtime(member, task).await?.applied)
+}
+
 /// Waits until this node has applied all previously committed entries.
 pub(super) async fn catch_up(member: &Member) -> Result<(), String> {
     let forward = member.node.forward().clone();
@@ -313,7 +316,7 @@ pub(super) async fn catch_up(member: &Member) -> Result<(), String> {
 }
 
 /// Runs `task` on the cluster's runtime, which owns the peer connections.
-pub(super) async fn on_cluster_runtime<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
+async fn on_cluster_runtime<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
     member: &Member,
     task: impl Future<Output = Result<T, E>> + Send + 'static,
 ) -> Result<T, String> {

@@ -56,16 +56,24 @@ pub(super) fn count(name: &str, value: &str) -> Result<usize, String> {
 
 /// Parses a join token's lifetime in hours. `None` means no expiry.
 pub(super) fn valid_hours(query: Option<&str>) -> Result<Option<u32>, String> {
-    let mut hours = None;
-    for (name, value) in pairs(query) {
-        if name != "valid_hours" {
-            return Err(format!("expected valid_hours, got `{name}`"));
+    only(query, "valid_hours", |name, value| {
+        let hours = value.parse::<u32>().ok().filter(|hours| *hours > 0);
+        hours.ok_or_else(|| format!("{name}: expected a positive integer, got `{value}`"))
+    })
+}
+
+/// Parses a query that has no parameter other than `expected`. If that is repeated, the last value counts.
+pub(super) fn only<T>(
+    query: Option<&str>,
+    expected: &str,
+    parse: impl Fn(&str, &str) -> Result<T, String>,
+) -> Result<Option<T>, String> {
+    pairs(query).into_iter().try_fold(None, |_, (name, value)| {
+        if name != expected {
+            return Err(format!("expected {expected}, got `{name}`"));
         }
-        let number = value.parse().ok().filter(|hours| *hours > 0);
-        hours =
-            Some(number.ok_or_else(|| format!("valid_hours: expected a positive integer, got `{value}`"))?);
-    }
-    Ok(hours)
+        parse(&name, &value).map(Some)
+    })
 }
 
 /// Returns the decoded name-value pairs.

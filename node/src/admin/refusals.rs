@@ -7,7 +7,7 @@ use serde::Serialize;
 use tollgate_ledger::incidents::{Incident, Incidents, MAX_RESULTS, Search};
 
 use super::incidents::{NodeIncident, UnansweredNode, search_cluster};
-use super::params::{filter, pairs, pattern};
+use super::params::{filter, only, pattern};
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter};
 
@@ -87,10 +87,7 @@ fn searches(consumer: Option<&str>) -> [Search; 2] {
 }
 
 fn consumer(query: Option<&str>) -> Result<Option<String>, String> {
-    pairs(query).into_iter().try_fold(None, |_, (name, value)| match name.as_str() {
-        "consumer" => pattern(&name, &value).map(Some),
-        _ => Err(format!("expected consumer, got `{name}`")),
-    })
+    only(query, "consumer", pattern)
 }
 
 impl From<Incident> for Refusal {

@@ -16,7 +16,7 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::Settings;
 
-use super::nodes::{LEADER_TIMEOUT, on_cluster_runtime};
+use super::nodes::write_idempotent;
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 
@@ -92,7 +92,8 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
     let statuses = regions.iter().map(|(name, nodes)| {
         let voting = nodes.intersection(&voters).count();
         let nearest = nodes.iter().filter_map(|id| node.peers().round_trips().to(*id)).min();
-        let group = groups.iter().rfind(|group| group.region == *name);
+        let own_groups = || groups.iter().filter(|group| group.region == *name);
+        let group = own_groups().next_back();
         let mandate_ms =
             group.filter(|group| group.phase == Phase::Open).map(|group| group.until.since(clock::stamp()));
         RegionStatus {
@@ -102,14 +103,11 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
             voters: voting,
             leads: metrics.current_leader.is_some_and(|leader| nodes.contains(&leader)),
             round_trip_ms: nearest.map(|time| (time.as_secs_f64() * 1e4).round() / 10.0),
-            holds: leased(node, nodes, groups.iter().filter(|group| group.region == *name)),
+            holds: leased(node, nodes, own_groups()),
             quota: group.map(GroupSummary::state),
             quota_voters: group.map(|group| group.voters.clone()),
             advances: advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
-            withheld: advances(
-                node,
-                groups.iter().filter(|group| group.region == *name && group.phase == Phase::Lost),
-            ),
+            withheld: advances(node, own_groups().filter(|group| group.phase == Phase::Lost)),
             // Without its own quorum, a region can serve until its mandate or its nodes' leases expire.
             alone_s: (2 * voting <= voters.len())
                 .then(|| mandate_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
@@ -169,13 +167,11 @@ pub(super) async fn release(Call { admin, uri, .. }: Call) -> JsonResult<Release
         );
         return Err(ApiError::conflict(message));
     }
-    let (freed, forward) = (advances(&member.node, lost.iter()), member.node.forward().clone());
+    let released = advances(&member.node, lost.iter());
     let commands = lost.iter().map(|group| RegionCommand::Release { group: group.id }.into()).collect();
     let proposal = Proposal::Quota { at: clock::stamp(), commands };
-    on_cluster_runtime(member, async move { forward.write_idempotent(proposal, LEADER_TIMEOUT).await })
-        .await
-        .map_err(ApiError::unavailable)?;
-    Ok(Json(Released { released: freed }))
+    write_idempotent(member, proposal).await.map_err(ApiError::unavailable)?;
+    Ok(Json(Released { released }))
 }
 
 /// A summary of a regional group.

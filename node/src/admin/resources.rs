@@ -14,7 +14,7 @@ use tollgate_runtime::clock;
 
 use super::Admin;
 use super::keys::KeyChange;
-use super::params::pairs;
+use super::params::{only, pairs};
 use super::reply::{ApiError, ConfigProblem, Content, JSON, Json, JsonResult, Location};
 use super::route::{Call, Parameter, RequestBody, Values};
 use crate::config::ActiveConfig;
@@ -118,15 +118,14 @@ pub(super) enum Manifests {
     Written(Vec<ResourceSource>),
 }
 
-/// How a change is applied.
 #[derive(Clone, Copy)]
 pub(super) struct ChangeOptions {
     is_dry_run: bool,
-    reach: EditScope,
+    scope: EditScope,
 }
 
 impl ChangeOptions {
-    pub(super) const DEFAULT: Self = Self { is_dry_run: false, reach: EditScope::ApiOnly };
+    pub(super) const DEFAULT: Self = Self { is_dry_run: false, scope: EditScope::ApiOnly };
 }
 
 fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
@@ -134,7 +133,7 @@ fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
     for (name, value) in pairs(query) {
         match (name.as_str(), value.as_str()) {
             ("dry-run", "true" | "") => options.is_dry_run = true,
-            ("take-over", "true" | "") => options.reach = EditScope::ApiAndFiles,
+            ("take-over", "true" | "") => options.scope = EditScope::ApiAndFiles,
             ("dry-run" | "take-over", "false") | ("file", _) => {}
             _ => {
                 let what = "expected dry-run=true, take-over=true or file=NAME";
@@ -180,8 +179,7 @@ impl Manifests {
             }
         }
         if loaded.is_empty() && problems.is_empty() {
-            let reason = "expected at least one resource, got none".to_owned();
-            return Err(ApiError::bad_request(reason));
+            return Err(ApiError::bad_request("expected at least one resource, got none"));
         }
         Ok(ApplyRequest { loaded, problems, at_s: clock::unix_ms() / 1_000, scope: EditScope::ApiOnly })
     }
@@ -194,7 +192,7 @@ pub(super) async fn change(
     options: ChangeOptions,
     by: &str,
 ) -> JsonResult<ChangeResult> {
-    let (store, ChangeOptions { is_dry_run, reach }) = (&admin.store, options);
+    let (store, ChangeOptions { is_dry_run, scope }) = (&admin.store, options);
     let mut conflict = String::new();
     for _ in 0..MAX_ATTEMPTS {
         if let Err(error) = store.catch_up(CHANGE_TIMEOUT).await {
@@ -202,17 +200,18 @@ pub(super) async fn change(
         }
         let current = store.view();
         let applied = |body: &Manifests| {
-            let known =
-                CompileContext { check_budget: &|kept| store.check_budget(kept), defaults: &store.defaults };
-            body.load()
-                .map(|requested| apply(&current.resources, ApplyRequest { scope: reach, ..requested }, known))
+            let context = CompileContext {
+                check_budget: &|budget| store.check_budget(budget),
+                defaults: &store.defaults,
+            };
+            body.load().map(|request| apply(&current.resources, ApplyRequest { scope, ..request }, context))
         };
         let edits = match request {
             ChangeRequest::Apply(body) => applied(body)?,
             ChangeRequest::Keys(request) => {
                 applied(&Manifests::Written(vec![request.updated_consumer(&current.resources)?]))?
             }
-            ChangeRequest::Delete(keys) => delete(&current.resources, keys, reach),
+            ChangeRequest::Delete(keys) => delete(&current.resources, keys, scope),
         };
         let edits = edits.map_err(|problems| rejected(&problems))?;
         if is_dry_run || edits.changes.is_empty() {
@@ -258,13 +257,7 @@ fn rejected(problems: &[Problem]) -> ApiError {
 }
 
 pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<ResourceList> {
-    let mut kind = None;
-    for (name, value) in pairs(uri.query()) {
-        match name.as_str() {
-            "kind" => kind = Some(value),
-            _ => return Err(ApiError::bad_request(format!("expected kind, got `{name}`"))),
-        }
-    }
+    let kind = only(uri.query(), "kind", |_, kind| Ok(kind.to_owned())).map_err(ApiError::bad_request)?;
     let active = admin.gateway.config.latest();
     let is_match = |key: &ResourceKey| kind.as_ref().is_none_or(|kind| is_kind(kind, &key.kind));
     let all = active.view.resources.iter().filter(|(key, _)| is_match(key));

@@ -38,10 +38,8 @@ pub(super) async fn respond(
     mut request: Request<Incoming>,
     peer: SocketAddr,
 ) -> Response {
-    if request.uri().path() == "/"
-        && request.method() == Method::GET
-        && dashboard::is_browser(request.headers())
-    {
+    let is_index = request.uri().path() == "/" && request.method() == Method::GET;
+    if is_index && dashboard::is_browser(request.headers()) {
         return dashboard::page();
     }
     if let Some(uri) = without_empty_segments(request.uri()) {

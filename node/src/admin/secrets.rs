@@ -4,13 +4,12 @@ use std::time::{Duration, SystemTime};
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 use tollgate_cluster::identity::secret::Purpose;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::cluster::{Change, Setting};
 use tollgate_cluster::state::{Applied, Proposal};
 
-use super::nodes::{LEADER_TIMEOUT, POLL_INTERVAL, catch_up, on_cluster_runtime};
+use super::nodes::{catch_up, wait_until, write};
 use super::params;
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
@@ -81,11 +80,8 @@ pub(super) async fn gossip_key(Call { admin, .. }: Call) -> JsonResult<GossipKey
 
 /// Waits until all reachable nodes have applied `entry`. Returns the members that have not applied it.
 async fn wait_until_applied(member: &Member, entry: u64) -> Vec<u64> {
-    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
     let peers = member.node.gossip().peers();
-    while peers.borrow().values().any(|peer| peer.applied < entry) && Instant::now() < deadline {
-        sleep(POLL_INTERVAL).await;
-    }
+    wait_until(PROPAGATION_TIMEOUT, || peers.borrow().values().all(|peer| peer.applied >= entry)).await;
     let ids: Vec<u64> =
         member.node.replica().with_state(|state| state.nodes().all().map(|(id, _)| id).collect());
     let has_applied = |id: &u64| peers.borrow().get(id).is_some_and(|peer| peer.applied >= entry);
@@ -97,12 +93,7 @@ async fn change(member: &Member, setting: Setting) -> Result<u64, String> {
     catch_up(member).await?;
     let expects = member.node.replica().with_state(|state| state.cluster().map(|cluster| cluster.revision));
     let expects = expects.ok_or("there is no cluster yet")?;
-    let proposal = Proposal::Change(Box::new(Change { expects, setting }));
-    let forward = member.node.forward().clone();
-    match on_cluster_runtime(member, async move { forward.write(proposal, LEADER_TIMEOUT).await })
-        .await?
-        .applied
-    {
+    match write(member, Proposal::Change(Box::new(Change { expects, setting }))).await? {
         Applied::ClusterChanged { revision } => Ok(revision),
         Applied::Refused(error) => Err(error.to_string()),
         Applied::Nothing

@@ -11,7 +11,6 @@ use serde_json::Value;
 use tollgate_cluster::cluster_metrics;
 use tollgate_crds::Severity;
 use tollgate_ratelimit::budget::Enforcement;
-
 use tollgate_upstream::choice::Readiness;
 use tollgate_upstream::keys::KeyStats;
 
@@ -183,6 +182,6 @@ pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {
 }
 
 fn key_status(key: KeyStats) -> BackendKeyStatus {
-    let KeyStats { number, in_flight: running, requests, rejected: turned_away, pause_ms: rest_ms } = key;
-    BackendKeyStatus { key: number, running, requests, turned_away, rests_ms: rest_ms }
+    let KeyStats { number, in_flight, requests, rejected, pause_ms } = key;
+    BackendKeyStatus { key: number, running: in_flight, requests, turned_away: rejected, rests_ms: pause_ms }
 }

@@ -33,11 +33,8 @@ struct VolumeStatus {
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<VolumeList> {
     let history = &admin.gateway.history;
     let (format, rows, archive) = history.cluster.with_state(|state| {
-        (
-            state.cluster().map(|known| known.format),
-            state.quota().rows().count(),
-            state.history().archive.clone(),
-        )
+        let format = state.cluster().map(|cluster| cluster.format);
+        (format, state.quota().rows().count(), state.history().archive.clone())
     });
     let hour = |hour| TimePeriod::of(Granularity::Hour, hour).to_string();
     let volumes = archive.volumes.iter().map(|one| VolumeStatus {
