@@ -80,7 +80,7 @@ impl Member {
     /// Waits until the node is asked to leave.
     pub(crate) async fn wait_for_leave(&self) {
         let mut leaves = self.leave_requested.subscribe();
-        let _the_sender_is_ours = leaves.wait_for(|leaves| *leaves).await;
+        let _never_closed = leaves.wait_for(|leaves| *leaves).await;
     }
 
     /// Returns a failure that only a restart can repair. Returns `None` while the disk is full, because a restart would
@@ -136,8 +136,8 @@ impl Member {
             );
             return;
         }
-        let farewell = NodeRemoval { node: self.node.id(), at: clock::stamp() };
-        match self.node.forward().write_idempotent(Proposal::Forget(farewell), LEAVE_TIMEOUT).await {
+        let removal = NodeRemoval { node: self.node.id(), at: clock::stamp() };
+        match self.node.forward().write_idempotent(Proposal::Forget(removal), LEAVE_TIMEOUT).await {
             Ok(_) => tracing::info!("left the cluster permanently; the data folder is no longer needed"),
             Err(error) => tracing::error!("cannot remove this node from the cluster: {error}"),
         }

@@ -211,7 +211,7 @@ pub(crate) struct Run {
 
     /// Read resources from the Kubernetes API server of KUBECONFIG or of the pod [default: on in a pod, otherwise off].
     #[arg(long, value_name = "MODE", num_args = 0..=1, default_missing_value = "on")]
-    kubernetes: Option<Switch>,
+    pub(crate) kubernetes: Option<Switch>,
 
     /// In Kubernetes, serve only the GatewayClasses with this `controllerName`.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_CONTROLLER)]
@@ -239,7 +239,7 @@ pub(crate) struct Run {
     /// By default, a request waits 250ms plus ten round trips for a lease from the cluster, and 5s for budget that
     /// in-flight requests have reserved.
     #[arg(long, value_name = "DURATION", value_parser = clock::milliseconds)]
-    admission_wait: Option<Duration>,
+    pub(crate) admission_wait: Option<Duration>,
 
     /// Time that in-flight requests get to finish after SIGTERM. A bare number is in seconds.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = clock::seconds)]
@@ -320,9 +320,9 @@ pub(crate) enum Output {
 pub(crate) struct Delete {
     /// Resource kind, such as budget or AIGatewayRoute.
     #[arg(requires = "name", required_unless_present = "files", conflicts_with = "files")]
-    kind: Option<String>,
+    pub(crate) kind: Option<String>,
     /// Resource name, as NAME or NAMESPACE/NAME.
-    name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Delete the resources defined in these manifest files or directories.
     #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1..)]
     pub(crate) files: Vec<PathBuf>,
@@ -331,13 +331,6 @@ pub(crate) struct Delete {
     pub(crate) take_over: bool,
     #[command(flatten)]
     pub(crate) ask: AdminArgs,
-}
-
-impl Delete {
-    /// Returns the kind and name, which are set unless files are given.
-    pub(crate) fn kind_and_name(&self) -> Option<(&str, &str)> {
-        Some((self.kind.as_deref()?, self.name.as_deref()?))
-    }
 }
 
 /// Arguments shared by commands that print an admin API response.

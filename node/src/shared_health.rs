@@ -59,10 +59,9 @@ impl ReportedHealth {
     /// Returns the changes since the previous call.
     fn updates(&mut self, breakers: &Breakers, now_ms: u64) -> Vec<HealthUpdate> {
         let breakers = open_breakers(breakers);
-        let open = |name: &str| breakers.contains_key(name);
         let mut updates = Vec::new();
         self.until_ms.retain(|name, _| {
-            let is_open = open(name);
+            let is_open = breakers.contains_key(name);
             if !is_open {
                 updates.push(HealthUpdate::Healthy { name: name.clone() });
             }

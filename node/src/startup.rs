@@ -101,13 +101,10 @@ async fn unless_stopped<T>(starting: impl Future<Output = Result<T, String>>) ->
 /// address has no fallback.
 fn bind_cluster_port(run: &Run) -> Result<ClusterListener, String> {
     let failed = |address: SocketAddr| move |error: io::Error| format!("--cluster {address}: {error}");
+    let bind = |address| ClusterListener::bind(address, run.advertise.clone());
     if let Some(address) = run.cluster {
-        return ClusterListener::bind(address, run.advertise.clone()).map_err(failed(address));
+        return bind(address).map_err(failed(address));
     }
-    let default_address: SocketAddr = DEFAULT_CLUSTER.parse().expect("the default is an address");
-    ClusterListener::bind(default_address, run.advertise.clone())
-        .or_else(|_taken| {
-            ClusterListener::bind(SocketAddr::new(default_address.ip(), 0), run.advertise.clone())
-        })
-        .map_err(failed(default_address))
+    let default: SocketAddr = DEFAULT_CLUSTER.parse().expect("the default is an address");
+    bind(default).or_else(|_taken| bind(SocketAddr::new(default.ip(), 0))).map_err(failed(default))
 }

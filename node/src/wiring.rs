@@ -101,7 +101,6 @@ async fn restart_if_disk_full(message: String, stop: impl Future<Output = ()>) -
     Ok(if stopped.is_ok() { ExitReason::Stopped } else { ExitReason::Restart })
 }
 
-/// ENOSPC.
 const ENOSPC: i32 = 28;
 /// SIGXFSZ. It is handled so that a file size limit fails the write instead of killing the node.
 const SIGXFSZ: i32 = 25;
@@ -139,7 +138,7 @@ struct Node {
     workers: Workers,
     telemetry: Arc<Telemetry>,
     drain: watch::Sender<bool>,
-    _follower: Reloader,
+    _reloader: Reloader,
     /// Tasks that run until the process exits and are not drained.
     _background: Tasks,
 }
@@ -170,13 +169,14 @@ impl Node {
             member: Arc::clone(&member),
         };
         let follows_kubernetes = kubernetes::start(settings, kubernetes, &metrics)?;
-        let given = if follows_kubernetes {
-            kubernetes_config_sources(settings)
+        let sources = if follows_kubernetes {
+            // No default routes are generated: nothing is served until it is configured.
+            ConfigSources { files: settings.files(), generated: String::new() }
         } else {
             config_sources(settings, &background.spawner())?
         };
         let setup = config::Setup {
-            sources: given,
+            sources,
             store: Arc::clone(&store),
             config: config.clone(),
             gauges: gauges.clone(),
@@ -217,12 +217,12 @@ impl Node {
         };
         // The admin API reports "not ready" until startup finishes.
         serve_admin(admin_listener, admin_state)?;
-        let follower = setup.start()?;
+        let reloader = setup.start()?;
         require_usable_config(settings, &config)?;
-        let lobby =
+        let context =
             ListenerContext::new(gateway, workers.clone(), tasks.spawner(), draining, files::raise_limit());
-        serve_clients(settings, listener, lobby)?;
-        Ok(Self { tasks, workers, telemetry, drain, _follower: follower, _background: background })
+        serve_clients(settings, listener, context)?;
+        Ok(Self { tasks, workers, telemetry, drain, _reloader: reloader, _background: background })
     }
 
     /// Stops accepting requests and waits up to `limit` for those in flight. Aborted requests are still settled.
@@ -256,22 +256,15 @@ fn serve_admin(listener: std::net::TcpListener, admin_state: Admin) -> Result<()
     Ok(())
 }
 
-fn serve_clients(settings: &Run, listener: TcpListener, lobby: ListenerContext) -> Result<(), String> {
+fn serve_clients(settings: &Run, listener: TcpListener, context: ListenerContext) -> Result<(), String> {
     let address = listener.local_addr().map_err(|error| error.to_string())?;
     let (_never, closed) = watch::channel(false);
-    let spawner = lobby.spawner.clone();
-    spawner.spawn(
-        "door",
-        listen::serve(
-            listener,
-            Address { port: address.port(), is_node_address: true },
-            lobby.clone(),
-            closed,
-        ),
-    );
+    let spawner = context.spawner.clone();
+    let node_address = Address { port: address.port(), is_node_address: true };
+    spawner.spawn("door", listen::serve(listener, node_address, context.clone(), closed));
     let ports =
         if settings.opens_all_ports() { listen::PortPolicy::All } else { listen::PortPolicy::AsNeeded };
-    spawner.spawn("gateways", listen::reconcile_gateways(address, ports, lobby));
+    spawner.spawn("gateways", listen::reconcile_gateways(address, ports, context));
     tracing::info!("clients on http://{address}");
     Ok(())
 }
@@ -306,11 +299,6 @@ fn peer_handler(gateway: &Gateway) -> InquiryHandler {
         // The sender cannot parse an empty reply, and reports that this node runs another version.
         Err(_unknown) => Vec::new(),
     })
-}
-
-/// With Kubernetes, no default routes are generated: nothing is served until it is configured.
-fn kubernetes_config_sources(settings: &Run) -> ConfigSources {
-    ConfigSources { files: settings.files(), generated: String::new() }
 }
 
 fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources, String> {
@@ -349,21 +337,18 @@ fn limits(settings: &Run) -> Result<Limits, String> {
         body_bytes: max_body,
         body_memory: BodyMemory::new(body_memory),
         client_timeout: settings.client_timeout,
-        admission_wait: settings.admission_wait(),
+        admission_wait: settings.admission_wait,
         contention_wait: settings.reserved_budget_wait(),
         long_waiters: Semaphore::new(long_wait_slots.min(Semaphore::MAX_PERMITS)),
     })
 }
 
 fn access_log(settings: &Run, gauges: &Gauges) -> Result<AccessLog, String> {
-    AccessLog::open(&sink(&settings.access_log), gauges.log_lines_dropped.clone())
-        .map_err(|error| format!("--access-log {}: {error}", settings.access_log))
-}
-
-fn sink(name: &str) -> Sink {
-    match name {
+    let sink = match settings.access_log.as_str() {
         "off" => Sink::Off,
         "stdout" => Sink::Stdout,
         path => Sink::File(PathBuf::from(path)),
-    }
+    };
+    AccessLog::open(&sink, gauges.log_lines_dropped.clone())
+        .map_err(|error| format!("--access-log {}: {error}", settings.access_log))
 }

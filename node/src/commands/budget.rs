@@ -9,8 +9,7 @@ use serde_json::{Value, json};
 use tollgate_ratelimit::money::format_usd;
 
 use super::admin_client::{RequestBody, call_admin, send_request};
-use super::fail;
-use super::inspect::{format_value, print, show, table};
+use super::inspect::{align, format_fields, format_value, items, print_result, render, show};
 use crate::settings::{AdjustmentArgs, BudgetCommand};
 
 pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
@@ -20,13 +19,11 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
             show(query_args, "/v1/budgets/forecast", |response| format_forecasts(&response["buckets"]))
         }
         BudgetCommand::Show { name, look: query_args } => {
-            let budget = match call_admin(&query_args.ask, Method::GET, "/v1/budgets")
-                .and_then(|text| find_budget(&text, name))
-            {
-                Ok(budget) => budget,
-                Err(message) => return fail(&message),
+            let response = call_admin(&query_args.ask, Method::GET, "/v1/budgets");
+            let format = |budget: Value| {
+                if query_args.json { format!("{budget:#}\n") } else { format_budget(&budget) }
             };
-            if query_args.json { print(&format!("{budget:#}\n")) } else { print(&format_budget(&budget)) }
+            print_result(response.and_then(|text| find_budget(&text, name)).map(format))
         }
         BudgetCommand::Give { amount, entry } => submit_adjustment(entry, "/v1/budgets/give", Some(amount)),
         BudgetCommand::Reset(entry) => submit_adjustment(entry, "/v1/budgets/reset", None),
@@ -48,24 +45,14 @@ fn submit_adjustment(entry: &AdjustmentArgs, path: &str, amount: Option<&str>) -
         body["amount"] = json!(amount);
     }
     let message = RequestBody { content_type: "application/json", body: Bytes::from(body.to_string()) };
-    let text = match send_request(&query_args.ask, Method::POST, path, Some(message)) {
-        Ok(response) => match response.into_text(&query_args.ask) {
-            Ok(text) => text,
-            Err(message) => return fail(&message),
-        },
-        Err(message) => return fail(&format!("{message}\nIt may have been applied. Retry with --id {id}")),
-    };
-    if query_args.json {
-        return print(&text);
-    }
-    match serde_json::from_str::<Value>(&text) {
-        Ok(entry) => print(&format_log(&json!([entry]))),
-        Err(error) => fail(&format!("expected JSON from {}: {error}", query_args.ask.admin)),
-    }
+    let response = send_request(&query_args.ask, Method::POST, path, Some(message))
+        .map_err(|message| format!("{message}\nIt may have been applied. Retry with --id {id}"))
+        .and_then(|response| response.into_text(&query_args.ask));
+    print_result(response.and_then(|text| render(query_args, text, |entry| format_log(&json!([entry])))))
 }
 
 fn format_budgets(response: &Value) -> String {
-    let rows = response["budgets"].as_array().into_iter().flatten().map(|budget| {
+    let rows = items(&response["budgets"]).map(|budget| {
         let shown = |field: &str| format_amount(&budget["counts"], &budget[field]);
         let limit = match budget["adjusted"].as_i64() {
             Some(more) if more > 0 => format!("{} +{}", shown("limit"), shown("adjusted")),
@@ -76,101 +63,52 @@ fn format_budgets(response: &Value) -> String {
             Some(whom) => format!("{} ({whom})", shown("left")),
             None => shown("left"),
         };
-        json!({
-            "name": budget["name"], "unit": budget["counts"], "limit": limit, "spent": shown("spent"),
-            "held": shown("held"), "left": left, "whole": format_time(&budget["whole_ms"]),
-            "enforcement": enforcement(budget),
-        })
+        let (spent, held, full_at) = (shown("spent"), shown("held"), format_time(&budget["whole_ms"]));
+        json!([budget["name"], budget["counts"], limit, spent, held, left, full_at, enforcement(budget)])
     });
-    let columns = [
-        ("NAME", "name"),
-        ("UNIT", "unit"),
-        ("LIMIT", "limit"),
-        ("SPENT", "spent"),
-        ("HELD", "held"),
-        ("LEFT", "left"),
-        ("WHOLE AGAIN", "whole"),
-        ("ENFORCEMENT", "enforcement"),
-    ];
-    table(&rows.collect(), &columns)
+    align(&["NAME", "UNIT", "LIMIT", "SPENT", "HELD", "LEFT", "WHOLE AGAIN", "ENFORCEMENT"], rows)
 }
 
 fn format_budget(budget: &Value) -> String {
     let counts = &budget["counts"];
-    let rows = budget["buckets"].as_array().into_iter().flatten().map(|bucket| {
-        let shown = |field: &str| format_amount(counts, &bucket[field]);
-        json!({
-            "for": bucket["for"], "allowed": shown("allowed"), "spent": shown("spent"), "held": shown("leased"),
-            "left": shown("left"), "whole": format_time(&bucket["whole_ms"]),
-        })
+    let rows = items(&budget["buckets"]).map(|bucket| {
+        let [allowed, spent, held, left] =
+            ["allowed", "spent", "leased", "left"].map(|field| format_amount(counts, &bucket[field]));
+        json!([bucket["for"], allowed, spent, held, left, format_time(&bucket["whole_ms"])])
     });
-    let columns = [
-        ("FOR", "for"),
-        ("ALLOWED", "allowed"),
-        ("SPENT", "spent"),
-        ("HELD", "held"),
-        ("LEFT", "left"),
-        ("WHOLE AGAIN", "whole"),
-    ];
-    let limit = format_amount(counts, &budget["limit"]);
-    format!("{}: {limit} {}, {}\n", format_value(&budget["name"]), format_value(counts), enforcement(budget))
-        + &table(&rows.collect(), &columns)
+    let [name, unit] = format_fields(budget, ["name", "counts"]);
+    format!("{name}: {} {unit}, {}\n", format_amount(counts, &budget["limit"]), enforcement(budget))
+        + &align(&["FOR", "ALLOWED", "SPENT", "HELD", "LEFT", "WHOLE AGAIN"], rows)
 }
 
 /// Formats buckets with their balances and forecasts.
 pub(super) fn format_forecasts(buckets: &Value) -> String {
-    let rows = buckets.as_array().into_iter().flatten().map(|bucket| {
-        let mut row = bucket.clone();
-        for field in ["allowed", "spent", "left", "forecast"] {
-            row[field] = json!(format_amount(&bucket["counts"], &bucket[field]));
-        }
-        row["ends"] = json!(if bucket["refill"].is_null() {
-            format_time(&bucket["until_ms"])
-        } else {
-            "rolling".to_owned()
-        });
-        row["runs_out"] = match (bucket["forecast"].is_null(), &bucket["runs_out_ms"]) {
+    let rows = items(buckets).map(|bucket| {
+        let counts = &bucket["counts"];
+        let [allowed, spent, left, forecast] =
+            ["allowed", "spent", "left", "forecast"].map(|field| format_amount(counts, &bucket[field]));
+        let ends =
+            if bucket["refill"].is_null() { format_time(&bucket["until_ms"]) } else { "rolling".to_owned() };
+        let runs_out = match (bucket["forecast"].is_null(), &bucket["runs_out_ms"]) {
             _ if bucket["left"] == 0 => json!("used up"),
             (true, _) => Value::Null,
             (false, Value::Null) => json!("no"),
             (false, at_ms) => json!(format_time(at_ms)),
         };
-        row
+        json!([bucket["budget"], bucket["for"], counts, allowed, spent, left, ends, forecast, runs_out])
     });
-    let columns = [
-        ("BUDGET", "budget"),
-        ("FOR", "for"),
-        ("UNIT", "counts"),
-        ("ALLOWED", "allowed"),
-        ("SPENT", "spent"),
-        ("LEFT", "left"),
-        ("WINDOW ENDS", "ends"),
-        ("FORECAST", "forecast"),
-        ("RUNS OUT", "runs_out"),
-    ];
-    table(&rows.collect(), &columns)
+    align(&["BUDGET", "FOR", "UNIT", "ALLOWED", "SPENT", "LEFT", "WINDOW ENDS", "FORECAST", "RUNS OUT"], rows)
 }
 
 fn format_log(entries: &Value) -> String {
-    let lines = entries.as_array().into_iter().flatten().flat_map(|entry| {
-        let changes = entry["changes"].as_array().into_iter().flatten();
-        changes.map(move |change| {
-            json!({
-                "at": format_time(&entry["at_ms"]), "by": entry["by"], "budget": change["budget"], "for": change["for"],
-                "given": format_amount(&change["counts"], &change["amount"]), "reason": entry["reason"], "id": entry["id"],
-            })
+    let rows = items(entries).flat_map(|entry| {
+        items(&entry["changes"]).map(move |change| {
+            let at = format_time(&entry["at_ms"]);
+            let given = format_amount(&change["counts"], &change["amount"]);
+            json!([at, entry["by"], change["budget"], change["for"], given, entry["reason"], entry["id"]])
         })
     });
-    let columns = [
-        ("AT", "at"),
-        ("BY", "by"),
-        ("BUDGET", "budget"),
-        ("FOR", "for"),
-        ("GIVEN", "given"),
-        ("REASON", "reason"),
-        ("ID", "id"),
-    ];
-    table(&lines.collect(), &columns)
+    align(&["AT", "BY", "BUDGET", "FOR", "GIVEN", "REASON", "ID"], rows)
 }
 
 /// Formats a cost as USD, and any other amount as a plain number.
@@ -200,12 +138,11 @@ fn enforcement(budget: &Value) -> String {
 fn find_budget(response: &str, name: &str) -> Result<Value, String> {
     let response: Value =
         serde_json::from_str(response).map_err(|error| format!("invalid admin API response: {error}"))?;
-    let all = response["budgets"].as_array().into_iter().flatten();
     let has_name = |one: &&Value| {
         let full = one["name"].as_str().unwrap_or_default();
         full == name || full.split_once('/').is_some_and(|(_, short)| short == name)
     };
-    let found: Vec<&Value> = all.filter(has_name).collect();
+    let found: Vec<&Value> = items(&response["budgets"]).filter(has_name).collect();
     if let Some(one) = found.iter().find(|one| one["name"] == name) {
         return Ok((**one).clone());
     }

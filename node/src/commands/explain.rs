@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::budget::format_forecasts;
 use super::fail;
-use super::inspect::{format_value, print, sanitize};
+use super::inspect::{format_fields, format_value, items, print, sanitize};
 use crate::settings::{Explain, TimeRange};
 
 pub(crate) fn run(args: &Explain) -> ExitCode {
@@ -22,21 +22,12 @@ fn explain(args: &Explain) -> Result<ExitCode, String> {
         let headers: Value = header.iter().cloned().collect();
         let body =
             json!({"model": model, "key": key, "consumer": consumer, "host": host, "headers": headers});
-        call_admin_with_body(
-            &query_args.ask,
-            Method::POST,
-            "/v1/explain",
-            Some(RequestBody { content_type: "application/json", body: body.to_string().into() }),
-        )?
+        let body = RequestBody { content_type: "application/json", body: body.to_string().into() };
+        call_admin_with_body(&query_args.ask, Method::POST, "/v1/explain", Some(body))?
     } else {
-        let query = times.query(&[
-            ("consumer", consumer),
-            ("team", team),
-            ("at", at),
-            ("request_id", request),
-            ("kind", kind),
-        ]);
-        call_admin(&query_args.ask, Method::GET, &format!("/v1/incidents?{query}"))?
+        let filters =
+            [("consumer", consumer), ("team", team), ("at", at), ("request_id", request), ("kind", kind)];
+        call_admin(&query_args.ask, Method::GET, &format!("/v1/incidents?{}", times.query(&filters)))?
     };
     let response: Value =
         serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
@@ -51,23 +42,14 @@ fn explain(args: &Explain) -> Result<ExitCode, String> {
 
 fn format_incidents(response: &Value, times: &TimeRange) -> Vec<String> {
     let mut lines = Vec::new();
-    for item in list(&response["incidents"]).rev() {
-        let [kind, reason, status, id] =
-            ["kind", "reason", "status", "request_id"].map(|field| format_value(&item[field]));
-        let others = item["count"]
-            .as_u64()
-            .filter(|count| *count > 1)
-            .map(|count| format!(" and {} similar", count - 1));
-        lines.push(format!(
-            "{}  {kind} ({reason}, {status})  {id}{}",
-            times.format_time(&item["time_ms"]),
-            others.unwrap_or_default()
-        ));
-        lines.push(format!(
-            "  {}",
-            labeled_fields(item, &["consumer", "key", "model", "route", "backend", "budget", "node_name"])
-                .join(", ")
-        ));
+    for item in items(&response["incidents"]).rev() {
+        let [kind, reason, status, id] = format_fields(item, ["kind", "reason", "status", "request_id"]);
+        let count = item["count"].as_u64().unwrap_or(0);
+        let others = if count > 1 { format!(" and {} similar", count - 1) } else { String::new() };
+        let at = times.format_time(&item["time_ms"]);
+        lines.push(format!("{at}  {kind} ({reason}, {status})  {id}{others}"));
+        let fields = ["consumer", "key", "model", "route", "backend", "budget", "node_name"];
+        lines.push(format!("  {}", labeled_fields(item, &fields).join(", ")));
         lines.push(format!("  {}", format_value(&item["message"])));
     }
     if lines.is_empty() {
@@ -83,7 +65,7 @@ fn format_incidents(response: &Value, times: &TimeRange) -> Vec<String> {
     if response["more"] == true {
         lines.push("There may be more: specify a consumer or a shorter time range.".to_owned());
     }
-    lines.extend(list(&response["unanswered"]).map(|node| {
+    lines.extend(items(&response["unanswered"]).map(|node| {
         format!("Node {} may have more: {}", format_value(&node["name"]), format_value(&node["why"]))
     }));
     lines
@@ -92,9 +74,8 @@ fn format_incidents(response: &Value, times: &TimeRange) -> Vec<String> {
 fn format_dry_run(response: &Value) -> Vec<String> {
     let mut lines =
         labeled_fields(response, &["consumer", "team", "key", "gateway", "route", "tags", "note"]);
-    for item in list(&response["backends"]) {
-        let [backend, model, priority] =
-            ["backend", "served_model", "priority"].map(|field| format_value(&item[field]));
+    for item in items(&response["backends"]) {
+        let [backend, model, priority] = format_fields(item, ["backend", "served_model", "priority"]);
         lines.extend([String::new(), format!("priority {priority}: {model} at {backend}")]);
         if item["budgets"][0].is_null() {
             lines.push("  no budget covers it".to_owned());
@@ -113,16 +94,9 @@ fn format_dry_run(response: &Value) -> Vec<String> {
 
 /// Returns `name: value` for each of `fields` that is a non-empty string.
 fn labeled_fields(object: &Value, fields: &[&str]) -> Vec<String> {
-    let fact = |field: &&str| {
-        Some(format!(
-            "{}: {}",
-            field.trim_end_matches("_name"),
-            object[field].as_str().filter(|text| !text.is_empty())?
-        ))
+    let labeled = |field: &&str| {
+        let text = object[field].as_str().filter(|text| !text.is_empty())?;
+        Some(format!("{}: {text}", field.trim_end_matches("_name")))
     };
-    fields.iter().filter_map(fact).collect()
-}
-
-fn list(value: &Value) -> impl DoubleEndedIterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
+    fields.iter().filter_map(labeled).collect()
 }

@@ -30,10 +30,8 @@ pub(crate) fn man(path: &[String]) -> ExitCode {
     command.build();
     for name in path {
         let Some(found) = command.find_subcommand(name) else {
-            return fail(&format!(
-                "`{}` has no command `{name}`",
-                command.get_bin_name().unwrap_or("tollgate")
-            ));
+            let parent = command.get_bin_name().unwrap_or("tollgate");
+            return fail(&format!("`{parent}` has no command `{name}`"));
         };
         command = found.clone();
     }

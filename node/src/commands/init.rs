@@ -1,7 +1,7 @@
 //! `tollgate init`: writes a starter configuration for the providers whose API keys are in the environment.
 
 use std::fmt::Write as _;
-use std::fs::OpenOptions;
+use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
@@ -22,12 +22,7 @@ pub(crate) fn run(path: &Path) -> ExitCode {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     let key = format!("sk-{}", hex::encode(rand::random::<[u8; 24]>()));
     let text = manifest(&is_set, &key);
-    let written = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .open(path)
-        .and_then(|mut file| file.write_all(text.as_bytes()));
-    if let Err(error) = written {
+    if let Err(error) = File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes())) {
         return fail(&format!("{}: {error}", path.display()));
     }
     let file_name = path.display();

@@ -17,37 +17,23 @@ pub(crate) fn status(query_args: &QueryArgs) -> ExitCode {
         let cluster = &status["cluster"];
         let failure = cluster["failure"].as_str();
         is_healthy = failure.is_none();
+        let [id, node, name, leader, term, applied, lag] =
+            format_fields(cluster, ["id", "node", "name", "leader", "term", "applied", "lag"]);
         let mut text = format!(
-            "cluster {}\nnode {} ({}), leader {}, term {}, entry {} applied, {} behind\n\n",
-            format_value(&cluster["id"]),
-            format_value(&cluster["node"]),
-            format_value(&cluster["name"]),
-            format_value(&cluster["leader"]),
-            format_value(&cluster["term"]),
-            format_value(&cluster["applied"]),
-            format_value(&cluster["lag"]),
+            "cluster {id}\nnode {node} ({name}), leader {leader}, term {term}, entry {applied} applied, {lag} behind\n\n"
         );
         if let Some(failure) = failure {
-            let _to_a_string_always_succeeds = writeln!(text, "{failure}\n");
+            let _infallible = writeln!(text, "{failure}\n");
         }
         text += &table(&cluster["nodes"], NODE_COLUMNS);
         text += &regions::status_table(&query_args.ask);
-        let wallet = &cluster["wallet"];
-        let _to_a_string_always_succeeds = writeln!(
-            text,
-            "\nleases {}, requests running {}, waiting for leases {}",
-            format_value(&wallet["leases"]),
-            format_value(&status["running_requests"]),
-            format_value(&wallet["waiting"]),
-        );
-        for problem in status["config"]["problems"].as_array().into_iter().flatten() {
-            let _to_a_string_always_succeeds = writeln!(
-                text,
-                "problem: {} {}: expected {}",
-                format_value(&problem["resource"]),
-                format_value(&problem["field"]),
-                format_value(&problem["expected"])
-            );
+        let [leases, waiting] = format_fields(&cluster["wallet"], ["leases", "waiting"]);
+        let running = format_value(&status["running_requests"]);
+        let _infallible =
+            writeln!(text, "\nleases {leases}, requests running {running}, waiting for leases {waiting}");
+        for problem in items(&status["config"]["problems"]) {
+            let [resource, field, expected] = format_fields(problem, ["resource", "field", "expected"]);
+            let _infallible = writeln!(text, "problem: {resource} {field}: expected {expected}");
         }
         text
     });
@@ -71,10 +57,8 @@ fn node_action(target: &AdminArgs, node: &str, action: &str) -> Result<String, S
     let ids = if node.parse::<u64>().is_ok() {
         vec![node.to_owned()]
     } else {
-        let all: Value = serde_json::from_str(&call_admin(target, Method::GET, "/v1/nodes")?)
-            .map_err(|error| format!("expected JSON from the admin API: {error}"))?;
-        let named = all.as_array().into_iter().flatten().filter(|one| one["name"] == node);
-        named.map(|one| one["id"].to_string()).collect()
+        let all = parse_response(&call_admin(target, Method::GET, "/v1/nodes")?)?;
+        items(&all).filter(|one| one["name"] == node).map(|one| one["id"].to_string()).collect()
     };
     match &*ids {
         [id] => call_admin(target, Method::POST, &format!("/v1/nodes/{id}/{action}")),
@@ -113,26 +97,32 @@ pub(super) const NODE_COLUMNS: &[(&str, &str)] = &[
     ("APPLIED", "applied"),
 ];
 
-fn print_result(result: Result<String, String>) -> ExitCode {
-    match result {
-        Ok(text) => print(&text),
-        Err(message) => fail(&message),
-    }
+pub(super) fn print_result(result: Result<String, String>) -> ExitCode {
+    result.map_or_else(|message| fail(&message), |text| print(&text))
 }
 
-/// Fetches `path` and prints the response: unchanged with `--json`, and otherwise formatted by `format`.
+/// Fetches `path` and prints the response: see [`render`].
 pub(super) fn show(query_args: &QueryArgs, path: &str, format: impl FnOnce(&Value) -> String) -> ExitCode {
-    let text = match call_admin(&query_args.ask, Method::GET, path) {
-        Ok(text) => text,
-        Err(message) => return fail(&message),
-    };
-    if query_args.json {
-        return print(&text);
-    }
-    match serde_json::from_str(&text) {
-        Ok(value) => print(&format(&value)),
-        Err(error) => fail(&format!("expected JSON from {}: {error}", query_args.ask.admin)),
-    }
+    let response = call_admin(&query_args.ask, Method::GET, path);
+    print_result(response.and_then(|text| render(query_args, text, format)))
+}
+
+/// Returns a response unchanged with `--json`, and otherwise formatted by `format`.
+pub(super) fn render(
+    query_args: &QueryArgs,
+    text: String,
+    format: impl FnOnce(&Value) -> String,
+) -> Result<String, String> {
+    if query_args.json { Ok(text) } else { Ok(format(&parse_response_of(&query_args.ask, &text)?)) }
+}
+
+pub(super) fn parse_response(text: &str) -> Result<Value, String> {
+    serde_json::from_str(text).map_err(|error| format!("expected JSON from the admin API: {error}"))
+}
+
+/// Like [`parse_response`], but the error names the node.
+pub(super) fn parse_response_of(target: &AdminArgs, text: &str) -> Result<Value, String> {
+    serde_json::from_str(text).map_err(|error| format!("expected JSON from {}: {error}", target.admin))
 }
 
 /// Writes to stdout. A pipe closed by the reader is not an error.
@@ -146,22 +136,25 @@ pub(super) fn print(text: &str) -> ExitCode {
 
 /// Formats rows as an aligned table. Each column is a heading and a field name.
 pub(super) fn table(rows: &Value, columns: &[(&str, &str)]) -> String {
-    let cells: Vec<Vec<String>> = rows
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|row| columns.iter().map(|(_, field)| sanitize(&format_value(&row[*field]))).collect())
-        .collect();
+    let headings: Vec<&str> = columns.iter().map(|(heading, _)| *heading).collect();
+    let cells = |row: &Value| columns.iter().map(|(_, field)| row[*field].clone()).collect::<Value>();
+    align(&headings, items(rows).map(cells))
+}
+
+/// Like [`table`], for rows that are arrays with one cell per heading.
+pub(super) fn align(headings: &[&str], rows: impl Iterator<Item = Value>) -> String {
+    let cells: Vec<Vec<String>> =
+        rows.map(|row| items(&row).map(|cell| sanitize(&format_value(cell))).collect()).collect();
     let width = |column: usize| {
         let of_cells = cells.iter().map(|row| row[column].chars().count());
-        of_cells.chain([columns[column].0.len()]).max().unwrap_or_default()
+        of_cells.chain([headings[column].len()]).max().unwrap_or_default()
     };
-    let widths: Vec<usize> = (0..columns.len()).map(width).collect();
+    let widths: Vec<usize> = (0..headings.len()).map(width).collect();
     let line = |cells: &mut dyn Iterator<Item = &str>| {
         let padded: Vec<String> = cells.zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
         format!("{}\n", padded.join("  ").trim_end())
     };
-    let mut text = line(&mut columns.iter().map(|(head, _)| *head));
+    let mut text = line(&mut headings.iter().copied());
     for row in &cells {
         text += &line(&mut row.iter().map(String::as_str));
     }
@@ -193,6 +186,16 @@ pub(super) fn format_value(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Number(_) | Value::Array(_) | Value::Object(_) => value.to_string(),
     }
+}
+
+/// Formats these fields of an object with [`format_value`].
+pub(super) fn format_fields<const N: usize>(object: &Value, fields: [&str; N]) -> [String; N] {
+    fields.map(|field| format_value(&object[field]))
+}
+
+/// The elements of an array. Any other value has none.
+pub(super) fn items(value: &Value) -> impl DoubleEndedIterator<Item = &Value> {
+    value.as_array().into_iter().flatten()
 }
 
 pub(super) fn escape_query(text: &str) -> String {

@@ -11,8 +11,7 @@ use serde_json::{Value, json};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::budget::format_time;
-use super::fail;
-use super::inspect::{print, show, table};
+use super::inspect::{align, items, print_result, show};
 use crate::settings::{AdminArgs, CreateKeyArgs, KeyCommand};
 
 const PATH: &str = "/v1/keys";
@@ -22,20 +21,17 @@ const PREFIX: &str = "sk-tollgate-";
 const KEY_BYTES: usize = 32;
 
 pub(crate) fn run(command: &KeyCommand) -> ExitCode {
-    let result = match command {
-        KeyCommand::List(query_args) => return show(query_args, PATH, format_keys),
-        KeyCommand::Create(new) => create(new),
-        KeyCommand::Replace { key, until, ask } => replace(ask, key, *until),
-        KeyCommand::Delete { key, ask } => split_key_name(key).and_then(|(consumer, name)| {
+    match command {
+        KeyCommand::List(query_args) => show(query_args, PATH, format_keys),
+        KeyCommand::Create(new) => print_result(create(new).map(|key| key + "\n")),
+        KeyCommand::Replace { key, until, ask } => {
+            print_result(replace(ask, key, *until).map(|key| key + "\n"))
+        }
+        KeyCommand::Delete { key, ask } => print_result(split_key_name(key).and_then(|(consumer, name)| {
             update_keys(ask, &json!({"consumer": consumer, "remove": name}))?;
             eprintln!("{key} is revoked");
             Ok(String::new())
-        }),
-    };
-    match result {
-        Ok(key) if key.is_empty() => ExitCode::SUCCESS,
-        Ok(key) => print(&format!("{key}\n")),
-        Err(message) => fail(&message),
+        })),
     }
 }
 
@@ -65,10 +61,8 @@ fn replace(ask: &AdminArgs, old: &str, until: Timestamp) -> Result<String, Strin
     let next = unused_name(ask, consumer, if stem.is_empty() { name } else { stem })?;
     let (key, hash) = generate_key()?;
     let end = json!({"name": name, "notAfter": until.to_string()});
-    update_keys(
-        ask,
-        &json!({"consumer": consumer, "add": {"name": next, "hash": hash, "like": name}, "end": end}),
-    )?;
+    let add = json!({"name": next, "hash": hash, "like": name});
+    update_keys(ask, &json!({"consumer": consumer, "add": add, "end": end}))?;
     eprintln!("{old} is valid until {until}; {consumer}/{next} replaces it. The key is not shown again:");
     Ok(key)
 }
@@ -111,11 +105,8 @@ fn unused_name(target: &AdminArgs, consumer: &str, stem: &str) -> Result<String,
         };
         all.iter().any(|one| one["key"] == name && of_consumer(one))
     };
-    let names = (1..=u32::MAX).map(|number| format!("{stem}-{number}"));
-    names
-        .into_iter()
-        .find(|name| !is_taken(name))
-        .ok_or_else(|| format!("all names {stem}-N are taken; use --name"))
+    let unused = (1..=u32::MAX).map(|number| format!("{stem}-{number}")).find(|name| !is_taken(name));
+    unused.ok_or_else(|| format!("all names {stem}-N are taken; use --name"))
 }
 
 fn update_keys(target: &AdminArgs, body: &Value) -> Result<(), String> {
@@ -124,14 +115,10 @@ fn update_keys(target: &AdminArgs, body: &Value) -> Result<(), String> {
 }
 
 fn format_keys(response: &Value) -> String {
-    let rows = response["keys"].as_array().into_iter().flatten().map(|key| {
-        let until = if key["not_after_ms"].is_null() {
-            json!("for ever")
-        } else {
-            json!(format_time(&key["not_after_ms"]))
-        };
-        json!({"consumer": key["consumer"], "key": key["key"], "until": until, "used": key["last_used"]})
+    let rows = items(&response["keys"]).map(|key| {
+        let end = &key["not_after_ms"];
+        let until = if end.is_null() { "for ever".to_owned() } else { format_time(end) };
+        json!([key["consumer"], key["key"], until, key["last_used"]])
     });
-    let columns = [("CONSUMER", "consumer"), ("KEY", "key"), ("VALID UNTIL", "until"), ("LAST USED", "used")];
-    table(&rows.collect(), &columns)
+    align(&["CONSUMER", "KEY", "VALID UNTIL", "LAST USED"], rows)
 }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 
 use super::budget::format_time;
-use super::inspect::{escape_query, format_value, show, table};
+use super::inspect::{align, escape_query, format_fields, format_value, items, show};
 use crate::settings::RefusalsArgs;
 
 pub(crate) fn run(args: &RefusalsArgs) -> ExitCode {
@@ -15,28 +15,19 @@ pub(crate) fn run(args: &RefusalsArgs) -> ExitCode {
 }
 
 fn format_refusals(response: &Value) -> String {
-    let rows = response["refusals"].as_array().into_iter().flatten().map(|refusal| {
-        let mut row = refusal.clone();
-        row["at"] = json!(format_time(&refusal["time_ms"]));
-        if let Some(count) = refusal["count"].as_u64().filter(|count| *count > 1) {
-            row["message"] = json!(format!("{} ({count} times)", format_value(&refusal["message"])));
-        }
-        row
+    let rows = items(&response["refusals"]).map(|row| {
+        let message = match row["count"].as_u64() {
+            Some(count @ 2..) => format!("{} ({count} times)", format_value(&row["message"])),
+            Some(_) | None => format_value(&row["message"]),
+        };
+        let at = format_time(&row["time_ms"]);
+        json!([at, row["node_name"], row["consumer"], row["model"], row["status"], row["reason"], message])
     });
-    let columns = [
-        ("AT", "at"),
-        ("NODE", "node_name"),
-        ("CONSUMER", "consumer"),
-        ("MODEL", "model"),
-        ("STATUS", "status"),
-        ("REASON", "reason"),
-        ("WHAT THE CLIENT WAS TOLD", "message"),
-    ];
-    let mut text = table(&rows.collect(), &columns);
-    for peer in response["unanswered"].as_array().into_iter().flatten() {
-        let (node, name, reason) =
-            (format_value(&peer["node"]), format_value(&peer["name"]), format_value(&peer["why"]));
-        let _to_a_string_always_succeeds = writeln!(text, "node {node} ({name}) did not respond: {reason}");
+    let mut text =
+        align(&["AT", "NODE", "CONSUMER", "MODEL", "STATUS", "REASON", "WHAT THE CLIENT WAS TOLD"], rows);
+    for peer in items(&response["unanswered"]) {
+        let [node, name, reason] = format_fields(peer, ["node", "name", "why"]);
+        let _infallible = writeln!(text, "node {node} ({name}) did not respond: {reason}");
     }
     text
 }

@@ -7,8 +7,7 @@ use serde_json::Value;
 
 use super::admin_client::call_admin;
 use super::fail;
-use super::inspect::escape_query;
-use super::inspect::{format_value, print, show, table};
+use super::inspect::{escape_query, format_value, print, print_result, show, table};
 use crate::settings::{AdminArgs, QueryArgs, RegionCommand};
 
 /// Maximum number of budgets listed in a table cell.
@@ -18,17 +17,11 @@ pub(crate) fn run(command: &RegionCommand) -> ExitCode {
     match command {
         RegionCommand::List(query_args) => show(query_args, "/v1/regions", format_regions),
         RegionCommand::Release { region, ask: target } => {
-            let region = escape_query(region);
-            match call_admin(target, Method::POST, &format!("/v1/regions/release?region={region}")) {
-                Ok(response) => {
-                    let response: Value = serde_json::from_str(&response).unwrap_or_default();
-                    print(&format!(
-                        "released in each bucket: {}\n",
-                        format_amounts(&response["released"], usize::MAX)
-                    ))
-                }
-                Err(message) => fail(&message),
-            }
+            let path = format!("/v1/regions/release?region={}", escape_query(region));
+            print_result(call_admin(target, Method::POST, &path).map(|text| {
+                let response: Value = serde_json::from_str(&text).unwrap_or_default();
+                format!("released in each bucket: {}\n", format_amounts(&response["released"], usize::MAX))
+            }))
         }
     }
 }
@@ -55,15 +48,12 @@ fn format_regions(regions: &Value) -> String {
         }
         region["advances"] = format_amounts(&region["advances"], MAX_LISTED_BUDGETS).into();
         region["trip"] = region["round_trip_ms"].as_f64().map(|ms| format!("{ms} ms")).into();
-        region["alone"] = region["alone_s"]
-            .as_u64()
-            .map_or("for good".to_owned(), |s| {
-                if s < 120 { format!("up to {s} s") } else { format!("up to {} min", s / 60) }
-            })
-            .into();
-        if region["nodes"] == 0 {
-            region["alone"] = Value::Null;
-        }
+        region["alone"] = match region["alone_s"].as_u64() {
+            _ if region["nodes"] == 0 => Value::Null,
+            None => "for good".into(),
+            Some(seconds @ 0..120) => format!("up to {seconds} s").into(),
+            Some(seconds) => format!("up to {} min", seconds / 60).into(),
+        };
         region["loss"] =
             if region["may_be_lost"] == true { "the rest goes on" } else { "no majority" }.into();
         region["holds"] = format_amounts(&region["holds"], MAX_LISTED_BUDGETS).into();

@@ -1,6 +1,5 @@
 //! `tollgate apply`, `get` and `delete`: manage resources through a node's admin API.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -11,18 +10,14 @@ use tollgate_crds::{Loaded, ResourceSource, Severity, kinds};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::fail;
-use super::inspect::{format_value, print, table};
+use super::inspect::{format_value, items, parse_response, print, print_result, table};
 use crate::admin::resources::{PATH, WRITTEN_MEDIA_TYPE, is_kind};
 use crate::config;
 use crate::settings::{AdminArgs, Apply, Delete, Get, Output};
 
 pub(crate) fn apply(settings: &Apply) -> ExitCode {
     let query = query(&[("dry-run", settings.dry_run), ("take-over", settings.take_over)]);
-    let sent = read(&settings.files).and_then(|loaded| send(&settings.ask, (Method::PUT, &query), &loaded));
-    match sent {
-        Ok(response) => print_changes(&response),
-        Err(message) => fail(&message),
-    }
+    print_changes(send(&settings.ask, Method::PUT, &query, &settings.files))
 }
 
 /// Builds a query string from only the flags that are set, because older nodes do not know all of them.
@@ -34,21 +29,13 @@ fn query(flags: &[(&str, bool)]) -> String {
 
 pub(crate) fn delete(settings: &Delete) -> ExitCode {
     let query = query(&[("take-over", settings.take_over)]);
-    let response = if settings.files.is_empty() {
-        match settings.kind_and_name() {
-            Some((kind, name)) => {
-                let path = path(&settings.ask, kind, name) + &query;
-                call_admin_with_body(&settings.ask, Method::DELETE, &path, None)
-            }
-            None => return fail("expected KIND NAME, or files after -f"),
-        }
-    } else {
-        read(&settings.files).and_then(|loaded| send(&settings.ask, (Method::DELETE, &query), &loaded))
-    };
-    match response {
-        Ok(response) => print_changes(&response),
-        Err(message) => fail(&message),
+    if !settings.files.is_empty() {
+        return print_changes(send(&settings.ask, Method::DELETE, &query, &settings.files));
     }
+    let (Some(kind), Some(name)) = (&settings.kind, &settings.name) else {
+        return fail("expected KIND NAME, or files after -f");
+    };
+    print_changes(call_admin(&settings.ask, Method::DELETE, &(path(&settings.ask, kind, name) + &query)))
 }
 
 pub(crate) fn get(settings: &Get) -> ExitCode {
@@ -57,14 +44,12 @@ pub(crate) fn get(settings: &Get) -> ExitCode {
         let names: Vec<&str> = kinds().iter().map(|one| one.kind).collect();
         return fail(&format!("unknown kind `{kind}`; expected one of {}", names.join(", ")));
     }
-    let result = match (kind, name) {
-        (Some(kind), Some(name)) => call_admin(target, Method::GET, &path(target, kind, name)),
-        (Some(kind), None) => {
-            call_admin(target, Method::GET, &format!("{PATH}?kind={}", escape_segment(kind)))
-        }
-        (None, _) => call_admin(target, Method::GET, PATH),
+    let path = match (kind, name) {
+        (Some(kind), Some(name)) => path(target, kind, name),
+        (Some(kind), None) => format!("{PATH}?kind={}", escape_segment(kind)),
+        (None, _) => PATH.to_owned(),
     };
-    let response: Value = match result.and_then(|text| parse_response(&text)) {
+    let response = match call_admin(target, Method::GET, &path).and_then(|text| parse_response(&text)) {
         Ok(response) => response,
         Err(message) => return fail(&message),
     };
@@ -82,16 +67,13 @@ pub(crate) fn get(settings: &Get) -> ExitCode {
             print(&documents.join("---\n"))
         }
         Some(Output::Name) => {
-            let names: Vec<String> = all
-                .iter()
-                .map(|one| format!("{} {}\n", format_value(&one["kind"]), qualified_name(one)))
-                .collect();
-            print(&names.concat())
+            let line = |one: &Value| format!("{} {}\n", format_value(&one["kind"]), qualified_name(one));
+            print(&all.iter().map(line).collect::<Vec<_>>().concat())
         }
         None => {
-            let problems = all.iter().flat_map(|one| one["problems"].as_array().into_iter().flatten());
+            let problems = all.iter().flat_map(|one| items(&one["problems"]));
             let problems: Vec<String> = problems.map(|one| format!("\n{}", format_problem(one))).collect();
-            let problems = problems.concat();
+            let end = if problems.is_empty() { "" } else { "\n" };
             let columns = [
                 ("KIND", "kind"),
                 ("NAMESPACE", "namespace"),
@@ -99,11 +81,7 @@ pub(crate) fn get(settings: &Get) -> ExitCode {
                 ("SOURCE", "source"),
                 ("STATUS", "status"),
             ];
-            print(&format!(
-                "{}{problems}{}",
-                table(&Value::from(all), &columns),
-                if problems.is_empty() { "" } else { "\n" }
-            ))
+            print(&format!("{}{}{end}", table(&Value::from(all), &columns), problems.concat()))
         }
     }
 }
@@ -133,35 +111,27 @@ fn read(files: &[PathBuf]) -> Result<Vec<Loaded>, String> {
     Ok(loaded)
 }
 
-fn send(target: &AdminArgs, (method, query): (Method, &str), loaded: &[Loaded]) -> Result<String, String> {
+/// Sends the resources that `files` define.
+fn send(target: &AdminArgs, method: Method, query: &str, files: &[PathBuf]) -> Result<String, String> {
+    let loaded = read(files)?;
     let written: Vec<&ResourceSource> = loaded.iter().map(Loaded::source).collect();
     let body = serde_json::to_vec(&written).map_err(|error| error.to_string())?;
-    call_admin_with_body(
-        target,
-        method,
-        &format!("{PATH}{query}"),
-        Some(RequestBody { content_type: WRITTEN_MEDIA_TYPE, body: body.into() }),
-    )
+    let body = RequestBody { content_type: WRITTEN_MEDIA_TYPE, body: body.into() };
+    call_admin_with_body(target, method, &format!("{PATH}{query}"), Some(body))
 }
 
 /// Prints the warnings and the action taken for each resource.
-fn print_changes(response: &str) -> ExitCode {
-    let response = match parse_response(response) {
-        Ok(response) => response,
-        Err(message) => return fail(&message),
-    };
-    for warning in response["warnings"].as_array().into_iter().flatten() {
-        eprintln!("{}", format_value(warning));
-    }
-    let suffix = if response["dry_run"] == true { " (dry run)" } else { "" };
-    let lines = response["resources"].as_array().into_iter().flatten();
-    let lines = lines
-        .map(|one| format!("{} {}{suffix}\n", format_value(&one["resource"]), format_value(&one["action"])));
-    print(&lines.collect::<String>())
-}
-
-fn parse_response(text: &str) -> Result<Value, String> {
-    serde_json::from_str(text).map_err(|error| format!("expected JSON from the admin API: {error}"))
+fn print_changes(response: Result<String, String>) -> ExitCode {
+    print_result(response.and_then(|text| parse_response(&text)).map(|response| {
+        for warning in items(&response["warnings"]) {
+            eprintln!("{}", format_value(warning));
+        }
+        let suffix = if response["dry_run"] == true { " (dry run)" } else { "" };
+        let lines = items(&response["resources"]).map(|one| {
+            format!("{} {}{suffix}\n", format_value(&one["resource"]), format_value(&one["action"]))
+        });
+        lines.collect::<Vec<_>>().concat()
+    }))
 }
 
 /// Returns a resource's API path. `name` is `NAMESPACE/NAME`, a name in the `default` namespace, or a cluster-scoped
@@ -190,13 +160,11 @@ fn format_problem(one: &Value) -> String {
     } else {
         format!("{}:{}: ", format_value(&at["file"]), format_value(&at["line"]))
     };
-    let parts: BTreeMap<&str, &str> = ["resource", "field", "value", "expected"]
-        .into_iter()
-        .map(|name| (name, one[name].as_str().unwrap_or_default()))
-        .collect();
-    let field = if parts["field"].is_empty() { String::new() } else { format!("{}: ", parts["field"]) };
-    let got = if parts["value"].is_empty() { String::new() } else { format!(", got {}", parts["value"]) };
-    format!("{location}{}: {field}expected {}{got}", parts["resource"], parts["expected"])
+    let [resource, field, value, expected] =
+        ["resource", "field", "value", "expected"].map(|name| one[name].as_str().unwrap_or_default());
+    let field = if field.is_empty() { String::new() } else { format!("{field}: ") };
+    let got = if value.is_empty() { String::new() } else { format!(", got {value}") };
+    format!("{location}{resource}: {field}expected {expected}{got}")
 }
 
 /// Percent-encodes a path segment.

@@ -21,11 +21,8 @@ impl TimeRange {
 
     pub(super) fn format_time(&self, at_ms: &Value) -> String {
         let local = || {
-            Some(
-                Timestamp::from_millisecond(at_ms.as_i64()?)
-                    .ok()?
-                    .to_zoned(time::zone(self.time_zone.as_ref()?).ok()?),
-            )
+            let at = Timestamp::from_millisecond(at_ms.as_i64()?).ok()?;
+            Some(at.to_zoned(time::zone(self.time_zone.as_ref()?).ok()?))
         };
         local().map_or_else(|| format_time(at_ms), |at| at.strftime("%Y-%m-%d %H:%M:%S %Z").to_string())
     }

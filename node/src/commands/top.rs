@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::{IsTerminal, Write as _};
 use std::process::ExitCode;
 use std::thread::sleep;
@@ -14,7 +13,9 @@ use serde_json::{Value, json};
 
 use super::admin_client::call_admin;
 use super::fail;
-use super::inspect::{NODE_COLUMNS, format_value, print, table, usd};
+use super::inspect::{
+    NODE_COLUMNS, align, format_fields, format_value, items, parse_response_of, print, table, usd,
+};
 use crate::settings::{AdminArgs, Top};
 
 /// Moves the cursor to the top left and clears the screen.
@@ -67,10 +68,7 @@ pub(crate) fn top(settings: &Top) -> ExitCode {
 }
 
 fn poll(target: &AdminArgs) -> Result<Sample, String> {
-    let fetch = |path: &str| -> Result<Value, String> {
-        let text = call_admin(target, Method::GET, path)?;
-        serde_json::from_str(&text).map_err(|error| format!("expected JSON from {}: {error}", target.admin))
-    };
+    let fetch = |path: &str| parse_response_of(target, &call_admin(target, Method::GET, path)?);
     let list = |response: Value, field: &str| response[field].as_array().cloned().unwrap_or_default();
     let today = Timestamp::now().strftime("%Y-%m-%d");
     let path = format!("/v1/ledger?group_by=consumer&freshness=replica&since={today}");
@@ -84,22 +82,17 @@ fn poll(target: &AdminArgs) -> Result<Sample, String> {
 
 fn screen(before: Option<&Sample>, now: &Sample) -> String {
     let cluster = &now.status["cluster"];
-    let mut text =
-        format!("cluster {}  leader {}\n\n", format_value(&cluster["id"]), format_value(&cluster["leader"]));
-    text += &table(&cluster["nodes"], NODE_COLUMNS);
-    let wallet = &cluster["wallet"];
-    let _to_a_string_always_succeeds = writeln!(
-        text,
-        "\nnode {}: requests running {}, waiting for leases {}, leases {}\n",
-        format_value(&cluster["node"]),
-        format_value(&now.status["running_requests"]),
-        format_value(&wallet["waiting"]),
-        format_value(&wallet["leases"])
-    );
-    text += &consumers(before, now);
-    text += "\n";
-    text += &budgets(&now.budgets);
-    text
+    let [id, leader, node] = format_fields(cluster, ["id", "leader", "node"]);
+    let [waiting, leases] = format_fields(&cluster["wallet"], ["waiting", "leases"]);
+    let running = format_value(&now.status["running_requests"]);
+    let sections = [
+        format!("cluster {id}  leader {leader}\n"),
+        table(&cluster["nodes"], NODE_COLUMNS),
+        format!("node {node}: requests running {running}, waiting for leases {waiting}, leases {leases}\n"),
+        consumers(before, now),
+        budgets(&now.budgets),
+    ];
+    sections.join("\n")
 }
 
 fn consumers(before: Option<&Sample>, now: &Sample) -> String {
@@ -110,68 +103,44 @@ fn consumers(before: Option<&Sample>, now: &Sample) -> String {
         .collect();
     let elapsed_ms = before.map_or(0, |sample| now.at.duration_since(sample.at).as_millis());
     let rate = |now: u64, then: u64| rate(now.saturating_sub(then), elapsed_ms);
-    let mut lines: Vec<(Reverse<u64>, Reverse<u64>, Value)> = now.rows.iter().map(|row| {
+    let lines = now.rows.iter().map(|row| {
         let name = format_value(&row["consumer"]);
         let (requests, tokens) = spent(row);
         // A consumer that is missing from the previous sample starts from zero.
         let (requests_then, tokens_then) = earlier.get(&name).copied().unwrap_or_default();
-        let new_tokens = tokens.saturating_sub(tokens_then);
-        let line = json!({
-            "consumer": name, "requests_s": rate(requests, requests_then), "tokens_s": rate(tokens, tokens_then),
-            "requests": requests, "tokens": tokens, "usd": usd(row),
-        });
-        (Reverse(new_tokens), Reverse(tokens), line)
-    }).collect();
-    lines.sort_by_key(|(new_tokens, tokens, _)| (*new_tokens, *tokens));
-    let all = lines.len();
-    let shown: Vec<Value> = lines.into_iter().take(MAX_LINES).map(|(_, _, line)| line).collect();
-    let columns = [
-        ("CONSUMER, TODAY", "consumer"),
-        ("REQUESTS/S", "requests_s"),
-        ("TOKENS/S", "tokens_s"),
-        ("REQUESTS", "requests"),
-        ("TOKENS", "tokens"),
-        ("USD", "usd"),
-    ];
-    table(&Value::from(shown), &columns) + &overflow_line(all)
+        let (request_rate, token_rate) = (rate(requests, requests_then), rate(tokens, tokens_then));
+        let line = json!([name, request_rate, token_rate, requests, tokens, usd(row)]);
+        (Reverse((tokens.saturating_sub(tokens_then), tokens)), line)
+    });
+    ranked(&["CONSUMER, TODAY", "REQUESTS/S", "TOKENS/S", "REQUESTS", "TOKENS", "USD"], lines.collect())
 }
 
 /// Formats the buckets, lowest remaining share first.
 fn budgets(budgets: &[Value]) -> String {
     let mut lines: Vec<(u64, Value)> = Vec::new();
     for budget in budgets {
-        for bucket in budget["buckets"].as_array().into_iter().flatten() {
+        for bucket in items(&budget["buckets"]) {
             let number =
                 |field: &str| bucket[field].as_i64().and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
             let limit = budget["limit"].as_u64().unwrap_or(0).max(1);
             let left = number("left").saturating_add(number("leased")).min(limit);
             let thousandths = u64::try_from(u128::from(left) * 1_000 / u128::from(limit)).unwrap_or(0);
             let cells = usize::try_from(thousandths).unwrap_or(0) * BAR_WIDTH / 1_000;
-            let line = json!({
-                "budget": budget["name"], "key": bucket["key"], "unit": budget["unit"], "limit": limit,
-                "leased": bucket["leased"], "left": bucket["left"],
-                "bar": format!("{:<width$} {}%", "#".repeat(cells), thousandths / 10, width = BAR_WIDTH),
-            });
+            let bar = format!("{:<BAR_WIDTH$} {}%", "#".repeat(cells), thousandths / 10);
+            let (name, unit) = (&budget["name"], &budget["unit"]);
+            let line = json!([name, bucket["key"], unit, limit, bucket["leased"], bucket["left"], bar]);
             lines.push((thousandths, line));
         }
     }
-    lines.sort_by_key(|(left, _)| *left);
-    let all = lines.len();
-    let shown: Vec<Value> = lines.into_iter().take(MAX_LINES).map(|(_, line)| line).collect();
-    let columns = [
-        ("BUDGET", "budget"),
-        ("KEY", "key"),
-        ("UNIT", "unit"),
-        ("LIMIT", "limit"),
-        ("LEASED", "leased"),
-        ("FREE", "left"),
-        ("NOT SPENT", "bar"),
-    ];
-    table(&Value::from(shown), &columns) + &overflow_line(all)
+    ranked(&["BUDGET", "KEY", "UNIT", "LIMIT", "LEASED", "FREE", "NOT SPENT"], lines)
 }
 
-fn overflow_line(all: usize) -> String {
-    if all > MAX_LINES { format!("… and {} more\n", all - MAX_LINES) } else { String::new() }
+/// Formats the `MAX_LINES` lines with the lowest rank as a table, and counts the others.
+fn ranked<R: Ord + Copy>(headings: &[&str], mut lines: Vec<(R, Value)>) -> String {
+    lines.sort_by_key(|(rank, _)| *rank);
+    let hidden = lines.len().saturating_sub(MAX_LINES);
+    let more = if hidden > 0 { format!("… and {hidden} more\n") } else { String::new() };
+    align(headings, lines.into_iter().take(MAX_LINES).map(|(_, line)| line)) + &more
 }
 
 /// Requests and tokens of a row.

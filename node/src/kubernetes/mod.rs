@@ -23,13 +23,12 @@ mod status;
 mod watch;
 
 use std::collections::BTreeMap;
-use std::sync::mpsc::{self, SyncSender};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
 use kube::Client;
 use kube::core::ApiResource;
-use tollgate_crds::Kind;
+use tokio::runtime::{Builder, Runtime};
 
 use crate::config::{Config, Store};
 use crate::member::Member;
@@ -59,18 +58,17 @@ struct Shared {
     config: Config,
     member: Arc<Member>,
     controller: String,
-    kinds: Arc<[Kind]>,
     client: Client,
     activity: Activity,
-    metrics: Arc<KubernetesMetrics>,
+    metrics: KubernetesMetrics,
     /// The discovered API resource of each kind.
-    resources: Arc<Mutex<BTreeMap<&'static str, ApiResource>>>,
+    resources: Mutex<BTreeMap<&'static str, ApiResource>>,
 }
 
 /// Whether to watch Kubernetes: as `--kubernetes` specifies, and by default only inside a pod.
 fn is_enabled(settings: &Run) -> bool {
     let is_pod = || std::env::var_os(SERVICE_HOST_VAR).is_some_and(|host| !host.is_empty());
-    settings.kubernetes().map_or_else(is_pod, |switch| switch == Switch::On)
+    settings.kubernetes.map_or_else(is_pod, |switch| switch == Switch::On)
 }
 
 /// Starts the controller thread, which watches Kubernetes whenever this node is the leader. Returns false if the
@@ -79,17 +77,25 @@ pub(crate) fn start(settings: &Run, setup: Setup, metrics: &Metrics) -> Result<b
     if !is_enabled(settings) {
         return Ok(false);
     }
-    let kinds: Arc<[Kind]> = tollgate_crds::kinds().into();
-    let metrics = metrics.kubernetes(kinds.iter().map(|kind| kind.kind));
-    let thread = ControllerThread { setup, controller: settings.controller_name.clone(), kinds, metrics };
-    let (started_tx, started_rx) = mpsc::sync_channel(1);
+    let Setup { store, config, member } = setup;
+    let metrics = metrics.kubernetes(tollgate_crds::kinds().iter().map(|kind| kind.kind));
+    let controller = settings.controller_name.clone();
+    let (started_tx, started_rx) = mpsc::sync_channel::<Result<(), String>>(1);
+    let run = move || {
+        let (activity, resources) = (Activity::default(), Mutex::default());
+        let connected = connect(&activity);
+        let _receiver_gone = started_tx.send(connected.as_ref().map(|_| ()).map_err(String::clone));
+        let Ok((runtime, client)) = connected else { return };
+        let shared = Shared { store, config, member, controller, client, activity, metrics, resources };
+        runtime.block_on(run_while_leader(&Arc::new(shared)));
+    };
     std::thread::Builder::new()
         .name("kubernetes".to_owned())
-        .spawn(move || thread.run(&started_tx))
+        .spawn(run)
         .map_err(|error| format!("cannot start the Kubernetes thread: {error}"))?;
     match started_rx.recv().map_err(|_| "the Kubernetes thread exited".to_owned())? {
         // A pod may intentionally have no API access.
-        Err(error) if settings.kubernetes().is_none() => {
+        Err(error) if settings.kubernetes.is_none() => {
             tracing::warn!("not watching Kubernetes: {error}");
             Ok(false)
         }
@@ -97,36 +103,12 @@ pub(crate) fn start(settings: &Run, setup: Setup, metrics: &Metrics) -> Result<b
     }
 }
 
-/// The inputs of the controller thread.
-struct ControllerThread {
-    setup: Setup,
-    controller: String,
-    kinds: Arc<[Kind]>,
-    metrics: KubernetesMetrics,
-}
-
-impl ControllerThread {
-    /// Reports whether an API client could be created, then runs the controller. The API server need not be reachable.
-    fn run(self, started_tx: &SyncSender<Result<(), String>>) {
-        let Self { setup: Setup { store, config, member }, controller, kinds, metrics } = self;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let activity = Activity::default();
-        let connected =
-            runtime.map_err(|error| format!("cannot start a runtime: {error}")).and_then(|runtime| {
-                let client = runtime.block_on(client::connect(&activity))?;
-                Ok((runtime, client))
-            });
-        let (outcome, connected) = match connected {
-            Ok(connected) => (Ok(()), Some(connected)),
-            Err(error) => (Err(error), None),
-        };
-        let _receiver_gone = started_tx.send(outcome);
-        let Some((runtime, client)) = connected else { return };
-        let (metrics, resources) = (Arc::new(metrics), Arc::default());
-        let shared =
-            Shared { store, config, member, controller, kinds, client, activity, metrics, resources };
-        runtime.block_on(run_while_leader(&Arc::new(shared)));
-    }
+/// Creates the controller's runtime and API client. The API server need not be reachable.
+fn connect(activity: &Activity) -> Result<(Runtime, Client), String> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
+    let client = runtime.block_on(client::connect(activity))?;
+    Ok((runtime, client))
 }
 
 async fn run_while_leader(shared: &Arc<Shared>) {

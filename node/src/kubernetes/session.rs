@@ -75,14 +75,7 @@ pub(super) async fn run(shared: &Arc<Shared>, term: u64) {
         return tracing::info!("delaying the Kubernetes watch until the store catches up: {error}");
     }
     let (events, mut received) = mpsc::channel(MAX_QUEUED_EVENTS);
-    let watchers = Watchers {
-        client: shared.client.clone(),
-        kinds: Arc::clone(&shared.kinds),
-        activity: shared.activity.clone(),
-        metrics: Arc::clone(&shared.metrics),
-        resources: Arc::clone(&shared.resources),
-        events,
-    };
+    let watchers = Watchers { shared: Arc::clone(shared), events };
     let (updates_tx, updates_rx) = watch::channel(Arc::default());
     // Both tasks are aborted when the session ends.
     let mut tasks = JoinSet::new();
@@ -91,7 +84,7 @@ pub(super) async fn run(shared: &Arc<Shared>, term: u64) {
     let mut session = Session {
         shared,
         term,
-        mirror: Mirror::new(&shared.controller, shared.kinds.iter().map(|kind| kind.kind)),
+        mirror: Mirror::new(&shared.controller, tollgate_crds::kinds().iter().map(|kind| kind.kind)),
         started_at: Instant::now(),
         pending_events: None,
         retry_at: None,
@@ -224,13 +217,9 @@ impl Session<'_> {
         for batch in batches(changes) {
             let (store, batch, term) = (Arc::clone(&self.shared.store), batch.to_vec(), self.term);
             let count = batch.len();
-            let written = self
-                .shared
-                .on_cluster_runtime(async move { store.write_as_leader(&batch, term, STORE_TIMEOUT).await })
-                .await
-                .unwrap_or_else(|| {
-                    Err(StoreWriteError::Unreachable("this node is shutting down".to_owned()))
-                });
+            let task = async move { store.write_as_leader(&batch, term, STORE_TIMEOUT).await };
+            let shutting_down = || Err(StoreWriteError::Unreachable("this node is shutting down".to_owned()));
+            let written = self.shared.on_cluster_runtime(task).await.unwrap_or_else(shutting_down);
             let outcome = match written {
                 Ok(_) => &self.shared.metrics.proposals_written,
                 Err(_) => &self.shared.metrics.proposals_failed,

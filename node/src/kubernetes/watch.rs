@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use kube::Error;
 use kube::api::{Api, DynamicObject};
 use kube::core::ApiResource;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, watcher};
-use kube::{Client, Error};
 use metrics::Counter;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -19,12 +19,13 @@ use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::Kind;
 use tollgate_runtime::clock;
 
-use super::client::{Activity, format_status};
+use super::Shared;
+use super::client::format_status;
 use super::discover::{Discovery, discover};
 use super::mirror::Event;
 use super::object::ObjectParser;
 use crate::config::entry::StoredResource;
-use crate::telemetry::kubernetes::{KindMetrics, KubernetesMetrics};
+use crate::telemetry::kubernetes::KindMetrics;
 
 const BAD_REQUEST: u16 = 400;
 const FORBIDDEN: u16 = 403;
@@ -48,12 +49,7 @@ pub(super) type KindEvent = (&'static str, Event);
 /// Watches all kinds and sends their events to the session.
 #[derive(Clone)]
 pub(super) struct Watchers {
-    pub(super) client: Client,
-    pub(super) kinds: Arc<[Kind]>,
-    pub(super) activity: Activity,
-    pub(super) metrics: Arc<KubernetesMetrics>,
-    /// The discovered API resource of each kind.
-    pub(super) resources: Arc<Mutex<BTreeMap<&'static str, ApiResource>>>,
+    pub(super) shared: Arc<Shared>,
     pub(super) events: mpsc::Sender<KindEvent>,
 }
 
@@ -74,7 +70,8 @@ impl Watchers {
         loop {
             tokio::select! {
                 _ = discovery_timer.tick() => {
-                    for (kind, found) in skip_unneeded_pods(discover(&self.client, &self.kinds).await) {
+                    let discovered = discover(&self.shared.client, tollgate_crds::kinds()).await;
+                    for (kind, found) in skip_unneeded_pods(discovered) {
                         if found == Discovery::Unknown {
                             discovery_timer.reset_after(DISCOVERY_RETRY_DELAY);
                         }
@@ -110,7 +107,7 @@ impl Watchers {
                 }
                 let (watchers, of_kind) = (self.clone(), resource.clone());
                 let task = tasks.spawn(async move { watchers.watch(kind, &of_kind).await });
-                let mut resources = self.resources.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut resources = self.shared.resources.lock().unwrap_or_else(PoisonError::into_inner);
                 resources.insert(kind, resource.clone());
                 running.insert(kind, RunningWatcher { resource, task });
             }
@@ -129,7 +126,7 @@ impl Watchers {
 
     /// Runs until the session ends or the API server rejects the field selector.
     async fn watch_with(&self, kind: &'static str, resource: &ApiResource, config: watcher::Config) {
-        let api = Api::<DynamicObject>::all_with(self.client.clone(), resource);
+        let api = Api::<DynamicObject>::all_with(self.shared.client.clone(), resource);
         let has_selector = config.field_selector.is_some();
         let mut events = pin!(watcher(api, config).default_backoff());
         let (mut is_failing, mut cache) = (false, ParseCache::default());
@@ -164,7 +161,7 @@ impl Watchers {
     }
 
     fn count(&self, kind: &str, counter: impl Fn(&KindMetrics) -> &Counter) {
-        if let Some(of_kind) = self.metrics.kinds.get(kind) {
+        if let Some(of_kind) = self.shared.metrics.kinds.get(kind) {
             counter(of_kind).increment(1);
         }
     }
@@ -173,11 +170,11 @@ impl Watchers {
         let mut ticker = interval(Duration::from_secs(1));
         loop {
             ticker.tick().await;
-            let resources = self.resources.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let resources = self.shared.resources.lock().unwrap_or_else(PoisonError::into_inner).clone();
             for (kind, resource) in &resources {
-                let api = Api::<DynamicObject>::all_with(self.client.clone(), resource);
-                let age = self.activity.age(api.resource_url());
-                if let (Some(age), Some(of_kind)) = (age, self.metrics.kinds.get(kind)) {
+                let api = Api::<DynamicObject>::all_with(self.shared.client.clone(), resource);
+                let age = self.shared.activity.age(api.resource_url());
+                if let (Some(age), Some(of_kind)) = (age, self.shared.metrics.kinds.get(kind)) {
                     of_kind.event_age_s.set(age.as_secs_f64());
                 }
             }
@@ -225,11 +222,6 @@ fn convert_event(
         |item: &DynamicObject| item.metadata.deletion_timestamp.is_some() && resource.kind != "Pod";
     match event {
         watcher::Event::InitApply(item) if is_terminating(&item) => None,
-        watcher::Event::Apply(item) if is_terminating(&item) => {
-            let object = object(item)?;
-            current.remove(&object.key);
-            Some(Event::Deleted(object))
-        }
         watcher::Event::Init => {
             *previous = std::mem::take(current);
             Some(Event::Init)
@@ -239,8 +231,8 @@ fn convert_event(
             previous.clear();
             Some(Event::InitDone)
         }
-        watcher::Event::Apply(item) => object(item).map(Event::Applied),
-        watcher::Event::Delete(item) => {
+        watcher::Event::Apply(item) if !is_terminating(&item) => object(item).map(Event::Applied),
+        watcher::Event::Apply(item) | watcher::Event::Delete(item) => {
             let object = object(item)?;
             current.remove(&object.key);
             Some(Event::Deleted(object))
@@ -258,8 +250,8 @@ struct WatchFailure {
 impl WatchFailure {
     fn from_error(error: &watcher::Error) -> Self {
         match error {
-            watcher::Error::WatchError(status) => Self { code: status.code, message: format_status(status) },
-            watcher::Error::InitialListFailed(Error::Api(status))
+            watcher::Error::WatchError(status)
+            | watcher::Error::InitialListFailed(Error::Api(status))
             | watcher::Error::WatchStartFailed(Error::Api(status))
             | watcher::Error::WatchFailed(Error::Api(status)) => {
                 Self { code: status.code, message: format_status(status) }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{DEFAULT_LISTEN, Run, Switch};
+use super::{DEFAULT_LISTEN, Run};
 
 impl Run {
     /// All configuration paths: manifests and `mcpServers` files.
@@ -31,11 +31,6 @@ impl Run {
             .ok_or_else(|| "cannot choose a data directory because HOME is not set: pass --data".to_owned())
     }
 
-    /// The value of `--kubernetes`. `None` means on in a pod and off elsewhere.
-    pub(crate) fn kubernetes(&self) -> Option<Switch> {
-        self.kubernetes
-    }
-
     /// The value of `--voters`, if given.
     pub(crate) fn voters(&self) -> Option<u8> {
         self.voters.as_deref().map(|voters| voters.parse().expect("clap accepts only 1, 3 and 5"))
@@ -46,10 +41,6 @@ impl Run {
         let hostname = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
         let named = self.node.clone().or_else(hostname).map(|name| name.trim().to_owned());
         named.filter(|name| !name.is_empty()).unwrap_or_else(|| "node".to_owned())
-    }
-
-    pub(crate) fn admission_wait(&self) -> Option<Duration> {
-        self.admission_wait
     }
 
     pub(crate) fn reserved_budget_wait(&self) -> Duration {
