@@ -52,11 +52,8 @@ fn difference(
         return None;
     }
     let mut fields = Vec::new();
-    compare(
-        "",
-        (&before.map_or(Value::Null, |before| content(before.redacted())), &content(after.redacted())),
-        &mut fields,
-    );
+    let old = before.map_or(Value::Null, |before| content(before.redacted()));
+    compare("", (&old, &content(after.redacted())), &mut fields);
     let loaded = |written: &ResourceSource| written.load().0.map(|loaded| content(loaded.json));
     match before {
         None => Some(("created", fields.join("; "))),

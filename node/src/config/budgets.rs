@@ -118,13 +118,10 @@ fn log_outcome((command, outcome): (&Command, &Outcome)) {
         | Command::Region(_)
         | Command::Tick => return,
     };
-    match outcome {
-        Outcome::Rejected(reason) => {
-            tracing::error!(budget = name, "the ledger rejected the budget: {reason:?}");
-        }
-        Outcome::Done | Outcome::BudgetSet { .. } | Outcome::SessionOpened { .. } | Outcome::Answers(_) => {
-            tracing::info!(budget = name, "budget updated in the ledger");
-        }
+    if let Outcome::Rejected(reason) = outcome {
+        tracing::error!(budget = name, "the ledger rejected the budget: {reason:?}");
+    } else {
+        tracing::info!(budget = name, "budget updated in the ledger");
     }
 }
 

@@ -98,16 +98,13 @@ pub(super) fn outdated_copies(written: &ResourceMap, defaults: &ResourceMap) -> 
 
 /// Returns the provider copies that no route references any more.
 pub(super) fn unused_copies(written: &ResourceMap) -> Vec<ResourceKey> {
-    let copies: Vec<_> = written.iter().filter(|(_, stored)| is_provider_copy(stored)).collect();
+    let copies: Vec<_> =
+        written.iter().filter(|(_, stored)| is_provider_copy(stored)).map(|(key, _)| key).collect();
     if copies.is_empty() {
         return Vec::new();
     }
     let referenced = stored_references(written);
-    copies
-        .into_iter()
-        .filter(|(key, _)| !referenced.contains(&key.name))
-        .map(|(key, _)| key.clone())
-        .collect()
+    copies.into_iter().filter(|key| !referenced.contains(&key.name)).cloned().collect()
 }
 
 fn can_use_defaults(stored: &StoredResource) -> bool {

@@ -7,9 +7,9 @@ use tollgate_cluster::state::resources::{Expected, ResourceKey};
 use tollgate_crds::{Loaded, Problem, Severity};
 
 use super::defaults::{is_provider_copy, outdated_copies, unused_copies};
-use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of};
+use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
 use super::plan::{Change, name_conflict, precondition};
-use super::revision::{CompileContext, rejected, revise};
+use super::revision::{CompileContext, deduplicate, rejected, revise};
 
 /// The resources of an apply request.
 pub(crate) struct ApplyRequest {
@@ -78,20 +78,13 @@ pub(crate) fn apply(
     let mut edits = Edits::default();
     let mut after = resources.clone();
     for item in &loaded {
-        let (key, name) = (key_of(item), name_of(&key_of(item)));
+        let key = key_of(item);
         let stored = resources.get(&key);
         let entry =
             Entry { source: Source::Api, written_at_s: at_s, written: item.source().clone(), good: None };
-        let slot = match edits.actions.entry(name) {
-            btree_map::Entry::Vacant(slot) => slot,
-            btree_map::Entry::Occupied(_) => {
-                problems.push(item.problem(
-                    "metadata.name",
-                    item.name.to_string(),
-                    "each resource only once",
-                ));
-                continue;
-            }
+        let btree_map::Entry::Vacant(slot) = edits.actions.entry(name_of(&key)) else {
+            problems.push(item.problem("metadata.name", item.name.to_string(), "each resource only once"));
+            continue;
         };
         if let Some(other) = stored.filter(|stored| !scope.covers(stored) && !is_provider_copy(stored)) {
             let problem = name_conflict(item, other);
@@ -138,10 +131,8 @@ impl Edits {
                 continue; // The node that reads the files maintains this copy.
             }
             let entry = Entry { source: Source::Api, written_at_s: at_s, ..stored.entry.clone() };
-            self.actions.insert(
-                name_of(&key),
-                if existing.is_some() { EditAction::Changed } else { EditAction::Created },
-            );
+            let action = if existing.is_some() { EditAction::Changed } else { EditAction::Created };
+            self.actions.insert(name_of(&key), action);
             after.insert(key.clone(), Arc::new(StoredResource::parse(0, entry.clone())));
             self.changes.push(Change { key, expects: precondition(existing), entry: Some(entry) });
         }
@@ -165,14 +156,7 @@ pub(crate) fn delete(
 ) -> Result<Edits, Vec<Problem>> {
     let (mut edits, mut problems) = (Edits::default(), Vec::new());
     for key in keys {
-        let problem = |expected: String| Problem {
-            resource: name_of(key),
-            field: String::new(),
-            value: String::new(),
-            expected,
-            severity: Severity::Rejected,
-            location: None,
-        };
+        let problem = |expected| rejection(name_of(key), expected);
         match resources.get(key) {
             None => problems.push(problem("a resource that exists".to_owned())),
             Some(stored) if !scope.covers(stored) => {
@@ -195,16 +179,6 @@ pub(crate) fn delete(
     after.retain(|key, _| !keys.contains(key));
     edits.sync_provider_copies(resources, &mut after, (&ResourceMap::new(), 0));
     Ok(edits)
-}
-
-fn deduplicate(problems: Vec<Problem>) -> Vec<Problem> {
-    let mut unique: Vec<Problem> = Vec::new();
-    for problem in problems {
-        if !unique.contains(&problem) {
-            unique.push(problem);
-        }
-    }
-    unique
 }
 
 impl EditAction {

@@ -186,6 +186,12 @@ pub(crate) fn name_of(key: &ResourceKey) -> String {
     if namespace.is_empty() { format!("{kind} {name}") } else { format!("{kind} {namespace}/{name}") }
 }
 
+/// Returns a problem that rejects a whole resource.
+pub(super) fn rejection(resource: String, expected: String) -> Problem {
+    let (field, value) = (String::new(), String::new());
+    Problem { resource, field, value, expected, severity: Severity::Rejected, location: None }
+}
+
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -20,11 +20,14 @@ pub(crate) struct GeneratedConfig {
     pub(crate) providers: Vec<&'static str>,
 }
 
+/// The type of a BackendSecurityPolicy, its field for that type, and the variable that holds the key.
+type ApiKey = (&'static str, &'static str, &'static str);
+
 struct Provider {
     name: &'static str,
     schema: &'static str,
     version: Option<String>,
-    key: (&'static str, &'static str, &'static str),
+    key: ApiKey,
     base: BaseUrl,
     headers: Vec<(&'static str, &'static str)>,
 }
@@ -45,17 +48,10 @@ pub(crate) fn manifests(variable: EnvLookup<'_>, demo: SocketAddr) -> Result<Gen
 
     let mut text = String::from(GATEWAY);
     let mut rules = rule(&exact(DEMO_MODEL), &["demo"]);
-    text.push_str(&backend(
-        "demo",
-        &BaseUrl { https: false, host: demo.ip().to_string(), port: demo.port(), prefix: String::new() },
-    ));
-    text.push_str(&service(
-        "demo",
-        "OpenAI",
-        None,
-        &BaseUrl { https: false, host: String::new(), port: 0, prefix: "/v1".to_owned() },
-        &[],
-    ));
+    let base =
+        BaseUrl { https: false, host: demo.ip().to_string(), port: demo.port(), prefix: "/v1".to_owned() };
+    text.push_str(&backend("demo", &base));
+    text.push_str(&service("demo", "OpenAI", None, &base, &[]));
 
     // Claude and Gemini models go to their vendors, if configured. Other models go to OpenAI, with failover to Azure.
     // Without those two, they go to the first configured vendor.
@@ -95,6 +91,10 @@ pub(crate) fn default_manifests(variable: EnvLookup<'_>) -> String {
 }
 
 impl Provider {
+    fn new(name: &'static str, schema: &'static str, key: ApiKey, base: BaseUrl) -> Self {
+        Self { name, schema, version: None, key, base, headers: Vec::new() }
+    }
+
     fn manifests(&self) -> String {
         let Self { name, schema, version, key, base, headers } = self;
         [backend(name, base), service(name, schema, version.as_deref(), base, headers), secret(name, *key)]
@@ -106,23 +106,17 @@ fn openai(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
     if non_empty(variable, "OPENAI_API_KEY").is_none() {
         return Ok(None);
     }
-    let mut headers = Vec::new();
-    for (name, value) in [("OpenAI-Organization", "OPENAI_ORG_ID"), ("OpenAI-Project", "OPENAI_PROJECT_ID")] {
-        if non_empty(variable, value).is_some() {
-            headers.push((name, value));
-        }
-    }
+    let mut headers = vec![("OpenAI-Organization", "OPENAI_ORG_ID"), ("OpenAI-Project", "OPENAI_PROJECT_ID")];
+    headers.retain(|(_, name)| non_empty(variable, name).is_some());
     let base = base_url(variable, "OPENAI_BASE_URL", "https://api.openai.com/v1")?;
     let key = ("APIKey", "apiKey", "OPENAI_API_KEY");
-    Ok(Some(Provider { name: "openai", schema: "OpenAI", version: None, key, base, headers }))
+    Ok(Some(Provider { headers, ..Provider::new("openai", "OpenAI", key, base) }))
 }
 
 fn azure(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
     let names = ["AZURE_OPENAI_ENDPOINT", "AZURE_OPENAI_API_KEY", "OPENAI_API_VERSION"];
     let missing: Vec<&str> = names.into_iter().filter(|name| non_empty(variable, name).is_none()).collect();
-    if non_empty(variable, "AZURE_OPENAI_API_KEY").is_none()
-        && non_empty(variable, "AZURE_OPENAI_ENDPOINT").is_none()
-    {
+    if missing.contains(&"AZURE_OPENAI_API_KEY") && missing.contains(&"AZURE_OPENAI_ENDPOINT") {
         return Ok(None);
     }
     if !missing.is_empty() {
@@ -131,14 +125,7 @@ fn azure(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
     let base = base_url(variable, "AZURE_OPENAI_ENDPOINT", "")?;
     let version = non_empty(variable, "OPENAI_API_VERSION").map(|_| "${OPENAI_API_VERSION}".to_owned());
     let key = ("AzureAPIKey", "azureAPIKey", "AZURE_OPENAI_API_KEY");
-    Ok(Some(Provider {
-        name: "azure-openai",
-        schema: "AzureOpenAI",
-        version,
-        key,
-        base,
-        headers: Vec::new(),
-    }))
+    Ok(Some(Provider { version, ..Provider::new("azure-openai", "AzureOpenAI", key, base) }))
 }
 
 fn anthropic(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
@@ -148,14 +135,7 @@ fn anthropic(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
     let mut base = base_url(variable, "ANTHROPIC_BASE_URL", "https://api.anthropic.com")?;
     base.prefix.push_str("/v1"); // Anthropic's base URLs do not include the version.
     let key = ("AnthropicAPIKey", "anthropicAPIKey", "ANTHROPIC_API_KEY");
-    Ok(Some(Provider {
-        name: "anthropic",
-        schema: "Anthropic",
-        version: None,
-        key,
-        base,
-        headers: Vec::new(),
-    }))
+    Ok(Some(Provider::new("anthropic", "Anthropic", key, base)))
 }
 
 /// The Gemini API, configured by the same variables as Google's SDKs.
@@ -166,14 +146,7 @@ fn gemini(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
     let mut base = base_url(variable, "GOOGLE_GEMINI_BASE_URL", "https://generativelanguage.googleapis.com")?;
     base.prefix.push_str("/v1beta"); // Google's base URLs do not include the version.
     let key = ("APIKey", "apiKey", "GEMINI_API_KEY");
-    Ok(Some(Provider {
-        name: "gemini",
-        schema: "GCPVertexAI",
-        version: None,
-        key,
-        base,
-        headers: Vec::new(),
-    }))
+    Ok(Some(Provider::new("gemini", "GCPVertexAI", key, base)))
 }
 
 fn non_empty(variable: EnvLookup<'_>, name: &str) -> Option<String> {
@@ -284,7 +257,7 @@ fn service(
     text
 }
 
-fn secret(name: &str, (kind, field, variable): (&str, &str, &str)) -> String {
+fn secret(name: &str, (kind, field, variable): ApiKey) -> String {
     format!(
         "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: {name}}}\nstringData: {{apiKey: \"${{{variable}}}\"}}\n\
          ---\napiVersion: aigateway.envoyproxy.io/v1beta1\nkind: BackendSecurityPolicy\nmetadata: {{name: {name}}}\nspec:\n  targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: {name}}}]\n  type: {kind}\n  {field}: {{secretRef: {{name: {name}}}}}\n"

@@ -32,10 +32,7 @@ pub(crate) fn read_as_is(paths: &[PathBuf]) -> Vec<File> {
     let mut files = Vec::new();
     for path in paths {
         match expand(path) {
-            Ok(found) => files.extend(found.into_iter().map(|path| {
-                let text = read_text(&path).map_err(|error| error.to_string());
-                File { path, text }
-            })),
+            Ok(found) => files.extend(found.into_iter().map(|path| File { text: read_text(&path), path })),
             Err(error) => files.push(File { path: path.clone(), text: Err(error.to_string()) }),
         }
     }
@@ -86,14 +83,12 @@ fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-fn read_text(path: &Path) -> io::Result<String> {
-    let length = fs::metadata(path)?.len();
+fn read_text(path: &Path) -> Result<String, String> {
+    let length = fs::metadata(path).map_err(|error| error.to_string())?.len();
     if length > MAX_FILE_BYTES {
-        let message = format!("expected at most {MAX_FILE_BYTES} bytes, got {length}");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+        return Err(format!("expected at most {MAX_FILE_BYTES} bytes, got {length}"));
     }
-    let text =
-        decode(fs::read(path)?).map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))?;
+    let text = decode(fs::read(path).map_err(|error| error.to_string())?)?;
     // Old editors end lines with CR only. Convert them, or several YAML documents would be read as one.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }

@@ -201,11 +201,7 @@ impl ServerEntry {
 
 /// Converts a server name to a valid resource name, which also prefixes the server's tool names.
 fn resource_name(name: &str) -> String {
-    let plain: String = name
-        .to_lowercase()
-        .chars()
-        .map(|character| if character.is_ascii_alphanumeric() { character } else { '-' })
-        .collect();
+    let plain = name.to_lowercase().replace(|character: char| !character.is_ascii_alphanumeric(), "-");
     plain.trim_matches('-').to_owned()
 }
 

@@ -27,13 +27,11 @@ pub(crate) mod revision;
 pub(crate) mod store;
 mod watch;
 
-use hashbrown::HashMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use tollgate_crds::Problem;
-use tollgate_crds::{Candidate, ResourceName, Snapshot};
-
+use hashbrown::HashMap;
+use tollgate_crds::{Candidate, Problem, ResourceName, Snapshot};
 use tollgate_upstream::Upstream;
 
 pub(crate) use files::{read as read_files, read_as_is as read_files_as_is};

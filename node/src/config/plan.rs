@@ -7,10 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
-use tollgate_crds::{Loaded, Problem, Severity, SourceLocation};
+use tollgate_crds::{Loaded, Problem, SourceLocation};
 
 use super::defaults::{is_provider_copy, referenced_providers};
-use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of};
+use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
 use super::fail_closed::{CONSUMER, keyless_consumer};
 use super::revision::{CompileContext, rejected, revise};
 
@@ -273,11 +273,8 @@ pub(crate) fn name_conflict(resource: &Loaded, other: &StoredResource) -> Proble
 
 fn unreadable(file: &FileText, reason: &str) -> Problem {
     Problem {
-        resource: file.name.clone(),
-        field: String::new(),
         value: reason.to_owned(),
-        expected: "a readable file".to_owned(),
-        severity: Severity::Rejected,
         location: Some(SourceLocation { file: file.name.clone(), line: 1 }),
+        ..rejection(file.name.clone(), "a readable file".to_owned())
     }
 }

@@ -65,16 +65,10 @@ impl Publisher {
             resources.extend(view.resources.iter().map(|(key, stored)| (key.clone(), Arc::clone(stored))));
             Some(resources)
         };
-        let serving = resources.map_or_else(
-            || Arc::clone(&view),
-            |resources| {
-                Arc::new(StoreView {
-                    revision: view.revision,
-                    resources,
-                    unreadable: view.unreadable.clone(),
-                })
-            },
-        );
+        let with_resources = |resources| {
+            Arc::new(StoreView { revision: view.revision, resources, unreadable: view.unreadable.clone() })
+        };
+        let serving = resources.map_or_else(|| Arc::clone(&view), with_resources);
         let known = CompileContext {
             check_budget: &|budget| self.store.check_budget(budget),
             defaults: &self.store.defaults,
@@ -90,14 +84,7 @@ impl Publisher {
     }
 
     fn publish(&self, revision: Revision, view: &Arc<StoreView>, file_status: &FileStatus) {
-        let Revision {
-            mut snapshot,
-            problems: found,
-            invalid: _,
-            fallbacks,
-            references: _,
-            has_deferred_budget: _,
-        } = revision;
+        let Revision { mut snapshot, problems: found, fallbacks, .. } = revision;
         let is_consumer = |problem: &Problem| problem.resource.starts_with(CONSUMER);
         if view.unreadable.iter().any(is_consumer) {
             snapshot.quota.consumers.require_auth();
@@ -170,11 +157,8 @@ pub(crate) fn omits_routing(files: &[PathBuf]) -> bool {
         let (resources, problems) = tollgate_crds::parse(&file.path.display().to_string(), &text, &any);
         count += resources.len();
         let named = problems.iter().map(|problem| problem.resource.split(' ').next().unwrap_or_default());
-        resources
-            .iter()
-            .map(|resource| resource.kind)
-            .chain(named)
-            .all(|kind| NON_ROUTING_KINDS.contains(&kind))
+        let mut kinds = resources.iter().map(|resource| resource.kind).chain(named);
+        kinds.all(|kind| NON_ROUTING_KINDS.contains(&kind))
     });
     no_routing && count > 0
 }
@@ -208,10 +192,8 @@ pub(crate) fn add_defaults(loaded: Vec<Loaded>) -> Vec<Arc<Loaded>> {
         let entry =
             Entry { source: Source::Files, written_at_s: 0, written: resource.source().clone(), good: None };
         let written = Some(Arc::clone(resource));
-        (
-            key_of(resource),
-            Arc::new(StoredResource { revision: 0, entry, written, good: None, problems: Vec::new() }),
-        )
+        let stored = StoredResource { revision: 0, entry, written, good: None, problems: Vec::new() };
+        (key_of(resource), Arc::new(stored))
     };
     let stored: ResourceMap = loaded.iter().map(stored).collect();
     let complete = with_defaults(&stored, &default_resources()).unwrap_or_default();

@@ -139,19 +139,17 @@ fn wait_for_change(
 
 /// Synchronizes this node's files to the store.
 pub(super) struct FileSource {
-    paths: Vec<PathBuf>,
+    /// The files and directories to watch.
+    pub(super) paths: Vec<PathBuf>,
     store: Arc<Store>,
     status: watch::Sender<FileStatus>,
-    loaded: Vec<FileText>,
-    needs_retry: bool,
+    /// The contents last passed to `apply`.
+    pub(super) loaded: Vec<FileText>,
+    /// Whether some of the loaded resources are not in the store yet.
+    pub(super) needs_retry: bool,
 }
 
 impl FileSource {
-    /// The files and directories to watch.
-    pub(super) fn paths(&self) -> &[PathBuf] {
-        &self.paths
-    }
-
     /// Reads the current contents of the files.
     pub(super) fn read(&self) -> Vec<FileText> {
         let files = files::read(&self.paths).into_iter();
@@ -176,16 +174,6 @@ impl FileSource {
         files::fingerprints(&self.paths)
     }
 
-    /// The contents last passed to `apply`.
-    pub(super) fn loaded(&self) -> &[FileText] {
-        &self.loaded
-    }
-
-    /// Whether some of the loaded resources are not in the store yet.
-    pub(super) fn needs_retry(&self) -> bool {
-        self.needs_retry
-    }
-
     /// Applies the loaded contents again.
     pub(super) fn retry(&mut self) {
         let texts = std::mem::take(&mut self.loaded);
@@ -200,11 +188,8 @@ impl FileSource {
             let written = if plan.changes.is_empty() {
                 Ok(0)
             } else {
-                self.store.runtime().block_on(self.store.write(
-                    &plan.changes,
-                    &self.store.files_author(),
-                    RPC_TIMEOUT,
-                ))
+                let author = self.store.files_author();
+                self.store.runtime().block_on(self.store.write(&plan.changes, &author, RPC_TIMEOUT))
             };
             match written {
                 Ok(_) => return self.report(plan, None),

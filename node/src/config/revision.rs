@@ -5,9 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tollgate_crds::Loaded;
-use tollgate_crds::Snapshot;
-use tollgate_crds::{CompiledBudget, Problem, ReferenceSet, Severity};
+use tollgate_crds::{CompiledBudget, Loaded, Problem, ReferenceSet, Severity, Snapshot};
 
 use super::defaults;
 use super::entry::{ResourceMap, StoredResource, name_of};
@@ -94,14 +92,8 @@ pub(crate) fn revise(
         selected.retain(|item| conflicts.iter().all(|(name, _)| display_name(&item.version) != *name));
         (snapshot, _) = compile(&selected, check_budget);
     }
-    Revision {
-        snapshot,
-        problems: deduplicate(problems),
-        invalid,
-        fallbacks,
-        references,
-        has_deferred_budget,
-    }
+    let problems = deduplicate(problems);
+    Revision { snapshot, problems, invalid, fallbacks, references, has_deferred_budget }
 }
 
 /// Number of dependency layers. Referenced resources fall back first, because that may make their dependents valid.
@@ -165,15 +157,10 @@ fn location<'h>(item: &SelectedVersion<'h>) -> (&'h str, usize) {
 }
 
 /// Removes duplicates: each resource of a document reports the problems of the whole document.
-fn deduplicate(problems: Vec<Problem>) -> Vec<Problem> {
-    let mut unique: Vec<Problem> = Vec::with_capacity(problems.len());
+pub(super) fn deduplicate(mut problems: Vec<Problem>) -> Vec<Problem> {
     let mut seen = BTreeSet::new();
-    for problem in problems {
-        if seen.insert(problem.to_string()) {
-            unique.push(problem);
-        }
-    }
-    unique
+    problems.retain(|problem| seen.insert(problem.to_string()));
+    problems
 }
 
 pub(super) fn rejected(problems: &[Problem]) -> BTreeSet<String> {

@@ -8,13 +8,13 @@ use tokio::sync::watch;
 use tollgate_cluster::planted::{Planted, planted};
 use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::run::Changes;
-use tollgate_cluster::state::resources::{Edit, ResourceKey};
+use tollgate_cluster::state::resources::Edit;
 use tollgate_cluster::state::{Applied, Proposal, Refused, State};
 use tollgate_cluster::transport::CallError;
-use tollgate_crds::{CompiledBudget, Problem, Severity};
+use tollgate_crds::{CompiledBudget, Problem};
 use tollgate_ratelimit::ledger::outcome::Rejected;
 
-use super::entry::{EntryCodec, ResourceMap, StoredResource, name_of};
+use super::entry::{EntryCodec, ResourceMap, StoredResource, name_of, rejection};
 use super::fail_closed::placeholder_change;
 use super::plan::Change;
 use crate::member::Member;
@@ -89,16 +89,14 @@ impl Store {
         let mut view = StoreView { revision, ..StoreView::default() };
         for (key, resource) in all {
             let cached = cache.resources.get(&key).filter(|parsed| parsed.revision == resource.revision);
-            let parsed = cached.cloned().map_or_else(
-                || {
-                    let entry = self.codec.decode(&key, &resource.manifest);
-                    entry.map(|entry| Arc::new(StoredResource::parse(resource.revision, entry)))
-                },
-                Ok,
-            );
+            let decode = || {
+                let entry = self.codec.decode(&key, &resource.manifest);
+                entry.map(|entry| Arc::new(StoredResource::parse(resource.revision, entry)))
+            };
+            let parsed = cached.cloned().map_or_else(decode, Ok);
             match parsed {
                 Ok(parsed) => _ = view.resources.insert(key, parsed),
-                Err(reason) => view.unreadable.push(unreadable_problem(&key, reason)),
+                Err(reason) => view.unreadable.push(rejection(name_of(&key), reason)),
             }
         }
         *cache = Arc::new(view);
@@ -107,12 +105,8 @@ impl Store {
 
     /// Checks a budget against the ledger: see `BudgetCheck`.
     pub(crate) fn check_budget(&self, compiled: &CompiledBudget) -> Option<(String, String)> {
-        let refused = self
-            .member
-            .node
-            .replica()
-            .with_state(|state| state.quota().check_update(&compiled.budget))
-            .err()?;
+        let replica = self.member.node.replica();
+        let refused = replica.with_state(|state| state.quota().check_update(&compiled.budget)).err()?;
         if let Rejected::Invalid { field, expected } = refused {
             return Some((field, expected));
         }
@@ -171,10 +165,8 @@ impl Store {
             manifest: entry.as_ref().map(|entry| self.codec.encode(key, entry)),
         });
         if self.member.node.replica().with_state(State::keeps_history) {
-            Proposal::AuditedEdit(
-                edits.collect(),
-                super::audit::entries(&self.view().resources, changes, author),
-            )
+            let audit = super::audit::entries(&self.view().resources, changes, author);
+            Proposal::AuditedEdit(edits.collect(), audit)
         } else {
             Proposal::Edit(edits.collect())
         }
@@ -214,16 +206,5 @@ fn from_call_error(error: &CallError) -> StoreWriteError {
         | CallError::Unreachable { .. }
         | CallError::TimedOut { .. }
         | CallError::Broken { .. } => StoreWriteError::Unreachable(error.to_string()),
-    }
-}
-
-fn unreadable_problem(key: &ResourceKey, expected: String) -> Problem {
-    Problem {
-        resource: name_of(key),
-        field: String::new(),
-        value: String::new(),
-        expected,
-        severity: Severity::Rejected,
-        location: None,
     }
 }

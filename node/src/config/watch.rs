@@ -47,25 +47,24 @@ fn run(mut source: FileSource, mut directories: DirectoryWatcher, changes: &Rece
     let (mut seen, mut got_event) = (None, false);
     loop {
         // Watch before reading, so that a change after the read produces an event.
-        directories.watch(source.paths());
+        directories.watch(&source.paths);
         while changes.try_recv().is_ok() {}
         let fingerprints = source.fingerprints();
         // Skip the read if the event was for an unrelated file. Logs may change constantly, and manifests may be large.
-        let is_unrelated =
-            got_event && !source.needs_retry() && fingerprints.is_some() && fingerprints == seen;
+        let is_unrelated = got_event && !source.needs_retry && fingerprints.is_some() && fingerprints == seen;
         let result =
-            if is_unrelated { PollResult::Unchanged } else { debouncer.poll(source.loaded(), source.read()) };
+            if is_unrelated { PollResult::Unchanged } else { debouncer.poll(&source.loaded, source.read()) };
         match result {
             PollResult::Pending => {
                 std::thread::sleep(DEBOUNCE_INTERVAL);
                 continue;
             }
             PollResult::Stable(texts) => source.apply(texts),
-            PollResult::Unchanged if source.needs_retry() => source.retry(),
+            PollResult::Unchanged if source.needs_retry => source.retry(),
             PollResult::Unchanged => std::thread::sleep(DEBOUNCE_INTERVAL),
         }
         seen = fingerprints;
-        let timeout = if source.needs_retry() { RETRY_INTERVAL } else { FALLBACK_POLL_INTERVAL };
+        let timeout = if source.needs_retry { RETRY_INTERVAL } else { FALLBACK_POLL_INTERVAL };
         got_event = match changes.recv_timeout(timeout) {
             Ok(()) => true,
             Err(RecvTimeoutError::Timeout) => false,
