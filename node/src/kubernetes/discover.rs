@@ -25,8 +25,7 @@ pub(super) async fn discover(client: &Client, kinds: &[Kind]) -> Vec<(Kind, Disc
     let mut by_version: BTreeMap<String, PluralNames> = BTreeMap::new();
     for kind in kinds {
         for version in kind.versions {
-            let api_version = api_version(kind, version);
-            if let Entry::Vacant(entry) = by_version.entry(api_version) {
+            if let Entry::Vacant(entry) = by_version.entry(api_version(kind, version)) {
                 let response = list_kinds(client, entry.key()).await;
                 entry.insert(response);
             }

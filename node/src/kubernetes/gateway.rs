@@ -6,10 +6,8 @@ use tollgate_crds::Problem;
 
 use super::object::Object;
 use super::ownership::Ownership;
-use super::status::{Condition, StatusInputs, Validation, problem_message, truncate_message};
+use super::status::{Condition, GATEWAY_GROUP, StatusInputs, Validation, problem_message, truncate_message};
 use crate::config::entry::name_of;
-
-const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 
 /// Returns the `status` object of a Gateway.
 pub(super) fn status(
@@ -23,10 +21,8 @@ pub(super) fn status(
         |problem: &&&Problem| listeners.iter().enumerate().any(|item| concerns_listener(problem, item));
     let (listener_problems, gateway_problems): (Vec<&Problem>, Vec<&Problem>) =
         validation.rejected.iter().partition(|problem| is_listener_problem(problem));
-    let bad = |index: usize, listener: &Value| {
-        listener_problems.iter().any(|problem| concerns_listener(problem, (index, listener)))
-    };
-    let all_bad = listeners.iter().enumerate().all(|(index, listener)| bad(index, listener));
+    let is_invalid = |item| listener_problems.iter().any(|problem| concerns_listener(problem, item));
+    let all_invalid = listeners.iter().enumerate().all(is_invalid);
     let (is_true, reason) = match (gateway_problems.is_empty(), listener_problems.is_empty()) {
         (true, true) => (true, "Accepted"),
         (true, false) => (true, "ListenersNotValid"),
@@ -35,16 +31,10 @@ pub(super) fn status(
         }
         (false, _) => (false, "Invalid"),
     };
-    let programmed = is_true && !all_bad;
     let message = validation.message();
     let conditions = [
         Condition { type_name: "Accepted", is_true, reason, message: message.clone() },
-        Condition {
-            type_name: "Programmed",
-            is_true: programmed,
-            reason: if programmed { "Programmed" } else { "Invalid" },
-            message,
-        },
+        Condition::new("Programmed", is_true && !all_invalid, ("Programmed", "Invalid"), message),
     ];
     let listener_statuses = listeners.iter().enumerate().map(|(index, listener)| {
         let problems: Vec<&Problem> = listener_problems
@@ -53,8 +43,8 @@ pub(super) fn status(
             .filter(|problem| concerns_listener(problem, (index, listener)))
             .collect();
         let conditions = listener_conditions(&problems, gateway_problems.is_empty());
-        let current = object.status["listeners"].as_array().into_iter().flatten();
-        let current = current.into_iter().find(|item| item["name"] == listener["name"]);
+        let mut current = object.status["listeners"].as_array().into_iter().flatten();
+        let current = current.find(|item| item["name"] == listener["name"]);
         let current = current.map_or(&Value::Null, |item| &item["conditions"]);
         json!({
             "name": listener["name"],
@@ -96,12 +86,6 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
         if messages.is_empty() { default_message.to_owned() } else { truncate_message(&messages.join("; ")) }
     };
     let granted = references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
-    let condition = |type_name, is_true, (good, bad): (&'static str, &'static str), message| Condition {
-        type_name,
-        is_true,
-        reason: if is_true { good } else { bad },
-        message,
-    };
     let accepted = if problems.iter().any(|problem| problem.field.ends_with(".protocol")) {
         "UnsupportedProtocol"
     } else {
@@ -115,43 +99,22 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
         "RefNotPermitted"
     };
     // These prefixes must match the messages of `tollgate_crds::compile`.
-    let type_name = |messages: &str| others.iter().any(|problem| problem.expected.starts_with(messages));
-    let conflict = if type_name("the protocol ") {
-        Some("ProtocolConflict")
-    } else {
-        type_name("another port or hostname ").then_some("HostnameConflict")
-    };
+    let expects = |prefix: &str| others.iter().any(|problem| problem.expected.starts_with(prefix));
+    let has_protocol_conflict = expects("the protocol ");
+    let is_conflicted = has_protocol_conflict || expects("another port or hostname ");
+    let conflict = if has_protocol_conflict { "ProtocolConflict" } else { "HostnameConflict" };
+    let conflict_message =
+        messages(if is_conflicted { &others } else { &[] }, "no port or hostname conflicts");
+    let accepted_message = messages(&others, "the listener is valid");
+    let is_programmed = gateway_valid && problems.is_empty();
+    let programmed_message =
+        messages(problems, if gateway_valid { "the listener is ready" } else { "the Gateway is invalid" });
+    let resolved_message = messages(&references, "all references are resolved");
     [
-        Condition {
-            type_name: "Conflicted",
-            is_true: conflict.is_some(),
-            reason: conflict.unwrap_or("NoConflicts"),
-            message: messages(
-                if conflict.is_some() { &others } else { &[] },
-                "no port or hostname conflicts",
-            ),
-        },
-        condition(
-            "Accepted",
-            others.is_empty(),
-            ("Accepted", accepted),
-            messages(&others, "the listener is valid"),
-        ),
-        condition(
-            "Programmed",
-            gateway_valid && problems.is_empty(),
-            ("Programmed", "Invalid"),
-            messages(
-                problems,
-                if gateway_valid { "the listener is ready" } else { "the Gateway is invalid" },
-            ),
-        ),
-        condition(
-            "ResolvedRefs",
-            references.is_empty(),
-            ("ResolvedRefs", invalid),
-            messages(&references, "all references are resolved"),
-        ),
+        Condition::new("Conflicted", is_conflicted, (conflict, "NoConflicts"), conflict_message),
+        Condition::new("Accepted", others.is_empty(), ("Accepted", accepted), accepted_message),
+        Condition::new("Programmed", is_programmed, ("Programmed", "Invalid"), programmed_message),
+        Condition::new("ResolvedRefs", references.is_empty(), ("ResolvedRefs", invalid), resolved_message),
     ]
 }
 

@@ -103,14 +103,10 @@ impl Mirror {
 
     /// Applies an event. Returns false if the event cannot affect the store, such as a status update.
     pub(crate) fn handle_event(&mut self, kind: &str, event: Event) -> bool {
-        let affects_store = match &event {
-            Event::Applied(object) | Event::Deleted(object) => self.is_relevant(object),
-            Event::Init
-            | Event::Listed(_)
-            | Event::InitDone
-            | Event::Missing
-            | Event::Forbidden
-            | Event::Stalled => true,
+        let affects_store = if let Event::Applied(object) | Event::Deleted(object) = &event {
+            self.is_relevant(object)
+        } else {
+            true
         };
         let Some(watched) = self.kinds.get_mut(kind) else { return false };
         match event {

@@ -111,7 +111,7 @@ fn drop_unused_fields(kind: &str, fields: &mut Map<String, Value>) {
     };
     match kind {
         "Service" => keep(fields.get_mut("spec"), &["type", "externalName", "ports"]),
-        "Namespace" => fields.retain(|_, _| false),
+        "Namespace" => fields.clear(),
         "EndpointSlice" => {
             // The API server writes empty lists as null.
             fields.retain(|name, value| {
@@ -129,11 +129,9 @@ fn drop_unused_fields(kind: &str, fields: &mut Map<String, Value>) {
 
 /// Reduces a pod's status to its IP address and readiness. A terminating pod is never ready.
 fn pod_status(metadata: &Map<String, Value>, status: &Value) -> Value {
-    let is_ready_condition =
-        |condition: &&Value| condition["type"] == "Ready" && condition["status"] == "True";
-    let conditions = status["conditions"].as_array().into_iter().flatten();
+    let mut conditions = status["conditions"].as_array().into_iter().flatten();
     let is_ready = !metadata.contains_key("deletionTimestamp")
-        && conditions.into_iter().any(|condition| is_ready_condition(&condition));
+        && conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
     let ready_status = if is_ready { "True" } else { "False" };
     let mut pod = json!({"conditions": [{"type": "Ready", "status": ready_status}]});
     if let Some(address) = status["podIP"].as_str() {

@@ -32,19 +32,15 @@ impl Ownership {
             let of_kind = holdings.iter().filter(move |(key, _)| key.kind == kind);
             of_kind.filter(move |(_, held)| !(is_authoritative && is_mirrored(held))).map(|(key, _)| key)
         };
-        let controller_is = |object: &Object, name: &str| {
-            object.spec_str("controllerName").is_some_and(|actual| actual == name)
+        let classes_of = |controller: &str| -> BTreeSet<String> {
+            let all = mirror.objects("GatewayClass");
+            let owned = all.filter(|class| class.spec_str("controllerName") == Some(controller));
+            owned.map(|class| class.key.name.clone()).collect()
         };
-        let classes = mirror.objects("GatewayClass");
         let mut ownership = Self {
-            classes: classes
-                .filter(|class| controller_is(class, mirror.controller()))
-                .map(|class| class.key.name.clone())
-                .collect(),
+            classes: classes_of(mirror.controller()),
             gateways: BTreeSet::new(),
-            has_envoy_gateway: mirror
-                .objects("GatewayClass")
-                .any(|class| controller_is(class, ENVOY_CONTROLLER)),
+            has_envoy_gateway: !classes_of(ENVOY_CONTROLLER).is_empty(),
         };
         ownership.classes.extend(stored("GatewayClass").map(|key| key.name.clone()));
         let gateways = mirror.objects("Gateway").filter(|gateway| ownership.contains(gateway));

@@ -8,11 +8,12 @@ use tollgate_crds::Problem;
 
 use super::object::Object;
 use super::ownership::Ownership;
-use super::status::{Condition, StatusInputs, Validation, problem_message, truncate_message};
+use super::status::{
+    Condition, GATEWAY_GROUP, NO_PROBLEMS, StatusInputs, Validation, problem_message, truncate_message,
+};
 
 /// Gateway API's limit for `status.parents`.
 const MAX_PARENTS: usize = 32;
-const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 
 /// Returns the status of an HTTPRoute, preserving the entries of other controllers.
 pub(super) fn route_status(
@@ -34,12 +35,8 @@ pub(super) fn route_status(
             |problem: &&Problem| problem.field.starts_with("spec.parentRefs[") && problem.field != field;
         let rejected = rest.iter().find(is_this_parent).copied();
         let invalid = rest.iter().find(|problem| !is_other_parent(problem)).copied();
-        let (cause, reason) = match (rejected, invalid) {
-            (Some(cause), _) => (Some(cause), rejection_reason(cause)),
-            (None, Some(cause)) => (Some(cause), "UnsupportedValue"),
-            (None, None) => (None, "Accepted"),
-        };
-        let conditions = [condition("Accepted", cause, reason), resolved_refs(&references)];
+        let reason = rejected.map_or("UnsupportedValue", rejection_reason);
+        let conditions = [condition("Accepted", rejected.or(invalid), reason), resolved_refs(&references)];
         let existing = current
             .iter()
             .find(|entry| entry["controllerName"] == controller && entry["parentRef"] == *parent);
@@ -65,20 +62,18 @@ fn rejection_reason(problem: &Problem) -> &'static str {
 fn resolved_refs(references: &[&Problem]) -> Condition {
     let cause = references.first().copied();
     let reason = match cause {
-        None => "ResolvedRefs",
         Some(problem) if problem.expected.contains("ReferenceGrant") => "RefNotPermitted",
         Some(problem) if problem.expected.contains("of the core group") => "InvalidKind",
-        Some(_) => "BackendNotFound",
+        Some(_) | None => "BackendNotFound",
     };
     condition("ResolvedRefs", cause, reason)
 }
 
+/// A condition that is false for `reason` if there is a `cause`. The reason of a true condition is its type.
 fn condition(type_name: &'static str, cause: Option<&Problem>, reason: &'static str) -> Condition {
-    let message = cause.map_or_else(
-        || "no problems found".to_owned(),
-        |problem| truncate_message(&problem_message(problem)),
-    );
-    Condition { type_name, is_true: cause.is_none(), reason, message }
+    let message =
+        cause.map_or_else(|| NO_PROBLEMS.to_owned(), |problem| truncate_message(&problem_message(problem)));
+    Condition::new(type_name, cause.is_none(), (type_name, reason), message)
 }
 
 /// Returns the status of an InferencePool, or `None` if it has no entries and needs none.
@@ -98,12 +93,8 @@ pub(super) fn pool_status(
     let unresolved = validation.rejected.iter().find(|problem| problem.field.contains("Ref")).copied();
     let invalid = validation.rejected.iter().find(|problem| !problem.field.contains("Ref")).copied();
     let conditions = [
-        condition("Accepted", invalid, if invalid.is_none() { "Accepted" } else { "NotSupportedByParent" }),
-        condition(
-            "ResolvedRefs",
-            unresolved,
-            if unresolved.is_none() { "ResolvedRefs" } else { "InvalidExtensionRef" },
-        ),
+        condition("Accepted", invalid, "NotSupportedByParent"),
+        condition("ResolvedRefs", unresolved, "InvalidExtensionRef"),
     ];
     for gateway in gateways_using_pool(view, ownership, pool) {
         let parent = reference(&gateway);

@@ -50,7 +50,7 @@ impl StatusWriter {
             keep_running = if incomplete {
                 // Retry after a delay, unless newer updates arrive first.
                 tokio::time::timeout(RETRY_DELAY, changed).await.is_ok_and(|changed| changed.is_ok())
-                    || is_open(&pending)
+                    || pending.has_changed().is_ok()
             } else {
                 changed.await.is_ok()
             };
@@ -111,18 +111,12 @@ impl StatusWriter {
     }
 }
 
-fn is_open(pending: &watch::Receiver<PendingUpdates>) -> bool {
-    pending.has_changed().is_ok()
-}
-
 async fn write(shared: &Shared, term: u64, update: &StatusUpdate) -> Result<(), String> {
     if shared.member.node.leader_term() != Some(term) {
         return Err("this node is no longer the leader".to_owned());
     }
     let StatusUpdate { key, api_version, uid, status, resource_version } = update;
-    let Some(resource) = shared.resource(&key.kind) else {
-        return Err("its kind is not installed".to_owned());
-    };
+    let resource = shared.resource(&key.kind).ok_or("its kind is not installed")?;
     let api: Api<DynamicObject> = if key.namespace.is_empty() {
         Api::all_with(shared.client.clone(), &resource)
     } else {

@@ -27,7 +27,8 @@ const MAX_MESSAGE_CHARS: usize = 2_000;
 /// Gateway API's limit for `status.ancestors`.
 const MAX_ANCESTORS: usize = 16;
 /// The condition message of an object without problems.
-const NO_PROBLEMS: &str = "no problems found";
+pub(super) const NO_PROBLEMS: &str = "no problems found";
+pub(super) const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 
 /// The inputs from which statuses are built.
 pub(crate) struct StatusInputs<'a> {
@@ -86,6 +87,9 @@ pub(super) struct Condition {
     pub(super) message: String,
 }
 
+/// The reason of a condition if it is true, and if it is false.
+pub(super) type Reasons = (&'static str, &'static str);
+
 /// The problems of one object.
 pub(super) struct Validation<'a> {
     pub(super) rejected: Vec<&'a Problem>,
@@ -107,6 +111,7 @@ pub(crate) fn status_updates(view: &StatusInputs<'_>) -> Vec<StatusUpdate> {
 
 fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object) -> Option<StatusUpdate> {
     let validation = view.validation(object)?;
+    let version = Some(object.origin.resource_version);
     let (status, resource_version) = match object.key.kind.as_str() {
         "ReferenceGrant" | "EnvoyProxy" => return None,
         kind if is_dependency_kind(kind) => return None,
@@ -121,22 +126,13 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
             (status, None)
         }
         "Gateway" => (gateway::status(view, (ownership, object), &validation), None),
-        "HTTPRoute" => {
-            let status = parents::route_status(view, (ownership, object), &validation);
-            (status, Some(object.origin.resource_version))
-        }
-        "InferencePool" => {
-            let status = parents::pool_status(view, (ownership, object), &validation)?;
-            (status, Some(object.origin.resource_version))
-        }
+        "HTTPRoute" => (parents::route_status(view, (ownership, object), &validation), version),
+        "InferencePool" => (parents::pool_status(view, (ownership, object), &validation)?, version),
         "BackendTLSPolicy"
         | "BackendTrafficPolicy"
         | "ClientTrafficPolicy"
         | "EnvoyExtensionPolicy"
-        | "SecurityPolicy" => {
-            let status = policy_status(view, (ownership, object), &validation);
-            (status, Some(object.origin.resource_version))
-        }
+        | "SecurityPolicy" => (policy_status(view, (ownership, object), &validation), version),
         _ => (view.conditions_status(object, &[validation.accepted_or_not()]), None),
     };
     let is_exact =
@@ -144,14 +140,8 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
     if contains_status(&without_pruned_fields(&status, object), &object.status, is_exact) {
         return None;
     }
-    let Object { key, origin, api_version, .. } = object;
-    Some(StatusUpdate {
-        key: key.clone(),
-        api_version: api_version.clone(),
-        uid: origin.uid.clone(),
-        status,
-        resource_version,
-    })
+    let (key, api_version, uid) = (object.key.clone(), object.api_version.clone(), object.origin.uid.clone());
+    Some(StatusUpdate { key, api_version, uid, status, resource_version })
 }
 
 /// Removes the fields that older CRDs prune, so that the status compares equal after a write: `controllerName` of
@@ -189,10 +179,8 @@ impl<'a> StatusInputs<'a> {
         let has_store_problems = !store_problems.is_empty();
         let problems = if has_store_problems { store_problems } else { for_object(self.compile_problems) };
         let is_stored = || {
-            let same = |read: &std::sync::Arc<crate::config::entry::StoredResource>| {
-                held.is_some_and(|held| is_mirrored(held) && held.entry.written == read.entry.written)
-            };
-            object.held.as_ref().is_some_and(same)
+            let versions = held.zip(object.held.as_ref());
+            versions.is_some_and(|(held, read)| is_mirrored(held) && held.entry.written == read.entry.written)
         };
         if !has_store_problems && !is_stored() {
             return None;
@@ -230,20 +218,17 @@ impl<'a> StatusInputs<'a> {
     }
 }
 
+impl Condition {
+    pub(super) fn new(type_name: &'static str, is_true: bool, reasons: Reasons, message: String) -> Self {
+        let (true_reason, false_reason) = reasons;
+        Self { type_name, is_true, reason: if is_true { true_reason } else { false_reason }, message }
+    }
+}
+
 impl Validation<'_> {
     /// A condition that is true unless the object was rejected.
-    pub(super) fn condition(
-        &self,
-        type_name: &'static str,
-        (true_reason, false_reason): (&'static str, &'static str),
-    ) -> Condition {
-        let is_true = self.rejected.is_empty();
-        Condition {
-            type_name,
-            is_true,
-            reason: if is_true { true_reason } else { false_reason },
-            message: self.message(),
-        }
+    fn condition(&self, type_name: &'static str, reasons: Reasons) -> Condition {
+        Condition::new(type_name, self.rejected.is_empty(), reasons, self.message())
     }
 
     /// The single condition that Envoy AI Gateway uses.
@@ -294,16 +279,12 @@ fn policy_status(
     let accepted = validation.condition("Accepted", ("Accepted", "Invalid"));
     let is_reference = |problem: &&&Problem| problem.field.contains("Ref");
     let unresolved = validation.rejected.iter().find(is_reference).map(|problem| problem_message(problem));
-    let resolved = Condition {
-        type_name: "ResolvedRefs",
-        is_true: unresolved.is_none(),
-        reason: if unresolved.is_none() { "ResolvedRefs" } else { "RefNotFound" },
-        message: truncate_message(unresolved.as_deref().unwrap_or("all references are resolved")),
-    };
+    let message = truncate_message(unresolved.as_deref().unwrap_or("all references are resolved"));
+    let resolved =
+        Condition::new("ResolvedRefs", unresolved.is_none(), ("ResolvedRefs", "RefNotFound"), message);
     for (namespace, name) in affected_gateways(ownership, object) {
-        let reference = json!({
-            "group": "gateway.networking.k8s.io", "kind": "Gateway", "namespace": namespace, "name": name,
-        });
+        let reference =
+            json!({"group": GATEWAY_GROUP, "kind": "Gateway", "namespace": namespace, "name": name});
         let existing = current
             .iter()
             .find(|item| item["controllerName"] == controller && item["ancestorRef"] == reference);
