@@ -1,9 +1,11 @@
 //! Clocks for leases and log entries. The lease clock keeps running during suspend and cannot be set.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use rustix::time::{ClockId, clock_gettime};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
+
+use crate::sync::lock;
 
 /// Milliseconds since boot.
 pub fn now() -> NodeTime {
@@ -19,7 +21,7 @@ pub fn stamp() -> Timestamp {
     let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let wall_ms = i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX);
     let uptime_ms = i64::try_from(now().0).unwrap_or(i64::MAX);
-    let at = FILTER.lock().unwrap_or_else(PoisonError::into_inner).read(uptime_ms, wall_ms);
+    let at = lock(&FILTER).read(uptime_ms, wall_ms);
     Timestamp(at.unsigned_abs())
 }
 

@@ -28,5 +28,6 @@ mod regional;
 pub mod run;
 pub mod snapshots;
 pub mod state;
+mod sync;
 pub mod transport;
 pub mod wallet;

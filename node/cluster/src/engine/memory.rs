@@ -11,9 +11,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::{LogEngine, Record, Slot};
+use crate::sync::lock;
 
 /// A simulated disk that outlives its engines. Clones share the same disk.
 #[derive(Clone, Debug, Default)]
@@ -53,7 +54,7 @@ enum Change {
 impl MemoryDisk {
     /// Opens an engine on the disk's contents. Using two engines at the same time mixes their logs.
     pub fn open(&self) -> MemoryEngine {
-        let state = self.lock_state();
+        let state = lock(&self.state);
         let mut current = state.durable.clone();
         state.unsynced.iter().for_each(|change| current.apply(change));
         MemoryEngine { current, crashes_at_open: state.crashes, disk: self.clone(), failed: false }
@@ -61,12 +62,12 @@ impl MemoryDisk {
 
     /// The number of changes that a crash could lose. Each entry is one change.
     pub fn unsynced(&self) -> usize {
-        self.lock_state().unsynced.len()
+        lock(&self.state).unsynced.len()
     }
 
     /// Simulates a power loss. Only the first `kept` unsynced changes survive.
     pub fn crash(&self, kept: usize) {
-        let mut state = self.lock_state();
+        let mut state = lock(&self.state);
         state.make_durable(kept);
         state.unsynced.clear();
         state.crashes += 1;
@@ -78,17 +79,13 @@ impl MemoryDisk {
 
     /// Makes every later sync fail, as on a full or broken disk. Unsynced changes stay unsynced.
     pub fn fail(&self) {
-        self.lock_state().failing = true;
+        lock(&self.state).failing = true;
     }
 
     /// Plants a fault: a sync returns before its changes are durable. They become durable with the next sync.
     #[cfg(feature = "planted-faults")]
     pub fn acknowledge_before_durable(&self) {
-        self.lock_state().late = Some(0);
-    }
-
-    fn lock_state(&self) -> MutexGuard<'_, DiskState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state).late = Some(0);
     }
 }
 
@@ -160,7 +157,7 @@ impl MemoryEngine {
     }
 
     fn lock_if_usable(&self) -> io::Result<MutexGuard<'_, DiskState>> {
-        let state = self.disk.lock_state();
+        let state = lock(&self.disk.state);
         if state.crashes != self.crashes_at_open {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the simulated machine has crashed"));
         }

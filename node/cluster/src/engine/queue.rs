@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::{Notify, Semaphore, oneshot};
 
 use super::tail::Tail;
 use super::writer::SyncCallback;
 use super::{LogEngine, Record, Slot};
+use crate::sync::lock;
 
 /// Queue capacity: one unit per job plus one per KiB of entries. Small enough that all queued entries fit in the tail
 /// cache.
@@ -70,7 +71,7 @@ impl Queue {
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         // No code under this lock can panic in the middle of an update.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Locks the state. Fails if the log is closed or has failed.

@@ -1,6 +1,6 @@
 //! Forwards proposals and linearizable reads from any node to the leader.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use super::types::{Member, Types};
 use crate::clock::stamp;
 use crate::planted::{Planted, planted};
 use crate::state::{Applied, Proposal};
+use crate::sync::lock;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::refusal::Leader;
 use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target};
@@ -76,7 +77,7 @@ impl Forward {
 
     /// Stores the term and leader reported by gossip.
     pub(crate) fn set_gossiped_leader(&self, leader: Option<(u64, Leader)>) {
-        *self.gossiped_leader.lock().unwrap_or_else(PoisonError::into_inner) = leader;
+        *lock(&self.gossiped_leader) = leader;
     }
 
     /// Returns the leader known to Raft, or the one reported by gossip if Raft knows none or has an older term.
@@ -86,7 +87,7 @@ impl Forward {
         let own = metrics.current_leader.and_then(|node| {
             Some(Leader { node, member: metrics.membership_config.membership().get_node(&node)?.clone() })
         });
-        let gossiped = self.gossiped_leader.lock().unwrap_or_else(PoisonError::into_inner);
+        let gossiped = lock(&self.gossiped_leader);
         let newer = gossiped.as_ref().filter(|(term, _)| own.is_none() || *term > metrics.current_term);
         newer.map(|(_, leader)| leader.clone()).or(own)
     }

@@ -2,7 +2,7 @@
 //! received snapshot is read, verified and stored durably before it replaces the state.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::RaftSnapshotBuilder;
@@ -15,6 +15,7 @@ use super::types::{RaftTypes, SnapshotMetadata, StateSnapshot};
 use crate::snapshots::{SnapshotFile, SnapshotPosition, SnapshotStore};
 use crate::state::State;
 use crate::state::snapshot::{RestoreError, Restored};
+use crate::sync::lock;
 
 /// Delay between two attempts to write a snapshot. A full disk usually stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -108,12 +109,12 @@ impl LatestSnapshot {
     }
 
     pub(super) fn meta(&self) -> Option<SnapshotMetadata> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0).clone()
     }
 
     /// Stores `meta` unless it is older, which happens if a newer snapshot was installed while this one was built.
     pub(super) fn advance(&self, meta: &SnapshotMetadata) {
-        let mut newest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut newest = lock(&self.0);
         if newest.as_ref().is_none_or(|newest| newest.last_log_id <= meta.last_log_id) {
             *newest = Some(meta.clone());
         }

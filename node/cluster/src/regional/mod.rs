@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
@@ -29,6 +29,7 @@ use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::types::Member;
+use crate::sync::lock;
 use crate::transport::handlers::GroupHandlers;
 use crate::transport::refusal::Leader;
 use crate::transport::{Handlers, Peers};
@@ -97,7 +98,7 @@ impl Groups {
                     this.remove(id).await;
                     wanted.remove(&id);
                     tried_at.remove(&id);
-                } else if !this.running().contains_key(&id)
+                } else if !lock(&this.running).contains_key(&id)
                     && tried_at.get(&id).is_none_or(|at| at.elapsed() >= RETRY_DELAY)
                 {
                     tried_at.insert(id, Instant::now());
@@ -116,7 +117,7 @@ impl Groups {
     }
 
     pub(crate) fn local_groups(&self) -> Vec<Arc<LocalGroup>> {
-        self.running().values().map(|running| Arc::clone(&running.group)).collect()
+        lock(&self.running).values().map(|running| Arc::clone(&running.group)).collect()
     }
 
     pub(crate) fn failure(&self) -> Option<String> {
@@ -152,24 +153,23 @@ impl Groups {
         created
             .and_then(|()| folder.ancestors().take(3).try_for_each(|path| File::open(path)?.sync_all()))
             .map_err(|error| ConsensusError::Disk("the group's folder", error))?;
-        let (name, mut handlers) =
-            (setup.identity.lock().unwrap_or_else(PoisonError::into_inner).name(), Handlers::default());
+        let (name, mut handlers) = (lock(&setup.identity).name(), Handlers::default());
         let consensus =
             Consensus::open(&folder, (name, &setup.member), setup.peers.for_group(id.0), &mut handlers)
                 .await?;
-        setup.handlers.lock().insert(id.0, handlers);
+        lock(&setup.handlers).insert(id.0, handlers);
         let (local_group, mut tasks) =
             (Arc::new(LocalGroup { id, setup, consensus, wallet: OnceLock::new() }), JoinSet::new());
         tasks.spawn(voters::run(Arc::clone(&local_group)));
         tasks.spawn(relay::run(Arc::clone(&local_group)));
         tasks.spawn(Arc::clone(&local_group).open_wallet());
-        self.running().insert(id, Running { group: local_group, tasks });
+        lock(&self.running).insert(id, Running { group: local_group, tasks });
         Ok(())
     }
 
     async fn stop_group(&self, id: SessionId) {
-        self.setup.handlers.lock().remove(&id.0);
-        let Some(Running { group: local_group, mut tasks }) = self.running().remove(&id) else { return };
+        lock(&self.setup.handlers).remove(&id.0);
+        let Some(Running { group: local_group, mut tasks }) = lock(&self.running).remove(&id) else { return };
         tasks.shutdown().await;
         if let Some(wallet) = local_group.wallet.get() {
             wallet.start_drain();
@@ -207,10 +207,6 @@ impl Groups {
                 .set_gossiped_leader(newest.map(|(term, node)| (term, leader(node))));
         }
         self.setup.gossip.announce_groups(&terms);
-    }
-
-    fn running(&self) -> MutexGuard<'_, BTreeMap<SessionId, Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The node's side of admitting joining nodes. Any node can serve a join: the credentials are in the replicated state,
 //! and the leader assigns the id.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::identity::ClusterId;
@@ -12,6 +12,7 @@ use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::state::nodes::Registration;
 use crate::state::{Applied, Proposal};
+use crate::sync::lock;
 use crate::transport::{Applicant, JoinCredentials, JoinHooks, Refusal};
 
 /// Timeout for registering a node. Long enough for any election that can succeed.
@@ -31,7 +32,7 @@ pub(super) fn join_hooks(
 }
 
 fn join_credentials(replica: &Replica, identity: &Mutex<NodeIdentity>) -> Result<JoinCredentials, Refusal> {
-    let secret = identity.lock().unwrap_or_else(PoisonError::into_inner).secret().clone();
+    let secret = lock(identity).secret().clone();
     let authority = open_authority(replica, identity)?;
     let token = replica.with_state(|state| state.cluster().and_then(|cluster| cluster.secrets.join_token));
     let token = token.ok_or_else(|| busy("this cluster has no join token, so no node can join"))?;
@@ -49,7 +50,7 @@ pub(super) fn open_authority(
     let (id, stored) = cluster.ok_or_else(|| busy("this node has not received the cluster state yet"))?;
     let id = ClusterId::from_bytes(id).ok_or_else(|| Refusal::failed("the stored cluster id is invalid"))?;
     let stored = stored.ok_or_else(|| busy("this cluster has no built-in CA"))?;
-    let secret = identity.lock().unwrap_or_else(PoisonError::into_inner).secret().clone();
+    let secret = lock(identity).secret().clone();
     Authority::open(id, &stored.certificate, &stored.key.0, &secret).map_err(Refusal::failed)
 }
 

@@ -2,7 +2,7 @@
 //! renewal on every node.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use openraft::async_runtime::WatchReceiver;
@@ -20,6 +20,7 @@ use crate::raft::membership::{COMMIT_TIMEOUT, apply_change, leader_status};
 use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
+use crate::sync::lock;
 use crate::transport::{Credentials, Keys, Peers};
 
 /// Time between two runs of the membership controller.
@@ -182,12 +183,12 @@ pub(super) async fn renew_certificate(identity: Arc<Mutex<NodeIdentity>>, replic
     loop {
         ticker.tick().await;
         let now = SystemTime::now();
-        if !identity.lock().unwrap_or_else(PoisonError::into_inner).renewal_is_due(now) {
+        if !lock(&identity).renewal_is_due(now) {
             continue;
         }
         let renewed =
             open_authority(&replica, &identity).map_err(|error| error.to_string()).and_then(|authority| {
-                let mut identity = identity.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut identity = lock(&identity);
                 identity.renew(&authority, now).map_err(|error| error.to_string())?;
                 keys.replace(&Credentials::from_identity(&identity)).map_err(|error| error.to_string())
             });

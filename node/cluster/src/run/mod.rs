@@ -20,7 +20,7 @@ mod wallets;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::Raft;
@@ -56,6 +56,7 @@ use crate::regional::{self, Groups};
 use crate::state::Proposal;
 use crate::state::cluster::{Change, Setting};
 use crate::state::nodes::NodeStart;
+use crate::sync::lock;
 use crate::transport::{Peers, Server};
 use crate::wallet::{Batcher, NodeWallet};
 
@@ -124,7 +125,7 @@ impl Node {
                 Arc::clone(&gossip),
             )),
         ];
-        let incarnation = identity.lock().unwrap_or_else(PoisonError::into_inner).incarnation();
+        let incarnation = lock(&identity).incarnation();
         let arrival = NodeStart { node: peers.local_id(), incarnation, member: member.clone() };
         tasks.push(tokio::spawn(register_start(forward.clone(), arrival)));
         if let Some(voters) = settings.voters {
@@ -164,7 +165,7 @@ impl Node {
 
     /// Locks and returns the identity stored in the data folder.
     pub fn identity(&self) -> std::sync::MutexGuard<'_, NodeIdentity> {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.identity)
     }
 
     /// Returns a shared handle to the node's identity.
@@ -276,14 +277,14 @@ impl Node {
         self.gossip.announce_serving_state(ServingState::Draining);
         self.groups.transfer_leadership().await;
         self.transfer_leadership().await;
-        let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        let tasks = std::mem::take(&mut *lock(&self.tasks));
         tasks.iter().for_each(JoinHandle::abort);
         for task in tasks {
             let _aborted = task.await;
         }
         self.groups.stop().await;
         self.global.stop().await;
-        let server = self.server.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let server = lock(&self.server).take();
         if let Some(server) = server {
             server.stop().await;
         }
@@ -296,7 +297,7 @@ impl Node {
 }
 
 async fn start_gossip(settings: &Settings, started: &Started) -> Result<Gossip, StartError> {
-    let name = started.identity.lock().unwrap_or_else(PoisonError::into_inner).name();
+    let name = lock(&started.identity).name();
     // The seeds also include the members' last known addresses.
     let mut seeds = settings.join.clone();
     let known = started.global.replica.position().1;
@@ -332,7 +333,7 @@ fn resolve(advertise: &str) -> Result<SocketAddr, StartError> {
 /// uses the initial key derived from the cluster secret.
 fn keyring(replica: &Replica, identity: &Mutex<NodeIdentity>) -> Keyring {
     let (name, secret) = {
-        let identity = identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let identity = lock(identity);
         (identity.name(), identity.secret().clone())
     };
     let encrypted = replica.with_state(|state| {
@@ -372,7 +373,7 @@ async fn track_key_rotation(
             gossip.rotate(keyring(&replica, &identity));
             let token =
                 replica.with_state(|state| state.cluster().and_then(|cluster| cluster.secrets.join_token));
-            let identity = identity.lock().unwrap_or_else(PoisonError::into_inner);
+            let identity = lock(&identity);
             if let Err(error) = identity.remove_stale_token(token.map(TokenHash)) {
                 tracing::warn!(why = %error, "cannot remove the obsolete join token from the data folder");
             }

@@ -21,6 +21,7 @@ use crate::state::ciphertext::Ciphertext;
 use crate::state::cluster::{self, Bootstrap, FORMAT, Secrets};
 use crate::state::nodes::FIRST_NODE;
 use crate::state::{Applied, Proposal};
+use crate::sync::lock;
 use crate::transport::handlers::GroupHandlers;
 use crate::transport::join::{JoinError, join};
 use crate::transport::{Credentials, Handlers, Keys, Peers, Server, Setup, detour};
@@ -164,7 +165,7 @@ async fn bootstrap(started: &Started, voters: Option<u8>) -> Result<(), StartErr
     let Started { identity, member, global: Consensus { raft, forward, .. }, .. } = started;
     let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
     let founding = {
-        let identity = identity.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let identity = lock(identity);
         let token = identity.token().map_err(StartError::Folder)?;
         let key =
             identity.encrypted_authority_key().ok_or_else(|| failed(&"the data folder has no CA key"))?;

@@ -5,7 +5,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -16,6 +16,7 @@ use tollgate_ratelimit::wallet::Heartbeats;
 use super::Node;
 use crate::clock;
 use crate::regional::Groups;
+use crate::sync::lock;
 use crate::wallet::{NodeWallet, NodeWalletStats};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -54,7 +55,7 @@ impl Wallets {
 
     /// Returns the wallet that pays for new requests.
     pub fn current(&self) -> NodeWallet {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.current).clone()
     }
 
     /// Returns how often the current wallet has changed. Costs one atomic load.
@@ -122,7 +123,7 @@ impl Wallets {
                 "leases come from the {}",
                 if best.ptr_eq(&self.global) { "cluster's leader" } else { "regional group" }
             );
-            *self.current.lock().unwrap_or_else(PoisonError::into_inner) = best.clone();
+            *lock(&self.current) = best.clone();
             self.changes.fetch_add(1, Ordering::Release);
         }
     }

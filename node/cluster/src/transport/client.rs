@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use super::method::MAX_RESPONSE_BYTES;
 use super::rtt::RoundTripTimes;
 use super::server::{CONNECTION_WINDOW, PING_INTERVAL, PING_TIMEOUT, STREAM_WINDOW};
 use super::tls::Keys;
+use crate::sync::lock;
 
 /// Timeout of one connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -77,18 +78,18 @@ impl Peers {
 
     /// Sets the nodes that gossip does not see. After prolonged connection failures, these are dialed less often.
     pub fn set_missing(&self, nodes: BTreeSet<u64>) {
-        *self.missing.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
+        *lock(&self.missing) = nodes;
     }
 
     /// Sets the nodes in this region that gossip sees and that have applied entries.
     pub fn set_nearby(&self, nodes: Vec<u64>) {
-        self.lock().nearby = nodes;
+        lock(&self.channels).nearby = nodes;
     }
 
     /// Returns the nodes set by `set_nearby`. Empty for a regional group: all its nodes are nearby, and few have its
     /// state.
     pub fn nearby(&self) -> Vec<u64> {
-        if self.group.is_some() { Vec::new() } else { self.lock().nearby.clone() }
+        if self.group.is_some() { Vec::new() } else { lock(&self.channels).nearby.clone() }
     }
 
     /// Returns the measured round-trip times to the voters.
@@ -106,7 +107,7 @@ impl Peers {
         if let Some(detours) = &self.detours {
             detours.members().forget(node);
         }
-        let mut channels = self.lock();
+        let mut channels = lock(&self.channels);
         channels.open.retain(|(peer, _), _| *peer != node);
         channels.addresses.remove(&node);
     }
@@ -117,7 +118,7 @@ impl Peers {
         if let Some(detours) = &self.detours {
             detours.members().set_addresses(addresses.clone());
         }
-        self.lock().addresses = addresses;
+        lock(&self.channels).addresses = addresses;
     }
 
     #[cfg(test)]
@@ -127,11 +128,7 @@ impl Peers {
 
     /// Returns the addresses set by `set_addresses`.
     pub(super) fn addresses(&self) -> BTreeMap<u64, String> {
-        self.lock().addresses.clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Channels> {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.channels).addresses.clone()
     }
 
     /// Makes a unary call.
@@ -204,7 +201,7 @@ impl Peers {
     }
 
     fn channel(&self, target: &Target) -> Channel {
-        let mut channels = self.lock();
+        let mut channels = lock(&self.channels);
         let address = channels.addresses.get(&target.node).unwrap_or(&target.address).clone();
         match channels.open.get(&(target.node, target.lane)) {
             Some((known, channel)) if *known == address => channel.clone(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -26,6 +26,7 @@ use super::rtt::RoundTripTimes;
 use super::tls::Keys;
 use super::verify::describe_handshake_error;
 use crate::identity::NodeName;
+use crate::sync::lock;
 
 /// How long a direct connection is tried alone, in addition to two round trips. After that, a detour is tried in
 /// parallel.
@@ -95,9 +96,8 @@ impl Service<Uri> for Connector {
     fn call(&mut self, _uri: Uri) -> Self::Future {
         let connector = self.clone();
         Box::pin(async move {
-            let attempts = || connector.attempts.lock().unwrap_or_else(PoisonError::into_inner);
-            let is_missing =
-                || connector.missing.lock().unwrap_or_else(PoisonError::into_inner).contains(&connector.node);
+            let attempts = || lock(&connector.attempts);
+            let is_missing = || lock(&connector.missing).contains(&connector.node);
             if !attempts().try_start(Instant::now(), is_missing) {
                 return Err(unreachable(
                     &connector.tls_params().0,
@@ -163,7 +163,7 @@ impl Connector {
     fn log_change(&self, error: Option<&DialError>) {
         let current = error.map(|error| error.reason.clone());
         let previous = {
-            let mut last = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last = lock(&self.last_error);
             std::mem::replace(&mut *last, current.clone())
         };
         let node = self.node;

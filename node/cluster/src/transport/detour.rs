@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::select_ok;
@@ -29,6 +29,7 @@ use super::envelope::{pack, unpack};
 use super::handlers::{Handlers, Messages};
 use super::lane::{Lane, Target};
 use super::{CallError, Method, Peers, Refusal};
+use crate::sync::lock;
 
 /// Timeout for the intermediate member's connection to the target.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -62,7 +63,7 @@ impl Detours {
     /// Opens a detour to `node` through the first member that reaches it. `address` is probed to detect when the direct
     /// connection recovers.
     pub(super) async fn open(&self, (node, lane): (u64, Lane), address: &str) -> Option<DuplexStream> {
-        if self.failed_at().get(&node).is_some_and(|at| at.elapsed() < RETRY_DELAY) {
+        if lock(&self.failed_at).get(&node).is_some_and(|at| at.elapsed() < RETRY_DELAY) {
             return None;
         }
         let others = self.members.addresses().into_iter().filter(|(member, _)| *member != node);
@@ -73,10 +74,10 @@ impl Detours {
             .collect();
         let found = if attempts.is_empty() { None } else { select_ok(attempts).await.ok() };
         let Some(((through, responses, local_end, remote_end), _others)) = found else {
-            self.failed_at().insert(node, Instant::now());
+            lock(&self.failed_at).insert(node, Instant::now());
             return None;
         };
-        self.failed_at().remove(&node);
+        lock(&self.failed_at).remove(&node);
         tracing::info!(node, through, "no direct connection: connected through another member");
         tokio::spawn(forward_responses(responses, remote_end, address.to_owned()));
         Some(local_end)
@@ -90,10 +91,6 @@ impl Detours {
         let messages = stream::once(ready(pack(&node))).chain(outgoing);
         let responses = self.members.stream(&member, Method::Detour, messages, 2 * CONNECT_TIMEOUT).await?;
         Ok((member.node, responses, local_end, incoming))
-    }
-
-    fn failed_at(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
-        self.failed_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -94,7 +94,7 @@ async fn failed_detour_is_not_retried_on_every_call() {
         assert!(matches!(call(&peers, &target(1, nowhere)).await, Err(CallError::Unreachable { .. })));
     }
     let detours = peers.detours().expect("it may ask others");
-    let failed_at = detours.failed_at().get(&1).copied().expect("it asked");
+    let failed_at = lock(&detours.failed_at).get(&1).copied().expect("it asked");
     assert!(call(&peers, &target(1, nowhere)).await.is_err());
-    assert_eq!(detours.failed_at().get(&1), Some(&failed_at), "once");
+    assert_eq!(lock(&detours.failed_at).get(&1), Some(&failed_at), "once");
 }

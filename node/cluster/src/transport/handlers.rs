@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -43,14 +43,7 @@ pub(crate) enum Handler {
 pub struct Handlers(BTreeMap<Method, Handler>, GroupHandlers);
 
 /// The handlers of regional groups, which are added and removed while the server runs. Clones share the table.
-#[derive(Clone, Default)]
-pub(crate) struct GroupHandlers(Arc<Mutex<BTreeMap<u32, Handlers>>>);
-
-impl GroupHandlers {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<u32, Handlers>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+pub(crate) type GroupHandlers = Arc<Mutex<BTreeMap<u32, Handlers>>>;
 
 impl Handlers {
     /// Registers a unary handler.

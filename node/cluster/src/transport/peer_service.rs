@@ -24,6 +24,7 @@ use super::incoming::PeerInfo;
 use super::method::{MAX_RESPONSE_BYTES, Method};
 use super::refusal::Refusal;
 use super::tls::Keys;
+use crate::sync::lock;
 
 /// The gRPC service for authenticated nodes.
 #[derive(Clone)]
@@ -84,7 +85,7 @@ impl PeerService {
             return Ok(self.handlers.get(method).cloned());
         };
         let (group, groups) =
-            (group.to_str().ok().and_then(|text| text.parse().ok()), self.handlers.groups().lock());
+            (group.to_str().ok().and_then(|text| text.parse().ok()), lock(self.handlers.groups()));
         let unknown_group =
             || Refusal::Busy { what: "this node does not run that regional group".to_owned() };
         Ok(group.and_then(|group: u32| groups.get(&group)).ok_or_else(unknown_group)?.get(method).cloned())

@@ -2,8 +2,8 @@
 //! which saves two round trips in an election.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::{CallError, Handlers, Method, Peers, Refusal, Target};
+use crate::sync::lock;
 
 /// A node that takes longer to respond counts as unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,12 +36,12 @@ impl RoundTripTimes {
 
     /// Returns the minimum of the latest samples for `node`.
     pub fn to(&self, node: u64) -> Option<Duration> {
-        self.samples().get(&node)?.iter().min().copied()
+        lock(&self.samples).get(&node)?.iter().min().copied()
     }
 
     /// Records one round of samples, and removes the nodes that are not in it.
     fn record(&self, round: &BTreeMap<u64, Option<Duration>>) {
-        let mut all = self.samples();
+        let mut all = lock(&self.samples);
         all.retain(|node, _| round.contains_key(node));
         for (node, rtt) in round {
             let samples = all.entry(*node).or_default();
@@ -50,10 +51,6 @@ impl RoundTripTimes {
         let farthest = all.values().filter_map(|samples| samples.iter().min()).max();
         let farthest_us = farthest.and_then(|time| u64::try_from(time.as_micros()).ok());
         self.farthest_us.store(farthest_us.unwrap_or(0), Ordering::Relaxed);
-    }
-
-    fn samples(&self) -> MutexGuard<'_, BTreeMap<u64, VecDeque<Duration>>> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

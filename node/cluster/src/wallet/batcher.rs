@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
@@ -24,6 +24,7 @@ use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::state::{Applied, Proposal};
+use crate::sync::lock;
 use crate::transport::refusal::Leader;
 use crate::transport::wallet::{LeaderMessage, WalletMessage};
 use crate::transport::{Handlers, Refusal};
@@ -182,7 +183,7 @@ impl Batcher {
             if !self.may_serve(&batch).await {
                 continue;
             }
-            let previous = self.wallets().insert(session, replies.clone());
+            let previous = lock(&self.0.wallets).insert(session, replies.clone());
             if previous.is_none_or(|previous| !previous.same_channel(&replies)) {
                 self.resend_recalls(session, &replies);
             }
@@ -278,7 +279,7 @@ impl Batcher {
         let (count, started) = (batches.len() as u64, Instant::now());
         let Some(responses) = self.write(vec![Command::Batches(batches)]).await else {
             // The leader may have changed, or the entry may still be applied. The wallets resend their batches.
-            self.wallets().clear();
+            lock(&self.0.wallets).clear();
             return;
         };
         let Inner { entries, batches, commit_us, .. } = &*self.0;
@@ -322,7 +323,7 @@ impl Batcher {
         loop {
             match notifications.recv().await {
                 Ok(notifications) => {
-                    let wallets = self.wallets();
+                    let wallets = lock(&self.0.wallets);
                     for notification in notifications.iter() {
                         if let Some(reply_to) = wallets.get(&notification.session) {
                             let _best_effort = reply_to.try_send(LeaderMessage::Notification {
@@ -356,9 +357,5 @@ impl Batcher {
             Some(Leader { node, member })
         });
         Err(Refusal::NotLeader { leader })
-    }
-
-    fn wallets(&self) -> MutexGuard<'_, BTreeMap<SessionId, mpsc::Sender<LeaderMessage>>> {
-        self.0.wallets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{future, io};
 
@@ -29,6 +29,7 @@ use super::recover::{read_previous_journals, recover, write};
 use super::{Shared, WalletCounters, clock};
 use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
+use crate::sync::lock;
 use crate::transport::refusal::Leader;
 use crate::transport::wallet::{self, LeaderMessage, LeaderStream, WalletMessage};
 use crate::transport::{Lane, Peers, Target};
@@ -95,7 +96,7 @@ struct OpenLink {
 impl Driver {
     /// Opens a session and its journal.
     pub(super) async fn start(cluster: ClusterHandles, folder: &Path) -> io::Result<Self> {
-        let boot = cluster.identity().boot_id();
+        let boot = lock(&cluster.identity).boot_id();
         let journal_folder = folder.to_owned();
         let previous_runs = spawn_blocking(move || read_previous_journals(&journal_folder, BootId(boot)))
             .await
@@ -169,7 +170,7 @@ impl Driver {
         if self.checkpoint_checked_at.elapsed() >= CHECKPOINT_CHECK_INTERVAL {
             self.checkpoint_checked_at = Instant::now();
             let _already_logged = blocking(&self.shared, Journal::checkpoint_if_needed).await;
-            let ended = std::mem::take(&mut *shared.unsettled());
+            let ended = std::mem::take(&mut *lock(&shared.unsettled));
             for settlement in ended {
                 shared.settle(settlement);
             }
@@ -287,7 +288,7 @@ impl Driver {
         }
         self.reopened_at = Some(Instant::now());
         tracing::warn!(session = self.session.0, "the ledger no longer knows this node's session");
-        let incremented = self.cluster.identity().next_incarnation();
+        let incremented = lock(&self.cluster.identity).next_incarnation();
         if let Err(error) = incremented {
             return tracing::error!("cannot open a new session: {error}");
         }
@@ -373,7 +374,7 @@ impl ClusterHandles {
     /// Opens a session for the incarnation stored in the data folder.
     async fn open_session(&self) -> io::Result<(Opened, Vec<UnfinishedSession>)> {
         let (node, mut incarnation, boot) = {
-            let identity = self.identity();
+            let identity = lock(&self.identity);
             (NodeId(identity.name().node), identity.incarnation(), BootId(identity.boot_id()))
         };
         loop {
@@ -389,7 +390,7 @@ impl ClusterHandles {
                         "this incarnation number was already used; skipping ahead"
                     );
                     while incarnation <= newest {
-                        incarnation = self.identity().next_incarnation().map_err(io::Error::other)?;
+                        incarnation = lock(&self.identity).next_incarnation().map_err(io::Error::other)?;
                     }
                 }
                 Outcome::Rejected(Rejected::UnknownNode) => {
@@ -424,10 +425,6 @@ impl ClusterHandles {
         let replies =
             replies.inspect_err(|error| tracing::debug!("cannot connect to the leader: {error}")).ok()?;
         Some(OpenLink { leader, requests, replies })
-    }
-
-    fn identity(&self) -> std::sync::MutexGuard<'_, NodeIdentity> {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -15,7 +15,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use metrics::histogram;
@@ -25,6 +25,7 @@ use tollgate_ratelimit::journal::{
 use tollgate_ratelimit::ledger::command::SessionId;
 
 use super::metric_names;
+use crate::sync::lock;
 
 /// A file is replaced by a checkpoint once it exceeds both this size and twice its initial size.
 const CHECKPOINT_THRESHOLD_BYTES: u64 = 16 << 20;
@@ -92,7 +93,7 @@ impl Journal {
 
     /// Locks the journal file. Hold the lock only briefly.
     pub(super) fn lock(&self) -> MutexGuard<'_, JournalFile> {
-        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.file)
     }
 
     /// Appends a record. On return it is written, but not yet flushed.
@@ -184,21 +185,21 @@ impl Journal {
 
     /// Returns the disk error, if the journal is broken.
     pub(super) fn failure(&self) -> Option<String> {
-        self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.failure).clone()
     }
 
     fn set_failure(&self, error: &io::Error) {
         if !self.is_broken.swap(true, Ordering::Relaxed) {
             tracing::error!("the journal in {} failed: {error}; refusing requests", self.folder.display());
         }
-        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.to_string());
+        *lock(&self.failure) = Some(error.to_string());
     }
 
     fn clear_failure(&self) {
         if self.is_broken.swap(false, Ordering::Relaxed) {
             tracing::info!("the journal in {} is writable again", self.folder.display());
         }
-        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lock(&self.failure) = None;
     }
 }
 

@@ -20,7 +20,7 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use metrics::histogram;
@@ -45,6 +45,8 @@ pub(crate) use self::driver::ClusterHandles;
 use self::driver::Driver;
 use self::journal::Journal;
 use self::reservation::Unsettled;
+
+use crate::sync::lock;
 
 const JOURNAL: &str = "journal";
 /// Inline capacity for per-budget lists. A request with more budgets causes a heap allocation.
@@ -182,7 +184,7 @@ impl NodeWallet {
 
     /// Stops immediately, as a crash would. The next run reports the remaining usage.
     pub async fn abandon(&self) {
-        let running = self.driver.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let running = lock(&self.driver).take();
         if let Some(Running { stop: _, task }) = running {
             task.abort();
             let _ended = task.await;
@@ -244,7 +246,7 @@ impl NodeWallet {
         while !self.shared.wallet.drained() && Instant::now() < deadline {
             sleep(DRAIN_POLL_INTERVAL).await;
         }
-        let running = self.driver.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let running = lock(&self.driver).take();
         if let Some(Running { stop, task }) = running {
             let _already_stopped = stop.send(());
             let remaining = deadline.saturating_duration_since(Instant::now()).max(DRAIN_POLL_INTERVAL);
@@ -255,14 +257,6 @@ impl NodeWallet {
 }
 
 impl Shared {
-    fn waiting(&self) -> MutexGuard<'_, HashMap<Ticket, oneshot::Sender<ReserveResult>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn unsettled(&self) -> MutexGuard<'_, Vec<Unsettled>> {
-        self.unsettled.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Queues a request for parts that the current leases cannot cover. Returns `Err` with the result if no wait is
     /// needed.
     fn request_quota(
@@ -272,7 +266,7 @@ impl Shared {
     ) -> Result<(Ticket, oneshot::Receiver<ReserveResult>), Box<ReserveResult>> {
         let now = clock::now();
         let (sender, receiver) = oneshot::channel();
-        let register_waiter = |ticket| _ = self.waiting().insert(ticket, sender);
+        let register_waiter = |ticket| _ = lock(&self.waiting).insert(ticket, sender);
         match self.wallet.enqueue_with(parts, now.plus(max_wait_ms), now, register_waiter) {
             Enqueued::Pending(ticket) => {
                 self.wake.notify_one();
@@ -284,14 +278,14 @@ impl Shared {
 
     /// Cancels a waiting request.
     fn cancel(&self, ticket: Ticket) {
-        self.waiting().remove(&ticket);
+        lock(&self.waiting).remove(&ticket);
         self.wallet.cancel(ticket);
     }
 
     /// Delivers results to the waiting requests.
     fn dispatch(&self, woken: Vec<WaitResult>) {
         for WaitResult { ticket, result } in woken {
-            let sender = self.waiting().remove(&ticket);
+            let sender = lock(&self.waiting).remove(&ticket);
             if let Some(sender) = sender {
                 let _receiver_dropped: Result<(), _> = sender.send(result); // Dropping a hold releases it.
             }

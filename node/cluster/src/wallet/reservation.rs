@@ -19,6 +19,7 @@ use tollgate_ratelimit::wallet::{
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::{INLINE_BUDGETS, Shared, clock};
+use crate::sync::lock;
 
 /// Maximum time that a streaming request waits for more quota. After that, its response is truncated.
 const EXTEND_TIMEOUT_MS: u64 = 250;
@@ -217,7 +218,7 @@ impl Shared {
                 ended.spending.record((ended.key, ended.row));
                 self.wake_if_urgent();
             }
-            Err(_already_logged) => self.unsettled().push(ended),
+            Err(_already_logged) => lock(&self.unsettled).push(ended),
         }
     }
 }

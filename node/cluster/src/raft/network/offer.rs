@@ -9,7 +9,7 @@
 //! change.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::Raft;
@@ -25,6 +25,7 @@ use super::{RaftClient, fetch};
 use crate::raft::snapshot::position_of;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{SnapshotMetadata, Types};
+use crate::sync::lock;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::{CallError, Handlers, Lane, Method, Refusal, Target};
 
@@ -94,7 +95,7 @@ struct Transfer {
 impl OfferReceiver {
     /// Starts a transfer unless one is running, and records the leader's vote.
     fn ensure_transfer(self: &Arc<Self>, offer: &Offer) {
-        let mut transfer = self.transfer();
+        let mut transfer = lock(&self.transfer);
         let running = transfer.take().map(|previous| previous.task).filter(|task| !task.is_finished());
         let task =
             running.unwrap_or_else(|| tokio::spawn(Arc::clone(self).download_and_install(offer.clone())));
@@ -117,7 +118,7 @@ impl OfferReceiver {
                 }
             };
             tracing::info!(node = source.node, bytes = snapshot.length(), "downloaded a snapshot");
-            let vote = self.transfer().as_ref().map_or(offer.vote, |transfer| transfer.vote);
+            let vote = lock(&self.transfer).as_ref().map_or(offer.vote, |transfer| transfer.vote);
             // A snapshot from a later term implies a newer leader, which will send its own offer.
             if position_of(&meta).term <= vote.leader_id().term {
                 let snapshot = SnapshotOf::<Types, _> { meta, snapshot };
@@ -125,10 +126,6 @@ impl OfferReceiver {
             }
             return;
         }
-    }
-
-    fn transfer(&self) -> MutexGuard<'_, Option<Transfer>> {
-        self.transfer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

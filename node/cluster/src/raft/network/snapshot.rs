@@ -1,7 +1,7 @@
 //! Non-resumable snapshot transfer in a single stream, for nodes of older versions that do not support `Fetch`.
 
 use std::io::{self, Read, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -17,6 +17,7 @@ use super::RaftClient;
 use super::chunks::{self, CHUNK_BYTES, ChunkVerifier, Message, TransferHeader};
 use crate::raft::types::Types;
 use crate::snapshots::{SnapshotFile, SnapshotStore, SnapshotWriter};
+use crate::sync::lock;
 use crate::transport::envelope::unpack;
 use crate::transport::handlers::Messages;
 use crate::transport::{CallError, Method, Refusal};
@@ -45,7 +46,7 @@ pub(super) async fn send(
             .unwrap_or_else(|| Err(CallError::Broken { reason: "no response to the snapshot".to_owned() }))
     });
     let response = response.await.unwrap_or(Err(CallError::TimedOut { within }));
-    if let Some(error) = read_error.lock().unwrap_or_else(PoisonError::into_inner).take() {
+    if let Some(error) = lock(&read_error).take() {
         return Err(StorageError::from_io_error(
             ErrorSubject::Snapshot(Some(signature)),
             ErrorVerb::Read,
@@ -76,7 +77,7 @@ pub(super) fn chunk_stream(
                 Some((chunks::encode_chunk(&chunk), Some((file, totals, read_error))))
             }
             Err(error) => {
-                *read_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(error);
+                *lock(&read_error) = Some(error);
                 None
             }
         }
