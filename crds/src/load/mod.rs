@@ -26,7 +26,6 @@ use crate::resources::{HttpHeaderMatch, Metadata, Resource, kinds};
 use crate::snapshot::{MatchSyntax, ResourceName};
 
 use lines::Lines;
-use source::ListItem;
 
 pub use source::ResourceSource;
 
@@ -44,7 +43,6 @@ pub struct Loaded {
     pub(crate) metadata: Metadata,
     /// For each rule of a route, the names in its `models` shorthand.
     models: Vec<Vec<String>>,
-    file: String,
     lines: Lines,
     source: ResourceSource,
 }
@@ -77,62 +75,45 @@ fn read(file: &str, text: &str, variables: Variables<'_>) -> (Vec<Loaded>, Vec<P
     let mut all = (Vec::new(), Vec::new());
     for (number, split::Document { text, first_line }) in (1..).zip(split::documents(text)) {
         let label = format!("document {number}");
-        let (loaded, problems) =
-            read_document(&Document { file, label, text, first_line, item: None }, variables);
+        let source = ResourceSource { line: first_line, label, ..ResourceSource::plain(file, text) };
+        let (loaded, problems) = read_document(source, variables);
         all.0.extend(loaded);
         all.1.extend(problems);
     }
     all
 }
 
-/// One document of a file.
-struct Document<'a> {
-    file: &'a str,
-    label: String,
-    text: &'a str,
-    first_line: usize,
-    /// Set if the document was created from a list item.
-    item: Option<ListItem>,
-}
-
-fn read_document(document: &Document<'_>, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
-    let Document { file, label, text, first_line, item } = document;
+/// Loads one document, and records the variables that it uses in its source.
+fn read_document(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
     let used = RefCell::new(BTreeMap::new());
     let recording_lookup = |name: &str| {
         let value = variables?(name)?;
         used.borrow_mut().insert(name.to_owned(), value.clone());
         Some(value)
     };
-    let read = yaml::read(text, *first_line, variables.is_some().then_some(&recording_lookup));
+    let read = yaml::read(&source.text, source.line, variables.is_some().then_some(&recording_lookup));
     let (tree, errors) = read.unwrap_or_else(|error| (None, vec![error]));
-    let is_complete = errors.is_empty() && item.is_none_or(|item| item.sound);
+    source.variables = variables.is_some().then(|| used.into_inner());
+    let is_complete = errors.is_empty() && source.item.is_none_or(|item| item.sound);
     let problem = |error: yaml::DocumentError| Problem {
-        resource: label.clone(),
+        resource: source.label.clone(),
         field: error.field,
         value: error.value,
         expected: error.expected,
         severity: Severity::Rejected,
-        location: Some(SourceLocation { file: (*file).to_owned(), line: error.line }),
+        location: Some(SourceLocation { file: source.file.clone(), line: error.line }),
     };
     let mut problems: Vec<Problem> = errors.into_iter().map(problem).collect();
     let mut loaded = Vec::new();
-    let source = ResourceSource {
-        file: (*file).to_owned(),
-        line: *first_line,
-        label: label.clone(),
-        text: (*text).to_owned(),
-        variables: variables.is_some().then(|| used.into_inner()),
-        item: *item,
-    };
-    let origin = object::Origin { file, label: label.clone(), is_complete, source: &source };
+    let origin = object::Origin { label: source.label.clone(), is_complete, source: &source };
     match tree {
         Some((value, mut lines)) => {
-            if item.is_some_and(|item| item.hidden) {
+            if source.item.is_some_and(|item| item.hidden) {
                 lines.mark_secret();
             }
             object::load(&origin, value, lines, &mut loaded, &mut problems);
         }
-        None => loaded.extend(placeholder::for_text(&origin, text)),
+        None => loaded.extend(placeholder::for_text(&origin, &source.text)),
     }
     (loaded, problems)
 }
@@ -159,7 +140,7 @@ impl Loaded {
 
     /// Whether the object comes from the Kubernetes API server, where everything that it refers to must exist.
     pub(crate) fn is_from_api_server(&self) -> bool {
-        self.file == API_SERVER
+        self.source.file == API_SERVER
     }
 
     /// Whether validation failed, so that this is only a placeholder.
@@ -189,7 +170,7 @@ impl Loaded {
             value: if hidden && !value.is_empty() { "[redacted]".to_owned() } else { value },
             expected: expected.into(),
             severity: Severity::Rejected,
-            location: Some(SourceLocation { file: self.file.clone(), line }),
+            location: Some(SourceLocation { file: self.source.file.clone(), line }),
         }
     }
 

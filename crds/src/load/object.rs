@@ -9,18 +9,18 @@ use super::intended;
 use super::lines::Lines;
 use super::placeholder;
 use super::shorthand;
-use super::{ListItem, Loaded, ResourceName, ResourceSource};
-use crate::problem::{Problem, Severity, SourceLocation};
+use super::source::ListItem;
+use super::{Loaded, ResourceName, ResourceSource};
+use crate::problem::{Problem, Severity, SourceLocation, excerpt};
 use crate::resources::{
-    Definition, Metadata, RejectedPolicy, Resource, definitions, kinds, metadata_schema,
+    Definition, Kind, Metadata, RejectedPolicy, Resource, definitions, kinds, metadata_schema,
     unsupported_kind_message,
 };
-use crate::schema::{Shape, check, summarize};
+use crate::schema::{SchemaError, Shape, check, summarize};
 
 /// The source of a document, used in problems before the object's name is known.
 #[derive(Clone, Debug)]
 pub(super) struct Origin<'a> {
-    pub(super) file: &'a str,
     pub(super) label: String,
     /// False if a variable could not be substituted. That is already reported, so the object only loads as a
     /// placeholder.
@@ -53,6 +53,8 @@ static METADATA: LazyLock<Shape> =
 
 /// The namespace of an object that sets none.
 pub(super) const DEFAULT_NAMESPACE: &str = "default";
+/// The problem text for a document that is not a mapping.
+const EXPECTED_OBJECT: &str = "a mapping with apiVersion, kind and metadata";
 
 /// Loads a document and reports whatever cannot be loaded.
 pub(super) fn load(
@@ -63,12 +65,7 @@ pub(super) fn load(
     problems: &mut Vec<Problem>,
 ) {
     let Value::Object(mut fields) = value else {
-        problems.push(origin.problem(
-            &lines,
-            "",
-            summarize(&value),
-            "a mapping with apiVersion, kind and metadata",
-        ));
+        problems.push(origin.problem(&lines, "", summarize(&value), EXPECTED_OBJECT));
         return;
     };
     let is_list = fields.get("kind").and_then(Value::as_str).is_some_and(|kind| kind.ends_with("List"));
@@ -79,15 +76,14 @@ pub(super) fn load(
             let lines = item_lines.take(&index.to_string());
             let label = format!("{} items[{index}]", origin.label);
             let source = ResourceSource {
-                file: origin.file.to_owned(),
+                file: origin.source.file.clone(),
                 line: lines.line,
                 label: label.clone(),
                 text: item.to_string(),
                 variables: None,
                 item: Some(ListItem { hidden: origin.source.has_variables(), sound: origin.is_complete }),
             };
-            let origin =
-                Origin { file: origin.file, label, is_complete: origin.is_complete, source: &source };
+            let origin = Origin { label, is_complete: origin.is_complete, source: &source };
             load_one(&origin, item, lines, loaded, problems);
         }
         return;
@@ -109,10 +105,8 @@ fn load_one(
     let Identified { origin: named, known, metadata, fields } = match identify(origin, &json, &lines) {
         Ok(identified) => identified,
         Err(errors) => {
-            loaded.extend(
-                placeholder::for_object(origin, &json, lines)
-                    .map(|placeholder| Loaded { models, ..placeholder }),
-            );
+            let placeholder = placeholder::for_object(origin, &json, lines);
+            loaded.extend(placeholder.map(|placeholder| Loaded { models, ..placeholder }));
             // Errors that follow from an unset variable are not reported again.
             return problems.extend(errors.into_iter().filter(|_| origin.is_complete));
         }
@@ -131,8 +125,8 @@ fn load_one(
         None => DEFAULT_NAMESPACE.to_owned(),
     };
     let name = ResourceName { namespace, name: metadata.name.clone() };
-    let (kind, file, source) = (known.definition.kind, origin.file.to_owned(), origin.source.clone());
-    loaded.push(Loaded { resource, kind, name, json, metadata, models, file, lines, source });
+    let (kind, source) = (known.definition.kind, origin.source.clone());
+    loaded.push(Loaded { resource, kind, name, json, metadata, models, lines, source });
 }
 
 /// An object with a supported kind and valid metadata.
@@ -146,12 +140,7 @@ struct Identified<'a> {
 
 fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Identified<'a>, Vec<Problem>> {
     let Value::Object(mut fields) = json.clone() else {
-        return Err(vec![origin.problem(
-            lines,
-            "",
-            summarize(json),
-            "a mapping with apiVersion, kind and metadata",
-        )]);
+        return Err(vec![origin.problem(lines, "", summarize(json), EXPECTED_OBJECT)]);
     };
     if let Some(problem) = mistyped(origin, json, lines) {
         return Err(vec![problem]);
@@ -189,10 +178,9 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
 fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem> {
     let actual = |field: &str| json.get(field).map(summarize).unwrap_or_default();
     let group = intended::group(json);
-    if kinds()
-        .iter()
-        .any(|known| json["kind"] == known.kind && group.is_none_or(|group| group == known.group))
-    {
+    let is_exact =
+        |known: &Kind| json["kind"] == known.kind && group.is_none_or(|group| group == known.group);
+    if kinds().iter().any(is_exact) {
         return None;
     }
     let Some(intended) = intended::kind(json) else {
@@ -269,12 +257,8 @@ fn content(
         return Err(origin.problems(lines, errors));
     }
     known.definition.deserialize(value).map_err(|error| {
-        vec![origin.problem(
-            lines,
-            "",
-            String::new(),
-            &format!("a valid {} ({error})", known.definition.kind),
-        )]
+        let expected = format!("a valid {} ({error})", known.definition.kind);
+        vec![origin.problem(lines, "", String::new(), &expected)]
     })
 }
 
@@ -290,8 +274,7 @@ impl<'a> Origin<'a> {
             (Some(name), None) => format!("{kind} {name}"),
             (None, _) => format!("{kind} in {}", self.label),
         };
-        let Origin { file, label: _, is_complete, source } = *self;
-        Origin { file, label: crate::problem::excerpt(&label), is_complete, source }
+        Origin { label: excerpt(&label), is_complete: self.is_complete, source: self.source }
     }
 
     fn problem(&self, lines: &Lines, field: &str, value: String, expected: &str) -> Problem {
@@ -302,14 +285,12 @@ impl<'a> Origin<'a> {
             value: if hidden && !value.is_empty() { "[redacted]".to_owned() } else { value },
             expected: expected.to_owned(),
             severity: Severity::Rejected,
-            location: Some(SourceLocation { file: self.file.to_owned(), line }),
+            location: Some(SourceLocation { file: self.source.file.clone(), line }),
         }
     }
 
-    fn problems(&self, lines: &Lines, errors: Vec<crate::schema::SchemaError>) -> Vec<Problem> {
-        errors
-            .into_iter()
-            .map(|error| self.problem(lines, &error.path, error.value, &error.expected))
-            .collect()
+    fn problems(&self, lines: &Lines, errors: Vec<SchemaError>) -> Vec<Problem> {
+        let problem = |SchemaError { path, value, expected }| self.problem(lines, &path, value, &expected);
+        errors.into_iter().map(problem).collect()
     }
 }

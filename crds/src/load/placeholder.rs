@@ -30,28 +30,15 @@ pub(super) fn for_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Opt
     let text = |field: &str| json["metadata"][field].as_str().map(str::to_owned);
     let namespace = text("namespace").unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned());
     let name = ResourceName { namespace, name: text("name").unwrap_or_default() };
-    let (file, written) = (origin.file.to_owned(), origin.source.clone());
-    Some(Loaded {
-        resource,
-        kind,
-        name,
-        json: json.clone(),
-        metadata,
-        models: Vec::new(),
-        file,
-        lines,
-        source: written,
-    })
+    let source = origin.source.clone();
+    Some(Loaded { resource, kind, name, json: json.clone(), metadata, models: Vec::new(), lines, source })
 }
 
 /// The placeholder for a document that is not valid YAML.
 pub(super) fn for_text(origin: &Origin<'_>, text: &str) -> Option<Loaded> {
     let kind = [CONSUMER, BUDGET].into_iter().find(|kind| mentions_kind(text, kind))?;
-    for_object(
-        origin,
-        &json!({"apiVersion": format!("{TOLLGATE_GROUP}/v1alpha1"), "kind": kind}),
-        Lines::default(),
-    )
+    let object = json!({"apiVersion": format!("{TOLLGATE_GROUP}/v1alpha1"), "kind": kind});
+    for_object(origin, &object, Lines::default())
 }
 
 /// Whether the object is a Consumer in any group, or is in Tollgate's group with a truncated or misspelled kind.

@@ -33,9 +33,7 @@ pub(super) fn substitute(text: &str, variables: Variables<'_>) -> Result<Substit
             out.push('$');
             rest = tail;
         } else if let Some(inner) = after.strip_prefix('{') {
-            let Some((inside, tail)) = inner.split_once('}') else {
-                return Err(malformed(after));
-            };
+            let (inside, tail) = inner.split_once('}').ok_or_else(|| malformed(after))?;
             out.push_str(&lookup(inside, variables)?);
             has_variable = true;
             rest = tail;
@@ -86,12 +84,11 @@ fn malformed(found: &str) -> VariableError {
 /// strings.
 pub(super) fn plain(text: &str) -> Value {
     match text {
-        "" | "~" | "null" | "Null" | "NULL" => return Value::Null,
-        "true" | "True" | "TRUE" => return Value::Bool(true),
-        "false" | "False" | "FALSE" => return Value::Bool(false),
-        _ => {}
+        "" | "~" | "null" | "Null" | "NULL" => Value::Null,
+        "true" | "True" | "TRUE" => Value::Bool(true),
+        "false" | "False" | "FALSE" => Value::Bool(false),
+        _ => number(text).map_or_else(|| Value::String(text.to_owned()), Value::Number),
     }
-    number(text).map_or_else(|| Value::String(text.to_owned()), Value::Number)
 }
 
 fn number(text: &str) -> Option<Number> {

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use super::{Document, Loaded, read_document};
+use super::{Loaded, read_document};
 use crate::problem::Problem;
 
 /// Replaces a secret value.
@@ -46,14 +46,8 @@ impl ResourceSource {
     /// Loads the resource again.
     pub fn load(&self) -> (Option<Loaded>, Vec<Problem>) {
         let variable = |name: &str| self.variables.as_ref().and_then(|all| all.get(name).cloned());
-        let document = Document {
-            file: &self.file,
-            label: self.label.clone(),
-            text: &self.text,
-            first_line: self.line,
-            item: self.item,
-        };
-        let (mut loaded, problems) = read_document(&document, self.variables.is_some().then_some(&variable));
+        let (mut loaded, problems) =
+            read_document(self.clone(), self.variables.is_some().then_some(&variable));
         (loaded.pop(), problems)
     }
 
@@ -125,16 +119,9 @@ fn redact_object(value: &mut Value) {
     let Some(fields) = value.as_object_mut() else { return redact(value) };
     for (name, field) in fields.iter_mut() {
         if let (Some(metadata), "metadata") = (field.as_object_mut(), name.as_str()) {
-            redact_except(metadata, &PUBLIC_METADATA);
+            let private = metadata.iter_mut().filter(|(name, _)| !PUBLIC_METADATA.contains(&name.as_str()));
+            private.for_each(|(_, value)| redact(value));
         } else if !PUBLIC_FIELDS.contains(&name.as_str()) {
-            redact(field);
-        }
-    }
-}
-
-fn redact_except(fields: &mut Map<String, Value>, public: &[&str]) {
-    for (name, field) in fields.iter_mut() {
-        if !public.contains(&name.as_str()) {
             redact(field);
         }
     }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::Variables;
 use super::lines::{Children, Lines};
-use super::scalar;
+use super::scalar::{self, Substituted};
 
 /// An error in a document or in one of its scalars.
 #[derive(Debug)]
@@ -207,15 +207,9 @@ impl Reader<'_> {
             Ok(replaced) if is_string || (replaced.has_variable && !scalar::is_one_variable(text)) => {
                 Ok((Value::String(replaced.text), lines(replaced.has_variable)))
             }
-            Ok(replaced) => {
-                let value = scalar::plain(&replaced.text);
-                Ok((
-                    value,
-                    Lines {
-                        text: replaced.has_variable.then_some(replaced.text),
-                        ..lines(replaced.has_variable)
-                    },
-                ))
+            Ok(Substituted { text, has_variable }) => {
+                let value = scalar::plain(&text);
+                Ok((value, Lines { text: has_variable.then_some(text), ..lines(has_variable) }))
             }
             Err(error) => {
                 let field = self.path();
@@ -228,11 +222,8 @@ impl Reader<'_> {
     fn count(&mut self, more: usize, line: usize) -> Result<(), DocumentError> {
         self.nodes += more;
         if self.nodes > MAX_NODES {
-            return Err(error_at(
-                line,
-                "",
-                &format!("at most {MAX_NODES} nodes in a document, aliases included"),
-            ));
+            let expected = format!("at most {MAX_NODES} nodes in a document, aliases included");
+            return Err(error_at(line, "", &expected));
         }
         Ok(())
     }
@@ -273,13 +264,10 @@ fn merge(fields: &mut Map<String, Value>, lines: &mut Vec<(String, Lines)>, (val
 }
 
 fn depth(value: &Value, limit: usize) -> usize {
+    let child_depth = |child: &Value| depth(child, limit - 1);
     match value {
-        Value::Array(items) if limit > 0 => {
-            1 + items.iter().map(|item| depth(item, limit - 1)).max().unwrap_or(0)
-        }
-        Value::Object(fields) if limit > 0 => {
-            1 + fields.values().map(|item| depth(item, limit - 1)).max().unwrap_or(0)
-        }
+        Value::Array(items) if limit > 0 => 1 + items.iter().map(child_depth).max().unwrap_or(0),
+        Value::Object(fields) if limit > 0 => 1 + fields.values().map(child_depth).max().unwrap_or(0),
         Value::Array(_) | Value::Object(_) => 1,
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
     }

@@ -65,10 +65,7 @@ impl Checker<'_> {
             (ShapeKind::IntegerOrString, Value::Number(number)) if number.is_u64() => {
                 *value = Value::String(number.to_string());
             }
-            (kind, value) => {
-                let summary = summarize(value);
-                self.report(summary, kind.expected());
-            }
+            (kind, value) => self.report(summarize(value), kind.expected()),
         }
         if self.errors.len() == before && !shape.rules.is_empty() {
             self.rules(value, &shape.rules);
@@ -105,21 +102,19 @@ impl Checker<'_> {
             self.report(format!("{} fields", fields.len()), describe_count("field", shape.min, shape.max));
         }
         for (name, value) in fields {
-            match (shape.fields.get(name), &shape.additional) {
-                (Some(field), _) => self.at_key(name, |checker| checker.value(value, field)),
-                (None, Some(others)) => self.at_key(name, |checker| checker.value(value, others)),
-                (None, None) => {
-                    let known: Vec<&str> = shape.fields.keys().map(String::as_str).collect();
-                    let expected = format!("a known field name ({})", known.join(", "));
-                    self.at_key(name, |checker| checker.report(name.clone(), expected));
-                }
+            if let Some(field) = shape.fields.get(name).or(shape.additional.as_deref()) {
+                self.at_key(name, |checker| checker.value(value, field));
+            } else {
+                let known: Vec<&str> = shape.fields.keys().map(String::as_str).collect();
+                let expected = format!("a known field name ({})", known.join(", "));
+                self.at_key(name, |checker| checker.report(name.clone(), expected));
             }
         }
     }
 
     fn list(&mut self, items: &mut [Value], shape: &ListShape) {
         if items.len() < shape.min || items.len() > shape.max {
-            self.report(format!("{} entries", items.len()), describe_count("entr", shape.min, shape.max));
+            self.report(format!("{} entries", items.len()), describe_count("entry", shape.min, shape.max));
             // Skip the items, so that an oversized list does not produce an error for each.
             return;
         }
@@ -166,29 +161,19 @@ impl Checker<'_> {
         let mut context = Context::with_env(Arc::clone(&ENVIRONMENT));
         context.add_variable_from_value("self", cel_value);
         for rule in rules {
-            match rule.program.execute(&context) {
-                Ok(cel::Value::Bool(true)) => {}
-                Ok(cel::Value::Bool(false)) => match &rule.field {
-                    Some(field) => {
-                        self.at_key(field, |checker| {
-                            checker.report(summarize(&value[field]), expected_by_rule(rule));
-                        });
-                    }
-                    None => self.report(summarize(value), expected_by_rule(rule)),
-                },
-                Ok(other) => {
-                    self.report(
-                        summarize(value),
-                        format!("{} (rule returned {:?})", expected_by_rule(rule), other.type_of()),
-                    );
+            // The message is written for API servers. This makes it follow the word "expected".
+            let expected = || format!("this rule to be met: {}", rule.message);
+            let expected = match (rule.program.execute(&context), &rule.field) {
+                (Ok(cel::Value::Bool(true)), _) => continue,
+                (Ok(cel::Value::Bool(false)), Some(field)) => {
+                    self.at_key(field, |checker| checker.report(summarize(&value[field]), expected()));
+                    continue;
                 }
-                Err(error) => {
-                    self.report(
-                        summarize(value),
-                        format!("{} (rule evaluation failed: {error})", expected_by_rule(rule)),
-                    );
-                }
-            }
+                (Ok(cel::Value::Bool(false)), None) => expected(),
+                (Ok(other), _) => format!("{} (rule returned {:?})", expected(), other.type_of()),
+                (Err(error), _) => format!("{} (rule evaluation failed: {error})", expected()),
+            };
+            self.report(summarize(value), expected);
         }
     }
 
@@ -218,30 +203,20 @@ impl ShapeKind {
     }
 }
 
-/// Adapts a rule's message, which is written for API servers, to follow the word "expected".
-fn expected_by_rule(rule: &Rule) -> String {
-    format!("this rule to be met: {}", rule.message)
-}
-
 /// Appends a key to a field path: `a.b`, or `a[b.c/d]` if the key contains `.`, `/` or brackets.
 pub(crate) fn push_key(path: &mut String, key: &str) {
     if key.contains(['.', '/', '[', ']']) {
-        path.push('[');
+        path.extend(["[", key, "]"]);
+    } else if path.is_empty() {
         path.push_str(key);
-        path.push(']');
-        return;
+    } else {
+        path.extend([".", key]);
     }
-    if !path.is_empty() {
-        path.push('.');
-    }
-    path.push_str(key);
 }
 
 /// Appends an index to a field path: `a[0]`.
 pub(crate) fn push_index(path: &mut String, index: usize) {
-    path.push('[');
-    path.push_str(&index.to_string());
-    path.push(']');
+    path.extend(["[", index.to_string().as_str(), "]"]);
 }
 
 fn describe_integer_range(min: i64, max: i64) -> String {
@@ -254,9 +229,8 @@ fn describe_integer_range(min: i64, max: i64) -> String {
 
 fn describe_count(noun: &str, min: usize, max: usize) -> String {
     let noun = |bound: usize| match (noun, bound) {
-        ("entr", 1) => "entry".to_owned(),
-        ("entr", _) => "entries".to_owned(),
         (noun, 1) => noun.to_owned(),
+        ("entry", _) => "entries".to_owned(),
         (noun, _) => format!("{noun}s"),
     };
     match (min, max) {

@@ -54,9 +54,7 @@ fn normalise(schema: &mut Value) {
 /// Replaces `anyOf: [X, null]` or a single-item `allOf` with X. Sibling keywords take precedence over those of X.
 fn unwrap_optional(fields: &mut Map<String, Value>) {
     for name in ["anyOf", "allOf"] {
-        let Some(Value::Array(choices)) = fields.get(name) else {
-            continue;
-        };
+        let Some(Value::Array(choices)) = fields.get(name) else { continue };
         let mut non_null = choices.iter().filter(|choice| choice.get("type") != Some(&json!("null")));
         if let (Some(Value::Object(only)), None) = (non_null.next().cloned(), non_null.next()) {
             fields.remove(name);
@@ -69,9 +67,7 @@ fn unwrap_optional(fields: &mut Map<String, Value>) {
 
 /// Flattens the `oneOf` that schemars emits for documented variants into one `enum` list.
 fn collect_enum(fields: &mut Map<String, Value>) {
-    let Some(Value::Array(variants)) = fields.get("oneOf") else {
-        return;
-    };
+    let Some(Value::Array(variants)) = fields.get("oneOf") else { return };
     let values: Vec<Value> = variants
         .iter()
         .flat_map(|variant| match (variant.get("const"), variant.get("enum")) {

@@ -44,27 +44,15 @@ fn write_node(out: &mut String, value: &Value, indent: usize) {
 }
 
 fn write_field_value(out: &mut String, value: &Value, indent: usize) {
-    match value {
-        Value::Object(fields) if !fields.is_empty() => {
-            out.push('\n');
-            pad(out, indent + 2);
-            write_node(out, value, indent + 2);
-        }
-        Value::Array(items) if !items.is_empty() => {
-            out.push('\n');
-            pad(out, indent);
-            write_node(out, value, indent);
-        }
-        Value::Null
-        | Value::Bool(_)
-        | Value::Number(_)
-        | Value::String(_)
-        | Value::Array(_)
-        | Value::Object(_) => {
-            out.push(' ');
-            write_node(out, value, indent);
-        }
+    let is_mapping = value.as_object().is_some_and(|fields| !fields.is_empty());
+    let indent = if is_mapping { indent + 2 } else { indent };
+    if is_mapping || value.as_array().is_some_and(|items| !items.is_empty()) {
+        out.push('\n');
+        pad(out, indent);
+    } else {
+        out.push(' ');
     }
+    write_node(out, value, indent);
 }
 
 fn pad(out: &mut String, indent: usize) {
