@@ -55,7 +55,7 @@ impl Cost {
             Measure::CacheCreationInput => Ok(inputs.usage.cache_creation_input),
             Measure::Reasoning => Ok(inputs.usage.reasoning),
             Measure::Cel(expression) => {
-                expression.evaluate(inputs).map_err(|error| error.message().to_owned())
+                expression.evaluate(inputs).map_err(|(EvalError::Type(text) | EvalError::Value(text))| text)
             }
         }
     }
@@ -94,14 +94,15 @@ impl Expression {
     /// Compiles an expression and tests it on sample inputs, so that errors appear at load time instead of after the
     /// first request.
     pub(crate) fn compile(text: &str) -> Result<Self, String> {
-        parse_program(text, |program| Self::validate(text, program))
-    }
-
-    fn validate(text: &str, program: Program) -> Result<Self, String> {
-        reject_comprehensions(program.expression())?;
-        let expression = Self { text: text.to_owned(), program };
-        expression.try_samples()?;
-        Ok(expression)
+        parse_program(text, |program| {
+            // Nested comprehensions multiply the work, and costs do not need them.
+            if nodes(program.expression()).any(|node| matches!(node.expr, Expr::Comprehension(_))) {
+                return Err("comprehensions such as map, filter, all and exists are not allowed".to_owned());
+            }
+            let expression = Self { text: text.to_owned(), program };
+            expression.try_samples()?;
+            Ok(expression)
+        })
     }
 
     fn evaluate(&self, inputs: &CostInputs<'_>) -> Result<u64, EvalError> {
@@ -151,8 +152,7 @@ impl Expression {
 
     /// Type-checks both arms of each conditional, because the samples may reach only one.
     fn try_branches(&self, context: &Context<'_, '_>) -> Result<(), String> {
-        let mut pending = vec![self.program.expression()];
-        while let Some(node) = pending.pop() {
+        for node in nodes(self.program.expression()) {
             if let Expr::Call(call) = &node.expr
                 && call.func_name == CONDITIONAL_OPERATOR
             {
@@ -164,7 +164,6 @@ impl Expression {
                     }
                 }
             }
-            push_children(node, &mut pending);
         }
         Ok(())
     }
@@ -216,14 +215,6 @@ fn context(inputs: &CostInputs<'_>) -> Context<'static, 'static> {
         context.add_variable_from_value(name, count);
     }
     context
-}
-
-impl EvalError {
-    fn message(&self) -> &str {
-        match self {
-            Self::Type(text) | Self::Value(text) => text,
-        }
-    }
 }
 
 impl From<&ExecutionError> for EvalError {
@@ -284,16 +275,14 @@ fn check_complexity(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Rejects comprehensions (`map`, `filter`, `all`, …). Nesting them multiplies the work, and costs do not need them.
-fn reject_comprehensions(root: &IdedExpr) -> Result<(), String> {
+/// Visits the nodes of an expression without recursion.
+fn nodes(root: &IdedExpr) -> impl Iterator<Item = &IdedExpr> {
     let mut pending = vec![root];
-    while let Some(node) = pending.pop() {
-        if let Expr::Comprehension(_) = &node.expr {
-            return Err("comprehensions such as map, filter, all and exists are not allowed".to_owned());
-        }
+    std::iter::from_fn(move || {
+        let node = pending.pop()?;
         push_children(node, &mut pending);
-    }
-    Ok(())
+        Some(node)
+    })
 }
 
 fn push_children<'a>(node: &'a IdedExpr, pending: &mut Vec<&'a IdedExpr>) {

@@ -1,7 +1,6 @@
 //! Formats a snapshot as text, for golden tests and for inspecting the compiled configuration. Secrets are redacted.
 
-use std::fmt::{self, Display, Write};
-use std::time::Duration;
+use std::fmt::{self, Display};
 
 use super::cost::Measure;
 use super::{
@@ -35,27 +34,15 @@ impl Display for Snapshot {
 }
 
 fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Result {
-    let Listener {
-        gateway,
-        name,
-        port,
-        protocol,
-        hostname,
-        certificates,
-        forward_proxy,
-        max_body_bytes: body_bytes,
-    } = listener;
+    let Listener { gateway, name, port, protocol, hostname, certificates, forward_proxy, max_body_bytes } =
+        listener;
     write!(f, "{gateway} {name}, {protocol} on {port}")?;
-    if let Some(host) = hostname {
-        write!(f, " for {host}")?;
-    }
+    write_optional(f, " for ", hostname.as_ref())?;
     if !certificates.is_empty() {
         write!(f, ", {} certificate(s)", certificates.len())?;
     }
-    if let Some(proxy) = forward_proxy {
-        write!(f, ", via proxy {proxy}")?;
-    }
-    if let Some(bytes) = body_bytes {
+    write_optional(f, ", via proxy ", forward_proxy.as_ref())?;
+    if let Some(bytes) = max_body_bytes {
         write!(f, ", bodies of at most {bytes} bytes")?;
     }
     writeln!(f)
@@ -64,12 +51,8 @@ fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Resul
 fn write_backend(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result {
     let Backend { name, schema, version, prefix, endpoints, tls, h2, .. } = backend;
     write!(f, "backend {name}: {schema:?}")?;
-    if let Some(version) = version {
-        write!(f, " version {version}")?;
-    }
-    if let Some(prefix) = prefix {
-        write!(f, " prefix {prefix}")?;
-    }
+    write_optional(f, " version ", version.as_ref())?;
+    write_optional(f, " prefix ", prefix.as_ref())?;
     f.write_str(" at")?;
     for endpoint in endpoints {
         write!(f, " {endpoint}")?;
@@ -95,9 +78,8 @@ fn write_backend(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result {
         let missing = if credential_override.fall_back { "or the configured one" } else { "(required)" };
         write!(f, ", client credential from {} {missing}", credential_override.header)?;
     }
-    match &backend.egress {
-        Egress::Direct => {}
-        egress @ (Egress::Proxy(_) | Egress::Environment) => write!(f, ", via proxy {egress}")?,
+    if backend.egress != Egress::Direct {
+        write!(f, ", via proxy {}", backend.egress)?;
     }
     for betas in &backend.beta_filters {
         match betas {
@@ -120,9 +102,7 @@ fn write_identity(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result 
             GoogleAccount::ApplicationDefault => f.write_str(" by default credentials")?,
             GoogleAccount::Federated(federation) => {
                 let GoogleFederation { audience, client, service_account } = &**federation;
-                if let Some(address) = service_account {
-                    write!(f, " as {address}")?;
-                }
+                write_optional(f, " as ", service_account.as_ref())?;
                 write!(f, " by {audience} for ")?;
                 write_client(f, client)?;
             }
@@ -155,13 +135,11 @@ fn write_identity(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result 
 fn write_client(f: &mut fmt::Formatter<'_>, client: &OidcClient) -> fmt::Result {
     let OidcClient { issuer, token_endpoint, client_id, client_secret, scopes, audience } = client;
     write!(f, "{client_id} {client_secret} of {issuer}")?;
-    if let Some(endpoint) = token_endpoint {
-        write!(f, " at {endpoint}")?;
-    }
+    write_optional(f, " at ", token_endpoint.as_ref())?;
     if !scopes.is_empty() {
         write!(f, " with scopes {}", scopes.join(" "))?;
     }
-    audience.iter().try_for_each(|audience| write!(f, " audience {audience}"))
+    write_optional(f, " audience ", audience.as_ref())
 }
 
 fn write_load_balancing(f: &mut fmt::Formatter<'_>, load_balancing: &LoadBalancing) -> fmt::Result {
@@ -206,9 +184,7 @@ fn write_tls(f: &mut fmt::Formatter<'_>, tls: &UpstreamTls) -> fmt::Result {
 
 fn write_rule(f: &mut fmt::Formatter<'_>, rule: &Rule) -> fmt::Result {
     write!(f, "rule {}: {}", rule.index, rule.route)?;
-    if let Some(name) = &rule.name {
-        write!(f, " {name}")?;
-    }
+    write_optional(f, " ", rule.name.as_ref())?;
     write!(f, " at {}", rule.gateway)?;
     let timeouts = [
         ("request", rule.request_timeout),
@@ -216,7 +192,10 @@ fn write_rule(f: &mut fmt::Formatter<'_>, rule: &Rule) -> fmt::Result {
         ("idle", rule.stream_idle_timeout),
     ];
     for (name, timeout) in timeouts {
-        write!(f, ", {name} {}", format_timeout(timeout))?;
+        match timeout {
+            Some(timeout) => write!(f, ", {name} {timeout:?}")?,
+            None => write!(f, ", {name} none")?,
+        }
     }
     writeln!(f)?;
     if let Some(access) = &rule.access {
@@ -231,17 +210,11 @@ fn write_rule(f: &mut fmt::Formatter<'_>, rule: &Rule) -> fmt::Result {
     Ok(())
 }
 
-fn format_timeout(timeout: Option<Duration>) -> String {
-    timeout.map_or_else(|| "none".to_owned(), |timeout| format!("{timeout:?}"))
-}
-
 fn write_candidate(f: &mut fmt::Formatter<'_>, candidate: &Candidate) -> fmt::Result {
     let Candidate { backend, model_override, weight, priority, is_context_fallback, headers, body } =
         candidate;
     write!(f, "  priority {priority} weight {weight}: {}", backend.name)?;
-    if let Some(model) = model_override {
-        write!(f, " as {model}")?;
-    }
+    write_optional(f, " as ", model_override.as_ref())?;
     if *is_context_fallback {
         write!(f, ", context window fallback")?;
     }
@@ -255,7 +228,12 @@ fn write_candidate(f: &mut fmt::Formatter<'_>, candidate: &Candidate) -> fmt::Re
     if !body.is_empty() {
         write!(f, ", {body:?}")?;
     }
-    f.write_char('\n')
+    writeln!(f)
+}
+
+/// Writes the label and the value, if there is a value.
+fn write_optional(f: &mut fmt::Formatter<'_>, label: &str, value: Option<&impl Display>) -> fmt::Result {
+    value.map_or(Ok(()), |value| write!(f, "{label}{value}"))
 }
 
 impl Display for Cost {

@@ -38,12 +38,8 @@ impl ListenerTable {
         for (listener_id, Listener { port, protocol, hostname, .. }) in listeners.iter().enumerate() {
             let by_host = table.by_port.entry((*port, *protocol)).or_default();
             by_host.entry(hostname.as_ref()).get_or_insert(listener_id);
-            table
-                .node_address
-                .entry(*protocol)
-                .or_default()
-                .entry(hostname.as_ref())
-                .get_or_insert(listener_id);
+            let by_host = table.node_address.entry(*protocol).or_default();
+            by_host.entry(hostname.as_ref()).get_or_insert(listener_id);
         }
         table
     }

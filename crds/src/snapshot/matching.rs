@@ -32,6 +32,14 @@ impl HeaderMatch {
         }
         headers.get_all(&self.name).iter().any(|value| self.value.matches(value.as_bytes()))
     }
+
+    /// Returns the model name if this is an exact match on the model header.
+    pub(crate) fn exact_model(&self) -> Option<&str> {
+        match &self.value {
+            ValueMatch::Exact(model) if self.name == super::MODEL_HEADER => Some(model),
+            ValueMatch::Exact(_) | ValueMatch::Pattern(_) => None,
+        }
+    }
 }
 
 impl ValueMatch {
@@ -52,14 +60,6 @@ impl ValueMatch {
         };
         build(text)?;
         build(&format!("^(?:{text})$"))
-    }
-
-    /// Returns the value if this is an exact match.
-    pub(crate) fn exact(&self) -> Option<&str> {
-        match self {
-            Self::Exact(exact) => Some(exact),
-            Self::Pattern(_) => None,
-        }
     }
 
     pub(super) fn matches(&self, value: &[u8]) -> bool {

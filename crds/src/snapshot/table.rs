@@ -19,7 +19,7 @@ use tollgate_api::models::ListedModel;
 use super::host::HostMap;
 use super::listener_table::ListenerIds;
 use super::specificity::{MatchSyntax, Specificity};
-use super::{Access, HeaderMatch, HostPattern, ListenerId, MODEL_HEADER, Rule, ValueMatch};
+use super::{Access, HeaderMatch, HostPattern, ListenerId, Rule, ValueMatch};
 
 /// The compiled routes, indexed so that a lookup does not scan all of them.
 #[derive(Debug, Default)]
@@ -184,23 +184,18 @@ impl RouteTable {
 
 impl HostTable {
     fn lines(&self) -> Vec<String> {
-        let with_model = self.by_model.iter().flat_map(|(model, entries)| {
-            entries.iter().map(move |entry| (entry.rank, format!("model {model}"), entry))
-        });
-        let other = self.other.iter().map(|entry| (entry.rank, "any model".to_owned(), entry));
+        let with_model = self
+            .by_model
+            .iter()
+            .flat_map(|(model, entries)| entries.iter().map(move |entry| (format!("model {model}"), entry)));
+        let other = self.other.iter().map(|entry| ("any model".to_owned(), entry));
         let mut all: Vec<_> = with_model.chain(other).collect();
-        all.sort_by_key(|(rank, ..)| *rank);
-        all.into_iter()
-            .map(|(_, label, entry)| {
-                let headers: Vec<String> = entry.headers.iter().map(|header| format!(" {header}")).collect();
-                let headers = headers.concat();
-                format!(
-                    "{label}{headers} at {} -> rule {}",
-                    ListenerIds(&entry.listener_ids),
-                    entry.rule.index
-                )
-            })
-            .collect()
+        all.sort_by_key(|(_, entry)| entry.rank);
+        let line = |(label, Entry { listener_ids, headers, rule, .. }): (String, &Entry)| {
+            let headers: Vec<String> = headers.iter().map(|header| format!(" {header}")).collect();
+            format!("{label}{} at {} -> rule {}", headers.concat(), ListenerIds(listener_ids), rule.index)
+        };
+        all.into_iter().map(line).collect()
     }
 }
 
@@ -271,34 +266,22 @@ impl TableBuilder {
 
 fn insert(table: &mut RouteTable, rank: usize, entry: NewEntry) {
     let specificity = Specificity::of(&entry.headers, entry.syntax);
-    let (models, headers): (Vec<_>, Vec<_>) =
-        entry.headers.into_iter().partition(HeaderMatch::is_exact_model);
-    let model = models.into_iter().find_map(|header| match header.value {
-        ValueMatch::Exact(model) => Some(model),
-        ValueMatch::Pattern(_) => None,
-    });
-    let headers: Arc<[HeaderMatch]> = headers.into();
+    let model = entry.headers.iter().find_map(HeaderMatch::exact_model).map(str::to_owned);
+    let headers: Arc<[HeaderMatch]> =
+        entry.headers.into_iter().filter(|header| header.exact_model().is_none()).collect();
     let access = &entry.rule.access;
     for Attachment { listener_id, .. } in entry.attachments.iter() {
         let requirements = table.auth_requirements.entry(*listener_id).or_default();
-        if !requirements
-            .iter()
-            .any(|other| other.as_ref().map(Arc::as_ptr) == access.as_ref().map(Arc::as_ptr))
-        {
+        let address = access.as_ref().map(Arc::as_ptr);
+        if !requirements.iter().any(|other| other.as_ref().map(Arc::as_ptr) == address) {
             requirements.push(access.clone());
         }
     }
     for (host, listener_ids) in by_host(&entry.attachments) {
         let host_table = table.hosts.entry(host);
-        if let (Some(model), Some(listing)) = (&model, &entry.listing) {
-            host_table.listed.push(ModelListEntry {
-                model: ListedModel {
-                    id: model.clone(),
-                    owned_by: listing.owned_by.clone(),
-                    created_at_s: listing.created_at_s,
-                },
-                listener_ids: Arc::clone(&listener_ids),
-            });
+        if let (Some(id), Some(Listing { owned_by, created_at_s })) = (model.clone(), entry.listing.clone()) {
+            let model = ListedModel { id, owned_by, created_at_s };
+            host_table.listed.push(ModelListEntry { model, listener_ids: Arc::clone(&listener_ids) });
         }
         let entries = match &model {
             Some(model) => host_table.by_model.entry(model.clone()).or_default(),
@@ -321,12 +304,6 @@ pub(super) fn by_host(attachments: &[Attachment]) -> BTreeMap<Option<&HostPatter
         listener_ids.entry(host.as_ref()).or_default().push(*listener_id);
     }
     listener_ids.into_iter().map(|(host, listener_ids)| (host, listener_ids.into())).collect()
-}
-
-impl HeaderMatch {
-    fn is_exact_model(&self) -> bool {
-        self.name == MODEL_HEADER && matches!(self.value, ValueMatch::Exact(_))
-    }
 }
 
 #[cfg(test)]

@@ -30,11 +30,8 @@ impl Tags {
     pub fn to_json(&self, headers: &HeaderMap) -> String {
         let mut text = String::new();
         for (name, Tag { header, value }) in &self.0 {
-            let from_header = header
-                .as_ref()
-                .and_then(|name| headers.get(name))
-                .filter(|from_header| !from_header.is_empty());
-            let from_header = from_header.map(|from_header| String::from_utf8_lossy(from_header.as_bytes()));
+            let sent = header.as_ref().and_then(|name| headers.get(name)).filter(|sent| !sent.is_empty());
+            let from_header = sent.map(|sent| String::from_utf8_lossy(sent.as_bytes()));
             let Some(value) = from_header.as_deref().or(value.as_deref()) else { continue };
             text.extend([if text.is_empty() { "{\"" } else { ",\"" }, name, "\":\""]);
             let chars = value[..value.floor_char_boundary(MAX_VALUE_BYTES)].chars();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tollgate_ratelimit::selector::{self, BudgetSelector, Dimension};
 
 use super::Routing;
-use crate::snapshot::{Candidate, CompiledBudget, MODEL_HEADER, Rule};
+use crate::snapshot::{Candidate, CompiledBudget, HeaderMatch, Rule};
 
 /// A rule and one of its candidate backends that a budget can cover.
 #[derive(Clone, Copy)]
@@ -49,22 +49,17 @@ pub(super) fn models<'r>(target: CoveredCandidate<'r>, budget: &CompiledBudget) 
 }
 
 fn can_match(covers: &BudgetSelector, dimension: &Dimension, value: &str) -> bool {
-    let matchers = covers.matchers.iter().filter(|matcher| matcher.dimension == *dimension);
-    matchers
-        .into_iter()
-        .all(|matcher| matcher.patterns.iter().any(|pattern| selector::matches(pattern, value)))
+    let mut matchers = covers.matchers.iter().filter(|matcher| matcher.dimension == *dimension);
+    matchers.all(|matcher| matcher.patterns.iter().any(|pattern| selector::matches(pattern, value)))
 }
 
 /// The model names that a rule matches exactly.
-pub(in crate::compile) fn exact_models(conditions: &[Vec<crate::snapshot::HeaderMatch>]) -> Vec<String> {
-    let exact = conditions.iter().flatten().filter(|header| header.name == MODEL_HEADER);
-    let names: BTreeSet<&str> = exact.filter_map(|header| header.value.exact()).collect();
+pub(in crate::compile) fn exact_models(conditions: &[Vec<HeaderMatch>]) -> Vec<String> {
+    let names: BTreeSet<&str> = conditions.iter().flatten().filter_map(HeaderMatch::exact_model).collect();
     names.into_iter().map(str::to_owned).collect()
 }
 
 /// Whether any match accepts models other than an exact name.
-pub(in crate::compile) fn matches_any_model(conditions: &[Vec<crate::snapshot::HeaderMatch>]) -> bool {
-    let is_exact_model =
-        |header: &crate::snapshot::HeaderMatch| header.name == MODEL_HEADER && header.value.exact().is_some();
-    !conditions.iter().all(|headers| headers.iter().any(is_exact_model))
+pub(in crate::compile) fn matches_any_model(conditions: &[Vec<HeaderMatch>]) -> bool {
+    conditions.iter().any(|headers| headers.iter().all(|header| header.exact_model().is_none()))
 }

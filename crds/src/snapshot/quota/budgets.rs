@@ -189,19 +189,9 @@ impl CompiledBudget {
     /// The end user counts as part of the client's identity, not as a request attribute.
     fn uses_request_attributes(&self) -> bool {
         self.conditions.iter().any(Condition::uses_request_attributes)
-            || self.dimensions().any(|dimension| match dimension {
-                Dimension::Header(_) | Dimension::Source => true,
-                Dimension::Organization
-                | Dimension::Team
-                | Dimension::User
-                | Dimension::ApiKey
-                | Dimension::Model
-                | Dimension::Route
-                | Dimension::Backend
-                | Dimension::Label(_)
-                | Dimension::Consumer
-                | Dimension::EndUser => false,
-            })
+            || self
+                .dimensions()
+                .any(|dimension| matches!(dimension, Dimension::Header(_) | Dimension::Source))
     }
 
     fn covers(&self, request: &BudgetRequest<'_>, facts: &RequestAttributes<'_>) -> bool {

@@ -54,15 +54,17 @@ impl Condition {
         }
     }
 
-    pub(super) fn matches(&self, facts: &BudgetRequest<'_>) -> bool {
+    pub(super) fn matches(&self, request: &BudgetRequest<'_>) -> bool {
         match self {
-            Self::Header { matched, inverted } => matched.matches(facts.model, facts.headers) != *inverted,
-            Self::Methods(methods) => {
-                methods.iter().any(|(method, inverted)| (method == facts.method) != *inverted)
+            Self::Header { matched, inverted } => {
+                matched.matches(request.model, request.headers) != *inverted
             }
-            Self::Path { matched, inverted } => matched.matches(facts.path) != *inverted,
-            Self::Source(network) => facts.source.is_some_and(|address| network.contains(address)),
-            Self::UpstreamModel(model) => **model == *facts.upstream_model(),
+            Self::Methods(methods) => {
+                methods.iter().any(|(method, inverted)| (method == request.method) != *inverted)
+            }
+            Self::Path { matched, inverted } => matched.matches(request.path) != *inverted,
+            Self::Source(network) => request.source.is_some_and(|address| network.contains(address)),
+            Self::UpstreamModel(model) => **model == *request.upstream_model(),
         }
     }
 }
