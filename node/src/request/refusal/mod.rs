@@ -23,110 +23,85 @@ use budget::BudgetRefusal;
 /// The OpenAI and Anthropic SDKs follow this header instead of deciding by the status code.
 pub(crate) const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
 
-/// The reason why a request is not served.
-#[derive(Debug)]
+/// The reason why a request is not served. `Display` is the error message for the client.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
-    UnknownPath {
-        path: String,
-    },
+    #[error(
+        "unknown path {path}; supported paths include /v1/chat/completions, /v1/completions, \
+         /v1/embeddings, /v1/responses, /v1/messages, /v1/audio/…, /v1/images/… and /v1/models"
+    )]
+    UnknownPath { path: String },
     /// The request's host belongs to a different listener than the connection's SNI.
-    Misdirected {
-        host: String,
-    },
-    WrongMethod {
-        got: String,
-        path: String,
-        expected: Method,
-    },
+    #[error("host {host} does not match this connection's TLS server name; open a new connection")]
+    Misdirected { host: String },
+    #[error("{path} requires {expected}, got {got}")]
+    WrongMethod { got: String, path: String, expected: Method },
     /// Clients such as Codex fall back to HTTP when their WebSocket handshake gets 426.
+    #[error("WebSocket is not supported on this path; use HTTP POST")]
     NoWebSocket,
-    UnsupportedEncoding {
-        encoding: String,
-    },
-    TooLarge {
-        limit: usize,
-    },
-    BodyTimeout {
-        timeout: Duration,
-    },
-    UnreadableBody {
-        reason: String,
-    },
+    #[error("unsupported content-encoding {encoding}; send the body as gzip or uncompressed")]
+    UnsupportedEncoding { encoding: String },
+    #[error("the request body is larger than the limit of {limit} bytes")]
+    TooLarge { limit: usize },
+    #[error("the complete request body was not received within {} s", .timeout.as_secs())]
+    BodyTimeout { timeout: Duration },
+    #[error("could not read the request body: {reason}")]
+    UnreadableBody { reason: String },
+    #[error("{0}")]
     Malformed(Malformed),
-    UnknownModel {
-        model: String,
-    },
-    NoBackend {
-        route: String,
-    },
+    #[error("no route serves the model `{model}`; GET /v1/models lists the available models")]
+    UnknownModel { model: String },
+    #[error("route {route} has no usable backend; see the route's status for details")]
+    NoBackend { route: String },
+    #[error("{0}")]
     Untranslatable(Untranslatable),
-    MissingCredential {
-        header: HeaderName,
-    },
-    /// The request has no API key.
+    #[error("missing header {header}: this model requires your own provider API key")]
+    MissingCredential { header: HeaderName },
+    #[error("missing API key; send it in the Authorization (Bearer), x-api-key or api-key header")]
     NoKey,
+    #[error("invalid API key")]
     UnknownKey,
-    ExpiredKey {
-        key: String,
-    },
+    #[error("the API key {key} has expired")]
+    ExpiredKey { key: String },
     /// The client is authenticated, but not allowed to use this model, route or Gateway.
-    Forbidden {
-        caller: String,
-        scope: Forbidden,
-        model: String,
-    },
+    #[error("{}", forbidden_message(.caller, *.scope, .model))]
+    Forbidden { caller: String, scope: Forbidden, model: String },
+    #[error("missing token; send a JWT in the Authorization (Bearer) header")]
     NoToken,
-    BadToken {
-        reason: &'static str,
-    },
-    /// The issuer's JWKS is unavailable, so its tokens cannot be verified.
-    JwksUnavailable {
-        issuer: String,
-    },
-    /// A budget refused the request.
+    #[error("invalid token: {reason}")]
+    BadToken { reason: &'static str },
+    #[error("cannot verify the token: the JWKS of {issuer} is unavailable; try again")]
+    JwksUnavailable { issuer: String },
+    #[error("{0}")]
     Budget(BudgetRefusal),
-    Busy {
-        limit: u64,
-    },
-    BodyMemoryFull {
-        limit: usize,
-    },
-    Unreachable {
-        backend: String,
-        reason: &'static str,
-    },
-    /// The backend rejected the gateway's credential.
-    CredentialRejected {
-        backend: String,
-    },
-    /// The backend has no ready endpoint.
-    NoEndpoint {
-        backend: String,
-    },
-    UpstreamTimeout {
-        backend: String,
-        timeout: Duration,
-    },
-    InvalidResponse {
-        backend: String,
-        reason: String,
-    },
+    #[error("this node has reached its limit of {limit} concurrent requests; try again")]
+    Busy { limit: u64 },
+    #[error("this node has reached its limit of {limit} bytes for request bodies; try again")]
+    BodyMemoryFull { limit: usize },
+    #[error("backend {backend} could not be reached: {reason}")]
+    Unreachable { backend: String, reason: &'static str },
+    #[error("backend {backend} rejected the gateway's credential; contact the gateway operator")]
+    CredentialRejected { backend: String },
+    #[error("backend {backend} has no ready endpoint; try again")]
+    NoEndpoint { backend: String },
+    #[error("backend {backend} did not respond within {} ms", .timeout.as_millis())]
+    UpstreamTimeout { backend: String, timeout: Duration },
+    #[error("backend {backend} returned an invalid response: {reason}")]
+    InvalidResponse { backend: String, reason: String },
     /// An error response from the upstream, already translated to the client's dialect.
-    Upstream {
-        status: StatusCode,
-        headers: Box<HeaderMap>,
-        body: Bytes,
-    },
+    #[error("the backend responded with status {status}")]
+    Upstream { status: StatusCode, headers: Box<HeaderMap>, body: Bytes },
+    #[error("{}", .0.message)]
     BadQuery(ApiError),
     /// The upstream's stream reported an error before any output.
+    #[error("{}", .0.message)]
     EarlyStreamError(ApiError),
     /// An MCP message is invalid, or names something that does not exist.
+    #[error("{}", .0.message)]
     Mcp(Box<JsonRpcError>),
     /// An MCPRoute's authorization rules deny the message. A token with `scopes` would be allowed.
-    McpForbidden {
-        message: String,
-        scopes: Vec<String>,
-    },
+    #[error("{message}")]
+    McpForbidden { message: String, scopes: Vec<String> },
 }
 
 impl From<JsonRpcError> for Refusal {
@@ -149,7 +124,7 @@ impl Refusal {
         context: &mut RequestContext,
     ) -> Response<ResponseBody> {
         self.record(context);
-        let retry = self.retry();
+        let (.., retry) = self.status_kind_and_retry();
         let state = if let Self::Budget(refusal) = &self { refusal.state().cloned() } else { None };
         let (status, headers, body) = if let Self::Upstream { status, headers, body } = self {
             (status, *headers, body)
@@ -182,19 +157,14 @@ impl Refusal {
     pub(crate) fn record(&self, context: &mut RequestContext) {
         context.end = EndReason::Refused(self.name());
         context.budget = self.budget().or(context.budget.take());
-        context.client_message = self.message();
+        context.client_message = self.to_string();
     }
 
     /// Records that this refusal made the request skip `candidate`.
     pub(crate) fn record_failover(&self, candidate: usize, context: &mut RequestContext) {
-        let (reason, message, budget) = (self.name(), self.message(), self.budget());
-        context.failed_attempts.push(FailedAttempt {
-            at: Instant::now(),
-            candidate,
-            reason,
-            message,
-            budget,
-        });
+        let (reason, message, budget) = (self.name(), self.to_string(), self.budget());
+        let attempt = FailedAttempt { at: Instant::now(), candidate, reason, message, budget };
+        context.failed_attempts.push(attempt);
     }
 
     fn budget(&self) -> Option<String> {
@@ -240,193 +210,65 @@ impl Refusal {
         }
     }
 
-    fn retry(&self) -> Retry {
-        match self {
-            Self::Busy { .. } | Self::BodyMemoryFull { .. } | Self::JwksUnavailable { .. } => {
-                Retry::After(Duration::from_secs(1))
-            }
-            Self::Budget(refusal) => refusal.retry_after().map_or(Retry::Never, Retry::After),
-            Self::UnknownPath { .. }
-            | Self::Misdirected { .. }
-            | Self::WrongMethod { .. }
-            | Self::NoWebSocket
-            | Self::UnsupportedEncoding { .. }
-            | Self::TooLarge { .. }
-            | Self::Malformed(_)
-            | Self::UnknownModel { .. }
-            | Self::NoBackend { .. }
-            | Self::Untranslatable(_)
-            | Self::MissingCredential { .. }
-            | Self::NoKey
-            | Self::UnknownKey
-            | Self::ExpiredKey { .. }
-            | Self::Forbidden { .. }
-            | Self::CredentialRejected { .. }
-            | Self::NoToken
-            | Self::BadToken { .. }
-            | Self::Mcp(_)
-            | Self::McpForbidden { .. }
-            | Self::BadQuery(_) => Retry::Never,
-            Self::BodyTimeout { .. }
-            | Self::UnreadableBody { .. }
-            | Self::Unreachable { .. }
-            | Self::NoEndpoint { .. }
-            | Self::UpstreamTimeout { .. }
-            | Self::InvalidResponse { .. }
-            | Self::EarlyStreamError(_)
-            | Self::Upstream { .. } => Retry::ByStatus,
-        }
-    }
-
     /// Converts the refusal to a dialect-independent error.
     pub(crate) fn into_error(self) -> ApiError {
-        let (status, kind) = self.status_and_kind();
-        let error = ApiError { status, kind, message: self.message(), code: None, param: None };
-        match self {
-            Self::Malformed(Malformed { param, .. }) | Self::Untranslatable(Untranslatable { param, .. }) => {
-                ApiError { param, ..error }
-            }
-            Self::UnknownModel { .. } => ApiError {
-                code: Some("model_not_found".to_owned()),
-                param: Some("model".to_owned()),
-                ..error
-            },
-            Self::BadQuery(error) | Self::EarlyStreamError(error) => error,
-            Self::UnknownPath { .. }
-            | Self::Misdirected { .. }
-            | Self::WrongMethod { .. }
-            | Self::NoWebSocket
-            | Self::UnsupportedEncoding { .. }
-            | Self::TooLarge { .. }
-            | Self::BodyTimeout { .. }
-            | Self::UnreadableBody { .. }
-            | Self::NoBackend { .. }
-            | Self::MissingCredential { .. }
-            | Self::NoKey
-            | Self::UnknownKey
-            | Self::ExpiredKey { .. }
-            | Self::Forbidden { .. }
-            | Self::CredentialRejected { .. }
-            | Self::NoToken
-            | Self::BadToken { .. }
-            | Self::JwksUnavailable { .. }
-            | Self::Budget(_)
-            | Self::Busy { .. }
-            | Self::BodyMemoryFull { .. }
-            | Self::Unreachable { .. }
-            | Self::NoEndpoint { .. }
-            | Self::UpstreamTimeout { .. }
-            | Self::InvalidResponse { .. }
-            | Self::Mcp(_)
-            | Self::McpForbidden { .. }
-            | Self::Upstream { .. } => error,
+        if let Self::BadQuery(error) | Self::EarlyStreamError(error) = self {
+            return error;
         }
+        let (status, kind, _) = self.status_kind_and_retry();
+        let mut error = ApiError { status, kind, message: self.to_string(), code: None, param: None };
+        if matches!(self, Self::UnknownModel { .. }) {
+            error.code = Some("model_not_found".to_owned());
+            error.param = Some("model".to_owned());
+        } else if let Self::Malformed(Malformed { param, .. })
+        | Self::Untranslatable(Untranslatable { param, .. }) = self
+        {
+            error.param = param;
+        }
+        error
     }
 
-    /// Maps each refusal to its HTTP status and error type.
-    fn status_and_kind(&self) -> (StatusCode, ErrorKind) {
+    /// Maps each refusal to its HTTP status, error type and retry advice.
+    fn status_kind_and_retry(&self) -> (StatusCode, ErrorKind, Retry) {
         use ErrorKind as Kind;
+        use Retry::{After, ByStatus, Never};
         use StatusCode as Code;
         match self {
-            Self::UnknownPath { .. } | Self::UnknownModel { .. } => (Code::NOT_FOUND, Kind::NotFound),
-            Self::Misdirected { .. } => (Code::MISDIRECTED_REQUEST, Kind::InvalidRequest),
-            Self::WrongMethod { .. } => (Code::METHOD_NOT_ALLOWED, Kind::InvalidRequest),
-            Self::NoWebSocket => (Code::UPGRADE_REQUIRED, Kind::InvalidRequest),
-            Self::UnsupportedEncoding { .. } => (Code::UNSUPPORTED_MEDIA_TYPE, Kind::InvalidRequest),
-            Self::TooLarge { .. } => (Code::PAYLOAD_TOO_LARGE, Kind::TooLarge),
-            Self::BodyTimeout { .. } => (Code::REQUEST_TIMEOUT, Kind::Timeout),
-            Self::UnreadableBody { .. } | Self::Malformed(_) => (Code::BAD_REQUEST, Kind::InvalidRequest),
-            Self::NoBackend { .. } => (Code::INTERNAL_SERVER_ERROR, Kind::Internal),
-            Self::Untranslatable(_) => (Code::UNPROCESSABLE_ENTITY, Kind::InvalidRequest),
+            Self::UnknownPath { .. } | Self::UnknownModel { .. } => (Code::NOT_FOUND, Kind::NotFound, Never),
+            Self::Misdirected { .. } => (Code::MISDIRECTED_REQUEST, Kind::InvalidRequest, Never),
+            Self::WrongMethod { .. } => (Code::METHOD_NOT_ALLOWED, Kind::InvalidRequest, Never),
+            Self::NoWebSocket => (Code::UPGRADE_REQUIRED, Kind::InvalidRequest, Never),
+            Self::UnsupportedEncoding { .. } => (Code::UNSUPPORTED_MEDIA_TYPE, Kind::InvalidRequest, Never),
+            Self::TooLarge { .. } => (Code::PAYLOAD_TOO_LARGE, Kind::TooLarge, Never),
+            Self::BodyTimeout { .. } => (Code::REQUEST_TIMEOUT, Kind::Timeout, ByStatus),
+            Self::UnreadableBody { .. } => (Code::BAD_REQUEST, Kind::InvalidRequest, ByStatus),
+            Self::Malformed(_) => (Code::BAD_REQUEST, Kind::InvalidRequest, Never),
+            Self::NoBackend { .. } => (Code::INTERNAL_SERVER_ERROR, Kind::Internal, Never),
+            Self::Untranslatable(_) => (Code::UNPROCESSABLE_ENTITY, Kind::InvalidRequest, Never),
             Self::MissingCredential { .. }
             | Self::NoKey
             | Self::UnknownKey
             | Self::ExpiredKey { .. }
             | Self::NoToken
-            | Self::BadToken { .. } => (Code::UNAUTHORIZED, Kind::Authentication),
-            Self::Forbidden { .. } | Self::McpForbidden { .. } => (Code::FORBIDDEN, Kind::Permission),
-            Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest),
-            Self::Busy { .. }
-            | Self::BodyMemoryFull { .. }
-            | Self::JwksUnavailable { .. }
-            | Self::NoEndpoint { .. } => (Code::SERVICE_UNAVAILABLE, Kind::Overloaded),
-            Self::Budget(refusal) => refusal.status_and_kind(),
-            Self::Unreachable { .. } | Self::InvalidResponse { .. } | Self::CredentialRejected { .. } => {
-                (Code::BAD_GATEWAY, Kind::Upstream)
+            | Self::BadToken { .. } => (Code::UNAUTHORIZED, Kind::Authentication, Never),
+            Self::Forbidden { .. } | Self::McpForbidden { .. } => (Code::FORBIDDEN, Kind::Permission, Never),
+            Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest, Never),
+            Self::Busy { .. } | Self::BodyMemoryFull { .. } | Self::JwksUnavailable { .. } => {
+                (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, After(Duration::from_secs(1)))
             }
-            Self::UpstreamTimeout { .. } => (Code::GATEWAY_TIMEOUT, Kind::Timeout),
-            Self::Upstream { status, .. } => (*status, Kind::Upstream),
-            Self::BadQuery(error) | Self::EarlyStreamError(error) => (error.status, error.kind),
-        }
-    }
-
-    /// The error message for the client.
-    pub(crate) fn message(&self) -> String {
-        match self {
-            Self::UnknownPath { path } => format!(
-                "unknown path {path}; supported paths include /v1/chat/completions, /v1/completions, \
-                 /v1/embeddings, /v1/responses, /v1/messages, /v1/audio/…, /v1/images/… and /v1/models"
-            ),
-            Self::Misdirected { host } => {
-                format!("host {host} does not match this connection's TLS server name; open a new connection")
+            Self::NoEndpoint { .. } => (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, ByStatus),
+            Self::Budget(refusal) => {
+                let (status, kind) = refusal.status_and_kind();
+                (status, kind, refusal.retry_after().map_or(Never, After))
             }
-            Self::WrongMethod { got, path, expected } => format!("{path} requires {expected}, got {got}"),
-            Self::NoWebSocket => "WebSocket is not supported on this path; use HTTP POST".to_owned(),
-            Self::UnsupportedEncoding { encoding } => {
-                format!("unsupported content-encoding {encoding}; send the body as gzip or uncompressed")
+            Self::Unreachable { .. } | Self::InvalidResponse { .. } => {
+                (Code::BAD_GATEWAY, Kind::Upstream, ByStatus)
             }
-            Self::TooLarge { limit } => format!("the request body is larger than the limit of {limit} bytes"),
-            Self::BodyTimeout { timeout } => {
-                format!("the complete request body was not received within {} s", timeout.as_secs())
-            }
-            Self::UnreadableBody { reason } => format!("could not read the request body: {reason}"),
-            Self::Malformed(malformed) => malformed.message.clone(),
-            Self::UnknownModel { model } => {
-                format!("no route serves the model `{model}`; GET /v1/models lists the available models")
-            }
-            Self::NoBackend { route } => {
-                format!("route {route} has no usable backend; see the route's status for details")
-            }
-            Self::Untranslatable(untranslatable) => untranslatable.message.clone(),
-            Self::MissingCredential { header } => {
-                format!("missing header {header}: this model requires your own provider API key")
-            }
-            Self::NoKey => {
-                "missing API key; send it in the Authorization (Bearer), x-api-key or api-key header"
-                    .to_owned()
-            }
-            Self::UnknownKey => "invalid API key".to_owned(),
-            Self::ExpiredKey { key } => format!("the API key {key} has expired"),
-            Self::Forbidden { caller, scope, model } => forbidden_message(caller, *scope, model),
-            Self::NoToken => "missing token; send a JWT in the Authorization (Bearer) header".to_owned(),
-            Self::BadToken { reason } => format!("invalid token: {reason}"),
-            Self::JwksUnavailable { issuer } => {
-                format!("cannot verify the token: the JWKS of {issuer} is unavailable; try again")
-            }
-            Self::Budget(refusal) => refusal.to_string(),
-            Self::Busy { limit } => {
-                format!("this node has reached its limit of {limit} concurrent requests; try again")
-            }
-            Self::BodyMemoryFull { limit } => {
-                format!("this node has reached its limit of {limit} bytes for request bodies; try again")
-            }
-            Self::Unreachable { backend, reason } => {
-                format!("backend {backend} could not be reached: {reason}")
-            }
-            Self::CredentialRejected { backend } => {
-                format!("backend {backend} rejected the gateway's credential; contact the gateway operator")
-            }
-            Self::NoEndpoint { backend } => format!("backend {backend} has no ready endpoint; try again"),
-            Self::UpstreamTimeout { backend, timeout } => {
-                format!("backend {backend} did not respond within {} ms", timeout.as_millis())
-            }
-            Self::InvalidResponse { backend, reason } => {
-                format!("backend {backend} returned an invalid response: {reason}")
-            }
-            Self::Upstream { status, .. } => format!("the backend responded with status {status}"),
-            Self::BadQuery(error) | Self::EarlyStreamError(error) => error.message.clone(),
-            Self::Mcp(rpc_error) => rpc_error.message.clone(),
-            Self::McpForbidden { message, .. } => message.clone(),
+            Self::CredentialRejected { .. } => (Code::BAD_GATEWAY, Kind::Upstream, Never),
+            Self::UpstreamTimeout { .. } => (Code::GATEWAY_TIMEOUT, Kind::Timeout, ByStatus),
+            Self::Upstream { status, .. } => (*status, Kind::Upstream, ByStatus),
+            Self::BadQuery(error) => (error.status, error.kind, Never),
+            Self::EarlyStreamError(error) => (error.status, error.kind, ByStatus),
         }
     }
 }
