@@ -60,11 +60,10 @@ fn access_method(list: &str) -> &'static str {
 impl McpClient {
     /// Determines whether the client is stateless, and its capabilities.
     pub(super) fn detect_protocol(&mut self, message: &Message, headers: &HeaderMap) {
-        let meta_version = message.params().object("_meta").and_then(|meta| meta.text(VERSION_META));
-        let header = header_str(headers, VERSION_HEADER);
-        let version = meta_version.as_deref().or(header);
-        self.is_stateless = self.session.is_none() && version.is_some_and(is_stateless);
         let meta = message.params().object("_meta").unwrap_or_default();
+        let meta_version = meta.text(VERSION_META);
+        let version = meta_version.as_deref().or_else(|| header_str(headers, VERSION_HEADER));
+        self.is_stateless = self.session.is_none() && version.is_some_and(is_stateless);
         let capabilities = match &self.session {
             Some(session) => session.capabilities.clone(),
             None => meta.get(CAPABILITIES_META).map(ToString::to_string).unwrap_or_default(),
@@ -101,13 +100,10 @@ impl McpContext<'_> {
         let matches = servers.filter_map(|server_index| {
             Some((server_index, self.namings[server_index].server_subject(subject)?))
         });
-        let is_exposed = |(server_index, server_subject): &(usize, Subject)| match (
-            server_subject,
-            &self.route.servers[*server_index],
-        ) {
-            (Subject::Tool(name), server) => server.tools.allows(name),
-            (Subject::Prompt(name), server) => server.prompts.allows(name),
-            (Subject::Resource(_) | Subject::Task(_), _) => true,
+        let is_exposed = |(server_index, server_subject): &(usize, Subject)| match server_subject {
+            Subject::Tool(name) => self.route.servers[*server_index].tools.allows(name),
+            Subject::Prompt(name) => self.route.servers[*server_index].prompts.allows(name),
+            Subject::Resource(_) | Subject::Task(_) => true,
         };
         // Prefer the server whose prefix matches, then one that lists names explicitly, then one that accepts any name.
         let rank = |(server_index, server_subject): &(usize, Subject)| {
@@ -132,8 +128,7 @@ impl McpContext<'_> {
         let Some(authorization) = self.route.authorization.as_ref().filter(|_| needs_check) else {
             return Ok(());
         };
-        let params = message.params();
-        let params = serde_json::to_value(&params).unwrap_or_default();
+        let params = serde_json::to_value(message.params()).unwrap_or_default();
         let server = &self.route.servers[server_index].name;
         let tool = match subject {
             Some(Subject::Tool(name)) => Some(name.as_str()),
@@ -142,14 +137,11 @@ impl McpContext<'_> {
         let method = message.method();
         let operation = McpOperation { method, server, tool, params: &params };
         let caller = self.caller();
-        let rule_verdict = authorization.rule_verdict(&caller, &operation);
-        let verdict = rule_verdict.unwrap_or_else(|| {
-            if is_allowed_by_default(method) {
-                Verdict::Allow
-            } else {
-                authorization.verdict(&caller, &operation)
-            }
-        });
+        let verdict = match authorization.rule_verdict(&caller, &operation) {
+            Some(verdict) => verdict,
+            None if is_allowed_by_default(method) => Verdict::Allow,
+            None => authorization.verdict(&caller, &operation),
+        };
         if verdict == Verdict::Allow {
             return Ok(());
         }
@@ -198,6 +190,11 @@ impl McpContext<'_> {
 }
 
 impl BackendSession {
+    /// Stands in for the session with a stateless server.
+    pub(super) fn stateless(server: String) -> Self {
+        Self { server, version: Some(STATELESS.to_owned()), ..Self::default() }
+    }
+
     /// Whether the server uses the stateless protocol.
     pub(super) fn is_stateless(&self) -> bool {
         self.version.as_deref() == Some(STATELESS)

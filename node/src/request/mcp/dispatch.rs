@@ -1,12 +1,13 @@
 //! The forward step for MCP: sends a request to one server or to all servers, or handles it in the gateway.
 
 use http::{Method, Response, StatusCode};
-use tollgate_api::mcp::{JsonRpcError, Kind, LISTEN, Message, Naming, Relay, list_member};
+use serde_json::json;
+use tollgate_api::mcp::{JsonRpcError, Kind, LISTEN, Naming, Relay, list_member};
 
 use super::context::{McpContext, header_str};
 use super::pending_calls::PendingCalls;
 use super::request::{McpRequest, PostedMessage};
-use super::response::{empty_response, id_of, json_response, method_not_allowed};
+use super::response::{empty_response, method_not_allowed, result_response};
 use super::server_request::CALL_TIMEOUT;
 use super::single_server::RoutedMessage;
 use crate::request::admit::Admission;
@@ -45,13 +46,8 @@ impl McpContext<'_> {
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         if let Some((server_index, subject)) = owner {
-            return self
-                .forward_to_server(
-                    RoutedMessage { server_index: *server_index, subject: Some(subject), message, body },
-                    admission,
-                    context,
-                )
-                .await;
+            let routed = RoutedMessage { server_index: *server_index, subject: Some(subject), message, body };
+            return self.forward_to_server(routed, admission, context).await;
         }
         let (method, is_stateless) = (message.method(), self.client.is_stateless);
         let is_list = list_member(method).is_some();
@@ -59,11 +55,8 @@ impl McpContext<'_> {
         let (server_index, message) = match message.kind() {
             Kind::Response if PendingCalls::is_gateway_response(message) => {
                 let is_delivered = self.gateway.mcp.questions.deliver(message, &self.gateway.member).await;
-                return Ok(empty_response(if is_delivered {
-                    StatusCode::ACCEPTED
-                } else {
-                    StatusCode::NOT_FOUND
-                }));
+                let status = if is_delivered { StatusCode::ACCEPTED } else { StatusCode::NOT_FOUND };
+                return Ok(empty_response(status));
             }
             Kind::Response | Kind::Notification { .. } if self.is_passthrough() => (0, message),
             Kind::Response => {
@@ -94,21 +87,17 @@ impl McpContext<'_> {
                     _ if is_list => self.list(message).await,
                     "server/discover" => self.discover_all(message).await,
                     LISTEN => self.subscribe(message, context).await,
-                    "ping" if !is_stateless => Ok(empty_result(message)),
+                    "ping" if !is_stateless => Ok(result_response(message, &json!({}))),
                     "logging/setLevel" if !is_stateless => {
-                        self.broadcast(message).await.map(|()| empty_result(message))
+                        self.broadcast(message).await.map(|()| result_response(message, &json!({})))
                     }
                     _ => Err(JsonRpcError::unknown_method(method, is_stateless).into()),
                 };
             }
         };
         self.authorize(server_index, message, None)?;
-        self.forward_to_server(
-            RoutedMessage { server_index, subject: None, message, body },
-            admission,
-            context,
-        )
-        .await
+        let routed = RoutedMessage { server_index, subject: None, message, body };
+        self.forward_to_server(routed, admission, context).await
     }
 
     /// Forwards a GET or DELETE to the route's only server.
@@ -119,8 +108,4 @@ impl McpContext<'_> {
         let (response, _) = self.send(0, outgoing, CALL_TIMEOUT).await?;
         self.relay_response(0, response, Relay::new(self.namings[0].clone(), None), context).await
     }
-}
-
-fn empty_result(message: &Message) -> Response<Unmetered> {
-    json_response(StatusCode::OK, Message::result(&id_of(message), &serde_json::json!({})))
 }

@@ -45,12 +45,8 @@ impl MetadataDocument {
 /// Refuses a cross-origin browser request. Call this unless a CORS policy allows the origin.
 pub(crate) fn check_origin(incoming: &Incoming) -> Result<(), Refusal> {
     if is_cross_origin(incoming) {
-        return Err(JsonRpcError::new(
-            StatusCode::FORBIDDEN,
-            -32_000,
-            "requests from this origin are not allowed",
-        )
-        .into());
+        let message = "requests from this origin are not allowed";
+        return Err(JsonRpcError::new(StatusCode::FORBIDDEN, -32_000, message).into());
     }
     Ok(())
 }

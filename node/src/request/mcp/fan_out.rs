@@ -8,15 +8,15 @@ use futures_util::future::join_all;
 use http::{HeaderValue, Method, Response, StatusCode};
 use serde_json::json;
 use tollgate_api::mcp::{
-    ACKNOWLEDGED, Block, EventCursor, Fields, JsonRpcError, LISTEN, Message, Page, Relay, SESSION_VERSIONS,
+    ACKNOWLEDGED, EventCursor, Fields, JsonRpcError, LISTEN, Message, Page, Relay, SESSION_VERSIONS,
     STATELESS, Subject, UNKNOWN_METHOD, discover_result, initialize_result, merge_pages,
 };
 
 use super::context::{McpContext, SESSION_HEADER, header_str};
-use super::handshake::HandshakeError;
-use super::response::{empty_response, id_of, json_response, method_not_allowed, set_sse_headers};
-use super::response_stream::{self, McpStream, Source};
-use super::server_request::{self, FAN_OUT_TIMEOUT};
+use super::handshake::{HandshakeError, gateway_request};
+use super::response::{empty_response, id_of, json_response, method_not_allowed, result_response, sse_event};
+use super::response_stream::{McpStream, Source};
+use super::server_request::{self, FAN_OUT_TIMEOUT, ServerRequest};
 use super::state::{BackendSession, ClientSession};
 use crate::request::refusal::Refusal;
 use crate::request::stream::relay::Unmetered;
@@ -71,10 +71,9 @@ impl McpContext<'_> {
                 }
             }
         }
-        let id = id_of(request);
         if sessions.is_empty() {
             return match first_error {
-                Some(HandshakeError::JsonRpc(error)) => Ok(json_response(StatusCode::OK, error.to_json())),
+                Some(HandshakeError::JsonRpc(error)) => Ok(json_response(error.to_json())),
                 Some(HandshakeError::Refused(refusal)) => Err(refusal),
                 None => Err(self.no_server_error()),
             };
@@ -85,17 +84,13 @@ impl McpContext<'_> {
             _ => initialize_result(&negotiate_version(request, &sessions), &results),
         };
         if let Some(info) = &mut context.mcp {
-            let sides = [("client", request.params()), ("server", result.clone())];
-            let names = sides.iter().flat_map(|(side, fields)| {
+            for (side, fields) in [("client", &request.params()), ("server", &result)] {
                 let declared = fields.object("capabilities").unwrap_or_default();
-                CAPABILITIES
-                    .into_iter()
-                    .filter(move |name| declared.get(name).is_some())
-                    .map(move |name| (*side, name.to_owned()))
-            });
-            info.capabilities = names.collect();
+                let names = CAPABILITIES.into_iter().filter(|name| declared.get(name).is_some());
+                info.capabilities.extend(names.map(|name| (side, name.to_owned())));
+            }
         }
-        let mut response = json_response(StatusCode::OK, Message::result(&id, &result));
+        let mut response = result_response(request, &result);
         if has_sessions || !self.namings[0].is_passthrough {
             let capabilities = request.params().get("capabilities").map(ToString::to_string);
             // Larger capabilities could make the session ID exceed header size limits.
@@ -129,7 +124,7 @@ impl McpContext<'_> {
         let versions: Vec<String> =
             [STATELESS].iter().chain(&SESSION_VERSIONS).map(|version| (*version).to_owned()).collect();
         let result = discover_result(&versions, &results);
-        Ok(json_response(StatusCode::OK, Message::result(&id_of(request), &result)))
+        Ok(result_response(request, &result))
     }
 
     /// Merges the lists of all servers, filtered to the entries that this client may see.
@@ -140,19 +135,11 @@ impl McpContext<'_> {
             let server_key = self.server_key(server_index);
             let is_only_server = self.namings.len() == 1;
             if cache.is_unresponsive(&server_key) && !is_only_server {
-                return Err(ListError::Refused(Refusal::Unreachable {
-                    backend: self.backend_name(server_index),
-                    reason: "it timed out recently",
-                }));
+                return Err(ListError::Refused(self.unreachable(server_index, "it timed out recently")));
             }
             let pages = tokio::time::timeout(FAN_OUT_TIMEOUT, self.list_server(server_index, request)).await;
             cache.record_outcome(&server_key, pages.is_ok());
-            pages.unwrap_or_else(|_| {
-                Err(ListError::Refused(Refusal::UpstreamTimeout {
-                    backend: self.backend_name(server_index),
-                    timeout: FAN_OUT_TIMEOUT,
-                }))
-            })
+            pages.unwrap_or_else(|_| Err(ListError::Refused(self.fan_out_timeout(server_index))))
         };
         let results = join_all(servers.iter().map(|server_index| fetch(*server_index))).await;
         let (mut pages, mut first_error) = (Vec::new(), None);
@@ -171,12 +158,12 @@ impl McpContext<'_> {
         match first_error {
             Some(ListError::Refused(refusal)) if pages.is_empty() => return Err(refusal),
             Some(ListError::JsonRpc(error)) if pages.is_empty() => {
-                return Ok(json_response(StatusCode::OK, error.to_json()));
+                return Ok(json_response(error.to_json()));
             }
             Some(_) | None => {}
         }
         let result = merge_pages(request.method(), pages, (self.client.is_stateless, first_error.is_none()));
-        Ok(json_response(StatusCode::OK, Message::result(&id_of(request), &result)))
+        Ok(result_response(request, &result))
     }
 
     /// Returns one server's complete list or, if it is the route's only server, the page that the client requested.
@@ -221,22 +208,13 @@ impl McpContext<'_> {
         }
         let mut results = Vec::new();
         for _ in 0..MAX_PAGES {
-            let outgoing = self.post_request(
-                server_index,
-                request.to_json().into(),
-                session.as_ref(),
-                (request.method(), None),
-            );
+            let outgoing = self.post_message(server_index, &request, session.as_ref());
             let (response, _) =
                 self.send(server_index, outgoing, FAN_OUT_TIMEOUT).await.map_err(ListError::Refused)?;
             if response.status() == StatusCode::NOT_FOUND
                 && session.as_ref().is_some_and(|session| session.id.is_some())
             {
-                self.gateway.mcp.set_gateway_session(
-                    &self.server_key(server_index),
-                    &self.session_key(),
-                    None,
-                );
+                self.gateway.mcp.set_gateway_session(self.session_key(server_index), None);
                 return Err(ListError::SessionExpired);
             }
             let message =
@@ -260,16 +238,9 @@ impl McpContext<'_> {
     pub(super) async fn broadcast(&self, message: &Message) -> Result<(), Refusal> {
         let send = async |server_index: usize| {
             let session = self.backend_session(server_index).filter(|session| !session.is_stateless())?;
-            let outgoing = self.post_request(
-                server_index,
-                message.to_json().into(),
-                Some(session),
-                (message.method(), None),
-            );
-            self.send(server_index, outgoing, FAN_OUT_TIMEOUT)
-                .await
-                .ok()
-                .map(|(response, _)| response.status())
+            let outgoing = self.post_message(server_index, message, Some(session));
+            let (response, _) = self.send(server_index, outgoing, FAN_OUT_TIMEOUT).await.ok()?;
+            Some(response.status())
         };
         let statuses = join_all(self.authorized_servers(message).into_iter().map(send)).await;
         if statuses.contains(&Some(StatusCode::NOT_FOUND)) { Err(session_not_found()) } else { Ok(()) }
@@ -278,12 +249,9 @@ impl McpContext<'_> {
     /// Ends the client's session on every server.
     pub(super) async fn end_sessions(&self) -> Response<Unmetered> {
         let end = async |server_index: usize| {
-            if self.backend_session(server_index).is_some_and(|session| session.id.is_some()) {
-                let outgoing = self.bodyless_request(
-                    server_index,
-                    Method::DELETE,
-                    (self.backend_session(server_index), None),
-                );
+            let session = self.backend_session(server_index);
+            if session.is_some_and(|session| session.id.is_some()) {
+                let outgoing = self.bodyless_request(server_index, Method::DELETE, (session, None));
                 if let Err(refusal) = self.send(server_index, outgoing, Duration::from_secs(2)).await {
                     tracing::debug!(?refusal, "cannot end the session on an MCP server");
                 }
@@ -307,27 +275,17 @@ impl McpContext<'_> {
             let naming = self.namings[server_index].clone();
             let (outgoing, relay) = if session.is_stateless() {
                 let requested = json!({"toolsListChanged": true, "promptsListChanged": true, "resourcesListChanged": true});
-                let request = Message::request(1, LISTEN, &json!({"notifications": requested}));
-                let Ok(mut request) = Message::read(&request) else { continue };
+                let mut request = gateway_request(LISTEN, &json!({"notifications": requested}));
                 server_request::add_stateless_meta(&mut request, "");
-                let outgoing =
-                    self.post_request(server_index, request.to_json().into(), Some(session), (LISTEN, None));
+                let outgoing = self.post_message(server_index, &request, Some(session));
                 (outgoing, Relay::new(naming, Some((LISTEN.to_owned(), id_of(&request)))))
             } else {
                 let last_event_id = cursor.last_ids.get(&server_index).map(String::as_str);
-                (
-                    self.bodyless_request(server_index, Method::GET, (Some(session), last_event_id)),
-                    Relay::new(naming, None),
-                )
+                let outgoing =
+                    self.bodyless_request(server_index, Method::GET, (Some(session), last_event_id));
+                (outgoing, Relay::new(naming, None))
             };
-            let Ok(outgoing) = self.with_user_token(server_index, outgoing).await else { continue };
-            let Ok(endpoint) = self.endpoint(server_index, outgoing.address.as_deref()) else { continue };
-            sources.push(Source::reconnecting(
-                (server_index, self.server_key(server_index)),
-                outgoing,
-                endpoint,
-                relay,
-            ));
+            sources.extend(self.event_source(server_index, outgoing, relay).await);
         }
         self.stream_response(sources, cursor, Vec::new(), context)
     }
@@ -359,23 +317,14 @@ impl McpContext<'_> {
                 (outgoing, Relay::new(naming, None).with_subscription(id))
             } else {
                 request.edit_params(|params| params.set("notifications", &notifications));
-                let outgoing =
-                    self.post_request(server_index, request.to_json().into(), None, (LISTEN, None));
+                let outgoing = self.post_message(server_index, &request, None);
                 (outgoing, Relay::new(naming, Some((LISTEN.to_owned(), id))))
             };
-            let Ok(outgoing) = self.with_user_token(server_index, outgoing).await else { continue };
-            let Ok(endpoint) = self.endpoint(server_index, outgoing.address.as_deref()) else { continue };
-            sources.push(Source::reconnecting(
-                (server_index, self.server_key(server_index)),
-                outgoing,
-                endpoint,
-                relay,
-            ));
+            sources.extend(self.event_source(server_index, outgoing, relay).await);
         }
         let meta = json!({"io.modelcontextprotocol/subscriptionId": id_of(request)});
         let ack = json!({"jsonrpc": "2.0", "method": ACKNOWLEDGED, "params": {"notifications": requested, "_meta": meta}});
-        let mut buffer = Vec::new();
-        Block { data: ack.to_string().into_bytes(), ..Block::default() }.write(&mut buffer);
+        let buffer = sse_event(ack.to_string().into_bytes());
         self.stream_response(sources, EventCursor::default(), buffer, context)
     }
 
@@ -396,6 +345,18 @@ impl McpContext<'_> {
         }
     }
 
+    /// A source for one server's event stream. `None` if the server has no endpoint or the token exchange fails.
+    async fn event_source(
+        &self,
+        server_index: usize,
+        outgoing: ServerRequest,
+        relay: Relay,
+    ) -> Option<Source> {
+        let outgoing = self.with_user_token(server_index, outgoing).await.ok()?;
+        let endpoint = self.endpoint(server_index, outgoing.address.as_deref()).ok()?;
+        Some(Source::reconnecting((server_index, self.server_key(server_index)), outgoing, endpoint, relay))
+    }
+
     fn stream_response(
         &self,
         sources: Vec<Source>,
@@ -411,17 +372,8 @@ impl McpContext<'_> {
             JsonRpcError::new(StatusCode::SERVICE_UNAVAILABLE, -32_000, "too many open streams")
         })?;
         context.streamed = true;
-        let stream = McpStream {
-            sources,
-            cursor,
-            buffer,
-            keep_alive: Some(response_stream::keep_alive_timer()),
-            list_cache: self.gateway.mcp.list_cache.clone(),
-            _permit: Some(permit),
-        };
-        let mut response = Response::new(stream.into_body());
-        set_sse_headers(response.headers_mut());
-        Ok(response)
+        let stream = McpStream::new(sources, self.gateway.mcp.list_cache.clone());
+        Ok(McpStream { cursor, buffer, _permit: Some(permit), ..stream }.into_sse_response())
     }
 
     /// The error for a request that has no server to go to.
@@ -437,21 +389,17 @@ impl McpContext<'_> {
 
     /// The indexes of the servers to which the client may send this message.
     fn authorized_servers(&self, message: &Message) -> Vec<usize> {
-        self.selected_servers()
-            .into_iter()
-            .filter(|server_index| self.authorize(*server_index, message, None).is_ok())
-            .collect()
+        let mut servers = self.selected_servers();
+        servers.retain(|server_index| self.authorize(*server_index, message, None).is_ok());
+        servers
     }
 }
 
 /// The oldest protocol version among the session-based servers, so that the client uses only features that all of them
 /// support.
 fn negotiate_version(request: &Message, sessions: &[BackendSession]) -> String {
-    let oldest = sessions
-        .iter()
-        .filter(|session| !session.is_stateless())
-        .filter_map(|session| session.version.clone())
-        .min();
+    let sessions = sessions.iter().filter(|session| !session.is_stateless());
+    let oldest = sessions.filter_map(|session| session.version.clone()).min();
     let requested = request.params().text("protocolVersion");
     let requested = requested.filter(|requested| SESSION_VERSIONS.contains(&requested.as_str()));
     oldest.or(requested).unwrap_or_else(|| SESSION_VERSIONS[0].to_owned())

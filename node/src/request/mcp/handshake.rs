@@ -9,7 +9,7 @@ use tollgate_api::mcp::{Fields, Message, SESSION_VERSIONS, STATELESS};
 use super::context::{McpContext, SESSION_HEADER, VERSION_HEADER, header_str};
 use super::response::id_of;
 use super::server_request::{self, FAN_OUT_TIMEOUT};
-use super::state::BackendSession;
+use super::state::{BackendSession, SessionKey};
 use crate::request::forward::send::PermitBody;
 use crate::request::refusal::Refusal;
 
@@ -46,15 +46,9 @@ impl McpContext<'_> {
             None => self.discover(server_index).await?.is_some(),
         };
         if is_stateless {
-            let stateless = BackendSession {
-                server: server_key,
-                id: None,
-                version: Some(STATELESS.to_owned()),
-                address: String::new(),
-            };
-            return Ok(Some(stateless).filter(|_| !self.client.is_stateless));
+            return Ok((!self.client.is_stateless).then(|| BackendSession::stateless(server_key)));
         }
-        if let Some(session) = state.gateway_session(&server_key, &self.session_key()) {
+        if let Some(session) = state.gateway_session(&self.session_key(server_index)) {
             return Ok(Some(session));
         }
         match self.open_gateway_session(server_index).await {
@@ -76,18 +70,13 @@ impl McpContext<'_> {
             "capabilities": capabilities,
             "clientInfo": {"name": "tollgate", "version": env!("CARGO_PKG_VERSION")},
         });
-        let request = Message::request(1, "initialize", &params);
-        let request = Message::read(&request).expect("a generated request is valid");
+        let request = gateway_request("initialize", &params);
         let (session, result) = self.send_initialize(server_index, &request).await?;
         let initialized = br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#;
         let target = ("notifications/initialized", None);
         let outgoing = self.post_request(server_index, initialized.to_vec().into(), Some(&session), target);
         self.send(server_index, outgoing, FAN_OUT_TIMEOUT).await.map_err(HandshakeError::Refused)?;
-        self.gateway.mcp.set_gateway_session(
-            &self.server_key(server_index),
-            &self.session_key(),
-            Some(session.clone()),
-        );
+        self.gateway.mcp.set_gateway_session(self.session_key(server_index), Some(session.clone()));
         Ok((session, result))
     }
 
@@ -103,9 +92,7 @@ impl McpContext<'_> {
                 result.edit("capabilities", |capabilities| {
                     capabilities.edit("resources", |resources| resources.remove("subscribe"));
                 });
-                let server = self.route.servers[server_index].name.clone();
-                let version = Some(STATELESS.to_owned());
-                Ok((BackendSession { server, id: None, version, address: String::new() }, result))
+                Ok((BackendSession::stateless(self.route.servers[server_index].name.clone()), result))
             }
             Ok(None) | Err(_) => Err(HandshakeError::JsonRpc(error)),
         }
@@ -113,9 +100,8 @@ impl McpContext<'_> {
 
     async fn send_initialize(&self, server_index: usize, request: &Message) -> HandshakeResult {
         let server = self.route.servers[server_index].name.clone();
-        let initial = BackendSession { server, id: None, version: None, address: String::new() };
-        let mut outgoing =
-            self.post_request(server_index, request.to_json().into(), Some(&initial), ("initialize", None));
+        let initial = BackendSession { server, ..BackendSession::default() };
+        let mut outgoing = self.post_message(server_index, request, Some(&initial));
         outgoing.headers.remove(VERSION_HEADER); // No version has been negotiated yet.
         let (response, address) =
             self.send(server_index, outgoing, FAN_OUT_TIMEOUT).await.map_err(HandshakeError::Refused)?;
@@ -128,21 +114,10 @@ impl McpContext<'_> {
 
     /// Sends `server/discover` and caches whether the server is stateless. Returns `None` if it is not.
     pub(super) async fn discover(&self, server_index: usize) -> Result<Option<Fields>, Refusal> {
-        let request = Message::request(1, "server/discover", &json!({}));
-        let mut request = Message::read(&request).expect("a generated request is valid");
+        let mut request = gateway_request("server/discover", &json!({}));
         server_request::add_stateless_meta(&mut request, "");
-        let session = BackendSession {
-            server: String::new(),
-            id: None,
-            version: Some(STATELESS.to_owned()),
-            address: String::new(),
-        };
-        let outgoing = self.post_request(
-            server_index,
-            request.to_json().into(),
-            Some(&session),
-            ("server/discover", None),
-        );
+        let outgoing =
+            self.post_message(server_index, &request, Some(&BackendSession::stateless(String::new())));
         let send = async || {
             let (response, _) = self.send(server_index, outgoing.clone(), FAN_OUT_TIMEOUT).await?;
             Ok::<_, Refusal>(self.read_response(server_index, response, &request).await.ok())
@@ -175,10 +150,7 @@ impl McpContext<'_> {
         match tokio::time::timeout(FAN_OUT_TIMEOUT, server_request::read_response(response, &id)).await {
             Ok(Ok(message)) => Ok(message),
             Ok(Err(reason)) => Err(self.invalid_response(server_index, &reason)),
-            Err(_) => Err(Refusal::UpstreamTimeout {
-                backend: self.backend_name(server_index),
-                timeout: FAN_OUT_TIMEOUT,
-            }),
+            Err(_) => Err(self.fan_out_timeout(server_index)),
         }
     }
 
@@ -186,17 +158,30 @@ impl McpContext<'_> {
         Refusal::InvalidResponse { backend: self.backend_name(server_index), reason: reason.to_owned() }
     }
 
+    pub(super) fn unreachable(&self, server_index: usize, reason: &'static str) -> Refusal {
+        Refusal::Unreachable { backend: self.backend_name(server_index), reason }
+    }
+
+    pub(super) fn fan_out_timeout(&self, server_index: usize) -> Refusal {
+        Refusal::UpstreamTimeout { backend: self.backend_name(server_index), timeout: FAN_OUT_TIMEOUT }
+    }
+
     pub(super) fn backend_name(&self, server_index: usize) -> String {
         self.route.rules[server_index].candidates[0].backend.name.to_string()
     }
 
     /// The key of a gateway-owned session. Clients with the same consumer and capabilities share one.
-    pub(super) fn session_key(&self) -> String {
-        format!("{} {}", self.client.consumer, self.client.capabilities)
+    pub(super) fn session_key(&self, server_index: usize) -> SessionKey {
+        (self.server_key(server_index), format!("{} {}", self.client.consumer, self.client.capabilities))
     }
 
     /// The key that identifies a server in this node's caches, independent of the route.
     pub(super) fn server_key(&self, server_index: usize) -> String {
         format!("{}{}", self.backend_name(server_index), self.route.servers[server_index].path)
     }
+}
+
+/// A request that the gateway itself sends to a server.
+pub(super) fn gateway_request(method: &str, params: &Value) -> Message {
+    Message::read(&Message::request(1, method, params)).expect("a generated request is valid")
 }

@@ -13,18 +13,18 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::request::forward::send::{self, PermitBody};
 use http::Response;
 use http_body_util::BodyExt;
 use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
-use tollgate_api::mcp::{Block, Fields, JsonRpcError, Kind, Message, REFUSED, Reader, Relay};
+use tollgate_api::mcp::{Fields, JsonRpcError, Kind, Message, REFUSED, Reader, Relay};
 use tollgate_upstream::Endpoint;
 
 use super::pending_calls::PendingCalls;
-use super::response::id_of;
+use super::response::{id_of, sse_event};
 use super::server_request::{self, ServerRequest, is_event_stream};
+use crate::request::forward::send::{self, PermitBody};
 
 /// How long to wait for the client's input, which may come from a person.
 const INPUT_TIMEOUT: Duration = Duration::from_mins(10);
@@ -86,8 +86,7 @@ impl MessageReader {
 
 impl InteractiveCall {
     /// Runs the call for a session-based client. The client's responses arrive as separate HTTP requests.
-    pub(super) async fn run_with_session(mut self, first: Response<PermitBody>, questions: PendingCalls) {
-        let mut response = first;
+    pub(super) async fn run_with_session(mut self, mut response: Response<PermitBody>, calls: PendingCalls) {
         for _ in 0..MAX_ROUNDS {
             let Some(message) = self.relay_until_response(response).await else { return };
             let input_required = message
@@ -95,7 +94,7 @@ impl InteractiveCall {
                 .filter(|result| result.text("resultType").as_deref() == Some("input_required"));
             let Some(input_required) = input_required else { return self.relay_message(message).await };
             let requests = input_required.object("inputRequests").unwrap_or_default();
-            let Some(inputs) = self.request_input(&requests, &questions).await else {
+            let Some(inputs) = self.request_input(&requests, &calls).await else {
                 return self.fail("the client did not provide the requested input").await;
             };
             let mut params = self.message.params();
@@ -130,10 +129,10 @@ impl InteractiveCall {
     async fn request_input(
         &mut self,
         requests: &Fields,
-        questions: &PendingCalls,
+        calls: &PendingCalls,
     ) -> Option<BTreeMap<String, Box<RawValue>>> {
         let requests: Vec<(String, Fields)> = requests.objects().collect();
-        let mut waiting = questions.register(requests.len());
+        let mut waiting = calls.register(requests.len());
         for (index, (_, request)) in requests.iter().enumerate() {
             let mut message = request.clone();
             message.set("jsonrpc", "2.0");
@@ -142,11 +141,10 @@ impl InteractiveCall {
         }
         let mut inputs = BTreeMap::new();
         while inputs.len() < requests.len() {
-            let received = tokio::select! {
+            let (index, response) = tokio::select! {
                 received = tokio::time::timeout(INPUT_TIMEOUT, waiting.next()) => received.ok()??,
                 () = self.sender.closed() => return None,
             };
-            let (index, response) = received;
             let result = response.result_fields()?;
             let (name, _) = requests.get(index)?;
             inputs.insert(name.clone(), serde_json::value::to_raw_value(&result).ok()?);
@@ -174,7 +172,7 @@ impl InteractiveCall {
                         return self.return_input_required(&message, &inputs).await;
                     };
                     let outgoing = ServerRequest { body: response.into(), ..self.outgoing.clone() };
-                    let _errors_surface_in_the_call = self.send(&outgoing).await;
+                    let _ = self.send(&outgoing).await; // A failure surfaces in the call itself.
                 }
             }
         }
@@ -219,8 +217,6 @@ impl InteractiveCall {
     }
 
     async fn send_event(&self, data: Vec<u8>) {
-        let mut event = Vec::new();
-        Block { data, ..Block::default() }.write(&mut event);
-        let _the_client_may_be_gone = self.sender.send(event).await;
+        let _ = self.sender.send(sse_event(data)).await; // The client may be gone.
     }
 }

@@ -59,11 +59,8 @@ impl ListCache {
             state.entries.retain(|_, entry| entry.cached_at.elapsed() < entry.ttl);
         }
         if state.entries.len() < MAX_ENTRIES {
-            let entry = Entry {
-                results: Arc::clone(results),
-                cached_at: Instant::now(),
-                ttl: Duration::from_millis(ttl),
-            };
+            let ttl = Duration::from_millis(ttl);
+            let entry = Entry { results: Arc::clone(results), cached_at: Instant::now(), ttl };
             state.entries.insert((server.to_owned(), method.to_owned(), consumer.to_owned()), entry);
         }
     }

@@ -53,11 +53,8 @@ impl PendingCalls {
             return true;
         }
         let Ok(response) = serde_json::from_slice(&message.to_json()) else { return false };
-        let query = member
-            .node
-            .inquiry()
-            .clone()
-            .query_all(PeerRequest::McpResponse(response).encode(), PEER_TIMEOUT);
+        let request = PeerRequest::McpResponse(response).encode();
+        let query = member.node.inquiry().clone().query_all(request, PEER_TIMEOUT);
         let replies = member.runtime().spawn(query).await.unwrap_or_default();
         replies.iter().any(|reply| reply.response.as_ref().is_ok_and(|response| &response[..] == DELIVERED))
     }

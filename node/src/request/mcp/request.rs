@@ -5,12 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use tollgate_api::mcp::{
-    CAPABILITIES_META, JsonRpcError, Kind, Message, Naming, Subject, VERSION_META, is_stateless,
+    CAPABILITIES_META, JsonRpcError, Kind, Message, Naming, STATELESS, Subject, VERSION_META, is_stateless,
 };
 use tollgate_crds::McpRoute;
 
 use super::context::{McpClient, McpContext, SESSION_HEADER, VERSION_HEADER, header_str};
 use super::fan_out::session_not_found;
+use super::server_request::decode_header_value;
 use super::state::ClientSession;
 use crate::request::accept::Accepted;
 use crate::request::accept::body_memory::MemoryPermit;
@@ -86,14 +87,8 @@ impl McpRequest {
         &'a self,
         Routed { gateway, plan, accepted }: Routed<'a>,
     ) -> McpContext<'a> {
-        McpContext {
-            gateway,
-            plan,
-            accepted,
-            route: &self.route,
-            namings: &self.namings,
-            client: &self.client,
-        }
+        let Self { route, namings, client, .. } = self;
+        McpContext { gateway, plan, accepted, route, namings, client }
     }
 }
 
@@ -148,11 +143,8 @@ impl McpContext<'_> {
                 "the {VERSION_HEADER} header does not match `_meta`"
             )));
         }
-        if version != tollgate_api::mcp::STATELESS && is_stateless(&version) {
-            return Err(JsonRpcError::unsupported_version(
-                &version,
-                &[tollgate_api::mcp::STATELESS.to_owned()],
-            ));
+        if version != STATELESS && is_stateless(&version) {
+            return Err(JsonRpcError::unsupported_version(&version, &[STATELESS.to_owned()]));
         }
         if header_str(headers, "mcp-method") != Some(message.method()) {
             return Err(JsonRpcError::header_mismatch(
@@ -160,8 +152,7 @@ impl McpContext<'_> {
             ));
         }
         let subject = Subject::of(message).filter(|subject| !matches!(subject, Subject::Task(_)));
-        let header_name =
-            header_str(headers, "mcp-name").and_then(super::server_request::decode_header_value);
+        let header_name = header_str(headers, "mcp-name").and_then(decode_header_value);
         match subject.filter(|_| message.method() != "completion/complete") {
             Some(subject) if header_name.as_deref() != Some(subject.text()) => Err(
                 JsonRpcError::header_mismatch("the mcp-name header does not match the name or URI in params"),

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
-use tollgate_api::mcp::{JsonRpcError, Message, REFUSED};
+use tollgate_api::mcp::{Block, JsonRpcError, Message, REFUSED};
 use tollgate_crds::{McpRoute, Protocol};
 
 use super::context::header_str;
@@ -62,47 +63,39 @@ impl ErrorFormat {
                 return with_json(StatusCode::OK, Message::result(id, &result));
             }
             let status = if id.is_none() || keeps_status { error.status } else { StatusCode::OK };
-            (
-                JsonRpcError { data: Some(details), ..JsonRpcError::new(status, REFUSED, error.message) },
-                Vec::new(),
-            )
+            let rpc_error = JsonRpcError::new(status, REFUSED, error.message);
+            (JsonRpcError { data: Some(details), ..rpc_error }, Vec::new())
         };
         let mut response = with_json(rpc_error.status, rpc_error.to_json(id));
-        if matches!(rpc_error.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
-            add_challenge(rpc_error.status, &scopes, self.metadata_url.as_deref(), &mut response);
+        if let Some(challenge) = self.challenge(rpc_error.status, &scopes) {
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         }
         response
     }
-}
 
-/// Adds the `WWW-Authenticate` header (RFC 6750, section 3, and RFC 9728, section 5.1).
-fn add_challenge(
-    status: StatusCode,
-    scopes: &[String],
-    metadata: Option<&str>,
-    response: &mut Response<Bytes>,
-) {
-    let mut parts = Vec::new();
-    if status == StatusCode::FORBIDDEN {
-        if scopes.is_empty() {
-            return;
+    /// The `WWW-Authenticate` header, if `status` needs one (RFC 6750, section 3, and RFC 9728, section 5.1).
+    fn challenge(&self, status: StatusCode, scopes: &[String]) -> Option<HeaderValue> {
+        let mut parts = match status {
+            StatusCode::UNAUTHORIZED => Vec::new(),
+            StatusCode::FORBIDDEN if !scopes.is_empty() => vec!["error=\"insufficient_scope\"".to_owned()],
+            _ => return None,
+        };
+        if !scopes.is_empty() {
+            parts.push(format!("scope=\"{}\"", scopes.join(" ")));
         }
-        parts.push("error=\"insufficient_scope\"".to_owned());
-    }
-    if !scopes.is_empty() {
-        parts.push(format!("scope=\"{}\"", scopes.join(" ")));
-    }
-    parts.extend(metadata.map(|metadata| format!("resource_metadata=\"{metadata}\"")));
-    let challenge =
-        if parts.is_empty() { "Bearer".to_owned() } else { format!("Bearer {}", parts.join(", ")) };
-    if let Ok(challenge) = HeaderValue::from_str(&challenge) {
-        response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+        parts.extend(self.metadata_url.as_ref().map(|url| format!("resource_metadata=\"{url}\"")));
+        HeaderValue::from_str(format!("Bearer {}", parts.join(", ")).trim_end()).ok()
     }
 }
 
-/// A response with one JSON-RPC message.
-pub(super) fn json_response(status: StatusCode, body: Vec<u8>) -> Response<Unmetered> {
-    with_json(status, body).map(Unmetered::Complete)
+/// A response with the result of `request`.
+pub(super) fn result_response(request: &Message, result: &impl Serialize) -> Response<Unmetered> {
+    json_response(Message::result(&id_of(request), result))
+}
+
+/// A 200 response with one JSON-RPC message.
+pub(super) fn json_response(body: Vec<u8>) -> Response<Unmetered> {
+    with_json(StatusCode::OK, body).map(Unmetered::Complete)
 }
 
 fn with_json(status: StatusCode, body: Vec<u8>) -> Response<Bytes> {
@@ -123,6 +116,13 @@ pub(super) fn set_sse_headers(headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, no-transform"));
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+}
+
+/// Encodes a JSON-RPC message as an SSE event.
+pub(super) fn sse_event(data: Vec<u8>) -> Vec<u8> {
+    let mut event = Vec::new();
+    Block { data, ..Block::default() }.write(&mut event);
+    event
 }
 
 /// A response with an empty body.

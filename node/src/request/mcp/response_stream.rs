@@ -3,7 +3,7 @@
 
 use std::future::Future as _;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use tollgate_api::mcp::{EventCursor, Relay};
 use tollgate_upstream::Endpoint;
 
 use super::list_cache::ListCache;
+use super::response::set_sse_headers;
 use super::server_request::{LAST_EVENT_ID, ServerRequest, is_event_stream};
 use crate::request::forward::send::{self, PermitBody};
 use crate::request::stream::relay::{self, NextFrame, Unmetered};
@@ -73,28 +74,18 @@ enum SourceEvent {
 }
 
 impl Source {
+    fn new(server_key: String, state: State, relay: Option<Relay>) -> Self {
+        Self { server_index: 0, server_key, last_event_id: None, state, relay, reconnect: None }
+    }
+
     /// A source for a response whose headers have arrived.
     pub(super) fn open(server_key: String, body: PermitBody, relay: Option<Relay>) -> Self {
-        Self {
-            server_index: 0,
-            server_key,
-            last_event_id: None,
-            state: State::Open(body),
-            relay,
-            reconnect: None,
-        }
+        Self::new(server_key, State::Open(body), relay)
     }
 
     /// A source for the events of an `InteractiveCall`.
     pub(super) fn from_channel(receiver: mpsc::Receiver<Vec<u8>>) -> Self {
-        Self {
-            server_index: 0,
-            server_key: String::new(),
-            last_event_id: None,
-            state: State::Channel(receiver),
-            relay: None,
-            reconnect: None,
-        }
+        Self::new(String::new(), State::Channel(receiver), None)
     }
 
     /// A source for server-initiated messages, which reconnects for as long as the client listens.
@@ -105,41 +96,31 @@ impl Source {
         relay: Relay,
     ) -> Self {
         let state = State::Backoff(Box::pin(tokio::time::sleep(Duration::ZERO)));
-        Self {
-            server_index,
-            server_key,
-            last_event_id: None,
-            state,
-            relay: Some(relay),
-            reconnect: Some((outgoing, endpoint)),
-        }
+        let reconnect = Some((outgoing, endpoint));
+        Self { server_index, reconnect, ..Self::new(server_key, state, Some(relay)) }
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SourceEvent> {
-        let source_event = match &mut self.state {
-            State::Connecting(response) => match Pin::new(response).poll(cx) {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(Ok(response)) => self.on_response(response),
-                Poll::Ready(Err(_)) => self.on_disconnect(),
+        Poll::Ready(match &mut self.state {
+            State::Connecting(response) => match ready!(Pin::new(response).poll(cx)) {
+                Ok(response) => self.on_response(response),
+                Err(_) => self.on_disconnect(),
             },
-            State::Open(body) => match Pin::new(body).poll_frame(cx) {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(Some(Ok(frame))) => SourceEvent::Frame(frame),
-                Poll::Ready(Some(Err(_))) if self.reconnect.is_none() => SourceEvent::Failed,
-                Poll::Ready(Some(Err(_)) | None) => self.on_disconnect(),
+            State::Open(body) => match ready!(Pin::new(body).poll_frame(cx)) {
+                Some(Ok(frame)) => SourceEvent::Frame(frame),
+                Some(Err(_)) if self.reconnect.is_none() => SourceEvent::Failed,
+                Some(Err(_)) | None => self.on_disconnect(),
             },
-            State::Backoff(delay) => match delay.as_mut().poll(cx) {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(()) => self.connect(),
-            },
-            State::Channel(receiver) => match receiver.poll_recv(cx) {
-                Poll::Pending => return Poll::Pending,
-                Poll::Ready(Some(event)) => SourceEvent::Frame(Frame::data(event.into())),
-                Poll::Ready(None) => self.on_disconnect(),
+            State::Backoff(delay) => {
+                ready!(delay.as_mut().poll(cx));
+                self.connect()
+            }
+            State::Channel(receiver) => match ready!(receiver.poll_recv(cx)) {
+                Some(event) => SourceEvent::Frame(Frame::data(event.into())),
+                None => self.on_disconnect(),
             },
             State::Closed => SourceEvent::Closed,
-        };
-        Poll::Ready(source_event)
+        })
     }
 
     /// Reconnects after a server error. Any other response that is not a stream means that the server offers none.
@@ -178,6 +159,19 @@ impl Source {
 }
 
 impl McpStream {
+    pub(super) fn new(sources: Vec<Source>, list_cache: ListCache) -> Self {
+        let cursor = EventCursor::default();
+        Self { sources, cursor, buffer: Vec::new(), keep_alive: None, list_cache, _permit: None }
+    }
+
+    /// Builds an SSE response with keep-alives.
+    pub(super) fn into_sse_response(mut self) -> Response<Unmetered> {
+        self.keep_alive = Some(keep_alive_timer());
+        let mut response = Response::new(self.into_body());
+        set_sse_headers(response.headers_mut());
+        response
+    }
+
     pub(super) fn into_body(self) -> Unmetered {
         Unmetered::Stream(relay::Source::Mcp(Box::new(self)))
     }
@@ -216,9 +210,7 @@ impl McpStream {
             return Poll::Ready(None);
         }
         let Some(timer) = &mut self.keep_alive else { return Poll::Pending };
-        if timer.as_mut().poll(cx).is_pending() {
-            return Poll::Pending;
-        }
+        ready!(timer.as_mut().poll(cx));
         self.buffer.extend_from_slice(b":\n\n");
         Poll::Ready(Some(Ok(self.flush())))
     }

@@ -13,14 +13,16 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Body;
 use serde_json::value::RawValue;
 use tollgate_api::edit::Segments;
-use tollgate_api::mcp::{Kind, Message, Reader, STATELESS, Subject, is_same_id};
+use tollgate_api::mcp::{
+    CAPABILITIES_META, CLIENT_META, Kind, Message, Reader, STATELESS, Subject, VERSION_META, is_same_id,
+};
 use tollgate_crds::{JwtAccess, McpKey, McpKeyLocation};
 use tollgate_runtime::clock;
 use tollgate_upstream::Endpoint;
 use tollgate_upstream::aws::UnsignedRequest;
 use tollgate_upstream::body::UpstreamBody;
 
-use super::context::{McpContext, SESSION_HEADER, VERSION_HEADER};
+use super::context::{McpContext, SESSION_HEADER, VERSION_HEADER, header_str};
 use super::state::BackendSession;
 use crate::request::forward::send::{self, PermitBody};
 use crate::request::refusal::Refusal;
@@ -34,6 +36,7 @@ const MAX_RESPONSE_BYTES: usize = 32 * 1024 * 1024;
 
 const JSON_OR_SSE: HeaderValue = HeaderValue::from_static("application/json, text/event-stream");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
+const SSE: HeaderValue = HeaderValue::from_static("text/event-stream");
 const METHOD_HEADER: HeaderName = HeaderName::from_static("mcp-method");
 const NAME_HEADER: HeaderName = HeaderName::from_static("mcp-name");
 pub(super) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
@@ -63,13 +66,23 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 pub(super) type MessageTarget<'a> = (&'a str, Option<&'a Subject>);
 
 impl McpContext<'_> {
+    /// Like `post_request`, for a message that has no subject.
+    pub(super) fn post_message(
+        &self,
+        server_index: usize,
+        message: &Message,
+        session: Option<&BackendSession>,
+    ) -> ServerRequest {
+        self.post_request(server_index, message.to_json().into(), session, (message.method(), None))
+    }
+
     /// Builds a POST request in the protocol of `session` or, if that is `None`, in the client's protocol.
     pub(super) fn post_request(
         &self,
         server_index: usize,
         body: Bytes,
         session: Option<&BackendSession>,
-        target: MessageTarget<'_>,
+        (method, subject): MessageTarget<'_>,
     ) -> ServerRequest {
         let mut headers = self.request_headers(server_index, session);
         headers.insert(header::ACCEPT, JSON_OR_SSE);
@@ -78,13 +91,9 @@ impl McpContext<'_> {
         if is_stateless && !self.namings[server_index].is_passthrough
             || session.is_some_and(BackendSession::is_stateless)
         {
-            let (method, subject) = target;
             set_or_remove(&mut headers, METHOD_HEADER, HeaderValue::from_str(method).ok());
-            set_or_remove(
-                &mut headers,
-                NAME_HEADER,
-                subject.and_then(|subject| encode_header_value(subject.text())),
-            );
+            let name = subject.and_then(|subject| encode_header_value(subject.text()));
+            set_or_remove(&mut headers, NAME_HEADER, name);
         } else if !is_stateless {
             headers.remove(METHOD_HEADER);
             headers.remove(NAME_HEADER);
@@ -101,11 +110,8 @@ impl McpContext<'_> {
     ) -> ServerRequest {
         let mut headers = self.request_headers(server_index, session);
         headers.insert(header::ACCEPT, if method == Method::GET { SSE } else { JSON_OR_SSE });
-        set_or_remove(
-            &mut headers,
-            LAST_EVENT_ID,
-            last_event_id.and_then(|id| HeaderValue::from_str(id).ok()),
-        );
+        let last_event_id = last_event_id.and_then(|id| HeaderValue::from_str(id).ok());
+        set_or_remove(&mut headers, LAST_EVENT_ID, last_event_id);
         self.build_request(server_index, method, headers, Bytes::new(), session)
     }
 
@@ -129,11 +135,10 @@ impl McpContext<'_> {
     fn request_headers(&self, server_index: usize, session: Option<&BackendSession>) -> HeaderMap {
         let client_headers = &self.accepted.headers;
         let mut headers = HeaderMap::new();
-        for (name, value) in client_headers
-            .iter()
-            .filter(|(name, _)| name.as_str().starts_with("mcp-") || TRACE_HEADERS.contains(name))
-        {
-            headers.append(name.clone(), value.clone());
+        for (name, value) in client_headers {
+            if name.as_str().starts_with("mcp-") || TRACE_HEADERS.contains(name) {
+                headers.append(name.clone(), value.clone());
+            }
         }
         headers.remove(SESSION_HEADER);
         if let Some(session) = session {
@@ -165,10 +170,8 @@ impl McpContext<'_> {
         let outgoing = self.with_user_token(server_index, outgoing).await?;
         let endpoint = self.endpoint(server_index, outgoing.address.as_deref())?;
         let address = endpoint.address().to_owned();
-        let backend = || self.route.rules[server_index].candidates[0].backend.name.to_string();
-        let request = outgoing
-            .to_http(&endpoint)
-            .map_err(|reason| Refusal::Unreachable { backend: backend(), reason })?;
+        let backend = || self.backend_name(server_index);
+        let request = outgoing.to_http(&endpoint).map_err(|reason| self.unreachable(server_index, reason))?;
         let request = self.sign(server_index, request, &outgoing.body).await?;
         let response = send::send(self.gateway, &endpoint, request, Some(timeout)).await;
         let response = response.map_err(|error| error.into_refusal(backend()))?;
@@ -192,7 +195,7 @@ impl McpContext<'_> {
         });
         let mut value = value.map_err(|error| {
             tracing::warn!(server = %self.route.servers[server_index].name, %error, "OAuth token exchange failed");
-            Refusal::Unreachable { backend: self.backend_name(server_index), reason: "OAuth token exchange failed" }
+            self.unreachable(server_index, "OAuth token exchange failed")
         })?;
         value.set_sensitive(true);
         outgoing.headers.insert(header::AUTHORIZATION, value);
@@ -215,10 +218,7 @@ impl McpContext<'_> {
         let unsigned = UnsignedRequest { method: &method, uri: &uri, body: &body, at: clock::now() };
         if let Err(error) = signer.sign(&unsigned, None, request.headers_mut()).await {
             tracing::warn!(server = %self.route.servers[server_index].name, %error, "cannot sign the request");
-            return Err(Refusal::Unreachable {
-                backend: self.backend_name(server_index),
-                reason: "AWS request signing failed",
-            });
+            return Err(self.unreachable(server_index, "AWS request signing failed"));
         }
         Ok(request)
     }
@@ -232,8 +232,6 @@ impl McpContext<'_> {
         endpoint.cloned().ok_or_else(|| Refusal::NoEndpoint { backend: candidate.backend.name.to_string() })
     }
 }
-
-const SSE: HeaderValue = HeaderValue::from_static("text/event-stream");
 
 impl ServerRequest {
     /// Builds the HTTP request for `endpoint`.
@@ -272,16 +270,13 @@ fn add_api_key(key: &McpKey, client_headers: &HeaderMap, headers: &mut HeaderMap
         McpKeyLocation::Header(name) => insert(name.clone(), value.expose().to_owned()),
         McpKeyLocation::Query(name) => {
             let separator = if path.contains('?') { '&' } else { '?' };
-            path.push(separator);
-            path.push_str(&encode_query(name));
-            path.push('=');
-            path.push_str(&encode_query(value.expose()));
+            *path = format!("{path}{separator}{}={}", encode_query(name), encode_query(value.expose()));
         }
     }
 }
 
-fn encode_query(text: &str) -> String {
-    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
+fn encode_query(text: &str) -> percent_encoding::PercentEncode<'_> {
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC)
 }
 
 /// Encodes text as an MCP header value (MCP 2026-07-28, "Value encoding").
@@ -306,10 +301,7 @@ pub(super) fn decode_header_value(value: &str) -> Option<String> {
 
 /// Whether a response is an SSE stream.
 pub(super) fn is_event_stream(headers: &HeaderMap) -> bool {
-    let content_type = headers
-        .get(header::CONTENT_TYPE)
-        .and_then(|content_type| content_type.to_str().ok())
-        .unwrap_or_default();
+    let content_type = header_str(headers, "content-type").unwrap_or_default();
     content_type.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("text/event-stream")
 }
 
@@ -329,9 +321,7 @@ pub(super) async fn read_response(response: Response<PermitBody>, id: &RawValue)
     };
     if !is_event_stream(&head.headers) {
         let body = read_body(body).await?;
-        let describe =
-            |error: tollgate_api::mcp::JsonRpcError| format!("status {}, {}", head.status, error.message);
-        return Message::read(&body).map_err(describe);
+        return Message::read(&body).map_err(|error| format!("status {}, {}", head.status, error.message));
     }
     let (mut reader, mut total_bytes) = (Reader::default(), 0);
     while let Some(frame) = body.frame().await {
@@ -351,7 +341,6 @@ pub(super) async fn read_response(response: Response<PermitBody>, id: &RawValue)
 
 /// Adds the `_meta` fields that a stateless server requires in place of a session.
 pub(super) fn add_stateless_meta(message: &mut Message, capabilities: &str) {
-    use tollgate_api::mcp::{CAPABILITIES_META, CLIENT_META, VERSION_META};
     let mut params = message.params();
     let mut meta = params.object("_meta").unwrap_or_default();
     meta.set(VERSION_META, STATELESS);
@@ -365,7 +354,6 @@ pub(super) fn add_stateless_meta(message: &mut Message, capabilities: &str) {
 
 /// Removes the stateless protocol's fields from a message for a session-based server.
 pub(super) fn remove_stateless_meta(message: &mut Message) {
-    use tollgate_api::mcp::{CAPABILITIES_META, CLIENT_META, VERSION_META};
     message.edit_params(|params| {
         let Some(mut meta) = params.object("_meta") else { return };
         for name in [VERSION_META, CLIENT_META, CAPABILITIES_META, LOG_LEVEL_META] {

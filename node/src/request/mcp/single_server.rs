@@ -1,11 +1,10 @@
 //! Forwards a message to one MCP server and relays the response. Only tool calls are charged.
 
-use crate::request::forward::send::PermitBody;
 use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode, header};
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
-use tollgate_api::mcp::{EventCursor, JsonRpcError, Message, Relay, Subject};
+use tollgate_api::mcp::{JsonRpcError, Message, Relay, Subject};
 
 use super::context::{McpContext, SESSION_HEADER};
 use super::fan_out::session_not_found;
@@ -15,6 +14,7 @@ use super::response_stream::{self, McpStream, Source};
 use super::server_request::{self, CALL_TIMEOUT, ServerRequest};
 use super::state::BackendSession;
 use crate::request::admit::Admission;
+use crate::request::forward::send::PermitBody;
 use crate::request::refusal::Refusal;
 use crate::request::stream::relay::Unmetered;
 use crate::request::translate::hop;
@@ -55,16 +55,14 @@ impl McpContext<'_> {
                 return Err(session_not_found());
             }
             // The expired session was gateway-owned, so open a new one and retry.
-            self.gateway.mcp.set_gateway_session(&self.server_key(server_index), &self.session_key(), None);
+            self.gateway.mcp.set_gateway_session(self.session_key(server_index), None);
             session = self.resolve_session(server_index).await?;
             outgoing = self.translate_message(server_index, (message, subject), body, session.as_ref());
             (response, address) = self.send(server_index, outgoing.clone(), CALL_TIMEOUT).await?;
         }
         let has_session = session.as_ref().is_some_and(|session| !session.is_stateless());
-        let wants_logs = message
-            .params()
-            .object("_meta")
-            .is_some_and(|meta| meta.get(server_request::LOG_LEVEL_META).is_some());
+        let meta = message.params().object("_meta");
+        let wants_logs = meta.is_some_and(|meta| meta.get(server_request::LOG_LEVEL_META).is_some());
         let request = message.id().map(|_| (message.method().to_owned(), id_of(message)));
         let relay = Relay::new(self.namings[server_index].clone(), request)
             .with_stateless_client(self.client.is_stateless && has_session, wants_logs);
@@ -121,29 +119,19 @@ impl McpContext<'_> {
         context.streamed = true;
         let (sender, receiver) = mpsc::channel(EVENT_QUEUE_CAPACITY);
         let server_message = Message::read(&outgoing.body)?;
+        let call = InteractiveCall { outgoing, endpoint, message: server_message, relay, sender };
         if self.client.is_stateless {
             let scope = format!("{} {} {}", self.route.name, self.client.consumer, message.method());
             let inputs = self.previous_inputs(message, &scope)?;
             let cipher = self.gateway.mcp.cipher.clone();
             let encode_state =
                 Box::new(move |responses: &[Box<RawValue>]| cipher.encrypt(&scope, &responses));
-            let call = InteractiveCall { outgoing, endpoint, message: server_message, relay, sender };
             tokio::spawn(call.run_stateless(first, PreviousInputs { responses: inputs, encode_state }));
         } else {
-            let call = InteractiveCall { outgoing, endpoint, message: server_message, relay, sender };
             tokio::spawn(call.run_with_session(first, self.gateway.mcp.questions.clone()));
         }
-        let stream = McpStream {
-            sources: vec![Source::from_channel(receiver)],
-            cursor: EventCursor::default(),
-            buffer: Vec::new(),
-            keep_alive: Some(response_stream::keep_alive_timer()),
-            list_cache: self.gateway.mcp.list_cache.clone(),
-            _permit: None,
-        };
-        let mut response = Response::new(stream.into_body());
-        set_sse_headers(response.headers_mut());
-        Ok(response)
+        let sources = vec![Source::from_channel(receiver)];
+        Ok(McpStream::new(sources, self.gateway.mcp.list_cache.clone()).into_sse_response())
     }
 
     /// Returns the inputs that a stateless client has provided in this call so far.
@@ -173,26 +161,17 @@ impl McpContext<'_> {
             set_sse_headers(&mut headers);
         }
         context.streamed = is_stream;
-        let is_passthrough = relay.is_passthrough();
-        let body = if is_stream || is_passthrough {
-            let stream = McpStream {
-                sources: vec![Source::open(self.server_key(server_index), body, is_stream.then_some(relay))],
-                cursor: EventCursor { is_response: true, ..EventCursor::default() },
-                buffer: Vec::new(),
-                keep_alive: is_stream.then(response_stream::keep_alive_timer),
-                list_cache: self.gateway.mcp.list_cache.clone(),
-                _permit: None,
-            };
+        let body = if is_stream || relay.is_passthrough() {
+            let source = Source::open(self.server_key(server_index), body, is_stream.then_some(relay));
+            let mut stream = McpStream::new(vec![source], self.gateway.mcp.list_cache.clone());
+            stream.cursor.is_response = true;
+            stream.keep_alive = is_stream.then(response_stream::keep_alive_timer);
             stream.into_body()
         } else {
-            let bytes = server_request::read_body(body)
-                .await
-                .map_err(|reason| self.invalid_response(server_index, &reason))?;
-            Unmetered::Complete(if bytes.is_empty() {
-                bytes
-            } else {
-                relay.message(bytes.to_vec()).unwrap_or_default().into()
-            })
+            let bytes = server_request::read_body(body).await;
+            let bytes = bytes.map_err(|reason| self.invalid_response(server_index, &reason))?;
+            let message = if bytes.is_empty() { None } else { relay.message(bytes.to_vec()) };
+            Unmetered::Complete(message.unwrap_or_default().into())
         };
         let mut response = Response::new(body);
         *response.status_mut() = head.status;

@@ -30,6 +30,9 @@ const TOKEN_EXPIRY_MARGIN: Duration = Duration::from_secs(30);
 /// The gateway never issues a longer ID.
 const MAX_ID_BYTES: usize = 64 * 1024;
 
+/// The server and the clients of a gateway-owned session.
+pub(super) type SessionKey = (String, String);
+
 /// Encrypts and authenticates the state that clients store for the gateway.
 #[derive(Clone)]
 pub(super) struct StateCipher {
@@ -44,8 +47,8 @@ pub(crate) struct McpState {
     pub(super) list_cache: ListCache,
     streams: Arc<Semaphore>,
     stateless: Mutex<HashMap<String, (bool, Instant)>>,
-    /// Gateway-owned sessions, keyed by server key and session key.
-    sessions: Mutex<HashMap<(String, String), BackendSession>>,
+    /// Gateway-owned sessions.
+    sessions: Mutex<HashMap<SessionKey, BackendSession>>,
     /// Exchanged access tokens and their expiry, keyed by a hash of the exchange settings and the user's token.
     tokens: Mutex<HashMap<Vec<u8>, (String, Instant)>>,
 }
@@ -63,7 +66,7 @@ pub(super) struct ClientSession {
 }
 
 /// A session with one server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct BackendSession {
     /// The server's name.
     pub(super) server: String,
@@ -139,10 +142,8 @@ impl McpState {
     /// Whether a server is stateless, or `None` if that is not cached.
     pub(super) fn is_stateless(&self, server: &str) -> Option<bool> {
         let cache = self.stateless.lock().unwrap_or_else(PoisonError::into_inner);
-        cache
-            .get(server)
-            .filter(|(_, cached_at)| cached_at.elapsed() < PROTOCOL_CACHE_TTL)
-            .map(|(is_stateless, _)| *is_stateless)
+        let (is_stateless, cached_at) = cache.get(server)?;
+        (cached_at.elapsed() < PROTOCOL_CACHE_TTL).then_some(*is_stateless)
     }
 
     /// Caches whether a server is stateless.
@@ -155,20 +156,13 @@ impl McpState {
     }
 
     /// Returns the cached gateway-owned session with a server.
-    pub(super) fn gateway_session(&self, server: &str, session_key: &str) -> Option<BackendSession> {
-        let sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
-        sessions.get(&(server.to_owned(), session_key.to_owned())).cloned()
+    pub(super) fn gateway_session(&self, key: &SessionKey) -> Option<BackendSession> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
     }
 
     /// Caches a gateway-owned session, or removes it if `session` is `None`.
-    pub(super) fn set_gateway_session(
-        &self,
-        server: &str,
-        session_key: &str,
-        session: Option<BackendSession>,
-    ) {
+    pub(super) fn set_gateway_session(&self, key: SessionKey, session: Option<BackendSession>) {
         let mut sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (server.to_owned(), session_key.to_owned());
         if sessions.len() >= MAX_CACHE_ENTRIES {
             sessions.clear();
         }

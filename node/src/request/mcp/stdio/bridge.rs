@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::unfold;
-use http::{Method, Request, Response, StatusCode, header};
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -19,10 +19,11 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{broadcast, mpsc};
-use tollgate_api::mcp::{Block, JsonRpcError, Kind, Message};
+use tollgate_api::mcp::{JsonRpcError, Kind, Message};
 
 use super::process::Process;
 use crate::config::mcp_servers::{Program, socket_dir};
+use crate::request::mcp::response::sse_event;
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
@@ -74,8 +75,7 @@ async fn run_once(program: &Program) -> Result<(), String> {
                     () = process.exited() => connection.as_mut().graceful_shutdown(),
                 }
                 // Close the connection, so that the next request reaches the restarted process.
-                let _remaining_responses_may_time_out =
-                    tokio::time::timeout(RESTART_DELAYS[0], connection).await;
+                let _ = tokio::time::timeout(RESTART_DELAYS[0], connection).await;
             });
         }
     };
@@ -83,7 +83,7 @@ async fn run_once(program: &Program) -> Result<(), String> {
         () = process.exited() => {}
         () = accept => {}
     }
-    let _another_node_may_have_it_by_now = fs::remove_file(&socket);
+    let _ = fs::remove_file(&socket); // Another node may have taken it over by now.
     Ok(())
 }
 
@@ -95,7 +95,7 @@ fn bind(socket: &Path) -> std::io::Result<UnixListener> {
     if !metadata.is_dir() || metadata.permissions().mode() & 0o077 != 0 {
         return Err(std::io::Error::other("expected a socket directory that other users cannot access"));
     }
-    let _stale_socket_may_not_exist = fs::remove_file(socket);
+    let _ = fs::remove_file(socket); // There may be no stale socket.
     UnixListener::bind(socket)
 }
 
@@ -123,26 +123,20 @@ async fn handle(process: &Process, request: Request<Incoming>) -> Response<Body>
         Ok(message) => message,
         Err(error) => return buffered_response(error.status, error.to_json(None)),
     };
-    let id = message.id().map(ToOwned::to_owned);
-    match (message.kind(), &id) {
-        (Kind::Request { method }, Some(id)) => match method.as_str() {
-            "initialize" => {
-                return buffered_response(StatusCode::OK, Message::result(id, &process.initialize_result));
-            }
-            // The server was initialized with a session-based protocol version, which has no discovery.
-            "server/discover" => {
-                let error = JsonRpcError::unknown_method(method, true);
-                return buffered_response(error.status, error.to_json(Some(id)));
-            }
-            _ => {}
-        },
-        (Kind::Request { .. } | Kind::Notification { .. } | Kind::Response, _) => {
-            return buffered_response(StatusCode::ACCEPTED, Vec::new());
-        }
+    let (Kind::Request { method }, Some(id)) = (message.kind(), message.id().map(ToOwned::to_owned)) else {
+        return buffered_response(StatusCode::ACCEPTED, Vec::new());
+    };
+    if method == "initialize" {
+        return buffered_response(StatusCode::OK, Message::result(&id, &process.initialize_result));
+    }
+    // The server was initialized with a session-based protocol version, which has no discovery.
+    if method == "server/discover" {
+        let error = JsonRpcError::unknown_method(method, true);
+        return buffered_response(error.status, error.to_json(Some(&id)));
     }
     let wants_progress =
         message.params().object("_meta").is_some_and(|meta| meta.get("progressToken").is_some());
-    let error_json = |reason: &str| JsonRpcError::new(StatusCode::OK, -32_000, reason).to_json(id.as_deref());
+    let error_json = |reason: &str| JsonRpcError::new(StatusCode::OK, -32_000, reason).to_json(Some(&id));
     let mut responses = match process.request(message).await {
         Ok(responses) => responses,
         Err(reason) => return buffered_response(StatusCode::OK, error_json(&reason)),
@@ -154,24 +148,17 @@ async fn handle(process: &Process, request: Request<Incoming>) -> Response<Body>
         });
         return sse_response(StreamBody::new(responses).boxed_unsync());
     }
-    let response = responses.recv().await;
-    buffered_response(
-        StatusCode::OK,
-        response.unwrap_or_else(|| error_json("the MCP server exited before responding")),
-    )
+    let exited = || error_json("the MCP server exited before responding");
+    buffered_response(StatusCode::OK, responses.recv().await.unwrap_or_else(exited))
 }
 
 fn event(data: Vec<u8>) -> Frame<Bytes> {
-    let mut out = Vec::new();
-    Block { data, ..Block::default() }.write(&mut out);
-    Frame::data(out.into())
+    Frame::data(sse_event(data).into())
 }
 
 fn sse_response(body: Body) -> Response<Body> {
     let mut response = Response::new(body);
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, header::HeaderValue::from_static("text/event-stream"));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     response
 }
 
@@ -180,9 +167,7 @@ fn buffered_response(status: StatusCode, body: Vec<u8>) -> Response<Body> {
     let mut response = Response::new(Full::new(Bytes::from(body)).boxed_unsync());
     *response.status_mut() = status;
     if has_body {
-        response
-            .headers_mut()
-            .insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
     response
 }

@@ -25,13 +25,9 @@ pub(crate) async fn run(files: Vec<PathBuf>) {
             let parsed = file.text.ok().and_then(|text| McpServersFile::parse(&text));
             wanted.extend(parsed.into_iter().flat_map(|parsed| parsed.programs()));
         }
-        running.retain(|program, task| {
-            let is_wanted = wanted.contains(program);
-            if !is_wanted {
-                task.abort(); // This also kills the process.
-            }
-            is_wanted
-        });
+        for (_, task) in running.extract_if(.., |program, _| !wanted.contains(program)) {
+            task.abort(); // This also kills the process.
+        }
         for program in wanted {
             running.entry(program.clone()).or_insert_with(|| tokio::spawn(bridge::serve(program)));
         }

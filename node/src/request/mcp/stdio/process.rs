@@ -9,7 +9,7 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use serde_json::json;
 use serde_json::value::RawValue;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::sync::{broadcast, mpsc};
 use tollgate_api::mcp::{Fields, JsonRpcError, Kind, Message, SESSION_VERSIONS, UNKNOWN_METHOD};
@@ -87,7 +87,7 @@ impl Process {
             initialize_result: Fields::default(),
             exited: tokio::sync::watch::Sender::new(false),
         };
-        let mut lines = BufReader::new(stdout);
+        let mut lines = BufReader::new(stdout).lines();
         let initialized = tokio::time::timeout(INITIALIZE_TIMEOUT, process.initialize(&mut lines)).await;
         initialized.map_err(|_| "timed out waiting for the `initialize` response".to_owned())??;
         let process = Arc::new(process);
@@ -95,43 +95,31 @@ impl Process {
         Ok((process, child))
     }
 
-    async fn initialize(&mut self, lines: &mut BufReader<ChildStdout>) -> Result<(), String> {
+    async fn initialize(&mut self, lines: &mut Lines<BufReader<ChildStdout>>) -> Result<(), String> {
         let params = json!({
             "protocolVersion": SESSION_VERSIONS[0],
             "capabilities": {},
             "clientInfo": {"name": "tollgate", "version": env!("CARGO_PKG_VERSION")},
         });
         self.send(Message::request(0, "initialize", &params).to_vec()).await?;
-        loop {
-            let mut line = String::new();
-            match lines.read_line(&mut line).await {
-                Ok(0) | Err(_) => {
-                    return Err("the MCP server exited before responding to `initialize`".to_owned());
-                }
-                Ok(_) => {}
-            }
+        while let Ok(Some(line)) = lines.next_line().await {
             let Ok(message) = Message::read(line.as_bytes()) else { continue };
             if *message.kind() == Kind::Response {
                 self.initialize_result =
                     message.result_fields().ok_or("the MCP server rejected `initialize`")?;
-                return self
-                    .send(br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#.to_vec())
-                    .await;
+                let initialized = br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#;
+                return self.send(initialized.to_vec()).await;
             }
         }
+        Err("the MCP server exited before responding to `initialize`".to_owned())
     }
 
     async fn send(&self, message: Vec<u8>) -> Result<(), String> {
         self.stdin.send(message).await.map_err(|_| "the MCP server has exited".to_owned())
     }
 
-    async fn read_stdout(self: Arc<Self>, mut lines: BufReader<ChildStdout>) {
-        loop {
-            let mut line = String::new();
-            match lines.read_line(&mut line).await {
-                Ok(0) | Err(_) => break,
-                Ok(_) => {}
-            }
+    async fn read_stdout(self: Arc<Self>, mut lines: Lines<BufReader<ChildStdout>>) {
+        while let Ok(Some(line)) = lines.next_line().await {
             if let Ok(message) = Message::read(line.as_bytes()) {
                 self.dispatch(message).await;
             }
@@ -148,21 +136,17 @@ impl Process {
                     return;
                 };
                 message.set_id(&pending.id);
-                let _the_client_may_be_gone = pending.reply.send(message.to_json()).await;
+                let _ = pending.reply.send(message.to_json()).await; // The client may be gone.
             }
             Kind::Request { method } => {
                 let Some(id) = message.id() else { return };
                 let response = if method == "ping" {
                     Message::result(id, &json!({}))
                 } else {
-                    JsonRpcError::new(
-                        http::StatusCode::OK,
-                        UNKNOWN_METHOD,
-                        "requests to the client are not supported",
-                    )
-                    .to_json(Some(id))
+                    let reason = "requests to the client are not supported";
+                    JsonRpcError::new(http::StatusCode::OK, UNKNOWN_METHOD, reason).to_json(Some(id))
                 };
-                let _server_may_have_exited = self.send(response).await;
+                let _ = self.send(response).await; // The server may have exited.
             }
             Kind::Notification { method } if method == "notifications/progress" => {
                 let number = message.params().number("progressToken");
@@ -173,11 +157,11 @@ impl Process {
                 });
                 if let Some((token, reply)) = reply {
                     message.edit_params(|params| params.set("progressToken", &token));
-                    let _a_slow_client_misses_some = reply.try_send(message.to_json());
+                    let _ = reply.try_send(message.to_json()); // A slow client misses some.
                 }
             }
             Kind::Notification { .. } => {
-                let _there_may_be_no_subscribers = self.notifications.send(message.to_json());
+                let _ = self.notifications.send(message.to_json()); // There may be no subscribers.
             }
         }
     }
@@ -206,7 +190,7 @@ impl Process {
     /// Completes when the server has exited.
     pub(super) async fn exited(&self) {
         let mut exited = self.exited.subscribe();
-        let _the_sender_is_ours = exited.wait_for(|exited| *exited).await;
+        let _ = exited.wait_for(|exited| *exited).await; // Cannot fail: `self` holds the sender.
     }
 
     fn lock_pending(&self) -> MutexGuard<'_, HashMap<u64, PendingRequest>> {
