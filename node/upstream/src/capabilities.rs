@@ -23,10 +23,10 @@ pub struct Capabilities {
     rejected: AtomicU8,
 }
 
-const USAGE_OPTION: u8 = 1;
-const NEWER_CAP: u8 = 2;
-const OLDER_CAP: u8 = 4;
-const REASONING: u8 = 8;
+const STREAM_OPTIONS: u8 = 1;
+const MAX_COMPLETION_TOKENS: u8 = 2;
+const MAX_TOKENS: u8 = 4;
+const REASONING_CONTENT: u8 = 8;
 
 impl Capabilities {
     pub fn streaming_support(&self) -> StreamingSupport {
@@ -50,27 +50,20 @@ impl Capabilities {
         let bits = self.rejected.load(Ordering::Relaxed);
         let has = |bit: u8| bits & bit != 0;
         Additions {
-            stream_options: has(USAGE_OPTION),
-            max_completion_tokens: has(NEWER_CAP),
-            max_tokens: has(OLDER_CAP),
-            reasoning_content: has(REASONING),
+            stream_options: has(STREAM_OPTIONS),
+            max_completion_tokens: has(MAX_COMPLETION_TOKENS),
+            max_tokens: has(MAX_TOKENS),
+            reasoning_content: has(REASONING_CONTENT),
         }
     }
 
     pub fn record_rejected(&self, additions: Additions) {
-        let Additions {
-            stream_options: usage_option,
-            max_completion_tokens: newer_cap,
-            max_tokens: older_cap,
-            reasoning_content: thoughts,
-        } = additions;
-        let bits = [
-            (usage_option, USAGE_OPTION),
-            (newer_cap, NEWER_CAP),
-            (older_cap, OLDER_CAP),
-            (thoughts, REASONING),
-        ];
-        let bits = bits.iter().filter(|(is_rejected, _)| *is_rejected).fold(0, |bits, (_, bit)| bits | bit);
+        let Additions { stream_options, max_completion_tokens, max_tokens, reasoning_content } = additions;
+        let bit = |is_rejected: bool, bit: u8| if is_rejected { bit } else { 0 };
+        let bits = bit(stream_options, STREAM_OPTIONS)
+            | bit(max_completion_tokens, MAX_COMPLETION_TOKENS)
+            | bit(max_tokens, MAX_TOKENS)
+            | bit(reasoning_content, REASONING_CONTENT);
         self.rejected.fetch_or(bits, Ordering::Relaxed);
     }
 }

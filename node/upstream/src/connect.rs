@@ -17,12 +17,12 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::UnixStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use tollgate_crds::{Backend, Egress, Endpoint, Roots, UpstreamTls};
 use tower_service::Service;
 
-use super::sharded_client::MayH2;
 use super::tls;
 use race::tcp;
 
@@ -35,7 +35,7 @@ pub struct TransportConfig {
     unix: Option<PathBuf>,
     egress: Egress,
     tls: Option<UpstreamTls>,
-    /// Use only HTTP/2.
+    /// Use only HTTP/2. The HTTP client must be built with `http2_only` to match.
     pub h2: bool,
 }
 
@@ -77,13 +77,10 @@ impl TransportConfig {
         });
         Self { unix: None, egress, tls, h2: false }
     }
-}
 
-impl TransportConfig {
     /// Whether a connection may use HTTP/2.
-    pub(super) fn may_h2(&self) -> MayH2 {
-        let offered = self.tls.as_ref().is_some_and(|tls| tls.offers_h2);
-        if self.h2 || offered { MayH2::Yes } else { MayH2::No }
+    pub(super) fn may_h2(&self) -> bool {
+        self.h2 || self.tls.as_ref().is_some_and(|tls| tls.offers_h2)
     }
 }
 
@@ -97,7 +94,6 @@ struct Shared {
     unix: Option<PathBuf>,
     egress: Egress,
     tls: Option<(TlsConnector, Option<ServerName<'static>>)>,
-    h2: bool,
 }
 
 impl Connector {
@@ -111,8 +107,7 @@ impl Connector {
                 Some((TlsConnector::from(Arc::new(config)), name))
             }
         };
-        let shared =
-            Shared { unix: transport.unix.clone(), egress: transport.egress.clone(), tls, h2: transport.h2 };
+        let shared = Shared { unix: transport.unix.clone(), egress: transport.egress.clone(), tls };
         Ok(Self { shared: Arc::new(shared) })
     }
 }
@@ -131,10 +126,8 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             let opened = tokio::time::timeout(CONNECT_TIMEOUT, shared.open(&uri)).await;
             opened.map_err(|_| {
-                io::Error::new(
-                    io::ErrorKind::TimedOut,
-                    format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs()),
-                )
+                let message = format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs());
+                io::Error::new(io::ErrorKind::TimedOut, message)
             })?
         })
     }
@@ -146,81 +139,44 @@ impl Shared {
         let port = uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let stream: Box<dyn Stream> = if let Some(path) = &self.unix {
             Box::new(UnixStream::connect(path).await?)
-        } else if let Some(connect_proxy) = proxy::select(&self.egress, uri)? {
-            Box::new(connect_proxy.open(host, port).await?)
+        } else if let Some(selected) = proxy::select(&self.egress, uri)? {
+            Box::new(proxy::open_tunnel(selected, host, port).await?)
         } else {
             Box::new(tcp((host, port)).await?)
         };
-        let (stream, h2): (Box<dyn Stream>, _) = match &self.tls {
-            None => (stream, self.h2),
-            Some((connector, name)) => {
-                let name = match name {
-                    Some(name) => name.clone(),
-                    None => tls::server_name(host).map_err(io::Error::other)?,
-                };
-                let stream = connector.connect(name, stream).await?;
-                let h2 = self.h2 || stream.get_ref().1.alpn_protocol() == Some(b"h2");
-                (Box::new(stream), h2)
-            }
+        let Some((connector, name)) = &self.tls else { return Ok(TokioIo::new(stream)) };
+        let name = match name {
+            Some(name) => name.clone(),
+            None => tls::server_name(host).map_err(io::Error::other)?,
         };
-        Ok(UpstreamConnection { stream: TokioIo::new(stream), h2 })
+        let stream: Box<dyn Stream> = Box::new(connector.connect(name, stream).await?);
+        Ok(TokioIo::new(stream))
     }
 }
-
-/// A byte stream that can carry HTTP.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// An open connection.
-pub struct UpstreamConnection {
-    stream: TokioIo<Box<dyn Stream>>,
-    h2: bool,
+pub type UpstreamConnection = TokioIo<Box<dyn Stream>>;
+
+/// A byte stream that can carry HTTP.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {
+    /// Whether the server selected HTTP/2 through ALPN.
+    fn is_h2(&self) -> bool {
+        false
+    }
 }
 
-impl Connection for UpstreamConnection {
+impl Stream for TcpStream {}
+
+impl Stream for UnixStream {}
+
+impl Stream for TlsStream<Box<dyn Stream>> {
+    fn is_h2(&self) -> bool {
+        self.get_ref().1.alpn_protocol() == Some(b"h2")
+    }
+}
+
+impl Connection for Box<dyn Stream> {
     fn connected(&self) -> Connected {
-        let connected = Connected::new();
-        if self.h2 { connected.negotiated_h2() } else { connected }
-    }
-}
-
-impl hyper::rt::Read for UpstreamConnection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: hyper::rt::ReadBufCursor<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
-    }
-}
-
-impl hyper::rt::Write for UpstreamConnection {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+        if self.is_h2() { Connected::new().negotiated_h2() } else { Connected::new() }
     }
 }

@@ -31,7 +31,7 @@ struct ExchangeResponse {
 
 /// Exchanges the user's token. Returns the new token and how long it may be cached.
 pub async fn exchange_token(exchange: &TokenExchange, token: &str) -> Result<(String, Duration), String> {
-    let TokenExchange { endpoint, client, fields, actor, cache_ttl: keep } = exchange;
+    let TokenExchange { endpoint, client, fields, actor, cache_ttl } = exchange;
     let actor =
         actor.as_ref().map(|actor| actor_token(actor, endpoint, clock::unix_ms() / 1_000)).transpose()?;
     let mut params = vec![("grant_type", GRANT), ("subject_token", token)];
@@ -46,16 +46,16 @@ pub async fn exchange_token(exchange: &TokenExchange, token: &str) -> Result<(St
     let response = fetch_text(request, TIMEOUT, &Egress::Environment).await?;
     let ExchangeResponse { access_token, expires_in } = serde_json::from_str(&response)
         .map_err(|_| format!("{endpoint} returned a response without access_token"))?;
-    let life = Duration::from_secs(expires_in.unwrap_or_default());
-    Ok((access_token, keep.map_or(life, |keep| keep.min(life))))
+    let lifetime = Duration::from_secs(expires_in.unwrap_or_default());
+    Ok((access_token, cache_ttl.map_or(lifetime, |ttl| ttl.min(lifetime))))
 }
 
 /// Returns the actor token, signing one if necessary. `now_s` is in Unix seconds.
 fn actor_token(actor: &Actor, audience: &str, now_s: u64) -> Result<String, String> {
-    let (issuer, subject, key, algorithm, life) = match actor {
+    let (issuer, subject, key, algorithm, lifetime) = match actor {
         Actor::Token(token) => return Ok(token.expose().to_owned()),
-        Actor::Signed { issuer, subject, key, algorithm, lifetime: life } => {
-            (issuer, subject, key, algorithm, life)
+        Actor::Signed { issuer, subject, key, algorithm, lifetime } => {
+            (issuer, subject, key, algorithm, lifetime)
         }
     };
     let header = json!({"alg": algorithm, "typ": "JWT"});
@@ -64,7 +64,7 @@ fn actor_token(actor: &Actor, audience: &str, now_s: u64) -> Result<String, Stri
         "sub": subject,
         "aud": audience,
         "iat": now_s,
-        "exp": now_s + life.as_secs(),
+        "exp": now_s + lifetime.as_secs(),
         "jti": format!("{:032x}", rand::random::<u128>()),
     });
     let text = format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()));
@@ -104,7 +104,8 @@ fn sign(algorithm: &str, key: &[u8], text: &[u8]) -> Result<Vec<u8>, String> {
     Ok(signed)
 }
 
-fn pkcs8(key: &[u8]) -> Result<PrivatePkcs8KeyDer<'static>, String> {
+/// Parses a private key in PKCS #8 PEM format.
+pub(super) fn pkcs8(key: &[u8]) -> Result<PrivatePkcs8KeyDer<'static>, String> {
     PrivatePkcs8KeyDer::from_pem_slice(key).map_err(|_| "the private key is not PKCS #8 PEM".to_owned())
 }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, StatusCode, header};
+use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Body;
 use hyper_util::client::legacy::Client;
@@ -17,6 +17,9 @@ use super::connect::{Connector, TransportConfig};
 const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 /// Max characters of a server's error message to report.
 const MAX_ERROR_CHARS: usize = 300;
+
+/// A request whose body is complete in memory.
+pub(super) type FetchRequest = Request<Full<Bytes>>;
 
 /// A failed request. The message names the server and its response, and never includes the request's contents.
 #[derive(Debug)]
@@ -34,7 +37,7 @@ impl From<FetchError> for String {
 
 /// Sends a request and returns the response body. Any status other than 2xx is an error.
 pub(super) async fn fetch_text(
-    request: Request<Full<Bytes>>,
+    request: FetchRequest,
     timeout: Duration,
     egress: &Egress,
 ) -> Result<String, FetchError> {
@@ -54,16 +57,33 @@ pub(super) async fn fetch_text(
 }
 
 /// Builds a POST request with a URL-encoded form.
-pub(super) fn form_request(uri: &str, fields: &[(&str, &str)]) -> Result<Request<Full<Bytes>>, String> {
+pub(super) fn form_request(uri: &str, fields: &[(&str, &str)]) -> Result<FetchRequest, String> {
     let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-    let request = Request::post(uri)
-        .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
-        .header(header::ACCEPT, "application/json")
-        .body(Full::new(Bytes::from(body)));
+    let headers = [("content-type", "application/x-www-form-urlencoded"), ("accept", "application/json")];
+    build_request(Method::POST, uri, &headers, body)
+}
+
+/// Builds a GET request.
+pub(super) fn get_request(uri: &str, headers: &[(&str, &str)]) -> Result<FetchRequest, String> {
+    build_request(Method::GET, uri, headers, String::new())
+}
+
+/// Builds a request. Fails if the URI or a header is invalid.
+pub(super) fn build_request(
+    method: Method,
+    uri: &str,
+    headers: &[(&str, &str)],
+    body: String,
+) -> Result<FetchRequest, String> {
+    let mut request = Request::builder().method(method).uri(uri);
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    let request = request.body(Full::new(Bytes::from(body)));
     request.map_err(|error| format!("cannot build a request for {uri}: {error}"))
 }
 
-async fn send(request: Request<Full<Bytes>>, egress: &Egress) -> Result<(StatusCode, String), String> {
+async fn send(request: FetchRequest, egress: &Egress) -> Result<(StatusCode, String), String> {
     let connector = Connector::new(&TransportConfig::for_uri(request.uri(), egress.clone()))?;
     // No connection pooling: requests are minutes apart and may run on different workers.
     let client: Client<_, Full<Bytes>> =

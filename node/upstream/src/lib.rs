@@ -28,12 +28,11 @@ mod tls;
 pub mod tokens;
 
 use std::borrow::Cow;
-
-use hashbrown::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use hashbrown::HashMap;
 use http::Uri;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use hyper_util::client::legacy::Client;
@@ -235,13 +234,8 @@ fn resolve(
         let breaker =
             retained.breakers.get(&name).or_else(|| breakers.get(&name)).cloned().unwrap_or_default();
         retained.breakers.insert(name, Arc::clone(&breaker));
-        endpoints.push(Endpoint {
-            scheme: scheme.clone(),
-            authority,
-            clients,
-            distance: Distance::Far,
-            breaker,
-        });
+        let scheme = scheme.clone();
+        endpoints.push(Endpoint { scheme, authority, clients, distance: Distance::Far, breaker });
     }
     Ok(Upstream {
         endpoints,
@@ -267,21 +261,16 @@ fn build_clients(config: &TransportConfig, count: usize) -> Result<PerWorker, St
     builder.http2_keep_alive_interval(PING_INTERVAL);
     builder.http2_keep_alive_timeout(PING_TIMEOUT);
     let build = || builder.build(connector.clone());
-    Ok((0..count.max(1)).map(|_| ShardedClient::new(config.may_h2(), build)).collect())
+    Ok((0..count.max(1)).map(|_| ShardedClient::new(config, build)).collect())
 }
 
 /// The value of `Host` and `:authority`. Omits `default_port`, as other clients do.
 fn authority(endpoint: &crds::Endpoint, default_port: Option<u16>) -> Result<Authority, String> {
     let text = match endpoint {
-        crds::Endpoint::Host { host, port } if Some(*port) == default_port => {
-            if host.contains(':') {
-                format!("[{host}]")
-            } else {
-                host.clone()
-            }
+        crds::Endpoint::Host { host, port } => {
+            let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
+            if Some(*port) == default_port { host } else { format!("{host}:{port}") }
         }
-        crds::Endpoint::Host { host, port } if host.contains(':') => format!("[{host}]:{port}"),
-        crds::Endpoint::Host { host, port } => format!("{host}:{port}"),
         crds::Endpoint::Unix { .. } => "localhost".to_owned(),
     };
     Authority::try_from(text.as_str()).map_err(|error| format!("invalid address {text}: {error}"))
@@ -322,13 +311,8 @@ impl Upstream {
         }
         let (scheme, clients) = self.picker_transport.clone()?;
         let authority = Authority::try_from(address).ok().filter(|address| address.port().is_some())?;
-        Some(Cow::Owned(Endpoint {
-            scheme,
-            authority,
-            clients,
-            distance: Distance::Far,
-            breaker: Arc::default(),
-        }))
+        let breaker = Arc::default();
+        Some(Cow::Owned(Endpoint { scheme, authority, clients, distance: Distance::Far, breaker }))
     }
 
     /// The distance to the nearest endpoint.

@@ -8,13 +8,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use bytes::Bytes;
-use http::{HeaderValue, Request, header};
-use http_body_util::Full;
+use http::{HeaderValue, header};
 use serde::Deserialize;
 use tollgate_crds::{Egress, OidcClient, Sensitive};
 
-use super::fetch::{fetch_text, form_request};
+use super::fetch::{FetchRequest, fetch_text, form_request, get_request};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Path of the discovery document, relative to the issuer URL.
@@ -62,8 +60,7 @@ const ALL_METHODS: [AuthMethod; 2] = [AuthMethod::Header, AuthMethod::Form];
 
 async fn discover(issuer: &str, egress: &Egress) -> Result<(String, &'static [AuthMethod]), String> {
     let url = format!("{}/{DISCOVERY_PATH}", issuer.trim_end_matches('/'));
-    let request = Request::get(&url).header(header::ACCEPT, "application/json").body(Full::new(Bytes::new()));
-    let request = request.map_err(|error| format!("cannot build a request for {url}: {error}"))?;
+    let request = get_request(&url, &[("accept", "application/json")])?;
     let response = fetch_text(request, TIMEOUT, egress).await?;
     let provider: ProviderMetadata = serde_json::from_str(&response)
         .map_err(|_| format!("{url} returned a response without issuer and token_endpoint"))?;
@@ -85,7 +82,7 @@ fn token_request(
     client: &OidcClient,
     endpoint: &str,
     auth_method: AuthMethod,
-) -> Result<Request<Full<Bytes>>, String> {
+) -> Result<FetchRequest, String> {
     let OidcClient { client_id, client_secret, scopes, audience, .. } = client;
     let scope = scopes.join(" ");
     let mut fields = vec![("grant_type", "client_credentials")];

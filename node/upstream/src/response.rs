@@ -111,8 +111,8 @@ impl Body for UpstreamResponse {
                 Some(Err(error)) => return Poll::Ready(Some(Err(ResponseBodyError::Connection(error)))),
                 None => {
                     decompression.is_finished = true;
-                    let rest = decompression.finish().map_err(ResponseBodyError::Encoding)?;
-                    return Poll::Ready(rest.map(|rest| Ok(Frame::data(rest))));
+                    let rest = decompression.decoder.finish().map_err(ResponseBodyError::Encoding)?;
+                    return Poll::Ready((!rest.is_empty()).then(|| Ok(Frame::data(rest))));
                 }
             }
         }
@@ -142,12 +142,6 @@ impl Decompression {
         }
         Ok(None)
     }
-
-    /// Flushes the decoder at the end of the body. Fails if the body is truncated.
-    fn finish(&mut self) -> io::Result<Option<Bytes>> {
-        let rest = self.decoder.finish()?;
-        Ok(Some(rest).filter(|rest| !rest.is_empty()))
-    }
 }
 
 impl Decoder {
@@ -162,6 +156,7 @@ impl Decoder {
         Ok(self.take())
     }
 
+    /// Flushes the decoder at the end of the body. Fails if the body is truncated.
     fn finish(&mut self) -> io::Result<Bytes> {
         match self {
             Self::Gzip(writer) => writer.try_finish()?,

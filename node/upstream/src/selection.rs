@@ -65,7 +65,7 @@ impl<'u> EndpointSelection<'u> {
     pub async fn select(
         upstream: &'u Upstream,
         now_ms: u64,
-        request: UpstreamRequest<'_>,
+        mut request: UpstreamRequest<'_>,
     ) -> Result<Self, SelectionError> {
         let Some(pool) = &upstream.pool else {
             let next = upstream
@@ -74,24 +74,17 @@ impl<'u> EndpointSelection<'u> {
                 .ok_or(SelectionError::NoEndpoints)?;
             return Ok(Self::new(upstream, SmallVec::from_iter([Cow::Borrowed(next)])));
         };
-        let Some((picker, when_silent)) = &pool.picker else {
+        let Some((picker, failure_mode)) = &pool.picker else {
             return Self::by_load(upstream, pool, &request, now_ms);
         };
-        let UpstreamRequest { model, method, path, headers, body } = request;
-        let request = UpstreamRequest { model, method, path, headers: &mut *headers, body: &mut *body };
         // Boxed, so that this large future does not increase the size of the many requests that use no picker.
-        match Box::pin(Self::by_picker(upstream, picker, now_ms, request)).await {
+        match Box::pin(Self::by_picker(upstream, picker, now_ms, &mut request)).await {
             Ok(selection) => Ok(selection),
             Err(PickError::Refused { status, body }) => Err(SelectionError::PickerRefused { status, body }),
             Err(PickError::Unavailable(reason)) => {
                 tracing::warn!(why = %reason, "the endpoint picker failed");
-                match when_silent {
-                    PickerFailureMode::FailOpen => Self::by_load(
-                        upstream,
-                        pool,
-                        &UpstreamRequest { model, method, path, headers, body },
-                        now_ms,
-                    ),
+                match failure_mode {
+                    PickerFailureMode::FailOpen => Self::by_load(upstream, pool, &request, now_ms),
                     PickerFailureMode::FailClose => Err(SelectionError::PickerUnavailable),
                 }
             }
@@ -132,9 +125,10 @@ impl<'u> EndpointSelection<'u> {
         upstream: &'u Upstream,
         picker: &Picker,
         now_ms: u64,
-        request: UpstreamRequest<'_>,
+        request: &mut UpstreamRequest<'_>,
     ) -> Result<Self, PickError> {
-        let UpstreamRequest { model, method, path, headers, body } = request;
+        let UpstreamRequest { model, method, path, .. } = *request;
+        let (headers, body) = (&mut *request.headers, &mut *request.body);
         // The picker knows the pods best, so exclude only those whose breaker is open on this node.
         let is_usable = |endpoint: &&Endpoint| endpoint.breaker.check_model(model, now_ms) != Health::Open;
         let usable: Vec<&Endpoint> = upstream.endpoints.iter().filter(is_usable).collect();
@@ -156,10 +150,8 @@ impl<'u> EndpointSelection<'u> {
         let endpoints: SmallVec<_> =
             addresses.iter().filter_map(|address| upstream.endpoint_at(address)).collect();
         if endpoints.is_empty() {
-            return Err(PickError::Unavailable(format!(
-                "the picker returned invalid address {}",
-                addresses.join(",")
-            )));
+            let addresses = addresses.join(",");
+            return Err(PickError::Unavailable(format!("the picker returned invalid address {addresses}")));
         }
         let mut selection = Self::new(upstream, endpoints);
         selection.guard.picker_stream = Some(picker_stream);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::HttpClient;
+use super::connect::TransportConfig;
 
 /// Concurrent streams that every upstream should allow on one connection (RFC 9113, section 6.5.2).
 const MAX_STREAMS: usize = 100;
@@ -30,11 +31,8 @@ pub struct StreamPermit {
 
 impl ShardedClient {
     /// Creates several shards if HTTP/2 is possible, and otherwise one.
-    pub(super) fn new(h2: MayH2, build: impl Fn() -> HttpClient) -> Self {
-        let count = match h2 {
-            MayH2::Yes => MAX_SHARDS,
-            MayH2::No => 1,
-        };
+    pub(super) fn new(transport: &TransportConfig, build: impl Fn() -> HttpClient) -> Self {
+        let count = if transport.may_h2() { MAX_SHARDS } else { 1 };
         let shard = || Shard { client: build(), in_flight: Arc::default() };
         Self { shards: (0..count).map(|_| shard()).collect() }
     }
@@ -48,13 +46,6 @@ impl ShardedClient {
         shard.in_flight.fetch_add(1, Ordering::Relaxed);
         (&shard.client, StreamPermit { in_flight: Arc::clone(&shard.in_flight) })
     }
-}
-
-/// Whether an upstream may use HTTP/2.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum MayH2 {
-    Yes,
-    No,
 }
 
 impl Drop for StreamPermit {

@@ -15,11 +15,8 @@ mod token_response;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use http::Request;
-use http_body_util::Full;
 use tokio::runtime::Handle;
-use tollgate_crds::{AzureApp, Egress, GoogleAccount, GoogleFederation, ServiceAccount};
+use tollgate_crds::{AzureApp, Egress, GoogleAccount, ServiceAccount};
 use tollgate_runtime::clock;
 
 use super::fetch::form_request;
@@ -43,51 +40,39 @@ pub enum Account {
     Azure(AzureApp),
 }
 
-/// An [`Account`] prepared for token requests.
-enum Source {
-    Key(Box<(ServiceAccount, Signer)>),
-    Federated(Box<GoogleFederation>),
-    ApplicationDefault,
-    Azure(AzureApp),
-}
-
 /// Starts refreshing tokens for `account`. Token endpoints are reached through `egress`.
 pub fn start_renewal(account: Account, egress: Egress, runtime: &Handle) -> Result<Tokens, String> {
-    let (name, source) = match account {
-        Account::Google(GoogleAccount::Key(account)) => {
-            let signer = Signer::new(&account)?;
-            (account.client_email.clone(), Source::Key(Box::new((account, signer))))
+    let name = match &account {
+        Account::Google(GoogleAccount::Key(key)) => {
+            Signer::new(key)?; // An invalid key makes the backend unusable.
+            key.client_email.clone()
         }
         Account::Google(GoogleAccount::Federated(federation)) => {
-            let name = federation.service_account.as_ref().unwrap_or(&federation.audience).clone();
-            (name, Source::Federated(federation))
+            federation.service_account.as_ref().unwrap_or(&federation.audience).clone()
         }
-        Account::Google(GoogleAccount::ApplicationDefault) => {
-            ("Google default credentials".to_owned(), Source::ApplicationDefault)
-        }
-        Account::Azure(app) => (app.client_id.clone(), Source::Azure(app)),
+        Account::Google(GoogleAccount::ApplicationDefault) => "Google default credentials".to_owned(),
+        Account::Azure(app) => app.client_id.clone(),
     };
-    let source = Arc::new((source, egress));
+    let source = Arc::new((account, egress));
     Ok(Renewal::start(name, runtime, move || {
         let source = Arc::clone(&source);
-        async move { source.0.obtain(&source.1).await }
+        async move { obtain(&source.0, &source.1).await }
     }))
 }
 
-impl Source {
-    async fn obtain(&self, egress: &Egress) -> Result<Expiring<Token>, String> {
-        let response = match self {
-            Self::Key(key) => TokenResponse::fetch(assertion_request(&key.0, &key.1)?, egress).await,
-            Self::Federated(federation) => google::federated_token(federation, egress).await,
-            Self::ApplicationDefault => default_credentials::token(egress).await,
-            Self::Azure(app) => TokenResponse::fetch(entra::token_request(app, egress).await?, egress).await,
-        };
-        response?.to_expiring()
-    }
+async fn obtain(account: &Account, egress: &Egress) -> Result<Expiring<Token>, String> {
+    let response = match account {
+        Account::Google(GoogleAccount::Key(key)) => service_account_token(key, egress).await,
+        Account::Google(GoogleAccount::Federated(pool)) => google::federated_token(pool, egress).await,
+        Account::Google(GoogleAccount::ApplicationDefault) => default_credentials::token(egress).await,
+        Account::Azure(app) => TokenResponse::fetch(entra::token_request(app, egress).await?, egress).await,
+    };
+    response?.to_expiring()
 }
 
-fn assertion_request(account: &ServiceAccount, signer: &Signer) -> Result<Request<Full<Bytes>>, String> {
-    let assertion = signer.assertion(account, clock::unix_ms() / 1_000)?;
+async fn service_account_token(account: &ServiceAccount, egress: &Egress) -> Result<TokenResponse, String> {
+    let assertion = Signer::new(account)?.assertion(account, clock::unix_ms() / 1_000)?;
     let grant = "urn:ietf:params:oauth:grant-type:jwt-bearer";
-    form_request(&account.token_uri, &[("grant_type", grant), ("assertion", &assertion)])
+    let request = form_request(&account.token_uri, &[("grant_type", grant), ("assertion", &assertion)])?;
+    TokenResponse::fetch(request, egress).await
 }

@@ -23,8 +23,10 @@ type Variables = dyn Fn(&str) -> Option<String> + Send + Sync;
 #[derive(Clone)]
 pub(super) struct CredentialChain {
     variables: Arc<Variables>,
-    region: String,
-    egress: Egress,
+    /// The backend's region.
+    pub(super) region: String,
+    /// How AWS services are reached.
+    pub(super) egress: Egress,
 }
 
 impl CredentialChain {
@@ -43,16 +45,6 @@ impl CredentialChain {
     /// Returns the trimmed value of a variable, unless it is unset or empty.
     pub(super) fn variable(&self, name: &str) -> Option<String> {
         (self.variables)(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
-    }
-
-    /// How AWS services are reached.
-    pub(super) fn egress(&self) -> &Egress {
-        &self.egress
-    }
-
-    /// The backend's region.
-    pub(super) fn region(&self) -> &str {
-        &self.region
     }
 
     /// Returns the credentials of the first configured source.
@@ -94,12 +86,8 @@ impl CredentialChain {
             [("AWS_SHARED_CREDENTIALS_FILE", "credentials"), ("AWS_CONFIG_FILE", "config")]
         {
             let home = || self.variable("HOME").map(|home| PathBuf::from(home).join(".aws").join(name));
-            let Some(path) = self.variable(variable).map(PathBuf::from).or_else(home) else {
-                continue;
-            };
-            let Ok(file) = std::fs::read_to_string(&path) else {
-                continue;
-            };
+            let Some(path) = self.variable(variable).map(PathBuf::from).or_else(home) else { continue };
+            let Ok(file) = std::fs::read_to_string(&path) else { continue };
             match aws_keys(&file, profile) {
                 Ok(keys) => return Ok(Some(keys)),
                 Err(expected) => error = error.or(Some(format!("{}: expected {expected}", path.display()))),

@@ -2,11 +2,10 @@
 //! Google accepts it as a subject token (AIP-4117, "Determining the subject token in AWS").
 
 use http::Uri;
-use jiff::Timestamp;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::digest::{SHA256, digest};
 use serde_json::json;
-use tollgate_crds::{AwsKeys, Egress};
+use tollgate_crds::Egress;
 use tollgate_runtime::clock;
 
 use super::credential_chain::CredentialChain;
@@ -24,21 +23,8 @@ pub async fn subject_token(url: &str, audience: &str, egress: &Egress) -> Result
         Some(region) => region,
         None => metadata::region(&chain).await?,
     };
-    let credentials = chain.resolve().await?;
-    signed_request(
-        &url.replace(REGION_PLACEHOLDER, &region),
-        audience,
-        (&credentials.keys, &region),
-        clock::now(),
-    )
-}
-
-fn signed_request(
-    url: &str,
-    audience: &str,
-    (keys, region): (&AwsKeys, &str),
-    at: Timestamp,
-) -> Result<String, String> {
+    let keys = chain.resolve().await?.keys;
+    let (url, at) = (url.replace(REGION_PLACEHOLDER, &region), clock::now());
     let uri: Uri = url.parse().map_err(|error| format!("invalid URL {url}: {error}"))?;
     let (host, date) = (host(&uri), sigv4::date(at));
     let mut headers = vec![("host", host.as_str()), ("x-amz-date", &date)];
@@ -51,7 +37,8 @@ fn signed_request(
         headers: &headers,
         body_hash: &hex::encode(digest(&SHA256, b"")),
     };
-    let authorization = sigv4::authorization(keys, &Scope { region, service: "sts", at }, &signable);
+    let authorization =
+        sigv4::authorization(&keys, &Scope { region: &region, service: "sts", at }, &signable);
     headers.push(("authorization", &authorization));
     let headers: Vec<_> = headers.iter().map(|(key, value)| json!({"key": key, "value": value})).collect();
     let request = json!({"url": url, "method": "POST", "headers": headers}).to_string();

@@ -3,15 +3,13 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{Method, Request, Uri};
-use http_body_util::Full;
+use http::{Method, Uri};
 use serde::Deserialize;
 use tollgate_crds::{AwsKeys, Egress, Sensitive};
 
 use super::credential_chain::{AwsCredentials, CredentialChain};
 use super::sts::parse_expiration;
-use crate::fetch::fetch_text;
+use crate::fetch::{build_request, fetch_text};
 
 /// These endpoints are local, so a slow response means that there is no endpoint.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -110,12 +108,7 @@ const NO_CREDENTIALS: &str =
     "no AWS credentials in the environment, web identity, shared files, or container or instance metadata";
 
 async fn fetch_local(method: Method, url: &str, headers: &[(&str, &str)]) -> Result<String, String> {
-    let mut request = Request::builder().method(method).uri(url);
-    for (name, value) in headers {
-        request = request.header(*name, *value);
-    }
-    let request = request.body(Full::new(Bytes::new()));
-    let request = request.map_err(|error| format!("cannot build a request for {url}: {error}"))?;
+    let request = build_request(method, url, headers, String::new())?;
     Ok(fetch_text(request, TIMEOUT, &Egress::Direct).await?)
 }
 

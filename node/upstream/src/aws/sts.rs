@@ -30,7 +30,7 @@ pub(super) async fn federated_credentials(
     chain: &CredentialChain,
     federation: &AwsFederation,
 ) -> Result<AwsCredentials, String> {
-    let token = oidc::token(&federation.client, chain.egress()).await?;
+    let token = oidc::token(&federation.client, &chain.egress).await?;
     assume(chain, &federation.role_arn, &token).await
 }
 
@@ -55,14 +55,14 @@ async fn assume(chain: &CredentialChain, role: &str, token: &str) -> Result<AwsC
     ];
     let mut request = form_request(&endpoint(chain), &fields)?;
     request.headers_mut().insert(header::ACCEPT, HeaderValue::from_static("application/xml"));
-    parse_credentials(&fetch_text(request, TIMEOUT, chain.egress()).await?)
+    parse_credentials(&fetch_text(request, TIMEOUT, &chain.egress).await?)
 }
 
 fn endpoint(chain: &CredentialChain) -> String {
     let configured = chain.variable("AWS_ENDPOINT_URL_STS").or_else(|| chain.variable("AWS_ENDPOINT_URL"));
     let configured = configured.map(|url| format!("{}/", url.trim_end_matches('/')));
     configured.unwrap_or_else(|| {
-        let region = chain.variable("AWS_REGION").unwrap_or_else(|| chain.region().to_owned());
+        let region = chain.variable("AWS_REGION").unwrap_or_else(|| chain.region.clone());
         let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
         format!("https://sts.{region}.{domain}/")
     })

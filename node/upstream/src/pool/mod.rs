@@ -40,6 +40,7 @@ pub(super) struct Pools {
 }
 
 /// The state of a pool's endpoints.
+#[derive(Default)]
 pub(super) struct Pool {
     loads: Mutex<HashMap<String, Arc<EndpointLoad>>>,
     prefixes: Mutex<PrefixIndex>,
@@ -101,12 +102,8 @@ impl Pools {
             backend.endpoints.first().map(|endpoint| TransportConfig::for_endpoint(backend, endpoint));
         let scraper = transport.filter(|_| needs_metrics).map(|transport| {
             let targets = addresses.iter().cloned().zip(loads.iter().cloned()).collect();
-            Scraper::start(
-                &transport,
-                (Arc::clone(&pool), targets),
-                Arc::clone(&self.node_count),
-                &self.runtime,
-            )
+            let node_count = Arc::clone(&self.node_count);
+            Scraper::start(&transport, (Arc::clone(&pool), targets), node_count, &self.runtime)
         });
         Ok(Some(PoolHandle { pool, loads, picker, _scraper: scraper.transpose()? }))
     }
@@ -130,12 +127,6 @@ impl Pools {
         let picker = Arc::new(Picker::new(wanted, &self.runtime)?);
         pickers.insert(wanted.clone(), Arc::clone(&picker));
         Ok(picker)
-    }
-}
-
-impl Default for Pool {
-    fn default() -> Self {
-        Self { loads: Mutex::default(), prefixes: Mutex::default(), requests: AtomicU64::new(0) }
     }
 }
 

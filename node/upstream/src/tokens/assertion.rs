@@ -4,12 +4,11 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use ring::rand::SystemRandom;
 use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
-use rustls::pki_types::PrivatePkcs8KeyDer;
-use rustls::pki_types::pem::PemObject;
 use serde_json::json;
 use tollgate_crds::ServiceAccount;
 
 use super::SCOPE;
+use crate::exchange::pkcs8;
 
 /// The max lifetime that Google accepts.
 const LIFETIME_S: u64 = 3_600;
@@ -21,8 +20,7 @@ pub(super) struct Signer {
 
 impl Signer {
     pub(super) fn new(account: &ServiceAccount) -> Result<Self, String> {
-        let der = PrivatePkcs8KeyDer::from_pem_slice(account.private_key.expose().as_bytes())
-            .map_err(|_| "the private key is not PKCS #8 PEM".to_owned())?;
+        let der = pkcs8(account.private_key.expose().as_bytes())?;
         let key = RsaKeyPair::from_pkcs8(der.secret_pkcs8_der())
             .map_err(|error| format!("invalid RSA private key: {error}"))?;
         Ok(Self { key })

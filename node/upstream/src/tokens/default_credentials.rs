@@ -8,18 +8,15 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::Request;
-use http_body_util::Full;
 use serde::Deserialize;
 use serde_json::Value;
 use tollgate_crds::{Egress, google_account};
 
 use super::google::{self, LIFETIME_S, SubjectToken};
+use super::service_account_token;
 use super::token_response::TokenResponse;
-use super::{assertion::Signer, assertion_request};
 use crate::aws::identity;
-use crate::fetch::{fetch_text, form_request};
+use crate::fetch::{fetch_text, form_request, get_request};
 
 const KEY_FILE_VAR: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 /// The variable that overrides gcloud's configuration directory, and the credentials file in that directory.
@@ -120,7 +117,10 @@ pub(super) async fn token(egress: &Egress) -> Result<TokenResponse, String> {
             .await
             .map_err(|error| format!("{}: {error}", path.display()));
     }
-    TokenResponse::fetch(metadata_request()?, &Egress::Direct).await
+    let host = std::env::var(METADATA_HOST_VAR).ok().filter(|host| !host.is_empty());
+    let uri = format!("http://{}{TOKEN_PATH}", host.as_deref().unwrap_or(DEFAULT_METADATA_HOST));
+    let request = get_request(&uri, &[("metadata-flavor", "Google")])?;
+    TokenResponse::fetch(request, &Egress::Direct).await
 }
 
 async fn token_from_file(text: &str, depth: u32, egress: &Egress) -> Result<TokenResponse, String> {
@@ -135,7 +135,7 @@ async fn token_from_file(text: &str, depth: u32, egress: &Egress) -> Result<Toke
     match file {
         CredentialsFile::ServiceAccount {} => {
             let account = google_account(text).map_err(|expected| format!("expected {expected}"))?;
-            TokenResponse::fetch(assertion_request(&account, &Signer::new(&account)?)?, egress).await
+            service_account_token(&account, egress).await
         }
         CredentialsFile::AuthorizedUser(user) => user.token(egress).await,
         CredentialsFile::ExternalAccount(external) => external.token(egress).await,
@@ -160,7 +160,7 @@ impl User {
         ];
         let request = form_request(uri.as_deref().unwrap_or(DEFAULT_TOKEN_URI), &fields)?;
         let mut response = TokenResponse::fetch(request, egress).await?;
-        response.payer = self.quota_project_id;
+        response.quota_project = self.quota_project_id;
         Ok(response)
     }
 }
@@ -198,36 +198,18 @@ impl CredentialSource {
                 (from, text)
             }
             (None, Some(url)) => {
-                let mut request = Request::get(url);
-                for (name, value) in &self.headers {
-                    request = request.header(name, value);
-                }
-                let request = request.body(Full::new(Bytes::new()));
-                let request =
-                    request.map_err(|error| format!("cannot build a request for {url}: {error}"))?;
+                let headers = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+                let request = get_request(url, &headers.collect::<Vec<_>>())?;
                 (url.clone(), fetch_text(request, TIMEOUT, egress).await?)
             }
             (None, None) => {
                 return Err("unsupported credential_source: expected file, url or environment_id".to_owned());
             }
         };
-        match self.format.as_ref().and_then(|format| format.subject_token_field_name.as_ref()) {
-            None => Ok(text.trim().to_owned()),
-            Some(name) => {
-                let parsed: Value = serde_json::from_str(&text).unwrap_or_default();
-                let token = parsed.get(name).and_then(Value::as_str);
-                token
-                    .map(str::to_owned)
-                    .ok_or_else(|| format!("{from} is not JSON with a string field {name}"))
-            }
-        }
+        let field = self.format.as_ref().and_then(|format| format.subject_token_field_name.as_ref());
+        let Some(name) = field else { return Ok(text.trim().to_owned()) };
+        let parsed: Value = serde_json::from_str(&text).unwrap_or_default();
+        let token = parsed.get(name).and_then(Value::as_str).map(str::to_owned);
+        token.ok_or_else(|| format!("{from} is not JSON with a string field {name}"))
     }
-}
-
-/// Builds the token request for the metadata server.
-fn metadata_request() -> Result<Request<Full<Bytes>>, String> {
-    let host = std::env::var(METADATA_HOST_VAR).ok().filter(|host| !host.is_empty());
-    let uri = format!("http://{}{TOKEN_PATH}", host.as_deref().unwrap_or(DEFAULT_METADATA_HOST));
-    let request = Request::get(&uri).header("metadata-flavor", "Google").body(Full::new(Bytes::new()));
-    request.map_err(|error| format!("cannot build a request for {uri}: {error}"))
 }

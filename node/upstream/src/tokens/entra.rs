@@ -1,12 +1,9 @@
 //! Builds Microsoft Entra token requests for the client credentials grant (RFC 6749, section 4.4). The application
 //! authenticates with its secret, or with another provider's token as a federated credential (RFC 7523, section 2.2).
 
-use bytes::Bytes;
-use http::Request;
-use http_body_util::Full;
 use tollgate_crds::{AzureApp, AzureAppCredential, Egress};
 
-use crate::fetch::form_request;
+use crate::fetch::{FetchRequest, form_request};
 use crate::oidc;
 
 /// The OAuth scope that Azure's model APIs require.
@@ -17,7 +14,7 @@ const AUTHORITY_VAR: &str = "AZURE_AUTHORITY_HOST";
 const PUBLIC_AUTHORITY: &str = "https://login.microsoftonline.com";
 
 /// Builds the token request for an application.
-pub(super) async fn token_request(app: &AzureApp, egress: &Egress) -> Result<Request<Full<Bytes>>, String> {
+pub(super) async fn token_request(app: &AzureApp, egress: &Egress) -> Result<FetchRequest, String> {
     let uri = token_uri(app, std::env::var(AUTHORITY_VAR).ok().as_deref());
     let common = [("grant_type", "client_credentials"), ("client_id", app.client_id.as_str())];
     let scope = ("scope", SCOPE);

@@ -8,9 +8,7 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{Request, header};
-use http_body_util::Full;
+use http::{Method, header};
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::json;
@@ -19,7 +17,7 @@ use tollgate_runtime::clock;
 
 use super::SCOPE;
 use super::token_response::TokenResponse;
-use crate::fetch::{fetch_text, form_request};
+use crate::fetch::{build_request, fetch_text, form_request};
 use crate::oidc;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -98,10 +96,8 @@ pub(super) async fn impersonate(
     egress: &Egress,
 ) -> Result<TokenResponse, String> {
     let body = json!({"scope": [SCOPE], "lifetime": format!("{lifetime_s}s"), "delegates": delegates});
-    let mut request = Request::post(url)
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(Full::new(Bytes::from(body.to_string())))
-        .map_err(|error| format!("cannot build a request for {url}: {error}"))?;
+    let headers = [("content-type", "application/json")];
+    let mut request = build_request(Method::POST, url, &headers, body.to_string())?;
     request.headers_mut().insert(header::AUTHORIZATION, principal.authorization()?);
     let response = fetch_text(request, TIMEOUT, egress).await?;
     let ImpersonationResponse { access_token, expire_time } = serde_json::from_str(&response)

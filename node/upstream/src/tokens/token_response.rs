@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, header};
-use http_body_util::Full;
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 use serde::Deserialize;
 use tollgate_crds::Egress;
 
-use crate::fetch::fetch_text;
+use crate::fetch::{FetchRequest, fetch_text};
 use crate::renewal::Expiring;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,14 +19,14 @@ pub(super) struct TokenResponse {
     expires_in: u64,
     /// The quota project to bill, if the token does not imply one.
     #[serde(skip)]
-    pub(super) payer: Option<String>,
+    pub(super) quota_project: Option<String>,
 }
 
 /// An access token as request headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     authorization: HeaderValue,
-    payer: Option<HeaderValue>,
+    quota_project: Option<HeaderValue>,
 }
 
 impl Token {
@@ -41,19 +39,19 @@ impl Token {
     /// Sets the `Authorization` header, and the quota project header if there is one.
     pub fn set_headers(&self, headers: &mut HeaderMap) {
         headers.insert(header::AUTHORIZATION, self.authorization.clone());
-        if let Some(payer) = &self.payer {
-            headers.insert(QUOTA_PROJECT, payer.clone());
+        if let Some(quota_project) = &self.quota_project {
+            headers.insert(QUOTA_PROJECT, quota_project.clone());
         }
     }
 }
 
 impl TokenResponse {
     pub(super) fn new(access_token: String, lifetime: Duration) -> Self {
-        Self { access_token, expires_in: lifetime.as_secs(), payer: None }
+        Self { access_token, expires_in: lifetime.as_secs(), quota_project: None }
     }
 
     /// Sends a token request and parses the response.
-    pub(super) async fn fetch(request: Request<Full<Bytes>>, egress: &Egress) -> Result<Self, String> {
+    pub(super) async fn fetch(request: FetchRequest, egress: &Egress) -> Result<Self, String> {
         let uri = request.uri().clone();
         let response = fetch_text(request, TIMEOUT, egress).await?;
         serde_json::from_str(&response)
@@ -70,9 +68,10 @@ impl TokenResponse {
 
     /// Converts the response to request headers with a lifetime.
     pub(super) fn to_expiring(&self) -> Result<Expiring<Token>, String> {
-        let payer = self.payer.as_ref().map(HeaderValue::try_from).transpose();
-        let payer = payer.map_err(|_| "the quota project is not a valid header value".to_owned())?;
-        let value = Token { authorization: self.authorization()?, payer };
+        let quota_project = self.quota_project.as_ref().map(HeaderValue::try_from).transpose();
+        let quota_project =
+            quota_project.map_err(|_| "the quota project is not a valid header value".to_owned())?;
+        let value = Token { authorization: self.authorization()?, quota_project };
         Ok(Expiring { value, lifetime: Some(Duration::from_secs(self.expires_in)) })
     }
 }

@@ -138,13 +138,8 @@ pub(super) enum Mutation {
     Streamed(StreamedBody),
 }
 
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct StreamedBody {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub body: bytes::Bytes,
-    #[prost(bool, tag = "2")]
-    pub end_of_stream: bool,
-}
+/// `StreamedBodyResponse`, which has the same fields and tags.
+pub(super) type StreamedBody = HttpBody;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct ImmediateResponse {
