@@ -61,14 +61,9 @@ pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
         for rollup in all.iter().rev().filter(|rollup| rollup.is_due(folder)) {
             if !failed.contains(&rollup.name) {
                 // A damaged volume is fetched again. Any other failure is retried only after a restart.
-                run_low_priority(|| {
-                    rollup
-                        .volumes
-                        .iter()
-                        .try_for_each(|one| folder.read_verified(*one).map(drop))
-                        .map_err(|error| error.to_string())
-                })?;
-                run_low_priority(|| folder.roll_up(rollup).map_err(|error| error.to_string()))
+                let verify = |digest: &Digest| folder.read_verified(*digest).map(drop);
+                run_low_priority(|| rollup.volumes.iter().try_for_each(verify))?;
+                run_low_priority(|| folder.roll_up(rollup))
                     .inspect_err(|_| _ = failed.insert(rollup.name))?;
                 folder.retain_rollups(&all);
             }

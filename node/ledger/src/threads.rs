@@ -1,5 +1,6 @@
 //! Background threads for long-running work.
 
+use std::fmt::Display;
 use std::time::{Duration, Instant};
 
 /// The nice increment. Under CPU contention, request threads get about 90% of a core.
@@ -34,8 +35,8 @@ pub fn spawn_periodic(
 
 /// Runs `work` on a low-priority thread and waits for it. `work` must not take the state lock, which would cause
 /// priority inversion.
-pub(crate) fn run_low_priority<T: Send>(
-    work: impl FnOnce() -> Result<T, String> + Send,
+pub(crate) fn run_low_priority<T: Send, E: Display>(
+    work: impl FnOnce() -> Result<T, E> + Send,
 ) -> Result<T, String> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("ledger".to_owned()).spawn_scoped(scope, || {
@@ -43,7 +44,7 @@ pub(crate) fn run_low_priority<T: Send>(
             if cfg!(target_os = "linux") {
                 let _best_effort = rustix::process::nice(NICE_INCREMENT);
             }
-            work()
+            work().map_err(|error| error.to_string())
         });
         let thread = thread.map_err(|error| format!("cannot spawn a thread: {error}"))?;
         thread.join().map_err(|_panic| "a ledger thread panicked; see the node's log".to_owned())?

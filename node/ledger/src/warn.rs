@@ -93,12 +93,11 @@ fn record_crossings(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
     let (mut levels, started) = (exhausted.levels(cluster), Instant::now());
     if cluster.node().is_leader() {
         survey::most_used(cluster, |usage| {
-            if levels.len() < MAX_BATCH {
-                levels.extend(
-                    level(usage).filter(|level| {
-                        cluster.with_state(|state| state.history().warnings.is_change(level))
-                    }),
-                );
+            if levels.len() < MAX_BATCH
+                && let Some(level) = level(usage)
+                && cluster.with_state(|state| state.history().warnings.is_change(&level))
+            {
+                levels.push(level);
             }
         });
     }

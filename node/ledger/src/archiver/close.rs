@@ -45,9 +45,7 @@ impl Closer {
             return Ok(());
         }
         let Some(consumers) = consumers() else { return Ok(()) };
-        let (volume, bytes) = run_low_priority(|| {
-            volume::write(&closing.rows, volumes.len(), &consumers).map_err(|error| error.to_string())
-        })?;
+        let (volume, bytes) = run_low_priority(|| volume::write(&closing.rows, volumes.len(), &consumers))?;
         folder.offer(volume.digest, &bytes).map_err(|error| format!("cannot write volume: {error}"))?;
         step(Step::Offer(volume))
     }

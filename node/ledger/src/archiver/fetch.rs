@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use rand::seq::SliceRandom as _;
-use tollgate_cluster::state::archive::Volume;
+use tollgate_cluster::state::archive::{Digest, Volume};
 
 use super::ArchiverSetup;
 use crate::cluster::LedgerRequest;
-use crate::folder::digest;
+use crate::folder::{Folder, digest};
 use crate::threads::run_low_priority;
 
 /// Time limit for starting fetches in one tick, so that closing a volume is not starved.
@@ -63,7 +63,7 @@ impl Fetcher {
             && let Some(index) = self.missing.pop_last()
         {
             let Some(volume) = volumes.get(index) else { continue };
-            if let Err(error) = fetch(setup, volume).and_then(|()| commit(setup, volume)) {
+            if let Err(error) = fetch(setup, volume).and_then(|()| commit(folder, volume.digest)) {
                 (outcome, self.scanned) = (Err(error), 0);
             }
         }
@@ -74,15 +74,10 @@ impl Fetcher {
     }
 }
 
-fn commit(
-    ArchiverSetup { folder, .. }: &ArchiverSetup,
-    Volume { digest, .. }: &Volume,
-) -> Result<(), String> {
+fn commit(folder: &Folder, digest: Digest) -> Result<(), String> {
     run_low_priority(|| {
-        folder
-            .read_verified(*digest)
-            .and_then(|_| folder.commit(*digest))
-            .map_err(|error| format!("volume {digest}: {error}"))
+        let committed = folder.read_verified(digest).and_then(|_| folder.commit(digest));
+        committed.map_err(|error| format!("volume {digest}: {error}"))
     })
 }
 
@@ -106,12 +101,8 @@ fn fetch(ArchiverSetup { cluster, folder, .. }: &ArchiverSetup, volume: &Volume)
     }
     let local = cluster.node();
     let mut others: Vec<_> = cluster.with_state(|state| {
-        state
-            .nodes()
-            .all()
-            .filter(|(id, _)| *id != local.id())
-            .map(|(id, node)| (id, node.member.clone()))
-            .collect()
+        let others = state.nodes().all().filter(|(id, _)| *id != local.id());
+        others.map(|(id, node)| (id, node.member.clone())).collect()
     });
     others.shuffle(&mut rand::rng());
     let peers = local.gossip().peers();
@@ -121,10 +112,8 @@ fn fetch(ArchiverSetup { cluster, folder, .. }: &ArchiverSetup, volume: &Volume)
     for (id, member) in others {
         let mut bytes = Vec::new();
         while (bytes.len() as u64) < volume.bytes {
-            let chunk = cluster.fetch(
-                (id, member.address.clone()),
-                &LedgerRequest::Piece(volume.digest, bytes.len() as u64),
-            );
+            let request = LedgerRequest::Piece(volume.digest, bytes.len() as u64);
+            let chunk = cluster.fetch((id, member.address.clone()), &request);
             let Some(chunk) = chunk.filter(|chunk| !chunk.is_empty()) else { break };
             bytes.extend_from_slice(&chunk);
         }

@@ -148,7 +148,7 @@ impl Query {
         volumes.retain(|volume| !missing.contains(volume));
         let result = run_low_priority(|| {
             let added = self.add_files(&setup.folder, (&rollups, volumes), &mut sums);
-            Ok(added.map(|()| QueryResult {
+            Ok::<_, String>(added.map(|()| QueryResult {
                 is_coarse: sums.is_coarse,
                 lines: sums.lines().collect(),
                 missing: missing.len(),

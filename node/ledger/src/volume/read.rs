@@ -145,11 +145,7 @@ fn text(value: &ByteArray) -> &str {
 fn read_column<T: DataType>(group: &dyn RowGroupReader, index: usize) -> Result<Vec<T::T>> {
     let schema_error = || ParquetError::General(format!("column {index} does not match the volume schema"));
     let (rows, mut values) = (usize::try_from(group.metadata().num_rows())?, Vec::new());
-    T::get_column_reader(group.get_column_reader(index)?).ok_or_else(schema_error)?.read_records(
-        rows,
-        None,
-        None,
-        &mut values,
-    )?;
+    let mut reader = T::get_column_reader(group.get_column_reader(index)?).ok_or_else(schema_error)?;
+    reader.read_records(rows, None, None, &mut values)?;
     if values.len() == rows { Ok(values) } else { Err(schema_error()) }
 }
