@@ -9,6 +9,8 @@ use ring::rsa::PublicKeyComponents;
 use ring::signature::{self, RsaParameters, UnparsedPublicKey, VerificationAlgorithm};
 use serde::Deserialize;
 
+use super::token::TokenError;
+
 /// Keys beyond this limit are ignored.
 const MAX_KEYS: usize = 100;
 
@@ -48,16 +50,6 @@ struct Jwk {
     y: Option<String>,
 }
 
-/// The result of verifying a signature against a key set.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SignatureCheck {
-    Valid,
-    /// At least one key matches the key ID and algorithm, but none verifies the signature.
-    Invalid,
-    /// No key matches the key ID and algorithm.
-    UnknownKey,
-}
-
 impl KeySet {
     /// Parses a JWKS. Unusable keys are skipped, as the RFC requires.
     pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
@@ -76,17 +68,17 @@ impl KeySet {
         (algorithm, id): (&str, Option<&str>),
         text: &[u8],
         signature: &[u8],
-    ) -> SignatureCheck {
+    ) -> Result<(), TokenError> {
         let matches_id = |key: &&Key| id.is_none() || key.id.is_none() || key.id.as_deref() == id;
-        let mut result = SignatureCheck::UnknownKey;
+        let mut error = TokenError::UnknownKey;
         for key in self.keys.iter().filter(matches_id) {
             match key.verify(algorithm, text, signature) {
-                Some(true) => return SignatureCheck::Valid,
-                Some(false) => result = SignatureCheck::Invalid,
+                Some(true) => return Ok(()),
+                Some(false) => error = TokenError::InvalidSignature,
                 None => {}
             }
         }
-        result
+        Err(error)
     }
 }
 

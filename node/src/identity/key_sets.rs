@@ -86,10 +86,7 @@ impl KeySetCache {
             Jwks::Discovered { metadata } => metadata.join(" "),
         };
         let mut sets = self.sets.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(slot) = sets.get(&name) {
-            return Arc::clone(slot);
-        }
-        if sets.len() >= MAX_SETS {
+        if sets.len() >= MAX_SETS && !sets.contains_key(&name) {
             sets.clear();
         }
         Arc::clone(sets.entry(name).or_default())
@@ -103,21 +100,17 @@ impl Slot {
 
     /// Fetches the set if a fetch is due. On failure, the old set is kept.
     async fn refresh(self: &Arc<Self>, jwks: &Jwks, freshness: Freshness) {
-        let serve_stale = {
+        {
             let mut state = self.state();
             if !state.is_due(freshness) {
                 return;
             }
-            let serve_stale = state.set.is_some() && freshness == Freshness::Cached;
-            if serve_stale {
+            if state.set.is_some() && freshness == Freshness::Cached {
                 state.attempted_at = Some(Instant::now());
+                let (slot, jwks) = (Arc::clone(self), jwks.clone());
+                tokio::spawn(async move { slot.fetch(&jwks).await });
+                return; // The stale set serves in the meantime.
             }
-            serve_stale
-        };
-        if serve_stale {
-            let (slot, jwks) = (Arc::clone(self), jwks.clone());
-            tokio::spawn(async move { slot.fetch(&jwks).await });
-            return;
         }
         let _fetch_guard = self.fetching.lock().await;
         {

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tollgate_crds::Issuer;
 
-use super::key_set::{KeySet, SignatureCheck};
+use super::key_set::KeySet;
 
 /// Allowed clock skew between the issuer and this node.
 const LEEWAY_S: u64 = 60;
@@ -119,11 +119,7 @@ impl<'a> Token<'a> {
     /// Verifies the signature, issuer, audience and validity period.
     pub(crate) fn verify(&self, issuer: &Issuer, keys: &KeySet, now_s: u64) -> Result<(), TokenError> {
         let Header { alg, kid, crit: _ } = &self.header;
-        match keys.verify((alg, kid.as_deref()), self.signed_part.as_bytes(), &self.signature) {
-            SignatureCheck::Valid => {}
-            SignatureCheck::Invalid => return Err(TokenError::InvalidSignature),
-            SignatureCheck::UnknownKey => return Err(TokenError::UnknownKey),
-        }
+        keys.verify((alg, kid.as_deref()), self.signed_part.as_bytes(), &self.signature)?;
         if issuer.issuer.as_ref().is_some_and(|expected| expected != self.issuer()) {
             return Err(TokenError::WrongIssuer);
         }

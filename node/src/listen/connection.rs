@@ -45,9 +45,7 @@ pub(crate) async fn serve(
     context: ListenerContext,
 ) {
     // This registers the socket with the current worker's runtime.
-    let Ok(stream) = TcpStream::from_std(stream) else {
-        return;
-    };
+    let Ok(stream) = TcpStream::from_std(stream) else { return };
     let client = ClientConnection { peer, address, context, activity: Arc::default() };
     if let Err(error) = client.run(stream).await {
         tracing::debug!(%peer, error, "connection ended");
@@ -88,13 +86,13 @@ impl ClientConnection {
     ) -> ConnectionResult {
         let gateway = Arc::clone(&self.context.gateway);
         let Address { port, is_node_address } = self.address;
-        let entrance = InboundPort { port, protocol, is_node_address };
+        let inbound_port = InboundPort { port, protocol, is_node_address };
         let (peer, activity) = (self.peer, Arc::clone(&self.activity));
         let service = service_fn(move |request: Request<IncomingBody>| {
             let gateway = Arc::clone(&gateway);
             let (guard, server_name) = (activity.begin(), server_name.clone());
             async move {
-                let incoming = Incoming { request, peer, inbound_port: entrance, sni: server_name };
+                let incoming = Incoming { request, peer, inbound_port, sni: server_name };
                 let response = request::handle(&gateway, incoming).await;
                 Ok::<_, Infallible>(response.map(|body| {
                     body.map_err(move |error| {
@@ -136,7 +134,7 @@ impl ClientConnection {
 
     async fn draining(&self) {
         let mut draining = self.context.draining.clone();
-        let _closed_channel_also_means_draining = draining.wait_for(|draining| *draining).await;
+        let _ = draining.wait_for(|draining| *draining).await; // A closed channel also means draining.
     }
 
     async fn unless_draining<T>(&self, future: impl Future<Output = io::Result<T>>) -> io::Result<T> {

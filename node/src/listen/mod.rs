@@ -10,7 +10,7 @@ mod linger;
 mod tls;
 mod write_timeout;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -70,14 +70,8 @@ impl ListenerContext {
     ) -> Self {
         let certificates = Certificates::default();
         certificates.load(&gateway.config.latest().snapshot);
-        Self {
-            gateway,
-            certificates,
-            workers,
-            spawner,
-            draining,
-            connection_permits: Arc::new(Semaphore::new(max_connections(open_files))),
-        }
+        let connection_permits = Arc::new(Semaphore::new(max_connections(open_files)));
+        Self { gateway, certificates, workers, spawner, draining, connection_permits }
     }
 }
 
@@ -169,13 +163,9 @@ pub(crate) async fn reconcile_gateways(own: SocketAddr, ports: PortPolicy, conte
             seen_revision = config.revision;
             context.certificates.load(&config.snapshot);
             let wanted = wanted_ports(&config, own.port(), ports);
-            open.retain(|port, close| {
-                let keep = wanted.contains(port);
-                if !keep {
-                    let _listener_may_be_gone = close.send(true);
-                }
-                keep
-            });
+            for (_, close) in open.extract_if(.., |port, _| !wanted.contains(port)) {
+                close.send_replace(true);
+            }
             for port in wanted {
                 if open.contains_key(&port) {
                     continue;
@@ -185,15 +175,9 @@ pub(crate) async fn reconcile_gateways(own: SocketAddr, ports: PortPolicy, conte
                         let (close, closed) = watch::channel(false);
                         open.insert(port, close);
                         tracing::info!(%address, port, "listening on a Gateway port");
-                        context.spawner.spawn(
-                            "gateway port",
-                            serve(
-                                listener,
-                                Address { port, is_node_address: false },
-                                context.clone(),
-                                closed,
-                            ),
-                        );
+                        let address = Address { port, is_node_address: false };
+                        let task = serve(listener, address, context.clone(), closed);
+                        context.spawner.spawn("gateway port", task);
                     }
                     Err(error) => {
                         tracing::warn!(%address, port, %error, %own, "cannot open a Gateway port: its listeners are reachable only through the --listen address");
@@ -209,15 +193,11 @@ pub(crate) async fn reconcile_gateways(own: SocketAddr, ports: PortPolicy, conte
     }
 }
 
-fn wanted_ports(config: &ActiveConfig, own: u16, ports: PortPolicy) -> Vec<u16> {
+fn wanted_ports(config: &ActiveConfig, own: u16, ports: PortPolicy) -> BTreeSet<u16> {
     if ports == PortPolicy::AsNeeded && config.snapshot.serves_all_listeners_at(own) {
-        return Vec::new();
+        return BTreeSet::new();
     }
-    let ports = config.snapshot.listeners.iter().map(|listener| listener.port);
-    let mut ports: Vec<u16> = ports.filter(|port| *port != own).collect();
-    ports.sort_unstable();
-    ports.dedup();
-    ports
+    config.snapshot.listeners.iter().map(|listener| listener.port).filter(|port| *port != own).collect()
 }
 
 #[cfg(test)]

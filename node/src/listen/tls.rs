@@ -2,7 +2,6 @@
 //! certificates, so none are validated here.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -40,7 +39,7 @@ impl Certificates {
             }
         }
         let by_port = by_port.into_iter().map(|(port, keys)| (port, server_config(keys))).collect();
-        let own = (!own.is_empty()).then(|| server_config(own));
+        let own = own.fallback.is_some().then(|| server_config(own));
         self.shared.store(Arc::new(TlsConfigs { by_port, own }));
     }
 
@@ -65,7 +64,7 @@ fn server_config(keys: SniResolver) -> Arc<ServerConfig> {
 }
 
 /// Certificates by hostname. A wildcard such as `*.example.com` matches exactly one label.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct SniResolver {
     by_name: BTreeMap<String, Arc<CertifiedKey>>,
     /// The fallback for clients that send an unknown server name or none.
@@ -80,10 +79,6 @@ impl SniResolver {
         }
     }
 
-    fn is_empty(&self) -> bool {
-        self.fallback.is_none()
-    }
-
     fn find(&self, name: &str) -> Option<&Arc<CertifiedKey>> {
         let name = name.to_ascii_lowercase();
         let wildcard = || self.by_name.get(&format!("*.{}", name.split_once('.')?.1));
@@ -95,11 +90,5 @@ impl ResolvesServerCert for SniResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let named = hello.server_name().and_then(|name| self.find(name));
         named.or(self.fallback.as_ref()).cloned()
-    }
-}
-
-impl fmt::Debug for SniResolver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.by_name.keys()).finish()
     }
 }

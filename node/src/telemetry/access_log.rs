@@ -3,9 +3,9 @@
 //! Workers format lines into sharded buffers, and a dedicated thread writes them out, so a slow disk or terminal never
 //! blocks a request. When a buffer is full, lines are dropped and counted.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -47,18 +47,13 @@ struct Shared {
     dropped: Counter,
 }
 
-enum Output {
-    Stdout,
-    File(File),
-}
-
 impl AccessLog {
     /// Opens the sink and starts the writer thread, which exits when the log is dropped.
     pub(crate) fn open(sink: &Sink, dropped: Counter) -> io::Result<Self> {
-        let mut out = match sink {
+        let mut out: Box<dyn Write + Send> = match sink {
             Sink::Off => return Ok(Self { writer: None }),
-            Sink::Stdout => Output::Stdout,
-            Sink::File(path) => Output::File(open_for_append(path)?),
+            Sink::Stdout => Box::new(io::stdout()),
+            Sink::File(path) => Box::new(File::options().create(true).append(true).open(path)?),
         };
         let shared = Arc::new(Shared { shards: Default::default(), dropped });
         let (flush, flush_requests) = mpsc::sync_channel::<SyncSender<()>>(1);
@@ -68,9 +63,7 @@ impl AccessLog {
                 let request = flush_requests.recv_timeout(FLUSH_INTERVAL);
                 lines.write_out(&mut out);
                 match request {
-                    Ok(done) => {
-                        let _caller_may_have_timed_out = done.try_send(());
-                    }
+                    Ok(done) => _ = done.try_send(()), // The caller may have timed out.
                     Err(RecvTimeoutError::Timeout) => {}
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
@@ -102,17 +95,10 @@ impl AccessLog {
 }
 
 impl Shared {
-    fn write_out(&self, out: &mut Output) {
+    fn write_out(&self, out: &mut impl Write) {
         for shard in &self.shards {
             let lines = std::mem::take(&mut *shard.lock().unwrap_or_else(PoisonError::into_inner));
-            if lines.is_empty() {
-                continue;
-            }
-            let result = match out {
-                Output::Stdout => io::stdout().write_all(&lines).and_then(|()| io::stdout().flush()),
-                Output::File(file) => file.write_all(&lines),
-            };
-            if result.is_err() {
+            if !lines.is_empty() && out.write_all(&lines).and_then(|()| out.flush()).is_err() {
                 self.dropped.increment(memchr::memchr_iter(b'\n', &lines).count() as u64);
             }
         }
@@ -132,10 +118,6 @@ fn append(buffer: &mut Vec<u8>, limit: usize, write: impl FnOnce(&mut Vec<u8>)) 
     }
     buffer.truncate(before);
     Err(BufferFull)
-}
-
-fn open_for_append(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).open(path)
 }
 
 #[cfg(test)]

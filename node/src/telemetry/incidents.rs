@@ -4,8 +4,7 @@ use tollgate_ledger::incidents::Incident;
 use tollgate_runtime::clock;
 
 use super::context::{EndReason, RequestContext};
-use crate::identity::consumer::Consumer;
-use crate::identity::consumer::key_name;
+use crate::identity::consumer::{Consumer, key_name};
 
 /// Messages repeat names that clients choose, so longer texts are truncated.
 const MAX_TEXT_BYTES: usize = 500;
@@ -27,22 +26,16 @@ pub(super) fn from_request(context: &RequestContext) -> Option<Incident> {
         EndReason::UpstreamMalformed => ("cut", context.end.name(), "the backend sent a malformed response"),
         EndReason::TimedOut => ("cut", context.end.name(), "a route timeout expired"),
     };
-    let earlier =
-        context.failed_attempts.iter().filter(|attempt| attempt.message != summary).filter_map(|attempt| {
-            Some(format!(
-                "{} did not serve: {}",
-                context.backend_of(attempt.candidate)?.name,
-                attempt.message
-            ))
-        });
+    let attempts = &context.failed_attempts;
+    let earlier = attempts.iter().filter(|attempt| attempt.message != summary).filter_map(|attempt| {
+        Some(format!("{} did not serve: {}", context.backend_of(attempt.candidate)?.name, attempt.message))
+    });
     let message: Vec<String> =
         (!summary.is_empty()).then(|| summary.to_owned()).into_iter().chain(earlier).collect();
     let consumer = context.consumer.as_ref().map_or("", Consumer::name);
     let team = context.consumer.as_ref().and_then(|consumer| consumer.authenticated()?.team.as_deref());
-    let budget = context
-        .budget
-        .as_ref()
-        .or_else(|| context.failed_attempts.iter().find_map(|attempt| attempt.budget.as_ref()));
+    let budget =
+        context.budget.as_ref().or_else(|| attempts.iter().find_map(|attempt| attempt.budget.as_ref()));
     Some(Incident {
         time_ms: clock::unix_ms(),
         kind: kind.to_owned(),

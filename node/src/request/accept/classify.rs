@@ -60,13 +60,8 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
     let listener = match listener::find(config, incoming) {
         Ok(listener) => listener,
         Err(refusal) => {
-            return Classified {
-                listener: None,
-                target: Err(refusal),
-                dialect,
-                cors: None,
-                mcp_errors: None,
-            };
+            let target = Err(refusal);
+            return Classified { listener: None, target, dialect, cors: None, mcp_errors: None };
         }
     };
     let route = listener.and_then(|listener| http_route(config, listener, request, &target));
@@ -106,14 +101,8 @@ fn http_route<B>(
     }
     let (method, uri, headers) = (request.method(), request.uri(), request.headers());
     let (host, path, query) = (&super::host_of(uri, headers), uri.path(), uri.query().unwrap_or_default());
-    let found = config.snapshot.http.find(&HttpMatchInput {
-        host,
-        listener_id: listener,
-        method,
-        path,
-        query,
-        headers,
-    })?;
+    let input = HttpMatchInput { host, listener_id: listener, method, path, query, headers };
+    let found = config.snapshot.http.find(&input)?;
     let model_specificity =
         model_api.as_ref().ok().and_then(|_| config.snapshot.routes.host_specificity(listener, host));
     model_specificity
@@ -167,9 +156,7 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
                 Some(upstream) => (Method::POST, Target::Upstream(upstream)),
                 None => (Method::GET, Target::Models { dialect, model_id: Some(percent_decode(model_id)) }),
             },
-            None => {
-                return Err(Refusal::UnknownPath { path: path.to_owned() });
-            }
+            None => return Err(Refusal::UnknownPath { path: path.to_owned() }),
         },
     };
     require_method((method, path), expected, target)
@@ -221,23 +208,15 @@ fn dialect(target: &Result<Target, Refusal>, headers: &HeaderMap) -> Dialect {
         Ok(Target::Upstream(UpstreamTarget { kind: Kind::Model(endpoint), .. })) => endpoint.dialect(),
         Ok(Target::Models { dialect: Some(dialect), .. }) => *dialect,
         // All dialects list models at the same path. Only Anthropic's and Google's SDKs send these headers.
-        Ok(_) | Err(_) => {
-            if headers.contains_key("anthropic-version") {
-                Dialect::Anthropic
-            } else if headers.contains_key("x-goog-api-key") || headers.contains_key("x-goog-api-client") {
-                Dialect::Gemini
-            } else {
-                Dialect::OpenAi
-            }
-        }
+        _ if headers.contains_key("anthropic-version") => Dialect::Anthropic,
+        _ if headers.contains_key("x-goog-api-key") => Dialect::Gemini,
+        _ if headers.contains_key("x-goog-api-client") => Dialect::Gemini,
+        Ok(_) | Err(_) => Dialect::OpenAi,
     }
 }
 
 fn strip_version(path: &str) -> &str {
-    match path.strip_prefix("/v1") {
-        Some(rest) if rest.starts_with('/') => rest,
-        Some(_) | None => path,
-    }
+    path.strip_prefix("/v1").filter(|rest| rest.starts_with('/')).unwrap_or(path)
 }
 
 fn percent_decode(text: &str) -> String {

@@ -74,19 +74,13 @@ pub(crate) async fn caller(
     context: &mut RequestContext,
 ) -> Result<Caller, Refusal> {
     let mut rule = route::find(config, accepted);
-    let mut auth = authenticate(
-        key_sets,
-        config,
-        rule.as_ref().and_then(Matched::access),
-        (&accepted.headers, &accepted.uri),
-    )
-    .await?;
+    let access = rule.as_ref().and_then(Matched::access);
+    let mut auth = authenticate(key_sets, config, access, (&accepted.headers, &accepted.uri)).await?;
     if !auth.headers.is_empty() {
         set_headers(&mut accepted.headers, &auth.headers);
         let rematched = route::find(config, accepted);
-        let (old_access, new_access) =
-            (rule.as_ref().and_then(Matched::access), rematched.as_ref().and_then(Matched::access));
-        if new_access.map(Arc::as_ptr) != old_access.map(Arc::as_ptr) {
+        let new_access = rematched.as_ref().and_then(Matched::access);
+        if new_access.map(Arc::as_ptr) != access.map(Arc::as_ptr) {
             // The added headers select a rule with different authentication requirements.
             auth = authenticate(key_sets, config, new_access, (&accepted.headers, &accepted.uri)).await?;
             set_headers(&mut accepted.headers, &auth.headers);
@@ -97,9 +91,7 @@ pub(crate) async fn caller(
     auth.sources.iter().for_each(|source| remove_credential(source, (&mut *headers, &mut *uri)));
     remove_other_keys(&config.snapshot.quota.consumers, headers, uri);
     let (consumer, api_key, allowed) = match auth.identity {
-        Some(KeyRecord { consumer, key, allowlist: allowed, .. }) => {
-            (Consumer::Authenticated(consumer), Some(key), allowed)
-        }
+        Some(record) => (Consumer::Authenticated(record.consumer), Some(record.key), record.allowlist),
         None => (Consumer::Anonymous, None, None),
     };
     let api_key = api_key.filter(|key| !key.is_empty());
@@ -112,19 +104,16 @@ pub(crate) async fn caller(
 /// Adds the end user that the body names, if the consumer is trusted to act for end users. The body is only searched if
 /// a budget distinguishes end users.
 fn with_end_user(config: &ActiveConfig, accepted: &Accepted, consumer: Consumer) -> Consumer {
-    match consumer {
-        Consumer::Authenticated(known)
-            if matches!(accepted.kind, Kind::Model(_))
-                && known.trusted_for_end_users
-                && config.snapshot.quota.budgets.uses_end_user() =>
-        {
-            let end_user = accepted.peek.end_user(&accepted.body);
-            Consumer::Authenticated(end_user.map_or(Arc::clone(&known), |name| {
-                Arc::new(tollgate_crds::Consumer { end_user: Some(name.into_owned()), ..(*known).clone() })
-            }))
-        }
-        other @ (Consumer::Authenticated(_) | Consumer::Anonymous) => other,
+    if let Consumer::Authenticated(known) = &consumer
+        && matches!(accepted.kind, Kind::Model(_))
+        && known.trusted_for_end_users
+        && config.snapshot.quota.budgets.uses_end_user()
+        && let Some(name) = accepted.peek.end_user(&accepted.body)
+    {
+        let known = tollgate_crds::Consumer { end_user: Some(name.into_owned()), ..(**known).clone() };
+        return Consumer::Authenticated(Arc::new(known));
     }
+    consumer
 }
 
 /// Removes any other Tollgate API keys that the client sent, so that they do not reach an upstream.
@@ -239,8 +228,7 @@ async fn authenticate_jwt(
                     let claims = issuer.claims.iter();
                     auth.headers.extend(claims.map(|claim| (claim.header.clone(), value(claim))));
                     auth.sources.push(source.clone());
-                    let subject =
-                        token.subject().map_err(|error| Refusal::BadToken { reason: error.reason() })?;
+                    let subject = token.subject().map_err(token_refusal)?;
                     let consumer = config.snapshot.quota.consumers.by_subject(token.issuer(), subject);
                     let known_identity = consumer.map(|consumer| keyless_identity(Arc::clone(consumer)));
                     let fallback =
@@ -267,8 +255,7 @@ async fn verify_jwt<'t>(
     issuer: &Issuer,
     text: &'t str,
 ) -> Result<Token<'t>, Refusal> {
-    let invalid = |error: TokenError| Refusal::BadToken { reason: error.reason() };
-    let token = Token::parse(text).map_err(invalid)?;
+    let token = Token::parse(text).map_err(token_refusal)?;
     let keys = async |wanted| {
         let keys = key_sets.get(&issuer.jwks, wanted).await;
         keys.map_err(|reason| {
@@ -280,7 +267,7 @@ async fn verify_jwt<'t>(
     if result == Err(TokenError::UnknownKey) {
         result = token.verify(issuer, &*keys(Freshness::Refetch).await?, now_s());
     }
-    result.map(|()| token).map_err(invalid)
+    result.map(|()| token).map_err(token_refusal)
 }
 
 /// Creates an identity for a JWT subject that matches no Consumer.
@@ -311,7 +298,7 @@ async fn authenticate_consumer(
     finder: &CredentialFinder<'_>,
 ) -> Result<(KeyRecord, KeySource), Refusal> {
     let quota = &config.snapshot.quota;
-    let refusal = match find_consumer_key(&quota.consumers, finder) {
+    let mut refusal = match find_consumer_key(&quota.consumers, finder) {
         Ok(found) => return Ok(found),
         Err(refusal) => refusal,
     };
@@ -320,12 +307,10 @@ async fn authenticate_consumer(
     let Some((text, token)) = text.and_then(|text| Some((text, Token::parse(text).ok()?))) else {
         return Err(refusal);
     };
-    let mut refusal = refusal;
     for issuer in quota.issuers.find(token.issuer()) {
         match verify_jwt(key_sets, issuer, text).await {
             Ok(token) => {
-                let subject =
-                    token.subject().map_err(|error| Refusal::BadToken { reason: error.reason() })?;
+                let subject = token.subject().map_err(token_refusal)?;
                 if let Some(consumer) = quota.consumers.by_subject(token.issuer(), subject) {
                     let source = KeySource::Header { name, prefix: prefix.into() };
                     return Ok((keyless_identity(Arc::clone(consumer)), source));
@@ -358,6 +343,10 @@ fn find_consumer_key(
 
 fn now_s() -> u64 {
     clock::unix_ms() / 1_000
+}
+
+fn token_refusal(error: TokenError) -> Refusal {
+    Refusal::BadToken { reason: error.reason() }
 }
 
 fn key_refusal(error: KeyRejection) -> Refusal {

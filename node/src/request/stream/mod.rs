@@ -228,15 +228,11 @@ impl ModelStream {
     fn truncate(&mut self) {
         self.state = match self.metered.response.processor.mode() {
             Mode::Stream => {
-                let counted = meter::count(
-                    self.metered.response.processor.stats(),
-                    self.settlement.context().request_bytes,
-                );
+                let request_bytes = self.settlement.context().request_bytes;
+                let counted = meter::count(self.metered.response.processor.stats(), request_bytes);
                 self.write_truncation_comment();
-                self.metered
-                    .response
-                    .processor
-                    .truncate(&meter::to_api_usage(counted.usage), &mut self.scratch);
+                let usage = meter::to_api_usage(counted.usage);
+                self.metered.response.processor.truncate(&usage, &mut self.scratch);
                 self.buffer.extend(self.scratch.drain(..));
                 State::Ended
             }
@@ -330,11 +326,6 @@ fn read_error(reason: &str) -> ApiError {
 
 fn timeout_error() -> ApiError {
     let message = "the backend's response exceeded the idle timeout or the request timeout".to_owned();
-    ApiError {
-        status: StatusCode::GATEWAY_TIMEOUT,
-        kind: ErrorKind::Timeout,
-        message,
-        code: None,
-        param: None,
-    }
+    let (status, kind) = (StatusCode::GATEWAY_TIMEOUT, ErrorKind::Timeout);
+    ApiError { status, kind, message, code: None, param: None }
 }

@@ -35,12 +35,10 @@ impl Span {
         let backend_name = backend.map(|backend| backend.name.to_string());
         let route = context.rule.as_ref().map(|rule| rule.route.to_string());
         let is_model = !context.operation.is_empty();
+        let provider_name = backend.filter(|_| is_model).map(|backend| provider(backend.schema).name);
         let strings = [
             ("gen_ai.operation.name", Some(context.operation)),
-            (
-                "gen_ai.provider.name",
-                backend.filter(|_| is_model).map(|backend| provider(backend.schema).name),
-            ),
+            ("gen_ai.provider.name", provider_name),
             ("gen_ai.request.model", Some(context.request_model())),
             ("gen_ai.response.model", context.response_model.as_deref()),
             ("gen_ai.original.model", Some(&*context.original_model)),
@@ -62,11 +60,8 @@ impl Span {
         ];
         let strings = strings.into_iter().filter_map(|(name, text)| Some((name, truncate(text?).to_owned())));
         let failed_attempts = context.failed_attempts.iter().filter_map(|attempt| {
-            Some((
-                unix_nanos(attempt.at),
-                context.backend_of(attempt.candidate)?.name.to_string(),
-                attempt.reason,
-            ))
+            let backend = context.backend_of(attempt.candidate)?;
+            Some((unix_nanos(attempt.at), backend.name.to_string(), attempt.reason))
         });
         Self {
             ids,
