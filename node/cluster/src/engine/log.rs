@@ -119,11 +119,6 @@ impl Log {
         self.queue.lock_if_open().err()
     }
 
-    /// The number of jobs waiting for the writer.
-    pub fn queued(&self) -> usize {
-        self.queue.state().jobs.len()
-    }
-
     /// Waits until the writer has work. For callers that drive `Writer::run_batch` themselves.
     pub async fn wait_for_jobs(&self) {
         self.queue.wakeup.notified().await;

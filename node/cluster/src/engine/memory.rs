@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::{LogEngine, Record, Slot};
+use super::{LogEngine, Record, Slot, check_follows};
 use crate::sync::lock;
 
 /// A simulated disk that outlives its engines. Clones share the same disk.
@@ -149,9 +149,7 @@ pub struct MemoryEngine {
 
 impl MemoryEngine {
     fn record_change(&mut self, change: &Change) -> io::Result<()> {
-        let mut state = self.lock_if_usable()?;
-        state.unsynced.push(change.clone());
-        drop(state);
+        self.lock_if_usable()?.unsynced.push(change.clone());
         self.current.apply(change);
         Ok(())
     }
@@ -171,11 +169,7 @@ impl MemoryEngine {
 impl LogEngine for MemoryEngine {
     fn append(&mut self, entries: &[Record]) -> io::Result<()> {
         for record in entries {
-            if let Some(last) = self.current.last().filter(|last| last.checked_add(1) != Some(record.index)) {
-                self.failed = true;
-                let message = format!("expected the entry after {last}, got entry {}", record.index);
-                return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
-            }
+            check_follows(self.current.last(), record).inspect_err(|_| self.failed = true)?;
             self.record_change(&Change::Append(record.clone()))?;
         }
         Ok(())

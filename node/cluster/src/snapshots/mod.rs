@@ -107,13 +107,8 @@ impl SnapshotStore {
     pub fn snapshot(&self, position: SnapshotPosition) -> io::Result<SnapshotFile> {
         let name = position.to_string();
         let (input, bytes) = self.folder.open(&name)?;
-        Ok(SnapshotFile {
-            input: BufReader::new(input),
-            bytes,
-            name,
-            store: self.clone(),
-            is_committed: true,
-        })
+        let input = BufReader::new(input);
+        Ok(SnapshotFile { input, bytes, name, store: self.clone(), is_committed: true })
     }
 
     /// Renames an unreadable snapshot, so that it is no longer used but can still be inspected.

@@ -11,6 +11,8 @@
 //! another history is detected. Bodies are split because sled moves any page (about 20 values) over 128 KiB to a
 //! separate file, in a folder that is never synced.
 
+use bytes::Buf as _;
+
 use super::super::{Record, Slot};
 
 /// Maximum size of a value. Twenty values stay well below sled's page size limit.
@@ -90,12 +92,8 @@ pub(super) fn encode_entry(record: &Record, previous_chain: u32) -> Result<(Vec<
     };
     let chain = chain(record, previous_chain);
     let (in_first_part, rest) = record.body.split_at(record.body.len().min(PART_BYTES - HEADER_BYTES));
-    let mut header = Vec::with_capacity(HEADER_BYTES + in_first_part.len());
-    header.extend_from_slice(&previous_chain.to_le_bytes());
-    header.extend_from_slice(&chain.to_le_bytes());
-    header.extend_from_slice(&length.to_le_bytes());
-    header.extend_from_slice(in_first_part);
-    let mut values = vec![header];
+    let header = [previous_chain, chain, length].map(u32::to_le_bytes);
+    let mut values = vec![[header.as_flattened(), in_first_part].concat()];
     values.extend(rest.chunks(PART_BYTES).map(<[u8]>::to_vec));
     Ok((values, chain))
 }
@@ -128,19 +126,13 @@ pub(super) struct VerifiedEntry {
 
 impl EntryAssembler {
     /// Starts with an entry's first part.
-    pub(super) fn begin(index: u64, header: &[u8]) -> Result<Self, Corruption> {
-        let numbers = header.split_first_chunk::<HEADER_BYTES>().and_then(|(numbers, body)| {
-            let [previous_chain, chain, length] =
-                [0, 4, 8].map(|at| numbers[at..at + 4].try_into().map(u32::from_le_bytes));
-            Some((previous_chain.ok()?, chain.ok()?, length.ok()?, body))
-        });
-        let Some((previous_chain, chain, length, body)) = numbers else {
-            return Err(format!(
-                "entry {index}: expected a header of {HEADER_BYTES} bytes, got {}",
-                header.len()
-            ));
-        };
-        Ok(Self { index, previous_chain, chain, length: length as usize, next_part: 1, body: body.to_vec() })
+    pub(super) fn begin(index: u64, mut value: &[u8]) -> Result<Self, Corruption> {
+        let actual = value.len();
+        if actual < HEADER_BYTES {
+            return Err(format!("entry {index}: expected a header of {HEADER_BYTES} bytes, got {actual}"));
+        }
+        let (previous_chain, chain, length) = (value.get_u32_le(), value.get_u32_le(), value.get_u32_le());
+        Ok(Self { index, previous_chain, chain, length: length as usize, next_part: 1, body: value.to_vec() })
     }
 
     /// Adds the next part.

@@ -41,7 +41,7 @@ use ::sled::{Batch, Db};
 pub use self::error::{LogProgress, OpenError, Owner};
 use self::frame::{Anchor, EntryAssembler};
 use self::scan::{corruption_error, from_sled_error, scan};
-use super::{LogEngine, Record, Slot};
+use super::{LogEngine, Record, Slot, check_follows};
 
 /// Maximum entries removed per batch. sled keeps a batch in memory and blocks readers while it applies the batch.
 const REMOVE_BATCH_SIZE: u64 = 256;
@@ -168,12 +168,7 @@ impl SledEngine {
         let mut batch = Batch::default();
         let mut summary = self.summary;
         for record in entries {
-            if let Some(last) =
-                summary.progress().index.filter(|last| last.checked_add(1) != Some(record.index))
-            {
-                let message = format!("expected the entry after {last}, got entry {}", record.index);
-                return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
-            }
+            check_follows(summary.progress().index, record)?;
             let (values, chain) = frame::encode_entry(record, summary.chain).map_err(corruption_error)?;
             for (part, value) in (0..).zip(values) {
                 batch.insert(&frame::entry_key(record.index, part), value);

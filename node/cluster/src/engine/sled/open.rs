@@ -2,6 +2,7 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -29,7 +30,9 @@ const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 impl SledEngine {
     /// Creates the log of a new node. Reuses an empty log left by an interrupted call.
     pub fn create(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
-        create_folder(folder).map_err(|source| OpenError::Io { path: folder.to_owned(), source })?;
+        let io_error = |source| OpenError::Io { path: folder.to_owned(), source };
+        // The log contains key hashes and spending data, so only the owner may access it.
+        DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(io_error)?;
         let exists = OpenError::Exists { path: folder.to_owned() };
         let marked = marker::load(&folder.join(MARKER), owner)?;
         if marked.is_some_and(|marked| marked != LogProgress::default()) {
@@ -39,8 +42,7 @@ impl SledEngine {
         if engine.summary.progress() != LogProgress::default() {
             return Err(exists);
         }
-        let synced = engine.sync_new_store(folder);
-        synced.map_err(|source| OpenError::Io { path: folder.to_owned(), source })?;
+        engine.sync_new_store(folder).map_err(io_error)?;
         Ok(engine)
     }
 
@@ -91,7 +93,7 @@ impl SledEngine {
             File::open(file?.path())?.sync_all()?;
         }
         for folder in [Some(store.as_path()), Some(folder.as_path()), folder.parent()].into_iter().flatten() {
-            sync_folder(folder)?;
+            File::open(folder)?.sync_all()?;
         }
         marker::store(&self.marker, self.owner, LogProgress::default())?;
         self.unsynced = false;
@@ -202,20 +204,4 @@ fn verify(db: &Db) -> io::Result<StoreSummary> {
         summary.chain = entry.chain;
     }
     Ok(summary)
-}
-
-#[cfg(unix)]
-fn create_folder(folder: &Path) -> io::Result<()> {
-    use std::os::unix::fs::DirBuilderExt;
-    // The log contains key hashes and spending data, so only the owner may access it.
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)
-}
-
-#[cfg(not(unix))]
-fn create_folder(folder: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).create(folder)
-}
-
-fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
 }

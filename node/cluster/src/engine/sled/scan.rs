@@ -3,61 +3,40 @@
 use std::io;
 use std::ops::RangeInclusive;
 
-use ::sled::{Db, IVec};
+use ::sled::{Db, IVec, Iter};
 
 use super::frame::{Corruption, EntryAssembler, Key, VerifiedEntry, entry_key};
 
-/// Iterates over complete entries in order. Verifies their checksums, but not the links between them.
-pub(super) struct Scan<I> {
-    values: I,
-    parts: Option<EntryAssembler>,
-}
-
-/// Scans the entries in an index range.
+/// Iterates over the entries in an index range, in order. Verifies their checksums, but not the links between them.
 pub(super) fn scan(
     db: &Db,
     range: RangeInclusive<u64>,
-) -> Scan<impl Iterator<Item = ::sled::Result<(IVec, IVec)>> + use<>> {
-    Scan { values: db.range(entry_key(*range.start(), 0)..=entry_key(*range.end(), u16::MAX)), parts: None }
+) -> impl Iterator<Item = io::Result<VerifiedEntry>> + use<> {
+    let mut values = db.range(entry_key(*range.start(), 0)..=entry_key(*range.end(), u16::MAX));
+    std::iter::from_fn(move || next_entry(&mut values).transpose())
 }
 
-impl<I: Iterator<Item = ::sled::Result<(IVec, IVec)>>> Scan<I> {
-    fn add_part(&mut self, key: &[u8], value: &[u8]) -> Result<(), Corruption> {
-        let (index, part) = match Key::parse(key)? {
-            Key::Entry { index, part } => (index, part),
-            Key::Slot(_) | Key::Anchor => return Err(format!("expected an entry key, got {key:02x?}")),
-        };
-        match &mut self.parts {
-            Some(parts) => parts.add(index, part, value),
-            None if part == 0 => {
-                self.parts = Some(EntryAssembler::begin(index, value)?);
-                Ok(())
-            }
-            None => Err(format!("expected part 0 of entry {index}, got part {part}")),
-        }
+fn next_entry(values: &mut Iter) -> io::Result<Option<VerifiedEntry>> {
+    let Some((index, part, value)) = next_part(values)? else { return Ok(None) };
+    if part != 0 {
+        return Err(corruption_error(format!("expected part 0 of entry {index}, got part {part}")));
     }
+    let mut entry = EntryAssembler::begin(index, &value).map_err(corruption_error)?;
+    while !entry.is_complete() {
+        // If the values end first, `finish` reports that the entry is incomplete.
+        let Some((index, part, value)) = next_part(values)? else { break };
+        entry.add(index, part, &value).map_err(corruption_error)?;
+    }
+    entry.finish().map(Some).map_err(corruption_error)
 }
 
-impl<I: Iterator<Item = ::sled::Result<(IVec, IVec)>>> Iterator for Scan<I> {
-    type Item = io::Result<VerifiedEntry>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            if let Some(parts) = self.parts.take_if(|parts| parts.is_complete()) {
-                return Some(parts.finish().map_err(corruption_error));
-            }
-            match self.values.next() {
-                Some(Ok((key, value))) => {
-                    if let Err(detail) = self.add_part(&key, &value) {
-                        return Some(Err(corruption_error(detail)));
-                    }
-                }
-                Some(Err(error)) => return Some(Err(from_sled_error(error))),
-                // Any remaining entry is incomplete, which `finish` reports.
-                None => return self.parts.take().map(|parts| parts.finish().map_err(corruption_error)),
-            }
-        }
-    }
+/// Returns the next value, with its entry index and part number.
+fn next_part(values: &mut Iter) -> io::Result<Option<(u64, u16, IVec)>> {
+    let Some((key, value)) = values.next().transpose().map_err(from_sled_error)? else { return Ok(None) };
+    let Key::Entry { index, part } = Key::parse(&key).map_err(corruption_error)? else {
+        return Err(corruption_error(format!("expected an entry key, got {:02x?}", key.to_vec())));
+    };
+    Ok(Some((index, part, value)))
 }
 
 pub(super) fn corruption_error(detail: Corruption) -> io::Error {
