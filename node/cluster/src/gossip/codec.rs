@@ -24,7 +24,7 @@ use tokio::time::timeout;
 /// Far longer than a loopback transfer takes. On timeout, the datagram was lost or was not a chitchat message.
 const TIMEOUT: Duration = Duration::from_millis(200);
 /// Larger than any UDP payload.
-const MAX_DATAGRAM_BYTES: usize = 65_536;
+pub(super) const MAX_DATAGRAM_BYTES: usize = 65_536;
 
 /// The pair of loopback sockets.
 pub(super) struct Codec {

@@ -40,6 +40,7 @@ pub mod view;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::mem;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,7 +54,7 @@ use tokio::task::JoinHandle;
 use decrypt::DropReason;
 use encrypt::Keyring;
 use health::HealthReports;
-use run::{Runner, TaskInputs};
+use run::Runner;
 use socket::{EncryptedTransport, SocketStats, unix_ms};
 use view::{InfoTooLarge, NodeId, NodeInfo, NodeStatus, ServingState, View};
 
@@ -101,7 +102,9 @@ pub enum StartError {
 #[derive(Debug)]
 pub struct Gossip {
     address: SocketAddr,
-    inputs: TaskInputs,
+    local_status: watch::Sender<NodeStatus>,
+    applied: Arc<AtomicU64>,
+    contacts: watch::Sender<Vec<SocketAddr>>,
     stats: Arc<SocketStats>,
     keys: watch::Sender<Keyring>,
     peers: watch::Receiver<View>,
@@ -130,36 +133,36 @@ async fn start_with_transport(
     }
 
     let (keys, _) = watch::channel(config.keys.clone());
-    let (status, _) = watch::channel(NodeStatus::default());
+    let (local_status, _) = watch::channel(NodeStatus::default());
     let (peers_tx, peers) = watch::channel(View::new());
     let (health_reports_tx, health_reports) = watch::channel(HealthReports::new());
     let (stop, stopped) = watch::channel(());
-    let inputs =
-        TaskInputs { status, applied: Arc::new(AtomicU64::new(0)), contacts: watch::Sender::default() };
+    let (contacts, _) = watch::channel(Vec::new());
+    let applied = Arc::new(AtomicU64::new(0));
     let throttle = Arc::default();
-    let socket_stats = Arc::new(SocketStats::default());
+    let stats = Arc::new(SocketStats::default());
     let transport = EncryptedTransport {
         udp,
         keys: keys.subscribe(),
         node: config.node,
-        stats: Arc::clone(&socket_stats),
+        stats: Arc::clone(&stats),
         throttle: Arc::clone(&throttle),
     };
     let runner = Runner {
         transport: wrap(transport),
         config,
         address,
-        status: inputs.status.subscribe(),
-        applied: Arc::clone(&inputs.applied),
+        status: local_status.subscribe(),
+        applied: Arc::clone(&applied),
         peers: peers_tx,
         health_reports: health_reports_tx,
         report_tracker: health::ReportTracker::default(),
         stopped,
         throttle,
-        contacts: inputs.contacts.subscribe(),
+        contacts: contacts.subscribe(),
     };
     let task = tokio::spawn(runner.run());
-    Ok(Gossip { address, inputs, stats: socket_stats, keys, peers, health_reports, stop, task })
+    Ok(Gossip { address, local_status, applied, contacts, stats, keys, peers, health_reports, stop, task })
 }
 
 impl Gossip {
@@ -183,7 +186,7 @@ impl Gossip {
         let until = until.duration_since(UNIX_EPOCH).unwrap_or_default();
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         let now_ms = unix_ms();
-        self.inputs.status.send_if_modified(|status| {
+        self.local_status.send_if_modified(|status| {
             status.unhealthy.retain(|_, until_ms| *until_ms > now_ms);
             status.unhealthy.insert(backend.to_owned(), until_ms) != Some(until_ms)
         });
@@ -191,26 +194,23 @@ impl Gossip {
 
     /// Withdraws a report before it expires.
     pub fn announce_healthy(&self, backend: &str) {
-        self.inputs.status.send_if_modified(|status| status.unhealthy.remove(backend).is_some());
+        self.local_status.send_if_modified(|status| status.unhealthy.remove(backend).is_some());
     }
 
     /// Immediately announces whether this node accepts requests.
     pub fn announce_serving_state(&self, state: ServingState) {
-        self.inputs
-            .status
-            .send_if_modified(|status| std::mem::replace(&mut status.serving_state, state) != state);
+        self.local_status.send_if_modified(|status| mem::replace(&mut status.serving_state, state) != state);
     }
 
     /// Immediately announces this node's regional groups, each with the term in which it leads the group, or 0.
     pub fn announce_groups(&self, groups: &BTreeMap<u32, u64>) {
-        self.inputs
-            .status
-            .send_if_modified(|status| std::mem::replace(&mut status.groups, groups.clone()) != *groups);
+        self.local_status
+            .send_if_modified(|status| mem::replace(&mut status.groups, groups.clone()) != *groups);
     }
 
     /// Gossips once with each of these addresses.
     pub fn contact(&self, addresses: Vec<SocketAddr>) {
-        self.inputs.contacts.send_replace(addresses);
+        self.contacts.send_replace(addresses);
     }
 
     /// Total bytes sent.
@@ -220,7 +220,7 @@ impl Gossip {
 
     /// Sets the index of the last applied entry. This is cheap, because the value is published only once per round.
     pub fn set_applied_index(&self, index: u64) {
-        self.inputs.applied.store(index, Ordering::Relaxed);
+        self.applied.store(index, Ordering::Relaxed);
     }
 
     /// Switches to new keys. See [`Keyring`] for the order of steps that loses no datagrams.

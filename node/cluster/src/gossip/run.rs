@@ -2,6 +2,7 @@
 //! if it stops.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,14 +39,6 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 pub(crate) const RESTARTS: &str = "tollgate.gossip.restarts";
 /// Gauge of live nodes, including this one.
 pub(crate) const PEERS: &str = "tollgate.gossip.peers";
-
-/// The channels from the `Gossip` handle to the task.
-#[derive(Debug)]
-pub(super) struct TaskInputs {
-    pub(super) status: watch::Sender<NodeStatus>,
-    pub(super) applied: Arc<AtomicU64>,
-    pub(super) contacts: watch::Sender<Vec<SocketAddr>>,
-}
 
 /// The state of the gossip task.
 pub(super) struct Runner {
@@ -153,22 +146,14 @@ impl Runner {
         self.throttle.set_cluster_size(latest.len());
         #[expect(clippy::cast_precision_loss, reason = "node counts are small")]
         metrics::gauge!(PEERS).set(latest.len() as f64);
-        self.peers.send_if_modified(|known| {
-            let changed = *known != latest;
-            *known = latest;
-            changed
-        });
+        self.peers.send_if_modified(|known| mem::replace(known, latest) != *known);
         self.publish_health();
     }
 
     /// Publishes the peers' unexpired backend health reports.
     fn publish_health(&mut self) {
         let latest = self.report_tracker.reports(&self.peers.borrow(), self.config.node, unix_ms());
-        self.health_reports.send_if_modified(|known| {
-            let changed = *known != latest;
-            *known = latest;
-            changed
-        });
+        self.health_reports.send_if_modified(|known| mem::replace(known, latest) != *known);
     }
 
     /// Updates this node's state in chitchat, and deletes obsolete keys.
@@ -214,7 +199,7 @@ impl Runner {
     fn start_exchange(&self, chitchat: &ChitchatHandle, address: SocketAddr) {
         if address != self.address {
             self.throttle.exempt_next();
-            let _failure_is_handled_in_serve = chitchat.gossip(address);
+            _ = chitchat.gossip(address); // `serve` handles a failure.
         }
     }
 }

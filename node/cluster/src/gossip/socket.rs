@@ -14,13 +14,11 @@ use chitchat::{ChitchatEnvelope, ChitchatMessage};
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
-use super::codec::Codec;
+use super::codec::{Codec, MAX_DATAGRAM_BYTES};
 use super::decrypt::{Decryptor, DropReason};
-use super::encrypt::{Encryptor, Keyring, Session};
+use super::encrypt::{Encryptor, Keyring};
 use super::throttle::Throttle;
 
-/// Larger than any UDP payload.
-const MAX_DATAGRAM_BYTES: usize = 65_536;
 /// Most socket errors affect only one datagram. This many in a row mean that the socket has failed.
 const MAX_CONSECUTIVE_ERRORS: u32 = 64;
 const ERROR_BACKOFF: Duration = Duration::from_millis(50);
@@ -57,11 +55,7 @@ pub(super) struct SocketStats {
 
 impl SocketStats {
     pub(super) fn dropped(&self) -> Vec<(DropReason, u64)> {
-        DropReason::ALL
-            .iter()
-            .zip(&self.dropped)
-            .map(|(drop_reason, count)| (*drop_reason, count.load(Ordering::Relaxed)))
-            .collect()
+        DropReason::ALL.map(|reason| (reason, self.dropped[reason as usize].load(Ordering::Relaxed))).to_vec()
     }
 
     fn count_unsent(&self) {
@@ -70,9 +64,7 @@ impl SocketStats {
     }
 
     fn count_dropped(&self, drop_reason: DropReason) {
-        if let Some(position) = DropReason::ALL.iter().position(|reason| *reason == drop_reason) {
-            self.dropped[position].fetch_add(1, Ordering::Relaxed);
-        }
+        self.dropped[drop_reason as usize].fetch_add(1, Ordering::Relaxed);
         metrics::counter!(DROPPED, "reason" => drop_reason.name()).increment(1);
     }
 }
@@ -83,7 +75,7 @@ impl Transport for EncryptedTransport {
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let keys = self.keys.clone();
         let keyring = keys.borrow().clone();
-        let encryptor = Encryptor::new(&keyring.send, self.node, new_session());
+        let encryptor = Encryptor::new(&keyring.send, self.node, rand::random());
         Ok(Box::new(EncryptedSocket {
             udp: Arc::clone(&self.udp),
             codec: Codec::open().await?,
@@ -98,10 +90,6 @@ impl Transport for EncryptedTransport {
             errors: 0,
         }))
     }
-}
-
-fn new_session() -> Session {
-    rand::random()
 }
 
 struct EncryptedSocket {
@@ -194,7 +182,7 @@ impl EncryptedSocket {
     fn refresh_keys(&mut self) {
         if self.keys.has_changed().unwrap_or(false) {
             let keyring = self.keys.borrow_and_update().clone();
-            self.encryptor = Encryptor::new(&keyring.send, self.node, new_session());
+            self.encryptor = Encryptor::new(&keyring.send, self.node, rand::random());
             self.decryptor.rotate(keyring, self.encryptor.session());
         }
     }

@@ -151,8 +151,10 @@ fn encode_health(unhealthy: &BTreeMap<String, u64>) -> Vec<(String, String)> {
 pub(super) fn build_view<'a>(live: impl IntoIterator<Item = (&'a ChitchatId, &'a NodeState)>) -> View {
     let mut view = View::new();
     for (id, state) in live {
-        if let Some((node, peer)) = decode_peer(id, state) {
-            view.entry(node).and_modify(|known| known.supersede(&peer)).or_insert(peer);
+        if let Some((node, peer)) = decode_peer(id, state)
+            && view.get(&node).is_none_or(|known| peer.generation > known.generation)
+        {
+            view.insert(node, peer);
         }
     }
     view
@@ -170,31 +172,18 @@ fn decode_peer(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Peer)> {
         stays_learner,
         wants_no_group: state.get(NO_GROUP).is_some(),
     };
-    let unhealthy = decode_numbers(state, HEALTH);
-    let status = NodeStatus {
-        serving_state: ServingState::from_name(state.get(SERVING_STATE)?)?,
-        unhealthy,
-        groups: decode_numbers(state, GROUP),
-    };
+    let serving_state = ServingState::from_name(state.get(SERVING_STATE)?)?;
+    let (unhealthy, groups) = (decode_numbers(state, HEALTH), decode_numbers(state, GROUP));
+    let status = NodeStatus { serving_state, unhealthy, groups };
     let applied = state.get(APPLIED)?.parse().ok()?;
-    Some((
-        node,
-        Peer { info, status, applied, generation: id.generation_id, gossip: id.gossip_advertise_addr },
-    ))
+    let peer = Peer { info, status, applied, generation: id.generation_id, gossip: id.gossip_advertise_addr };
+    Some((node, peer))
 }
 
 fn decode_numbers<K: Ord + std::str::FromStr>(state: &NodeState, prefix: &str) -> BTreeMap<K, u64> {
     let all = state.iter_prefix(prefix);
     all.filter_map(|(key, entry)| Some((key.strip_prefix(prefix)?.parse().ok()?, entry.value.parse().ok()?)))
         .collect()
-}
-
-impl Peer {
-    fn supersede(&mut self, other: &Self) {
-        if other.generation > self.generation {
-            *self = other.clone();
-        }
-    }
 }
 
 impl ServingState {

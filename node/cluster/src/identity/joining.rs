@@ -79,10 +79,8 @@ impl JoiningNode {
     /// key.
     pub fn accept(self, token: &JoinToken, grant: JoinGrant) -> Result<Admitted, String> {
         let certificate = CertificateDer::from(grant.certificate.as_slice());
-        let (name, expected) = (
-            NodeName::from_certificate(&certificate)?,
-            NodeName { node: grant.node, cluster: token.cluster },
-        );
+        let name = NodeName::from_certificate(&certificate)?;
+        let expected = NodeName { node: grant.node, cluster: token.cluster };
         if name != expected {
             return Err(format!("expected a certificate for {expected}, got one for {name}"));
         }

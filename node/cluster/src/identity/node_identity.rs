@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use rcgen::KeyPair;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -14,7 +14,7 @@ use super::folder::{Folder, FolderError};
 use super::joining::{Admitted, JoinGrant};
 use super::record::FileFormat;
 use super::secret::ClusterSecret;
-use super::token::{Fingerprint, JoinToken, TokenHash};
+use super::token::{Fingerprint, JoinToken, TokenHash, unix_seconds};
 use super::{ClusterId, JoiningNode, NodeName};
 
 const FILE: FileFormat = FileFormat { name: "identity", magic: *b"TGID", format: 1 };
@@ -100,8 +100,8 @@ impl NodeIdentity {
         write_token(&folder, &JoinToken::new(cluster, authority.fingerprint(), None))?;
         let encrypted_authority_key = Some(authority.encrypted_key(&secret));
         let authority = authority.certificate().to_vec();
-        let admission = JoinGrant { node, certificate: certificate.to_vec(), authority, secret };
-        Self::create(folder, Admitted { cluster, grant: admission, key }, encrypted_authority_key, now)
+        let grant = JoinGrant { node, certificate: certificate.to_vec(), authority, secret };
+        Self::create(folder, Admitted { cluster, grant, key }, encrypted_authority_key, now)
     }
 
     /// Stores the identity of a node that has just joined.
@@ -117,8 +117,7 @@ impl NodeIdentity {
         encrypted_authority_key: Option<Vec<u8>>,
         now: SystemTime,
     ) -> Result<Self, FolderError> {
-        let Admitted { cluster, grant: admission, key } = admitted;
-        let JoinGrant { node, certificate, authority, secret } = admission;
+        let Admitted { cluster, grant: JoinGrant { node, certificate, authority, secret }, key } = admitted;
         let key = key.serialize_der();
         let (incarnation, boot, issued_s) = (1, read_boot_id(), unix_seconds(now));
         let stored = StoredIdentity {
@@ -242,10 +241,6 @@ fn write_token(folder: &Folder, token: &JoinToken) -> Result<(), FolderError> {
 
 fn read_boot_id() -> String {
     std::fs::read_to_string(BOOT_ID_PATH).unwrap_or_default().trim().to_owned()
-}
-
-fn unix_seconds(at: SystemTime) -> u64 {
-    at.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs()
 }
 
 impl fmt::Debug for NodeIdentity {

@@ -23,12 +23,9 @@ impl FileFormat {
         let Some((header, body)) = content.split_first_chunk::<HEADER_BYTES>() else {
             return Err(corrupt(format!("expected at least {HEADER_BYTES} bytes, got {}", content.len())));
         };
-        if header[..4] != self.magic {
-            return Err(corrupt(format!(
-                "expected the magic bytes {:?}, got {:?}",
-                self.magic,
-                &header[..4]
-            )));
+        let magic = &header[..4];
+        if magic != self.magic {
+            return Err(corrupt(format!("expected the magic bytes {:?}, got {magic:?}", self.magic)));
         }
         let read_u32 = |at: usize| u32::from_le_bytes(header[at..at + 4].try_into().expect("four bytes"));
         let (format, checksum) = (read_u32(4), read_u32(8));

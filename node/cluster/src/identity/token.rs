@@ -49,11 +49,13 @@ pub struct JoinSecret {
 pub struct TokenHash(pub [u8; 32]);
 
 /// The reason why a join token was rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum TokenRejection {
     /// The token is not the cluster's current token.
+    #[error("the join token is not valid for this cluster; it may have been rotated")]
     Unknown,
     /// The token has expired.
+    #[error("the join token expired at Unix time {expires_s}")]
     Expired {
         /// The expiry time in Unix seconds.
         expires_s: u64,
@@ -125,7 +127,7 @@ fn sha256(parts: &[&[u8]]) -> [u8; 32] {
     context.finish().as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-fn unix_seconds(at: SystemTime) -> u64 {
+pub(super) fn unix_seconds(at: SystemTime) -> u64 {
     at.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO).as_secs()
 }
 
@@ -176,17 +178,6 @@ impl fmt::Debug for JoinToken {
 impl fmt::Debug for JoinSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "JoinSecret(expires_s: {}, ..)", self.expires_s)
-    }
-}
-
-impl fmt::Display for TokenRejection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unknown => {
-                f.write_str("the join token is not valid for this cluster; it may have been rotated")
-            }
-            Self::Expired { expires_s } => write!(f, "the join token expired at Unix time {expires_s}"),
-        }
     }
 }
 

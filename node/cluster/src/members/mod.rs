@@ -152,10 +152,7 @@ pub enum Step {
 impl Health {
     /// Whether the node currently counts towards a quorum.
     pub fn is_responsive(self) -> bool {
-        match self {
-            Self::Ready | Self::Behind => true,
-            Self::Unresponsive | Self::Lost => false,
-        }
+        matches!(self, Self::Ready | Self::Behind)
     }
 }
 

@@ -24,11 +24,8 @@ pub struct PlanInput<'a> {
 /// Returns the next change, if one is needed and safe.
 pub fn plan(input: PlanInput<'_>) -> Option<Change> {
     let membership = input.membership;
-    match membership.phase {
-        Phase::Proposed => return None,
-        Phase::Committed => {}
-    }
-    if !membership.voters.iter().all(|voters| input.has_quorum(voters)) {
+    if membership.phase == Phase::Proposed || !membership.voters.iter().all(|voters| input.has_quorum(voters))
+    {
         return None;
     }
     let step = match membership.voters.as_slice() {
