@@ -29,12 +29,13 @@ pub struct Changes {
     pub resources: u64,
 }
 
-impl Events {
-    /// Creates the channels, with all counters at zero.
-    pub fn new() -> Self {
+impl Default for Events {
+    fn default() -> Self {
         Self { changes: watch::Sender::default(), notifications: broadcast::Sender::new(MAX_NOTIFICATIONS) }
     }
+}
 
+impl Events {
     /// Subscribes to the change counters.
     pub fn changes(&self) -> watch::Receiver<Changes> {
         self.changes.subscribe()
@@ -62,11 +63,5 @@ impl Events {
                 changes.resources += 1;
             }),
         }
-    }
-}
-
-impl Default for Events {
-    fn default() -> Self {
-        Self::new()
     }
 }

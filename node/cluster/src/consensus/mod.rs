@@ -96,6 +96,7 @@ impl Consensus {
         handlers: &mut Handlers,
     ) -> Result<Self, ConsensusError> {
         let failed = |error: &dyn fmt::Display| ConsensusError::Failed(error.to_string());
+        let log_error = |error| ConsensusError::Disk("the log", error);
         let engine = open_log(folder, name).map_err(ConsensusError::Log)?;
         let abstention = engine.lost_up_to().map_or_else(Abstention::default, |index| {
             tracing::error!(
@@ -104,18 +105,15 @@ impl Consensus {
             );
             Abstention::until(index)
         });
-        let (log, log_thread) =
-            writer::start(engine).map_err(|error| ConsensusError::Disk("the log", error))?;
-        let disk =
-            Disk::open(folder.join(SNAPSHOTS)).map_err(|error| ConsensusError::Disk("snapshots", error))?;
-        let snapshots =
-            SnapshotStore::open(Arc::new(disk)).map_err(|error| ConsensusError::Disk("snapshots", error))?;
+        let (log, log_thread) = writer::start(engine).map_err(log_error)?;
+        let snapshots = Disk::open(folder.join(SNAPSHOTS))
+            .and_then(|disk| SnapshotStore::open(Arc::new(disk)))
+            .map_err(|error| ConsensusError::Disk("snapshots", error))?;
 
-        let events = Events::new();
+        let events = Events::default();
         let mut machine = open_machine(&snapshots, &events)?;
         let replica = machine.replica();
-        let mut store =
-            LogStore::open(log.clone()).await.map_err(|error| ConsensusError::Disk("the log", error))?;
+        let mut store = LogStore::open(log.clone()).await.map_err(log_error)?;
         if peers.group().is_none()
             && let Some(address) = duplicate::find_running(&peers, member, &mut store, &mut machine)
                 .await
@@ -143,11 +141,10 @@ impl Consensus {
             Batcher::start(raft.clone(), replica.clone(), forward.clone(), name.node, events.notifications());
         batcher.serve(handlers);
 
-        let (HandlerContext { snapshots, abstention, peers: rtt_peers, .. }, mut tasks) =
-            (context, JoinSet::new());
-        tasks.spawn(timing::run(raft.clone(), name.node, abstention.clone(), move || {
-            rtt_peers.round_trips().farthest()
-        }));
+        let HandlerContext { snapshots, abstention, peers: rtt_peers, .. } = context;
+        let round_trip = move || rtt_peers.round_trips().farthest();
+        let mut tasks = JoinSet::new();
+        tasks.spawn(timing::run(raft.clone(), name.node, abstention.clone(), round_trip));
         tasks.spawn(measure_rtt(raft.clone(), peers.clone()));
         tasks.spawn(compaction::run(raft.clone(), log.clone(), snapshots));
         Ok(Self {
@@ -205,11 +202,8 @@ impl Consensus {
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
         let others =
             followers.iter().filter(|(node, _)| **node != self.peers.local_id() && voters.contains(node));
-        let Some((successor, _)) =
-            others.max_by_key(|(_, matched)| matched.as_ref().map(|log_id| log_id.index))
-        else {
-            return;
-        };
+        let successor = others.max_by_key(|(_, matched)| matched.as_ref().map(|log_id| log_id.index));
+        let Some((successor, _)) = successor else { return };
         if let Err(error) = self.raft.trigger().transfer_leader(*successor).await {
             tracing::warn!("cannot transfer leadership: {error}");
             return;

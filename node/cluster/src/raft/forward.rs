@@ -10,6 +10,7 @@ use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResponse;
 use openraft::raft::linearizable_read::{Linearizer, ReadLogId};
 use openraft::{Raft, ReadPolicy};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -54,18 +55,12 @@ pub struct Written {
 
 /// Registers the handlers for requests that other nodes forward.
 pub fn serve(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
-    let write_raft = raft.clone();
-    handlers.unary(Method::Write, move |_caller, message| {
-        let raft = write_raft.clone();
-        async move { Ok(pack(&write(&raft, unpack(&message)?).await?)) }
+    handlers.unary_with(Method::Write, raft.clone(), |raft, _caller, message| async move {
+        Ok(pack(&write(&raft, unpack(&message)?).await?))
     });
-    let read_raft = raft.clone();
-    handlers.unary(Method::ReadIndex, move |_caller, message| {
-        let raft = read_raft.clone();
-        async move {
-            let () = unpack(&message)?;
-            Ok(pack(&read_index(&raft).await?))
-        }
+    handlers.unary_with(Method::ReadIndex, raft.clone(), |raft, _caller, message| async move {
+        let () = unpack(&message)?;
+        Ok(pack(&read_index(&raft).await?))
     });
 }
 
@@ -128,21 +123,7 @@ impl Forward {
     ) -> Result<Written, CallError> {
         let message = pack(&proposal);
         let mut search = self.start_search(retry, within);
-        loop {
-            let response = match &search.leader {
-                LeaderLocation::Local => {
-                    with_timeout(search.next_timeout(), write(&self.raft, proposal.clone())).await
-                }
-                LeaderLocation::Remote(leader) => {
-                    self.call_leader(leader, Method::Write, message.clone(), search.next_timeout()).await
-                }
-                LeaderLocation::Unknown => Err(Refusal::NotLeader { leader: None }.into()),
-            };
-            match response {
-                Ok(written) => return Ok(written),
-                Err(error) => self.prepare_retry(&mut search, error).await?,
-            }
-        }
+        self.call_leader(&mut search, Method::Write, message, || write(&self.raft, proposal.clone())).await
     }
 
     /// Waits until this node has applied every write that completed before the call, on any node.
@@ -151,53 +132,47 @@ impl Forward {
             return Ok(());
         }
         let mut search = self.start_search(RetryMode::Always, within);
-        let position: ReadLogId<Types> = loop {
-            let response = match &search.leader {
-                LeaderLocation::Local => with_timeout(search.next_timeout(), read_index(&self.raft)).await,
-                LeaderLocation::Remote(leader) => {
-                    self.call_leader(leader, Method::ReadIndex, pack(&()), search.next_timeout()).await
-                }
-                LeaderLocation::Unknown => Err(Refusal::NotLeader { leader: None }.into()),
-            };
-            match response {
-                Ok(position) => break position,
-                Err(error) => self.prepare_retry(&mut search, error).await?,
-            }
-        };
+        let position =
+            self.call_leader(&mut search, Method::ReadIndex, pack(&()), || read_index(&self.raft)).await?;
         // `None` (nothing applied) is only the initial value: the linearizer waits for the actual applied index.
         let linearizer = Linearizer::new(self.peers.local_id(), position, None);
-        match linearizer
-            .try_await_ready(&self.raft, Some(search.remaining()))
-            .await
-            .map_err(Refusal::failed)?
-        {
+        let ready = linearizer.try_await_ready(&self.raft, Some(search.remaining())).await;
+        match ready.map_err(Refusal::failed)? {
             Ok(_state) => Ok(()),
             Err(_behind) => Err(search.with_total_wait(CallError::TimedOut { within })),
         }
     }
 
-    async fn call_leader<A: for<'a> Deserialize<'a>>(
+    /// Sends `message` to the leader, or runs `local` if that is this node. Retries as long as `search` allows.
+    async fn call_leader<A: DeserializeOwned, L: Future<Output = Result<A, Refusal>>>(
         &self,
-        leader: &Target,
+        search: &mut LeaderSearch,
         method: Method,
         message: Bytes,
-        within: Duration,
+        local: impl Fn() -> L,
     ) -> Result<A, CallError> {
-        let response = self.peers.call(leader, method, message, within).await?;
-        unpack(&response).map_err(|error| CallError::Broken { reason: error.to_string() })
+        loop {
+            let within = search.next_timeout();
+            let response = match &search.leader {
+                LeaderLocation::Local => with_timeout(within, local()).await,
+                LeaderLocation::Remote(leader) => {
+                    let response = self.peers.call(leader, method, message.clone(), within).await;
+                    response.and_then(|response| unpack(&response).map_err(CallError::broken))
+                }
+                LeaderLocation::Unknown => Err(Refusal::NotLeader { leader: None }.into()),
+            };
+            match response {
+                Ok(response) => return Ok(response),
+                Err(error) => self.prepare_retry(search, error).await?,
+            }
+        }
     }
 
     fn start_search(&self, retry: RetryMode, within: Duration) -> LeaderSearch {
         let started = Instant::now();
         let attempt_timeout = ATTEMPT_TIMEOUT + ATTEMPT_ROUND_TRIPS * self.peers.round_trips().farthest();
-        LeaderSearch {
-            leader: self.leader(),
-            retry,
-            attempt_timeout,
-            started,
-            deadline: started + within,
-            failures: 0,
-        }
+        let (leader, deadline) = (self.leader(), started + within);
+        LeaderSearch { leader, retry, attempt_timeout, started, deadline, failures: 0 }
     }
 
     /// After a retryable error, waits briefly and selects the node to try next. Returns the error if it is permanent or
@@ -212,24 +187,16 @@ impl Forward {
         }
         sleep(RETRY_DELAY).await;
         search.failures += 1;
-        search.leader = match error {
-            CallError::Refused(Refusal::NotLeader { leader: Some(Leader { node, member }) }) => {
-                self.locate(node, member)
-            }
-            CallError::Refused(_)
-            | CallError::Unreachable { .. }
-            | CallError::TooLarge { .. }
-            | CallError::TimedOut { .. }
-            | CallError::Broken { .. } => match self.leader() {
-                LeaderLocation::Local => LeaderLocation::Local,
-                LeaderLocation::Remote(_) | LeaderLocation::Unknown
-                    if search.failures.is_multiple_of(OTHER_MEMBER_EVERY) =>
-                {
-                    self.other_member(search.failures / OTHER_MEMBER_EVERY)
-                }
-                known @ (LeaderLocation::Remote(_) | LeaderLocation::Unknown) => known,
-            },
-        };
+        if let CallError::Refused(Refusal::NotLeader { leader: Some(Leader { node, member }) }) = error {
+            search.leader = self.locate(node, member);
+            return Ok(());
+        }
+        search.leader = self.leader();
+        if !matches!(search.leader, LeaderLocation::Local)
+            && search.failures.is_multiple_of(OTHER_MEMBER_EVERY)
+        {
+            search.leader = self.other_member(search.failures / OTHER_MEMBER_EVERY);
+        }
         Ok(())
     }
 
@@ -284,15 +251,8 @@ struct LeaderSearch {
 impl LeaderSearch {
     /// Makes a timeout error report the caller's total wait instead of the timeout of the last attempt.
     fn with_total_wait(&self, error: CallError) -> CallError {
-        match error {
-            CallError::TimedOut { .. } => {
-                CallError::TimedOut { within: truncate_to_ms(self.started.elapsed()) }
-            }
-            CallError::Refused(_)
-            | CallError::Unreachable { .. }
-            | CallError::TooLarge { .. }
-            | CallError::Broken { .. } => error,
-        }
+        let within = truncate_to_ms(self.started.elapsed());
+        if matches!(error, CallError::TimedOut { .. }) { CallError::TimedOut { within } } else { error }
     }
 
     fn remaining(&self) -> Duration {
@@ -344,8 +304,8 @@ async fn write_in_term(
 ) -> Result<Written, Refusal> {
     let (responder, response) = ProgressResponder::complete_only();
     let sent = raft.write(proposal).with_leader(term).responder(responder).await;
-    sent.map_err(|stopped| Refusal::OutcomeUnknown { reason: stopped.to_string() })?;
-    let lost = |_| Refusal::OutcomeUnknown { reason: "Raft stopped".to_owned() };
+    sent.map_err(Refusal::outcome_unknown)?;
+    let lost = |_| Refusal::outcome_unknown("Raft stopped");
     to_write_result(response.await.map_err(lost)?.map_err(RaftError::APIError))
 }
 
@@ -356,13 +316,13 @@ fn to_write_result(
         Ok(written) => Ok(Written { index: written.log_id.index, applied: written.data }),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => Err(not_leader(to)),
         Err(RaftError::APIError(error @ ClientWriteError::LogEntryDiscarded(_))) => {
-            Err(Refusal::OutcomeUnknown { reason: error.to_string() })
+            Err(Refusal::outcome_unknown(error))
         }
         Err(RaftError::APIError(
             error @ (ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_)),
         )) => Err(Refusal::failed(error)),
         // The entry may have been written before Raft stopped.
-        Err(RaftError::Fatal(error)) => Err(Refusal::OutcomeUnknown { reason: error.to_string() }),
+        Err(RaftError::Fatal(error)) => Err(Refusal::outcome_unknown(error)),
     }
 }
 
@@ -370,7 +330,7 @@ fn to_write_result(
 fn with_leader_time(mut proposal: Proposal) -> Proposal {
     match &mut proposal {
         Proposal::Quota { at, .. } => *at = stamp(),
-        Proposal::Forget(farewell) => farewell.at = stamp(),
+        Proposal::Forget(removal) => removal.at = stamp(),
         Proposal::Bootstrap(_)
         | Proposal::Change(_)
         | Proposal::Register(_)
@@ -394,7 +354,6 @@ async fn read_index(raft: &Raft<Types, StateMachine>) -> Result<ReadLogId<Types>
 }
 
 fn not_leader(to: ForwardToLeader<Types>) -> Refusal {
-    let ForwardToLeader { leader_id, leader_node, reason: _ } = to;
-    let leader = leader_id.zip(leader_node).map(|(node, member)| Leader { node, member });
+    let leader = to.leader_id.zip(to.leader_node).map(|(node, member)| Leader { node, member });
     Refusal::NotLeader { leader }
 }

@@ -34,13 +34,7 @@ impl<C> Clone for LogStore<C> {
     }
 }
 
-impl<C> LogStore<C>
-where
-    C: RaftTypeConfig,
-    EntryOf<C>: Serialize + DeserializeOwned,
-    VoteOf<C>: Serialize + DeserializeOwned,
-    LogIdOf<C>: Serialize + DeserializeOwned,
-{
+impl<C: RaftTypeConfig> LogStore<C> {
     /// Wraps a newly opened log and completes a purge that a crash interrupted. Fails if committed entries are missing.
     pub async fn open(log: Log) -> io::Result<Self> {
         let store = Self { log, types: PhantomData };
@@ -77,13 +71,7 @@ where
     }
 }
 
-impl<C> RaftLogReader<C> for LogStore<C>
-where
-    C: RaftTypeConfig,
-    EntryOf<C>: Serialize + DeserializeOwned,
-    VoteOf<C>: Serialize + DeserializeOwned,
-    LogIdOf<C>: Serialize + DeserializeOwned,
-{
+impl<C: RaftTypeConfig> RaftLogReader<C> for LogStore<C> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -117,13 +105,7 @@ where
     }
 }
 
-impl<C> RaftLogStorage<C> for LogStore<C>
-where
-    C: RaftTypeConfig,
-    EntryOf<C>: Serialize + DeserializeOwned,
-    VoteOf<C>: Serialize + DeserializeOwned,
-    LogIdOf<C>: Serialize + DeserializeOwned,
-{
+impl<C: RaftTypeConfig> RaftLogStorage<C> for LogStore<C> {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<C>, io::Error> {
@@ -174,10 +156,7 @@ fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
     postcard::to_stdvec(value).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))
 }
 
-fn decode_entry<C: RaftTypeConfig>(record: &Record) -> io::Result<EntryOf<C>>
-where
-    EntryOf<C>: DeserializeOwned,
-{
+fn decode_entry<C: RaftTypeConfig>(record: &Record) -> io::Result<EntryOf<C>> {
     let entry: EntryOf<C> = postcard::from_bytes(&record.body)
         .map_err(|error| corruption(format!("entry {}: {error}", record.index)))?;
     if entry.index() == record.index {

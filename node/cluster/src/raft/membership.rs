@@ -33,10 +33,7 @@ pub enum ChangeError {
 }
 
 /// Returns the membership and the replication progress, or `None` if this node is not the leader.
-pub fn leader_status<M>(raft: &Raft<Types, M>) -> Option<(Membership, Replication)>
-where
-    M: RaftStateMachine<Types>,
-{
+pub fn leader_status<M: RaftStateMachine<Types>>(raft: &Raft<Types, M>) -> Option<(Membership, Replication)> {
     // Clone immediately: Raft's core blocks while the metrics are borrowed (openraft#1238).
     let metrics = raft.metrics().borrow_watched().clone();
     let (matched, answered) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
@@ -49,28 +46,19 @@ where
         voters: last.get_joint_config().clone(),
         nodes: last.nodes().map(|(node, member)| (*node, location(member))).collect(),
     };
-    let followers: BTreeMap<u64, Follower> = matched
-        .iter()
-        .map(|(node, matched)| {
-            let answered = answered.get(node).and_then(Option::as_ref).map(|at| at.elapsed());
-            (
-                *node,
-                Follower {
-                    matched: matched.as_ref().map_or(0, |position| position.index),
-                    last_response: answered,
-                },
-            )
-        })
-        .collect();
+    let followers = matched.iter().map(|(node, matched)| {
+        let last_response = answered.get(node).and_then(Option::as_ref).map(|at| at.elapsed());
+        (*node, Follower { matched: matched.as_ref().map_or(0, |position| position.index), last_response })
+    });
     let last = metrics.last_log_index.unwrap_or(0);
-    Some((membership, Replication { leader: metrics.id, last, followers }))
+    Some((membership, Replication { leader: metrics.id, last, followers: followers.collect() }))
 }
 
 /// Applies a change that the controller planned, unless the membership has changed since then.
-pub async fn apply_change<M>(raft: &Raft<Types, M>, change: &Change) -> Result<(), ChangeError>
-where
-    M: RaftStateMachine<Types>,
-{
+pub async fn apply_change<M: RaftStateMachine<Types>>(
+    raft: &Raft<Types, M>,
+    change: &Change,
+) -> Result<(), ChangeError> {
     let members = match &change.step {
         Step::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(voters.clone()),
         Step::Remove(node) => ChangeMembers::RemoveNodes([*node].into()),
@@ -93,13 +81,10 @@ where
 /// Makes this node the only voter among `members`, without a quorum. Used when the quorum is permanently lost. The
 /// entry is appended to the local log as if a leader of a much later term had sent it, so that no surviving node has a
 /// newer log.
-pub async fn force_single_voter<M>(
+pub async fn force_single_voter<M: RaftStateMachine<Types>>(
     raft: &Raft<Types, M>,
     members: BTreeMap<u64, Member>,
-) -> Result<(), String>
-where
-    M: RaftStateMachine<Types>,
-{
+) -> Result<(), String> {
     /// No node has this id.
     const UNUSED_NODE_ID: u64 = 0;
     const TERMS_AHEAD: u64 = 1_000;

@@ -47,13 +47,13 @@ impl Replica {
         let LogEntry { log_id, payload } = entry;
         let mut applied = self.write();
         let effect = match payload {
-            EntryPayload::Blank => no_effect(),
+            EntryPayload::Blank => Effect::new(Applied::Nothing, None),
             EntryPayload::Normal(proposal) => {
                 applied.state.apply(log_id.index, &proposal).map_err(io::Error::other)?
             }
             EntryPayload::Membership(members) => {
                 applied.meta.last_membership = Memberships::new(Some(log_id), members);
-                no_effect()
+                Effect::new(Applied::Nothing, None)
             }
         };
         applied.meta.last_log_id = Some(log_id);
@@ -81,8 +81,4 @@ impl Replica {
     fn write(&self) -> RwLockWriteGuard<'_, AppliedState> {
         self.inner.write().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-const fn no_effect() -> Effect {
-    Effect { applied: Applied::Nothing, notifications: Vec::new(), changed: None }
 }

@@ -123,11 +123,8 @@ impl LatestSnapshot {
 
 /// Returns the position that identifies a snapshot in the snapshot store. An empty snapshot sorts before all others.
 pub(super) fn position_of(meta: &SnapshotMetadata) -> SnapshotPosition {
-    let term = |position: &super::types::LogPosition| position.committed_leader_id().term;
-    meta.last_log_id.as_ref().map_or(SnapshotPosition { index: 0, term: 0 }, |last| SnapshotPosition {
-        index: last.index,
-        term: term(last),
-    })
+    let Some(last) = &meta.last_log_id else { return SnapshotPosition { index: 0, term: 0 } };
+    SnapshotPosition { index: last.index, term: last.committed_leader_id().term }
 }
 
 pub(super) fn restore_error(snapshot_position: SnapshotPosition, error: &RestoreError) -> io::Error {

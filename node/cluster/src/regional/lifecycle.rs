@@ -72,10 +72,8 @@ fn plan(state: &State, view: &View) -> Vec<RegionCommand> {
             && !wants_no_group
             && (is_multi_region || nodes >= SINGLE_REGION_MIN_NODES)
         {
-            commands.push(RegionCommand::CreateGroup {
-                region: region.to_owned(),
-                first_voter: NodeId(ready[0]),
-            });
+            let first_voter = NodeId(ready[0]);
+            commands.push(RegionCommand::CreateGroup { region: region.to_owned(), first_voter });
         }
     }
     commands

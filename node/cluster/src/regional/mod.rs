@@ -89,9 +89,8 @@ impl Groups {
             let Setup { global, member, .. } = &*this.setup;
             let is_ours = |group: &Group| group.region == member.region && group.phase != Phase::Lost;
             global.with_state(|state| {
-                wanted.extend(
-                    state.quota().groups().iter().filter(|(_, record)| is_ours(record)).map(|(id, _)| *id),
-                );
+                let ours = state.quota().groups().iter().filter(|(_, record)| is_ours(record));
+                wanted.extend(ours.map(|(id, _)| *id));
             });
             for id in wanted.clone() {
                 if global.with_state(|state| state.quota().is_group_ended(id)) {
@@ -121,10 +120,8 @@ impl Groups {
     }
 
     pub(crate) fn failure(&self) -> Option<String> {
-        self.local_groups()
-            .iter()
-            .find_map(|local_group| local_group.consensus.failure())
-            .map(|error| format!("regional group: {error}"))
+        let error = self.local_groups().iter().find_map(|local_group| local_group.consensus.failure())?;
+        Some(format!("regional group: {error}"))
     }
 
     /// Before a graceful shutdown, waits for usage rows to be confirmed and transfers leadership of each group.
@@ -154,9 +151,8 @@ impl Groups {
             .and_then(|()| folder.ancestors().take(3).try_for_each(|path| File::open(path)?.sync_all()))
             .map_err(|error| ConsensusError::Disk("the group's folder", error))?;
         let (name, mut handlers) = (lock(&setup.identity).name(), Handlers::default());
-        let consensus =
-            Consensus::open(&folder, (name, &setup.member), setup.peers.for_group(id.0), &mut handlers)
-                .await?;
+        let peers = setup.peers.for_group(id.0);
+        let consensus = Consensus::open(&folder, (name, &setup.member), peers, &mut handlers).await?;
         lock(&setup.handlers).insert(id.0, handlers);
         let (local_group, mut tasks) =
             (Arc::new(LocalGroup { id, setup, consensus, wallet: OnceLock::new() }), JoinSet::new());
@@ -191,20 +187,14 @@ impl Groups {
     fn sync_gossip(&self) {
         let (view, mut terms) = (self.setup.gossip.peers(), BTreeMap::new());
         for local_group in self.local_groups() {
-            terms.insert(
-                local_group.id.0,
-                local_group.consensus.raft.as_leader().map_or(0, |leader| leader.term()),
-            );
+            let LocalGroup { id, consensus, .. } = &*local_group;
+            terms.insert(id.0, consensus.raft.as_leader().map_or(0, |leader| leader.term()));
             let view = view.borrow();
-            let claims = view
-                .iter()
-                .filter_map(|(node, peer)| Some((*peer.status.groups.get(&local_group.id.0)?, *node)));
+            let claims =
+                view.iter().filter_map(|(node, peer)| Some((*peer.status.groups.get(&id.0)?, *node)));
             let newest = claims.max().filter(|(term, _)| *term > 0);
             let leader = |node| Leader { node, member: view[&node].info.member.clone() };
-            local_group
-                .consensus
-                .forward
-                .set_gossiped_leader(newest.map(|(term, node)| (term, leader(node))));
+            consensus.forward.set_gossiped_leader(newest.map(|(term, node)| (term, leader(node))));
         }
         self.setup.gossip.announce_groups(&terms);
     }
@@ -225,9 +215,8 @@ impl Setup {
 impl LocalGroup {
     /// Whether this group should pay for this node's requests. Once the wallet is open, `false` is final.
     pub(crate) fn is_wanted(&self) -> bool {
-        self.with_global_record(|group| {
-            group.phase == Phase::Open && group.region == self.setup.member.region
-        }) == Some(true)
+        let region = &self.setup.member.region;
+        self.with_global_record(|group| group.phase == Phase::Open && group.region == *region) == Some(true)
     }
 
     /// Opens the wallet even if the group is closing, because an earlier run may have left unreported usage.
@@ -235,12 +224,9 @@ impl LocalGroup {
         while self.with_global_record(|group| group.phase).is_none_or(|phase| phase == Phase::Forming) {
             sleep(POLL_INTERVAL).await;
         }
+        let folder = self.setup.folder(self.id);
         loop {
-            match self
-                .consensus
-                .open_wallet(Arc::clone(&self.setup.identity), &self.setup.folder(self.id))
-                .await
-            {
+            match self.consensus.open_wallet(Arc::clone(&self.setup.identity), &folder).await {
                 Ok(wallet) => return drop(self.wallet.set(wallet)),
                 Err(error) => tracing::warn!(group = self.id.0, "cannot open a regional session: {error}"),
             }
@@ -249,9 +235,8 @@ impl LocalGroup {
     }
 
     fn is_bootstrap_node(&self) -> bool {
-        self.with_global_record(|group| {
-            group.reports == 0 && group.voters == [NodeId(self.setup.peers.local_id())]
-        }) == Some(true)
+        let local_id = NodeId(self.setup.peers.local_id());
+        self.with_global_record(|group| group.reports == 0 && group.voters == [local_id]) == Some(true)
     }
 
     fn with_global_record<T>(&self, read: impl FnOnce(&Group) -> T) -> Option<T> {

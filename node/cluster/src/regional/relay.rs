@@ -12,6 +12,7 @@ use tollgate_ratelimit::ledger::regions::{Notices, RegionCommand};
 
 use super::{LocalGroup, VOTERS};
 use crate::clock::stamp;
+use crate::consensus::Consensus;
 use crate::raft::forward::Forward;
 use crate::state::cluster::{Bootstrap, Secrets};
 use crate::state::quota::REGIONS_FORMAT;
@@ -28,25 +29,22 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
 }
 
 async fn relay_notices(local_group: &LocalGroup) {
-    let (replica, forward) = (&local_group.consensus.replica, &local_group.consensus.forward);
+    let LocalGroup { setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
     loop {
         wait_until_leader(local_group, POLL_INTERVAL).await;
         if replica.with_state(|state| state.cluster().is_none()) {
-            let (cluster, first) =
-                (local_group.setup.global.with_state(State::cluster_id), local_group.setup.member.clone());
-            let founding =
+            let (cluster, first) = (setup.global.with_state(State::cluster_id), setup.member.clone());
+            let bootstrap =
                 Bootstrap { cluster, format: REGIONS_FORMAT, first, voters: 3, secrets: Secrets::default() };
-            let _retried = forward.write(Proposal::Bootstrap(Box::new(founding)), WRITE_TIMEOUT).await;
+            let _retried = forward.write(Proposal::Bootstrap(Box::new(bootstrap)), WRITE_TIMEOUT).await;
             continue;
         }
         let now = stamp().max(replica.with_state(|state| state.quota().now()));
         let (received, is_due) = local_group
             .with_borrower(|borrower| (borrower.notices_applied, borrower.is_due(now)))
             .unwrap_or((0, true));
-        let pending = local_group
-            .with_global_record(|group| group.notices(received))
-            .flatten()
-            .unwrap_or(Notices::none(received));
+        let pending = local_group.with_global_record(|group| group.notices(received));
+        let pending = pending.flatten().unwrap_or(Notices::none(received));
         if is_due || !pending.notices.is_empty() {
             write(forward, RegionCommand::ApplyNotices(pending).into()).await;
         }
@@ -54,6 +52,7 @@ async fn relay_notices(local_group: &LocalGroup) {
 }
 
 async fn relay_reports(local_group: &LocalGroup) {
+    let LocalGroup { id, setup, consensus, .. } = local_group;
     let mut sent = 0;
     loop {
         wait_until_leader(local_group, POLL_INTERVAL).await;
@@ -61,18 +60,13 @@ async fn relay_reports(local_group: &LocalGroup) {
             borrower.report.as_ref().filter(|report| report.sequence > sent).cloned()
         });
         let Some(report) = report.flatten() else { continue };
-        let voters: Vec<NodeId> =
-            local_group.consensus.replica.position().1.voter_ids().map(NodeId).collect();
+        let voters: Vec<NodeId> = consensus.replica.position().1.voter_ids().map(NodeId).collect();
         let sequence = report.sequence;
         // The first report earns the group its advances. Delay it until all voters exist, so that advances are never
         // stored on only one node.
-        if (sequence > 1 || voters.len() >= VOTERS)
-            && write(
-                &local_group.setup.global_forward,
-                RegionCommand::Report { group: local_group.id, voters, report }.into(),
-            )
-            .await
-        {
+        let is_due = sequence > 1 || voters.len() >= VOTERS;
+        let command = RegionCommand::Report { group: *id, voters, report };
+        if is_due && write(&setup.global_forward, command.into()).await {
             sent = sequence;
         }
     }
@@ -80,15 +74,14 @@ async fn relay_reports(local_group: &LocalGroup) {
 
 /// Removes nodes from the group's ledger once the global state has forgotten them.
 async fn forget_nodes(local_group: &LocalGroup) {
+    let Consensus { replica, forward, .. } = &local_group.consensus;
     loop {
         wait_until_leader(local_group, FORGET_INTERVAL).await;
-        let mut nodes: Vec<NodeId> = local_group
-            .consensus
-            .replica
-            .with_state(|state| state.quota().sessions().map(|(_, node, ..)| node).collect());
+        let mut nodes: Vec<NodeId> =
+            replica.with_state(|state| state.quota().sessions().map(|(_, node, ..)| node).collect());
         local_group.setup.global.with_state(|state| nodes.retain(|node| state.nodes().is_forgotten(node.0)));
         for node in nodes {
-            write(&local_group.consensus.forward, Command::ForgetNode { node }).await;
+            write(forward, Command::ForgetNode { node }).await;
         }
     }
 }
@@ -103,8 +96,7 @@ async fn wait_until_leader(local_group: &LocalGroup, pause: Duration) {
 
 /// Proposes an idempotent command. Returns `true` if it is known to have been applied.
 async fn write(forward: &Forward, command: Command) -> bool {
-    let written = forward
-        .write_idempotent(Proposal::Quota { at: stamp(), commands: vec![command] }, WRITE_TIMEOUT)
-        .await;
+    let proposal = Proposal::Quota { at: stamp(), commands: vec![command] };
+    let written = forward.write_idempotent(proposal, WRITE_TIMEOUT).await;
     written.inspect_err(|error| tracing::info!("cannot relay a regional group command: {error}")).is_ok()
 }

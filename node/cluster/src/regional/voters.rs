@@ -22,15 +22,12 @@ const LOST_AFTER: Duration = Duration::from_secs(15);
 
 /// Runs for as long as this node takes part in the group.
 pub(super) async fn run(local_group: Arc<LocalGroup>) {
-    let (raft, started, mut history) = (&local_group.consensus.raft, Instant::now(), None);
+    let (raft, setup) = (&local_group.consensus.raft, &local_group.setup);
+    let (started, mut history) = (Instant::now(), None);
     loop {
         if local_group.is_bootstrap_node() && raft.is_initialized().await == Ok(false) {
-            let _retried = raft
-                .initialize(BTreeMap::from([(
-                    local_group.setup.peers.local_id(),
-                    local_group.setup.member.clone(),
-                )]))
-                .await;
+            let members = BTreeMap::from([(setup.peers.local_id(), setup.member.clone())]);
+            let _retried = raft.initialize(members).await;
         }
         sleep(POLL_INTERVAL).await;
         let Some(((membership, replication), region)) =
@@ -39,20 +36,17 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
             history = None;
             continue;
         };
-        let mut view = local_group.setup.gossip.peers().borrow().clone();
+        let mut view = setup.gossip.peers().borrow().clone();
         view.retain(|_, peer| peer.status.groups.contains_key(&local_group.id.0));
-        let mut leaving: BTreeSet<u64> = local_group.setup.global.with_state(|state| {
+        let mut leaving: BTreeSet<u64> = setup.global.with_state(|state| {
             let moved =
                 state.nodes().all().filter(|(_, node)| node.member.region != region).map(|(id, _)| id);
             moved.chain(state.nodes().forgotten().map(|(id, _)| id)).collect()
         });
         let may_vote =
             |peer: &Peer| !peer.info.stays_learner && peer.status.serving_state == ServingState::Serving;
-        let eligible = view
-            .iter()
-            .filter(|(id, peer)| may_vote(peer) && !leaving.contains(id))
-            .map(|(id, _)| *id)
-            .collect();
+        let eligible = view.iter().filter(|(id, peer)| may_vote(peer) && !leaving.contains(id));
+        let eligible = eligible.map(|(id, _)| *id).collect();
         if let Some(node) = next_learner(&membership, &eligible, &view) {
             let added =
                 timeout(COMMIT_TIMEOUT, raft.add_learner(node, view[&node].info.member.clone(), false)).await;

@@ -49,10 +49,10 @@ impl Inquiry {
 
     /// Registers the RPC that serves queries. `format` is the newest data format that this node accepts.
     pub fn serve(&self, handlers: &mut Handlers, format: u32) {
-        let handler = Arc::clone(&self.handler);
-        handlers.unary(Method::Inquire, move |_caller, query| {
-            let handler = Arc::clone(&handler);
-            async move {
+        handlers.unary_with(
+            Method::Inquire,
+            Arc::clone(&self.handler),
+            move |handler, _caller, query| async move {
                 if query == FORMAT_QUERY && handler.get().is_some() {
                     return Ok(Bytes::from(format.to_string()));
                 }
@@ -61,18 +61,18 @@ impl Inquiry {
                     tokio::task::spawn_blocking(move || handler.get().map(|handler| handler(&query)));
                 match response.await.map_err(Refusal::failed)? {
                     Some(response) if response.len() <= MAX_RESPONSE_BYTES => Ok(Bytes::from(response)),
-                    Some(response) => Err(Refusal::Failed {
-                        reason: format!("the response is too large: {} bytes", response.len()),
-                    }),
-                    None => Err(Refusal::Busy { what: "this node is starting".to_owned() }),
+                    Some(response) => {
+                        Err(Refusal::failed(format!("the response is too large: {} bytes", response.len())))
+                    }
+                    None => Err(Refusal::busy("this node is starting")),
                 }
-            }
-        });
+            },
+        );
     }
 
     /// Sets the handler for queries from other nodes. Later calls are ignored.
     pub fn set_handler(&self, handler: InquiryHandler) {
-        let _first_call_wins = self.handler.set(handler);
+        _ = self.handler.set(handler);
     }
 
     /// Whether the program has finished starting, which it signals by calling `set_handler`.

@@ -35,7 +35,7 @@ fn join_credentials(replica: &Replica, identity: &Mutex<NodeIdentity>) -> Result
     let secret = lock(identity).secret().clone();
     let authority = open_authority(replica, identity)?;
     let token = replica.with_state(|state| state.cluster().and_then(|cluster| cluster.secrets.join_token));
-    let token = token.ok_or_else(|| busy("this cluster has no join token, so no node can join"))?;
+    let token = token.ok_or_else(|| Refusal::busy("this cluster has no join token, so no node can join"))?;
     Ok(JoinCredentials { token: TokenHash(token), authority: Arc::new(authority), secret })
 }
 
@@ -47,9 +47,10 @@ pub(super) fn open_authority(
 ) -> Result<Authority, Refusal> {
     let cluster = replica
         .with_state(|state| state.cluster().map(|cluster| (cluster.id, cluster.secrets.authority.clone())));
-    let (id, stored) = cluster.ok_or_else(|| busy("this node has not received the cluster state yet"))?;
+    let (id, stored) =
+        cluster.ok_or_else(|| Refusal::busy("this node has not received the cluster state yet"))?;
     let id = ClusterId::from_bytes(id).ok_or_else(|| Refusal::failed("the stored cluster id is invalid"))?;
-    let stored = stored.ok_or_else(|| busy("this cluster has no built-in CA"))?;
+    let stored = stored.ok_or_else(|| Refusal::busy("this cluster has no built-in CA"))?;
     let secret = lock(identity).secret().clone();
     Authority::open(id, &stored.certificate, &stored.key.0, &secret).map_err(Refusal::failed)
 }
@@ -64,8 +65,4 @@ async fn register(forward: &Forward, applicant: Applicant) -> Result<u64, Refusa
         return Ok(node);
     }
     Err(Refusal::failed(format!("expected a node id, got {:?}", written.applied)))
-}
-
-fn busy(what: &str) -> Refusal {
-    Refusal::Busy { what: what.to_owned() }
 }

@@ -2,12 +2,14 @@
 //! renewal on every node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, Raft};
 use tokio::sync::watch;
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::join_hooks::open_authority;
@@ -71,9 +73,9 @@ impl Controller {
                 history.observe(observation, started.elapsed())
             };
             let (membership, statuses) = (&membership, &statuses);
-            let scene =
+            let input =
                 PlanInput { leader, membership, statuses, voter_count: wanted.into(), preferred: &preferred };
-            let Some(change) = plan(scene) else { continue };
+            let Some(change) = plan(input) else { continue };
             match apply_change(&self.raft, &change).await {
                 Ok(()) => tracing::info!("membership: {}", change.step),
                 Err(error) => tracing::info!("membership: {}: {error}", change.step),
@@ -84,10 +86,7 @@ impl Controller {
     /// Adds registered nodes as learners and updates the addresses of members that moved. Returns whether the
     /// membership changed.
     async fn sync_members(&self) -> bool {
-        let members: BTreeMap<u64, Member> = {
-            let metrics = self.raft.metrics().borrow_watched().clone();
-            metrics.membership_config.nodes().map(|(node, member)| (*node, member.clone())).collect()
-        };
+        let members = Arc::clone(&self.raft.metrics().borrow_watched().membership_config);
         let registered: BTreeMap<u64, Member> = self
             .replica
             .with_state(|state| state.nodes().all().map(|(id, node)| (id, node.member.clone())).collect());
@@ -95,7 +94,7 @@ impl Controller {
         for (node, registered_as) in &registered {
             let gossiped = self.view.borrow().get(node).map(|peer| peer.info.member.clone());
             let current = gossiped.as_ref().unwrap_or(registered_as);
-            match members.get(node) {
+            match members.get_node(node) {
                 None => return self.add_learner(*node, current.clone()).await,
                 Some(known) if known != current => _ = moved.insert(*node, current.clone()),
                 Some(_) => {}
@@ -106,35 +105,24 @@ impl Controller {
         }
         // This is safe because the peer at the new address must still present the node's certificate.
         let change = self.raft.change_membership(ChangeMembers::SetNodes(moved), true);
-        log_change("update addresses", timeout(COMMIT_TIMEOUT, change).await)
+        log_change("update addresses", &timeout(COMMIT_TIMEOUT, change).await)
     }
 
     async fn add_learner(&self, node: u64, member: Member) -> bool {
         let description = format!("add {member} as node {node}");
         let change = self.raft.add_learner(node, member, false);
-        log_change(&description, timeout(COMMIT_TIMEOUT, change).await)
+        log_change(&description, &timeout(COMMIT_TIMEOUT, change).await)
     }
 }
 
 /// Logs the result of a membership change. Returns whether it succeeded.
-fn log_change<T, E: std::fmt::Display>(
-    description: &str,
-    result: Result<Result<T, E>, tokio::time::error::Elapsed>,
-) -> bool {
+fn log_change<T, E: Display>(description: &str, result: &Result<Result<T, E>, Elapsed>) -> bool {
     match result {
-        Ok(Ok(_)) => {
-            tracing::info!("membership: {description}");
-            true
-        }
-        Ok(Err(error)) => {
-            tracing::info!("membership: {description}: postponed: {error}");
-            false
-        }
-        Err(_elapsed) => {
-            tracing::info!("membership: {description}: not committed within {COMMIT_TIMEOUT:?}");
-            false
-        }
+        Ok(Ok(_)) => tracing::info!("membership: {description}"),
+        Ok(Err(error)) => tracing::info!("membership: {description}: postponed: {error}"),
+        Err(_elapsed) => tracing::info!("membership: {description}: not committed within {COMMIT_TIMEOUT:?}"),
     }
+    matches!(result, Ok(Ok(_)))
 }
 
 /// Keeps the transport's peer addresses current. Prefers the address from gossip and falls back to the registered one,
@@ -150,7 +138,9 @@ pub(super) async fn track_addresses(
         let mut known: BTreeMap<u64, String> = replica.with_state(|state| {
             state.nodes().all().map(|(id, node)| (id, node.member.address.clone())).collect()
         });
-        known.extend(view.borrow_and_update().iter().map(address));
+        known.extend(
+            view.borrow_and_update().iter().map(|(id, peer)| (*id, peer.info.member.address.clone())),
+        );
         known.remove(&local_id);
         peers.set_missing(known.keys().copied().filter(|node| !view.borrow().contains_key(node)).collect());
         peers.set_addresses(known);
@@ -171,10 +161,6 @@ fn nodes_in_region(view: &View, local_id: u64) -> Vec<u64> {
         .filter(|(_, peer)| peer.applied > 0 && Some(&peer.info.member.region) == region)
         .map(|(node, _)| *node)
         .collect()
-}
-
-fn address((node, peer): (&u64, &crate::gossip::view::Peer)) -> (u64, String) {
-    (*node, peer.info.member.address.clone())
 }
 
 /// Renews this node's certificate when it is due. Every node has the cluster's CA key and signs its own certificate.

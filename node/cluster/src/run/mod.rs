@@ -126,8 +126,8 @@ impl Node {
             )),
         ];
         let incarnation = lock(&identity).incarnation();
-        let arrival = NodeStart { node: peers.local_id(), incarnation, member: member.clone() };
-        tasks.push(tokio::spawn(register_start(forward.clone(), arrival)));
+        let node_start = NodeStart { node: peers.local_id(), incarnation, member: member.clone() };
+        tasks.push(tokio::spawn(register_start(forward.clone(), node_start)));
         if let Some(voters) = settings.voters {
             tasks.push(tokio::spawn(set_desired_voters(forward.clone(), replica.clone(), voters)));
         }
@@ -145,7 +145,7 @@ impl Node {
 
     /// Opens a wallet that leases from the cluster's ledger, with its journal in `data`.
     pub async fn open_wallet(&self, data: &Path) -> io::Result<NodeWallet> {
-        self.global.open_wallet(self.shared_identity(), data).await
+        self.global.open_wallet(Arc::clone(&self.identity), data).await
     }
 
     /// Returns this node's id.
@@ -166,11 +166,6 @@ impl Node {
     /// Locks and returns the identity stored in the data folder.
     pub fn identity(&self) -> std::sync::MutexGuard<'_, NodeIdentity> {
         lock(&self.identity)
-    }
-
-    /// Returns a shared handle to the node's identity.
-    pub fn shared_identity(&self) -> Arc<Mutex<NodeIdentity>> {
-        Arc::clone(&self.identity)
     }
 
     /// Returns the connections to other nodes.
@@ -242,11 +237,8 @@ impl Node {
 
     /// Returns the number of voters that gossip sees, including this node, and the total number of voters.
     fn reachable_voters(&self) -> (usize, usize) {
-        let voters: Vec<u64> = {
-            let metrics = self.global.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.membership().voter_ids().collect()
-        };
+        let members = Arc::clone(&self.global.raft.metrics().borrow_watched().membership_config);
+        let voters: Vec<u64> = members.voter_ids().collect();
         let view = self.gossip.peers();
         let view = view.borrow();
         let reachable =
@@ -391,10 +383,10 @@ async fn publish_applied_index(raft: Raft<Types, StateMachine>, gossip: Arc<Goss
 }
 
 /// Records this node's start and current address in the cluster. Retries until a leader accepts it.
-async fn register_start(forward: Forward, arrival: NodeStart) {
+async fn register_start(forward: Forward, node_start: NodeStart) {
     loop {
-        match forward.write_idempotent(Proposal::RecordStart(Box::new(arrival.clone())), WRITE_TIMEOUT).await
-        {
+        let proposal = Proposal::RecordStart(Box::new(node_start.clone()));
+        match forward.write_idempotent(proposal, WRITE_TIMEOUT).await {
             Ok(written) => return tracing::debug!("registered this node's start: {:?}", written.applied),
             Err(error) => tracing::info!("cannot register this node's start yet: {error}"),
         }

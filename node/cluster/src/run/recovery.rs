@@ -37,10 +37,8 @@ impl Node {
             let (name, more) = (&ahead.info.member.name, ahead.applied - last);
             return Err(format!("node {name} is {more} log entries ahead of this node: recover there"));
         }
-        let unseen = metrics
-            .membership_config
-            .nodes()
-            .filter(|(node, _)| **node != self.id() && !view.contains_key(node));
+        let members = metrics.membership_config.nodes();
+        let unseen = members.filter(|(node, _)| **node != self.id() && !view.contains_key(node));
         let pings = unseen.map(|(node, member)| {
             let (node, member) = (*node, member.clone());
             async move {
@@ -60,17 +58,11 @@ impl Node {
         let remaining = remaining.map(|(node, member)| (*node, member.clone())).collect();
         force_single_voter(&self.global.raft, remaining).await?;
         self.global.abstention.clear();
-        self.global
-            .forward
-            .catch_up(WRITE_TIMEOUT)
-            .await
-            .map_err(|error| format!("this node is not the leader yet: {error}"))?;
+        let caught_up = self.forward().catch_up(WRITE_TIMEOUT).await;
+        caught_up.map_err(|error| format!("this node is not the leader yet: {error}"))?;
         for node in lost.keys().copied() {
-            let written = self
-                .global
-                .forward
-                .write_idempotent(Proposal::Forget(NodeRemoval { node, at: stamp() }), WRITE_TIMEOUT)
-                .await;
+            let proposal = Proposal::Forget(NodeRemoval { node, at: stamp() });
+            let written = self.forward().write_idempotent(proposal, WRITE_TIMEOUT).await;
             written.map_err(|error| {
                 format!("the quorum is restored, but node {node} could not be forgotten: {error}")
             })?;

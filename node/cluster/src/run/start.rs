@@ -164,7 +164,7 @@ async fn start_services(
 async fn bootstrap(started: &Started, voters: Option<u8>) -> Result<(), StartError> {
     let Started { identity, member, global: Consensus { raft, forward, .. }, .. } = started;
     let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
-    let founding = {
+    let bootstrap = {
         let identity = lock(identity);
         let token = identity.token().map_err(StartError::Folder)?;
         let key =
@@ -184,7 +184,7 @@ async fn bootstrap(started: &Started, voters: Option<u8>) -> Result<(), StartErr
     if !raft.is_initialized().await.map_err(|error| failed(&error))? {
         raft.initialize(members).await.map_err(|error| failed(&error))?;
     }
-    let result = forward.write_idempotent(Proposal::Bootstrap(Box::new(founding)), BOOTSTRAP_TIMEOUT).await;
+    let result = forward.write_idempotent(Proposal::Bootstrap(Box::new(bootstrap)), BOOTSTRAP_TIMEOUT).await;
     let applied = result.map_err(|error| failed(&error))?.applied;
     if applied == Applied::Bootstrapped {
         return Ok(());

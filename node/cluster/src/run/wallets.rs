@@ -38,12 +38,8 @@ impl Wallets {
     /// Opens the global wallet. Returns once the global ledger has opened a session.
     pub async fn start(node: &Node, data: &Path) -> io::Result<Arc<Self>> {
         let (global, groups) = (node.open_wallet(data).await?, Arc::clone(&node.groups));
-        let wallets = Arc::new(Self {
-            current: Mutex::new(global.clone()),
-            global,
-            groups,
-            changes: AtomicU64::new(0),
-        });
+        let current = Mutex::new(global.clone());
+        let wallets = Arc::new(Self { global, groups, current, changes: AtomicU64::new(0) });
         tokio::spawn(run(Arc::downgrade(&wallets)));
         Ok(wallets)
     }
@@ -77,9 +73,8 @@ impl Wallets {
     /// Returns the sum over all wallets, with the round-trip time of the current one.
     pub fn stats(&self) -> NodeWalletStats {
         let current = self.current();
-        self.all()
-            .filter(|other| !other.ptr_eq(&current))
-            .fold(current.stats(), |sum, other| sum.plus(&other.stats()))
+        let others = self.all().filter(|other| !other.ptr_eq(&current));
+        others.fold(current.stats(), |sum, other| sum.plus(&other.stats()))
     }
 
     /// Drains all wallets. See [`NodeWallet::drain`].
@@ -94,35 +89,23 @@ impl Wallets {
     }
 
     fn all(&self) -> impl Iterator<Item = NodeWallet> {
-        self.groups
-            .local_groups()
-            .into_iter()
-            .filter_map(|local_group| local_group.wallet.get().cloned())
-            .chain([self.global.clone()])
+        let local_groups = self.groups.local_groups().into_iter();
+        local_groups.filter_map(|local_group| local_group.wallet.get().cloned()).chain([self.global.clone()])
     }
 
     /// Selects the current wallet. If neither ledger responds, keeps the current one, which holds the leases.
     fn select_current(&self) {
         let local_groups = self.groups.local_groups();
-        let regional = local_groups
-            .iter()
-            .filter(|local_group| local_group.is_wanted())
-            .find_map(|local_group| local_group.wallet.get());
+        let mut wanted = local_groups.iter().filter(|local_group| local_group.is_wanted());
+        let regional = wanted.find_map(|local_group| local_group.wallet.get());
         let is_global_idle = regional.is_some_and(|wallet| is_responsive(wallet, FAILOVER_DELAYS.0));
-        self.global.leases().set_heartbeats(if is_global_idle {
-            Heartbeats::WithLeases
-        } else {
-            Heartbeats::Always
-        });
-        let best = regional
-            .into_iter()
-            .chain([&self.global])
-            .find(|wallet| is_responsive(wallet, FAILOVER_DELAYS.1));
+        let heartbeats = if is_global_idle { Heartbeats::WithLeases } else { Heartbeats::Always };
+        self.global.leases().set_heartbeats(heartbeats);
+        let mut candidates = regional.into_iter().chain([&self.global]);
+        let best = candidates.find(|wallet| is_responsive(wallet, FAILOVER_DELAYS.1));
         if let Some(best) = best.filter(|best| !best.ptr_eq(&self.current())) {
-            tracing::info!(
-                "leases come from the {}",
-                if best.ptr_eq(&self.global) { "cluster's leader" } else { "regional group" }
-            );
+            let source = if best.ptr_eq(&self.global) { "cluster's leader" } else { "regional group" };
+            tracing::info!("leases come from the {source}");
             *lock(&self.current) = best.clone();
             self.changes.fetch_add(1, Ordering::Release);
         }
@@ -137,11 +120,9 @@ async fn run(wallets: Weak<Wallets>) {
         let unwanted: Vec<_> = local_groups
             .filter_map(|local_group| local_group.wallet.get().filter(|_| !local_group.is_wanted()).cloned())
             .collect();
-        if unwanted.is_empty()
-            || unwanted
-                .iter()
-                .any(|candidate| candidate.ptr_eq(&wallets.current()) || candidate.leases().is_in_use())
-        {
+        let is_in_use =
+            |wallet: &NodeWallet| wallet.ptr_eq(&wallets.current()) || wallet.leases().is_in_use();
+        if unwanted.is_empty() || unwanted.iter().any(is_in_use) {
             used_at = Instant::now();
         } else if used_at.elapsed() >= DRAIN_AFTER_IDLE {
             for wallet in unwanted {

@@ -104,20 +104,17 @@ impl History {
     }
 
     pub(super) fn write<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
-        let Self {
-            archive: Archive { volumes, closing },
-            audit,
-            warnings: Warnings { spending: burns, pending: waiting, crossed },
-        } = self;
+        let Self { archive: Archive { volumes, closing }, audit, warnings } = self;
+        let Warnings { spending, pending, crossed } = warnings;
         volumes.iter().try_for_each(|volume| out.item(VOLUMES, volume))?;
         if let Some(closing) = closing {
             out.item(CLOSING, &closing.offered)?;
             closing.rows.write_shifted(out, ROWS_SHIFT)?;
         }
         audit.iter().try_for_each(|change| out.item(AUDIT, change))?;
-        burns.iter().try_for_each(|burn| out.item(SPENDING, &burn))?;
+        spending.iter().try_for_each(|bucket| out.item(SPENDING, &bucket))?;
         crossed.iter().try_for_each(|level| out.item(CROSSED, &level))?;
-        waiting.iter().try_for_each(|warning| out.item(PENDING_WARNINGS, warning))
+        pending.iter().try_for_each(|warning| out.item(PENDING_WARNINGS, warning))
     }
 
     pub(super) fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {

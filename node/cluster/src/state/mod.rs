@@ -30,7 +30,6 @@ use tollgate_ratelimit::{Command, Ledger};
 use self::cluster::{Bootstrap, Cluster};
 use self::history::History;
 use self::nodes::{NodeRemoval, Nodes, Registration};
-use self::quota::Commands;
 use self::resources::Resources;
 
 pub use self::proposal::{Applied, Proposal};
@@ -94,27 +93,15 @@ impl State {
 
     /// Applies the log entry at `index`.
     pub fn apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, UnsupportedFormat> {
-        match proposal {
-            Proposal::Bootstrap(bootstrap) => cluster::check_supported(bootstrap.format)?,
-            Proposal::Change(change) => match change.setting {
-                cluster::Setting::Format(format) => cluster::check_supported(format)?,
-                cluster::Setting::Voters(_)
-                | cluster::Setting::JoinToken(_)
-                | cluster::Setting::GossipKeys(_)
-                | cluster::Setting::Authority(_)
-                | cluster::Setting::Preferred(_) => {}
-            },
-            Proposal::Quota { .. }
-            | Proposal::Register(_)
-            | Proposal::RecordStart(_)
-            | Proposal::Forget(_)
-            | Proposal::Edit(_)
-            | Proposal::AuditedEdit(..)
-            | Proposal::Record(_) => {}
+        if let Proposal::Bootstrap(bootstrap) = proposal {
+            cluster::check_supported(bootstrap.format)?;
+        } else if let Proposal::Change(change) = proposal
+            && let cluster::Setting::Format(format) = change.setting
+        {
+            cluster::check_supported(format)?;
         }
-        Ok(self
-            .try_apply(index, proposal)
-            .unwrap_or_else(|refused| Effect::new(Applied::Refused(refused), None)))
+        let effect = self.try_apply(index, proposal);
+        Ok(effect.unwrap_or_else(|refused| Effect::new(Applied::Refused(refused), None)))
     }
 
     fn try_apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, Refused> {
@@ -129,8 +116,7 @@ impl State {
                 return Err(Refused::invalid("format", "one that knows regions", "an older one"));
             }
             Proposal::Quota { at, commands } => {
-                let request = Commands { at: *at, commands };
-                let (outcomes, notifications) = quota::apply(&mut self.quota, &self.nodes, request)?;
+                let (outcomes, notifications) = quota::apply(&mut self.quota, &self.nodes, *at, commands)?;
                 return Ok(Effect { applied: Applied::Quota(outcomes), notifications, changed: None });
             }
             Proposal::Forget(removal) => return self.forget(*removal),
@@ -140,7 +126,7 @@ impl State {
                 (cluster.change(index, change)?, Part::Cluster)
             }
             Proposal::Register(request) => (self.nodes.register(index, request)?, Part::Nodes),
-            Proposal::RecordStart(arrival) => (self.nodes.record_start(arrival)?, Part::Nodes),
+            Proposal::RecordStart(start) => (self.nodes.record_start(start)?, Part::Nodes),
             Proposal::Edit(edits) => (self.resources.edit(index, edits)?, Part::Resources),
             Proposal::AuditedEdit(..) | Proposal::Record(_) if !self.keeps_history() => {
                 return Err(Refused::invalid("format", "one that keeps a history", "an older one"));
@@ -229,7 +215,7 @@ impl State {
 }
 
 impl Effect {
-    const fn new(applied: Applied, changed: Option<Part>) -> Self {
+    pub(crate) const fn new(applied: Applied, changed: Option<Part>) -> Self {
         Self { applied, notifications: Vec::new(), changed }
     }
 }

@@ -69,8 +69,8 @@ pub struct NodeRemoval {
 /// The registered and the forgotten nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Nodes {
-    known: BTreeMap<u64, Node>,
-    forgotten: BTreeMap<u64, Forgotten>,
+    pub(super) known: BTreeMap<u64, Node>,
+    pub(super) forgotten: BTreeMap<u64, Forgotten>,
 }
 
 /// A registered node.
@@ -172,14 +172,6 @@ impl Nodes {
             Some(removed) => Refused::ForgottenNode { node: id, name: removed.name.clone() },
             None => Refused::UnknownNode { node: id },
         })
-    }
-
-    pub(super) fn restore(&mut self, id: u64, node: Node) {
-        self.known.insert(id, node);
-    }
-
-    pub(super) fn restore_forgotten(&mut self, id: u64, node: Forgotten) {
-        self.forgotten.insert(id, node);
     }
 }
 

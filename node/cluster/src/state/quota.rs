@@ -1,10 +1,10 @@
 //! Applies quota commands to the ledger. Only registered nodes may open sessions, and the ledger checks everything
 //! else.
 
+use tollgate_ratelimit::Ledger;
 use tollgate_ratelimit::ledger::command::{Command, NodeId};
 use tollgate_ratelimit::ledger::outcome::{LeaseNotification, Outcome, Rejected};
 use tollgate_ratelimit::time::Timestamp;
-use tollgate_ratelimit::{Ledger, ledger};
 
 use super::nodes::Nodes;
 use super::refused::Refused;
@@ -15,29 +15,23 @@ pub const MAX_COMMANDS: usize = 10_000;
 /// The first data format with regional groups and reserves.
 pub const REGIONS_FORMAT: u32 = 3;
 
-/// The quota commands of one log entry.
-#[derive(Clone, Copy)]
-pub(super) struct Commands<'a> {
-    pub(super) at: Timestamp,
-    pub(super) commands: &'a [Command],
-}
-
 /// Applies commands in order. Returns their outcomes, and notifications for the sessions that this node serves.
 pub(super) fn apply(
     ledger: &mut Ledger,
     nodes: &Nodes,
-    entry: Commands<'_>,
+    at: Timestamp,
+    commands: &[Command],
 ) -> Result<(Vec<Outcome>, Vec<LeaseNotification>), Refused> {
-    if entry.commands.len() > MAX_COMMANDS {
+    if commands.len() > MAX_COMMANDS {
         return Err(Refused::full("commands in one entry", MAX_COMMANDS));
     }
     let mut notifications = Vec::new();
-    let outcomes = entry.commands.iter().map(|command| {
+    let outcomes = commands.iter().map(|command| {
         if let Some(rejected) = check_against_registry(command, nodes).filter(|_| ledger.borrower().is_none())
         {
             return Outcome::Rejected(rejected);
         }
-        let applied = ledger.apply(command, entry.at);
+        let applied = ledger.apply(command, at);
         notifications.extend(applied.notifications);
         applied.outcome
     });
@@ -47,9 +41,7 @@ pub(super) fn apply(
 /// Closes the sessions of a removed node.
 pub(super) fn forget(ledger: &mut Ledger, node: u64, at: Timestamp) -> Vec<LeaseNotification> {
     // The outcome is ignored: if the node never opened a session, the ledger does not know it and has nothing to close.
-    let ledger::outcome::Applied { outcome: _, notifications } =
-        ledger.apply(&Command::ForgetNode { node: NodeId(node) }, at);
-    notifications
+    ledger.apply(&Command::ForgetNode { node: NodeId(node) }, at).notifications
 }
 
 /// Rejects commands that the global ledger must not see: sessions for unregistered nodes, and a `ForgetNode` that

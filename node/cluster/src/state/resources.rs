@@ -80,7 +80,7 @@ pub struct Resources {
     /// The values are shared, so a reader can copy the map by cloning only the keys.
     all: BTreeMap<ResourceKey, Arc<Resource>>,
     bytes: u64,
-    revision: u64,
+    pub(super) revision: u64,
 }
 
 impl Resources {
@@ -153,10 +153,6 @@ impl Resources {
         self.bytes += resource.manifest.size();
         self.all.insert(key, Arc::new(resource));
     }
-
-    pub(super) const fn restore_revision(&mut self, revision: u64) {
-        self.revision = revision;
-    }
 }
 
 impl Expected {
@@ -174,7 +170,7 @@ impl Manifest {
     fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Plain(text) => text,
-            Self::Encrypted(sealed) => &sealed.0,
+            Self::Encrypted(encrypted) => &encrypted.0,
         }
     }
 

@@ -116,21 +116,13 @@ impl State {
     fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         match chunk.section {
             CLUSTER => self.cluster = chunk.items::<Cluster>()?.pop(),
-            NODES => {
-                chunk.items::<(u64, Node)>()?.into_iter().for_each(|(id, node)| self.nodes.restore(id, node));
-            }
-            FORGOTTEN => {
-                let forgotten = chunk.items::<(u64, Forgotten)>()?.into_iter();
-                forgotten.for_each(|(id, node)| self.nodes.restore_forgotten(id, node));
-            }
+            NODES => self.nodes.known.extend(chunk.items::<(u64, Node)>()?),
+            FORGOTTEN => self.nodes.forgotten.extend(chunk.items::<(u64, Forgotten)>()?),
             RESOURCES => {
                 let resources = chunk.items::<(ResourceKey, Resource)>()?.into_iter();
                 resources.for_each(|(key, resource)| self.resources.restore(key, resource));
             }
-            REVISION => {
-                let revision = chunk.items::<u64>()?.pop().unwrap_or_default();
-                self.resources.restore_revision(revision);
-            }
+            REVISION => self.resources.revision = chunk.items::<u64>()?.pop().unwrap_or_default(),
             _ => self.history.restore_chunk(chunk)?,
         }
         Ok(())

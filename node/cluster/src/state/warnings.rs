@@ -78,11 +78,8 @@ impl Warnings {
             for percent in
                 THRESHOLDS.into_iter().filter(|threshold| before < *threshold && *threshold <= level.percent)
             {
-                self.pending.push_back(Warning {
-                    id: (index, sequence),
-                    at,
-                    level: Level { percent, ..level.clone() },
-                });
+                let level = Level { percent, ..level.clone() };
+                self.pending.push_back(Warning { id: (index, sequence), at, level });
                 sequence += 1;
             }
         }

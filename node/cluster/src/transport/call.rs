@@ -1,6 +1,7 @@
 //! Errors of calls to other nodes, and whether a failed call may still have taken effect.
 
 use std::error::Error as _;
+use std::fmt::Display;
 use std::time::Duration;
 
 use tonic::Status;
@@ -51,6 +52,10 @@ impl CallError {
             Self::Unreachable { .. } | Self::TooLarge { .. } => true,
             Self::TimedOut { .. } | Self::Broken { .. } => false,
         }
+    }
+
+    pub(crate) fn broken(reason: impl Display) -> Self {
+        Self::Broken { reason: reason.to_string() }
     }
 
     pub(super) fn from_status(status: &Status) -> Self {

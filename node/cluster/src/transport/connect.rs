@@ -1,7 +1,6 @@
 //! Connects to a node: DNS lookup, TCP, and a TLS handshake that verifies the node's name.
 
 use std::collections::BTreeSet;
-use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
@@ -99,11 +98,8 @@ impl Service<Uri> for Connector {
             let attempts = || lock(&connector.attempts);
             let is_missing = || lock(&connector.missing).contains(&connector.node);
             if !attempts().try_start(Instant::now(), is_missing) {
-                return Err(unreachable(
-                    &connector.tls_params().0,
-                    &connector.address,
-                    &io::Error::other("the node has been unreachable for a while; backing off"),
-                ));
+                let error = io::Error::other("the node has been unreachable for a while; backing off");
+                return Err(unreachable(&connector.tls_params().0, &connector.address, &error));
             }
             let connected = connector.connect_node().await;
             if connected.is_ok() {
@@ -162,10 +158,7 @@ impl Connector {
 
     fn log_change(&self, error: Option<&DialError>) {
         let current = error.map(|error| error.reason.clone());
-        let previous = {
-            let mut last = lock(&self.last_error);
-            std::mem::replace(&mut *last, current.clone())
-        };
+        let previous = std::mem::replace(&mut *lock(&self.last_error), current.clone());
         let node = self.node;
         match (previous, current) {
             (Some(_), None) => tracing::info!(node, address = self.address, "reconnected"),

@@ -124,28 +124,24 @@ async fn wait_for_direct(address: &str) {
 
 /// Registers the handler that makes this node an intermediate member for detours.
 pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
-    let (peers, permits) = (peers.clone(), Arc::new(Semaphore::new(MAX_DETOURS)));
-    handlers.streaming(Method::Detour, move |_caller, mut messages: Messages| {
-        let (peers, permits) = (peers.clone(), Arc::clone(&permits));
-        async move {
-            let full =
-                |_| Refusal::Busy { what: format!("{MAX_DETOURS} detours already go through this node") };
-            let permit = permits.try_acquire_owned().map_err(full)?;
-            let stream = connect_to_target(&peers, &mut messages).await?;
-            let (reader, mut writer) = stream.into_split();
-            tokio::spawn(async move {
-                while let Some(Ok(bytes)) = messages.next().await {
-                    if writer.write_all(&bytes).await.is_err() {
-                        return;
-                    }
+    let state = (peers.clone(), Arc::new(Semaphore::new(MAX_DETOURS)));
+    handlers.streaming_with(Method::Detour, state, |(peers, permits), _caller, mut messages| async move {
+        let full = |_| Refusal::busy(format!("{MAX_DETOURS} detours already go through this node"));
+        let permit = permits.try_acquire_owned().map_err(full)?;
+        let stream = connect_to_target(&peers, &mut messages).await?;
+        let (reader, mut writer) = stream.into_split();
+        tokio::spawn(async move {
+            while let Some(Ok(bytes)) = messages.next().await {
+                if writer.write_all(&bytes).await.is_err() {
+                    return;
                 }
-            });
-            let responses = ReaderStream::with_capacity(reader, MAX_CHUNK_BYTES).map(move |read| {
-                let _held_by_stream = &permit;
-                read.map_err(|error| Refusal::OutcomeUnknown { reason: error.to_string() })
-            });
-            Ok(responses.boxed())
-        }
+            }
+        });
+        let responses = ReaderStream::with_capacity(reader, MAX_CHUNK_BYTES).map(move |read| {
+            let _held_by_stream = &permit;
+            read.map_err(Refusal::outcome_unknown)
+        });
+        Ok(responses.boxed())
     });
 }
 

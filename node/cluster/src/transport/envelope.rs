@@ -3,7 +3,7 @@
 //! Each call has a `tollgate-call-bin` header. Each message is a version byte followed by postcard data. The header and
 //! the messages are versioned independently, because the header must be readable in order to refuse a call.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -52,18 +52,14 @@ impl CallHeader {
             Some(&got) => return Err(Refusal::Version { known: HEADER_VERSION, got }),
             None => return Err(Refusal::malformed(format!("header `{HEADER}` is empty"))),
         }
-        let fixed: &[u8; HEADER_BYTES] = bytes.as_ref().try_into().map_err(|_| {
-            Refusal::malformed(format!(
-                "header `{HEADER}`: expected {HEADER_BYTES} bytes, got {}",
-                bytes.len()
-            ))
-        })?;
-        let (cluster, nodes) = fixed[1..].split_first_chunk::<16>().expect("the slice has 32 bytes");
-        let (from, to) = nodes.split_at(8);
-        let number = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("the slice has 8 bytes"));
-        let cluster = ClusterId::from_bytes(*cluster)
+        if bytes.len() != HEADER_BYTES {
+            let reason = format!("header `{HEADER}`: expected {HEADER_BYTES} bytes, got {}", bytes.len());
+            return Err(Refusal::malformed(reason));
+        }
+        let mut fields = &bytes[1..];
+        let cluster = ClusterId::from_bytes(fields.get_u128().to_be_bytes())
             .ok_or_else(|| Refusal::malformed(format!("header `{HEADER}` has an invalid cluster id")))?;
-        Ok(Self { cluster, from: number(from), to: number(to) })
+        Ok(Self { cluster, from: fields.get_u64(), to: fields.get_u64() })
     }
 }
 

@@ -1,8 +1,6 @@
 //! The table of RPC handlers. Other modules register their handlers here, so the transport does not depend on them.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
@@ -66,17 +64,31 @@ impl Handlers {
         self.0.insert(method, Handler::Streaming(Arc::new(boxed)));
     }
 
+    /// Like `unary`, and passes a clone of `state` to each call.
+    pub(crate) fn unary_with<S, F, L>(&mut self, method: Method, state: S, handler: F)
+    where
+        S: Clone + Send + Sync + 'static,
+        F: Fn(S, Caller, Bytes) -> L + Send + Sync + 'static,
+        L: Future<Output = Result<Bytes, Refusal>> + Send + 'static,
+    {
+        self.unary(method, move |caller, message| handler(state.clone(), caller, message));
+    }
+
+    /// Like `streaming`, and passes a clone of `state` to each call.
+    pub(crate) fn streaming_with<S, F, L>(&mut self, method: Method, state: S, handler: F)
+    where
+        S: Clone + Send + Sync + 'static,
+        F: Fn(S, Caller, Messages) -> L + Send + Sync + 'static,
+        L: Future<Output = Result<Messages, Refusal>> + Send + 'static,
+    {
+        self.streaming(method, move |caller, messages| handler(state.clone(), caller, messages));
+    }
+
     pub(crate) const fn groups(&self) -> &GroupHandlers {
         &self.1
     }
 
     pub(crate) fn get(&self, method: Method) -> Option<&Handler> {
         self.0.get(&method)
-    }
-}
-
-impl fmt::Debug for Handlers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
     }
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -134,34 +133,20 @@ impl ConnectionAcceptor {
         }
         let is_join =
             hello.alpn().is_some_and(|mut protocols| protocols.any(|protocol| protocol == JOIN_ALPN));
-        if !is_join {
-            let config = Arc::clone(&tls.peers);
-            let connection = self.connection(start.into_stream(config).await?, address, permit)?;
-            return enqueue(&self.queues.peers, connection).await;
-        }
-        let join_permit = Arc::clone(&self.joiners).try_acquire_owned();
-        let join_permit = join_permit
-            .map_err(|_| io::Error::other(format!("{MAX_JOIN_CONNECTIONS} nodes are already joining")))?;
-        let config: Arc<ServerConfig> = Arc::clone(&tls.joiners);
-        let connection = self.connection(start.into_stream(config).await?, address, join_permit)?;
-        enqueue(&self.queues.joiners, connection).await
-    }
-
-    fn connection(
-        &self,
-        stream: TlsStream<TcpStream>,
-        address: SocketAddr,
-        permit: OwnedSemaphorePermit,
-    ) -> io::Result<Connection> {
+        let (config, queue, permit) = if is_join {
+            let full = |_| io::Error::other(format!("{MAX_JOIN_CONNECTIONS} nodes are already joining"));
+            let join_permit = Arc::clone(&self.joiners).try_acquire_owned().map_err(full)?;
+            (Arc::clone(&tls.joiners), &self.queues.joiners, join_permit)
+        } else {
+            (Arc::clone(&tls.peers), &self.queues.peers, permit)
+        };
+        let stream = start.into_stream(config).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let name = certificate.map(NodeName::from_certificate).transpose().map_err(io::Error::other)?;
         let stopped = Box::pin(wait_for_stop(self.stop.clone()));
-        Ok(Connection { stream, peer: PeerInfo { address, name }, stopped, _permit: permit })
+        let connection = Connection { stream, peer: PeerInfo { address, name }, stopped, _permit: permit };
+        queue.send(connection).await.map_err(|_| io::Error::other("the server is stopping"))
     }
-}
-
-async fn enqueue(queue: &mpsc::Sender<Connection>, connection: Connection) -> io::Result<()> {
-    queue.send(connection).await.map_err(|_| io::Error::other("the server is stopping"))
 }
 
 impl Connected for Connection {
@@ -172,17 +157,6 @@ impl Connected for Connection {
     }
 }
 
-impl Connection {
-    fn poll_stopped(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        match self.stopped.as_mut().poll(cx) {
-            Poll::Ready(()) => {
-                Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the server is stopping"))
-            }
-            Poll::Pending => Ok(()),
-        }
-    }
-}
-
 impl AsyncRead for Connection {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -190,8 +164,9 @@ impl AsyncRead for Connection {
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         // The server always has a read pending on a connection, so checking for shutdown here is enough.
-        if let Err(stopped) = self.poll_stopped(cx) {
-            return Poll::Ready(Err(stopped));
+        if self.stopped.as_mut().poll(cx).is_ready() {
+            let error = io::Error::new(io::ErrorKind::ConnectionAborted, "the server is stopping");
+            return Poll::Ready(Err(error));
         }
         Pin::new(&mut self.stream).poll_read(cx, into)
     }

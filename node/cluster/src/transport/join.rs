@@ -24,7 +24,6 @@ use tonic::{Request, Status};
 
 use super::call::CallError;
 use super::codec::RawCodec;
-
 use super::connect::{DialError, DialErrorKind, connect};
 use super::envelope::{pack, unpack};
 use super::join_service::JoinRequest;
@@ -58,12 +57,11 @@ pub async fn join(
     let (mut tried, mut wrong_clusters) = (Vec::new(), 0);
     for address in &resolve_all(addresses, &message.member.address).await {
         let result = timeout(ATTEMPT_TIMEOUT, attempt_join(address, token, &message)).await;
-        let error = match result
-            .unwrap_or(Err(AttemptError::Call(CallError::TimedOut { within: ATTEMPT_TIMEOUT })))
-        {
-            Ok(admission) => {
+        let timed_out = CallError::TimedOut { within: ATTEMPT_TIMEOUT };
+        let error = match result.unwrap_or(Err(AttemptError::Call(timed_out))) {
+            Ok(grant) => {
                 return joining_node
-                    .accept(token, admission)
+                    .accept(token, grant)
                     .map_err(|reason| JoinError::InvalidResponse { reason });
             }
             Err(AttemptError::Call(CallError::Refused(Refusal::TokenRejected(reason)))) => {
@@ -130,11 +128,8 @@ async fn attempt_join(
     token: &JoinToken,
     message: &JoinRequest,
 ) -> Result<JoinGrant, AttemptError> {
-    let connected = timeout(
-        HANDSHAKE_TIMEOUT,
-        connect(address, join_server_name(token.cluster), Arc::new(config(token))),
-    )
-    .await;
+    let connecting = connect(address, join_server_name(token.cluster), Arc::new(config(token)));
+    let connected = timeout(HANDSHAKE_TIMEOUT, connecting).await;
     let stream = connected.map_err(|_| CallError::TimedOut { within: HANDSHAKE_TIMEOUT })??;
     let channel =
         Endpoint::from_static("http://join").connect_with_connector_lazy(ExistingConnection(Some(stream)));
@@ -143,7 +138,7 @@ async fn attempt_join(
     let response =
         grpc.unary(Request::new(pack(message)), PathAndQuery::from_static(JOIN_PATH), RawCodec).await;
     let response = response.map_err(|status| CallError::from_status(&status))?.into_inner();
-    Ok(unpack(&response).map_err(|reason| CallError::Broken { reason: reason.to_string() })?)
+    Ok(unpack(&response).map_err(CallError::broken)?)
 }
 
 /// A connector that returns an established connection once, and fails on a reconnect.

@@ -6,8 +6,6 @@
 //! private key, because a certificate for someone else's key is useless to it.
 
 use std::convert::Infallible;
-use std::fmt;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -114,9 +112,7 @@ impl UnaryService<Bytes> for JoinService {
             let address = request.extensions().get::<PeerInfo>().map(|peer| peer.address);
             let admitted = timeout(JOIN_TIMEOUT, service.admit(request.get_ref())).await;
             let admitted = admitted.unwrap_or_else(|_| {
-                Err(Refusal::OutcomeUnknown {
-                    reason: format!("no node id was assigned within {JOIN_TIMEOUT:?}"),
-                })
+                Err(Refusal::outcome_unknown(format!("no node id was assigned within {JOIN_TIMEOUT:?}")))
             });
             match &admitted {
                 Ok(admission) => tracing::info!(?address, "admitted node {} to the cluster", admission.node),
@@ -138,11 +134,5 @@ impl JoinService {
         let certificate =
             authority.issue(node, &public_key, SystemTime::now()).map_err(Refusal::malformed)?.to_vec();
         Ok(JoinGrant { node, certificate, authority: authority.certificate().to_vec(), secret })
-    }
-}
-
-impl fmt::Debug for JoinHooks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JoinHooks(..)")
     }
 }

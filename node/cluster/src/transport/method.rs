@@ -76,75 +76,43 @@ impl Method {
 
     /// Returns the gRPC path, which is also the method's name in logs and metrics.
     pub fn path(self) -> &'static str {
-        match self {
-            Self::Append => "/tollgate.Raft/Append",
-            Self::AppendOnce => "/tollgate.Raft/AppendOnce",
-            Self::Vote => "/tollgate.Raft/Vote",
-            Self::PreVote => "/tollgate.Raft/PreVote",
-            Self::Snapshot => "/tollgate.Raft/Snapshot",
-            Self::TransferLeader => "/tollgate.Raft/TransferLeader",
-            Self::Write => "/tollgate.Forward/Write",
-            Self::ReadIndex => "/tollgate.Forward/ReadIndex",
-            Self::Wallet => "/tollgate.Wallet/Batches",
-            Self::Inquire => "/tollgate.Node/Inquire",
-            Self::Detour => "/tollgate.Node/Detour",
-            Self::Ping => "/tollgate.Node/Ping",
-            Self::Offer => "/tollgate.Raft/Offer",
-            Self::Fetch => "/tollgate.Raft/Fetch",
-        }
+        self.spec().0
     }
 
     /// Maximum size of a request message.
     pub(crate) fn max_request_bytes(self) -> usize {
-        match self {
-            // At least one entry always fits, because no entry is larger than a command.
-            Self::Append | Self::AppendOnce => 32 * MIB,
-            Self::Vote
-            | Self::PreVote
-            | Self::TransferLeader
-            | Self::ReadIndex
-            | Self::Inquire
-            | Self::Ping => 4 * KIB,
-            Self::Snapshot | Self::Offer | Self::Fetch => 2 * MIB,
-            Self::Detour => MAX_DETOUR_BYTES,
-            Self::Write | Self::Wallet => MAX_COMMAND_BYTES + FRAMING_BYTES,
-        }
+        self.spec().1
     }
 
     /// The server-side timeout for one response. The caller's own timeout is often shorter.
     pub(crate) fn deadline(self) -> Duration {
-        match self {
-            Self::Vote
-            | Self::PreVote
-            | Self::TransferLeader
-            | Self::AppendOnce
-            | Self::ReadIndex
-            | Self::Inquire
-            | Self::Ping
-            | Self::Offer => Duration::from_secs(10),
-            Self::Append | Self::Snapshot | Self::Write | Self::Wallet | Self::Detour | Self::Fetch => {
-                Duration::from_secs(30)
-            }
-        }
+        Duration::from_secs(self.spec().2)
     }
 
     /// Maximum time between two messages of a stream. `None` for streams that may be idle; HTTP/2 pings detect a
     /// partition there.
     pub(crate) fn idle_timeout(self) -> Option<Duration> {
+        matches!(self, Self::Snapshot | Self::Fetch).then_some(Duration::from_secs(30))
+    }
+
+    /// The path, the maximum request size in bytes and the deadline in seconds.
+    fn spec(self) -> (&'static str, usize, u64) {
         match self {
-            Self::Snapshot | Self::Fetch => Some(Duration::from_secs(30)),
-            Self::Append
-            | Self::AppendOnce
-            | Self::Vote
-            | Self::PreVote
-            | Self::TransferLeader
-            | Self::Write
-            | Self::ReadIndex
-            | Self::Wallet
-            | Self::Inquire
-            | Self::Detour
-            | Self::Ping
-            | Self::Offer => None,
+            // At least one entry always fits, because no entry is larger than a command.
+            Self::Append => ("/tollgate.Raft/Append", 32 * MIB, 30),
+            Self::AppendOnce => ("/tollgate.Raft/AppendOnce", 32 * MIB, 10),
+            Self::Vote => ("/tollgate.Raft/Vote", 4 * KIB, 10),
+            Self::PreVote => ("/tollgate.Raft/PreVote", 4 * KIB, 10),
+            Self::Snapshot => ("/tollgate.Raft/Snapshot", 2 * MIB, 30),
+            Self::TransferLeader => ("/tollgate.Raft/TransferLeader", 4 * KIB, 10),
+            Self::Write => ("/tollgate.Forward/Write", MAX_COMMAND_BYTES + FRAMING_BYTES, 30),
+            Self::ReadIndex => ("/tollgate.Forward/ReadIndex", 4 * KIB, 10),
+            Self::Wallet => ("/tollgate.Wallet/Batches", MAX_COMMAND_BYTES + FRAMING_BYTES, 30),
+            Self::Inquire => ("/tollgate.Node/Inquire", 4 * KIB, 10),
+            Self::Detour => ("/tollgate.Node/Detour", MAX_DETOUR_BYTES, 30),
+            Self::Ping => ("/tollgate.Node/Ping", 4 * KIB, 10),
+            Self::Offer => ("/tollgate.Raft/Offer", 2 * MIB, 10),
+            Self::Fetch => ("/tollgate.Raft/Fetch", 2 * MIB, 30),
         }
     }
 }

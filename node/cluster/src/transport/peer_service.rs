@@ -1,8 +1,6 @@
 //! The gRPC service for peers: authorizes each call, applies its limits and dispatches it to a handler.
 
 use std::convert::Infallible;
-use std::fmt;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -63,20 +61,17 @@ impl PeerService {
         let mut grpc = Grpc::new(RawCodec)
             .max_decoding_message_size(method.max_request_bytes())
             .max_encoding_message_size(MAX_RESPONSE_BYTES);
-        let handler = match self.handler(&request, method) {
-            Ok(handler) => handler,
-            Err(refusal) => return refusal.status().into_http(),
-        };
-        match &handler {
-            Some(Handler::Unary(handler_fn)) => {
-                let unary = Unary { handler: Arc::clone(handler_fn), caller, deadline: method.deadline() };
-                grpc.unary(unary, request).await
+        let handler = self.handler(&request, method);
+        match handler {
+            Ok(Some(Handler::Unary(handler))) => {
+                grpc.unary(Unary { handler, caller, deadline: method.deadline() }, request).await
             }
-            Some(Handler::Streaming(handler_fn)) => {
-                let (handler_fn, idle_timeout) = (Arc::clone(handler_fn), method.idle_timeout());
-                grpc.streaming(Bidirectional { handler: handler_fn, caller, idle_timeout }, request).await
+            Ok(Some(Handler::Streaming(handler))) => {
+                let idle_timeout = method.idle_timeout();
+                grpc.streaming(Bidirectional { handler, caller, idle_timeout }, request).await
             }
-            None => no_such_call(request.uri().path()).status().into_http(),
+            Ok(None) => no_such_call(request.uri().path()).status().into_http(),
+            Err(refusal) => refusal.status().into_http(),
         }
     }
 
@@ -86,8 +81,7 @@ impl PeerService {
         };
         let (group, groups) =
             (group.to_str().ok().and_then(|text| text.parse().ok()), lock(self.handlers.groups()));
-        let unknown_group =
-            || Refusal::Busy { what: "this node does not run that regional group".to_owned() };
+        let unknown_group = || Refusal::busy("this node does not run that regional group");
         Ok(group.and_then(|group: u32| groups.get(&group)).ok_or_else(unknown_group)?.get(method).cloned())
     }
 
@@ -136,10 +130,7 @@ impl UnaryService<Bytes> for Unary {
             match timeout(deadline, response).await {
                 Ok(Ok(response)) => Ok(Response::new(response)),
                 Ok(Err(refusal)) => Err(refusal.status()),
-                Err(_elapsed) => {
-                    Err(Refusal::OutcomeUnknown { reason: format!("no response within {deadline:?}") }
-                        .status())
-                }
+                Err(_) => Err(Refusal::outcome_unknown(format!("no response within {deadline:?}")).status()),
             }
         })
     }
@@ -182,13 +173,7 @@ fn request_stream(messages: Streaming<Bytes>, idle_timeout: Option<Duration>) ->
         };
         match next.transpose()? {
             Ok(message) => Some((Ok(message), Some(messages))),
-            Err(status) => Some((Err(Refusal::OutcomeUnknown { reason: status.to_string() }), None)),
+            Err(status) => Some((Err(Refusal::outcome_unknown(status)), None)),
         }
     }))
-}
-
-impl fmt::Debug for PeerService {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Gate({:?}, {:?})", self.keys, self.handlers)
-    }
 }

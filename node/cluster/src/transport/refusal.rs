@@ -116,6 +116,14 @@ impl Refusal {
         Self::Failed { reason: reason.to_string() }
     }
 
+    pub(crate) fn busy(what: impl fmt::Display) -> Self {
+        Self::Busy { what: what.to_string() }
+    }
+
+    pub(crate) fn outcome_unknown(reason: impl fmt::Display) -> Self {
+        Self::OutcomeUnknown { reason: reason.to_string() }
+    }
+
     /// Converts to a gRPC status, with the encoded refusal in the details.
     pub(crate) fn status(&self) -> Status {
         Status::with_details(self.code(), self.to_string(), envelope::pack(self))

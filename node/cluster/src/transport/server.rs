@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, Stream};
+use futures_util::stream::{self, Stream, StreamExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -103,10 +103,8 @@ fn server_builder(streams: u32) -> Grpc {
         .initial_connection_window_size(CONNECTION_WINDOW)
 }
 
-fn connection_stream(connections: mpsc::Receiver<Connection>) -> impl Stream<Item = io::Result<Connection>> {
-    stream::unfold(connections, |mut connections| async {
-        Some((Ok(connections.recv().await?), connections))
-    })
+fn connection_stream(mut queue: mpsc::Receiver<Connection>) -> impl Stream<Item = io::Result<Connection>> {
+    stream::poll_fn(move |cx| queue.poll_recv(cx)).map(Ok)
 }
 
 fn log_exit(whose: &'static str, result: &Result<(), tonic::transport::Error>) {

@@ -6,10 +6,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::client::Resumption;
-use rustls::client::WebPkiServerVerifier;
+use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::CertificateDer;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -89,45 +89,29 @@ impl Tls {
                 .map_err(|error| UnusableKeys(format!("invalid root certificate: {error}")))?;
         }
         let roots = Arc::new(roots);
+        let chain = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
+            .build()
+            .map_err(|error| UnusableKeys(error.to_string()))?;
+        let verifier = Verifier::new(PeerClientVerifier { cluster: name.cluster, chain }, provider());
         Ok(Self {
             name: *name,
-            peers: Arc::new(peer_server_config(*name, leaf, &roots)?),
-            joiners: Arc::new(join_server_config(issued)?),
+            peers: Arc::new(server_config(leaf, verifier, PEER_ALPN)?),
+            joiners: Arc::new(server_config(issued, WebPkiClientVerifier::no_client_auth(), JOIN_ALPN)?),
             client: Arc::new(client_config(*name, leaf, roots)?),
         })
     }
 }
 
-fn peer_server_config(
-    name: NodeName,
+fn server_config(
     leaf: &Leaf,
-    roots: &Arc<RootCertStore>,
+    verifier: Arc<dyn ClientCertVerifier>,
+    protocol: &[u8],
 ) -> Result<ServerConfig, UnusableKeys> {
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider())
-        .build()
-        .map_err(|error| UnusableKeys(error.to_string()))?;
-    let verifier = Verifier::new(PeerClientVerifier { cluster: name.cluster, chain: verifier }, provider());
     let config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .expect("ring supports TLS 1.3")
         .with_client_cert_verifier(verifier)
         .with_single_cert(leaf.chain.clone(), leaf.key.clone_key());
-    finish_server_config(config, PEER_ALPN)
-}
-
-fn join_server_config(issued: &Leaf) -> Result<ServerConfig, UnusableKeys> {
-    let config = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .expect("ring supports TLS 1.3")
-        .with_no_client_auth()
-        .with_single_cert(issued.chain.clone(), issued.key.clone_key());
-    finish_server_config(config, JOIN_ALPN)
-}
-
-fn finish_server_config(
-    config: Result<ServerConfig, rustls::Error>,
-    protocol: &[u8],
-) -> Result<ServerConfig, UnusableKeys> {
     let mut config = config.map_err(|error| UnusableKeys(error.to_string()))?;
     config.alpn_protocols = vec![protocol.to_vec()];
     // Disable resumption: a resumed session presents no certificate, and certificates change.

@@ -59,14 +59,9 @@ impl TrustServer for PeerServerVerifier {
         called: &ServerName<'_>,
         ocsp: &[u8],
     ) -> Result<(), Error> {
-        let verified = self.chain.verify_server_cert(
-            presented.leaf,
-            presented.intermediates,
-            called,
-            ocsp,
-            presented.now,
-        );
-        verified.map(|_| ()).map_err(|error| with_peer_name(&error, presented.leaf, self.cluster))
+        let PeerChain { leaf, intermediates, now } = presented;
+        let verified = self.chain.verify_server_cert(leaf, intermediates, called, ocsp, now);
+        verified.map(|_| ()).map_err(|error| with_peer_name(&error, leaf, self.cluster))
     }
 }
 
@@ -118,11 +113,8 @@ fn check_cluster(certificate: &CertificateDer<'_>, cluster: ClusterId) -> Result
 }
 
 fn with_peer_name(error: &Error, certificate: &CertificateDer<'_>, cluster: ClusterId) -> Error {
-    certificate_error(UnexpectedPeer {
-        cluster,
-        claimed: NodeName::from_certificate(certificate),
-        cause: Some(error.to_string()),
-    })
+    let claimed = NodeName::from_certificate(certificate);
+    certificate_error(UnexpectedPeer { cluster, claimed, cause: Some(error.to_string()) })
 }
 
 fn certificate_error(peer: UnexpectedPeer) -> Error {

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
 use tollgate_ratelimit::ledger::command::{Batch, Command};
 use tollgate_ratelimit::ledger::outcome::{BatchResponse, LeaseNotification};
@@ -71,11 +71,7 @@ pub async fn open(
     });
     let messages = messages.filter_map(|message| future::ready(message.ok()));
     let responses = peers.stream(leader, Method::Wallet, messages, within).await?;
-    Ok(responses
-        .map(|response| {
-            decode_leader_message(&response?).map_err(|error| CallError::Broken { reason: error.to_string() })
-        })
-        .boxed())
+    Ok(responses.map(|response| decode_leader_message(&response?).map_err(CallError::broken)).boxed())
 }
 
 /// Registers `serve` as the handler for wallet streams. It must refuse if this node is not the leader.
@@ -114,16 +110,13 @@ fn decode_wallet_message(message: &[u8]) -> Result<WalletMessage, Refusal> {
 }
 
 fn encode_leader_message(reply: &LeaderMessage) -> Result<Bytes, Refusal> {
-    match reply {
-        LeaderMessage::Response { group, response } => {
-            Ok(encode_frame(RESPONSE_TAG, *group, &encode_response(response).map_err(Refusal::malformed)?))
+    let (kind, group, payload) = match reply {
+        LeaderMessage::Response { group, response } => (RESPONSE_TAG, group, encode_response(response)),
+        LeaderMessage::Notification { group, notification } => {
+            (NOTIFICATION_TAG, group, encode_notification(notification))
         }
-        LeaderMessage::Notification { group, notification } => Ok(encode_frame(
-            NOTIFICATION_TAG,
-            *group,
-            &encode_notification(notification).map_err(Refusal::malformed)?,
-        )),
-    }
+    };
+    Ok(encode_frame(kind, *group, &payload.map_err(Refusal::malformed)?))
 }
 
 fn decode_leader_message(message: &[u8]) -> Result<LeaderMessage, Refusal> {
@@ -144,11 +137,7 @@ fn decode_leader_message(message: &[u8]) -> Result<LeaderMessage, Refusal> {
 }
 
 fn encode_frame(kind: u8, group: u32, payload: &[u8]) -> Bytes {
-    let mut message = BytesMut::with_capacity(5 + payload.len());
-    message.put_u8(kind);
-    message.put_u32(group);
-    message.put_slice(payload);
-    message.freeze()
+    [&[kind][..], &group.to_be_bytes(), payload].concat().into()
 }
 
 fn decode_frame(message: &[u8]) -> Result<(u8, u32, &[u8]), Refusal> {

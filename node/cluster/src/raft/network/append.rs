@@ -7,7 +7,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use openraft::base::BoxStream;
-use openraft::error::{NetworkError, RPCError, Timeout};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use openraft::{OptionalSend, RPCTypes};
 use tokio::time::timeout;
@@ -36,12 +35,9 @@ where
         let Some(first) = input.next().await else { return stream::empty().boxed() };
         let sent = Arc::new(AtomicU64::new(0));
         let requests = requests(stream::iter([first]).chain(input), Arc::clone(&sent));
+        let progress = Progress { sent, received: 0, timeout: response_timeout };
         match client.peers.stream(&client.target, Method::Append, requests, response_timeout).await {
-            Ok(responses) => with_response_timeout(
-                client,
-                responses,
-                Progress { sent, received: 0, timeout: response_timeout },
-            ),
+            Ok(responses) => with_response_timeout(client, responses, progress),
             Err(error) => stream::iter([Err(client.to_rpc_error(RPCTypes::AppendEntries, error))]).boxed(),
         }
     };
@@ -74,32 +70,24 @@ fn with_response_timeout<'s>(
 ) -> BoxStream<'s, RpcResult<StreamAppendResult<Types>>> {
     Box::pin(stream::unfold(Some((responses, progress)), move |open| async move {
         let (mut responses, mut progress) = open?;
-        loop {
+        let error = loop {
             let is_outstanding = progress.sent.load(Ordering::Relaxed) > progress.received;
             match timeout(progress.timeout, responses.next()).await {
                 Ok(None) => return None,
                 Ok(Some(Ok(response))) => {
                     progress.received += 1;
-                    return Some(match unpack(&response) {
-                        Ok(result) => (Ok(result), Some((responses, progress))),
-                        Err(error) => (Err(NetworkError::from_string(error).into()), None),
-                    });
+                    match unpack(&response) {
+                        Ok(result) => return Some((Ok(result), Some((responses, progress)))),
+                        Err(error) => break CallError::broken(error),
+                    }
                 }
-                Ok(Some(Err(error))) => {
-                    return Some((Err(client.to_rpc_error(RPCTypes::AppendEntries, error)), None));
-                }
-                Err(_elapsed) if is_outstanding => {
-                    return Some((Err(timeout_error(client, progress.timeout)), None));
-                }
+                Ok(Some(Err(error))) => break error,
+                Err(_elapsed) if is_outstanding => break CallError::TimedOut { within: progress.timeout },
                 Err(_elapsed) => {}
             }
-        }
+        };
+        Some((Err(client.to_rpc_error(RPCTypes::AppendEntries, error)), None))
     }))
-}
-
-fn timeout_error(client: &RaftClient, timeout: Duration) -> RPCError<Types> {
-    let (id, target) = (client.peers.local_id(), client.target.node);
-    Timeout { action: RPCTypes::AppendEntries, id, target, timeout }.into()
 }
 
 #[cfg(test)]

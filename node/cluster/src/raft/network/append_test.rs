@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use openraft::Vote;
+use openraft::error::RPCError;
 use tokio::time::error::Elapsed;
 
 use super::*;

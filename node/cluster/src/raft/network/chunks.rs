@@ -3,7 +3,7 @@
 //!
 //! TLS prevents tampering. The checksums detect memory and disk corruption, and a sender that stops early.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf as _, Bytes};
 use openraft::alias::VoteOf;
 use serde::{Deserialize, Serialize};
 
@@ -33,29 +33,19 @@ pub(super) enum Message {
 const HEADER_TAG: u8 = b'H';
 const CHUNK_TAG: u8 = b'P';
 const END_TAG: u8 = b'E';
+/// The length of the trailer: tag, snapshot length and checksum.
+const END_BYTES: usize = 1 + 8 + 4;
 
 pub(super) fn encode_header(header: &TransferHeader) -> Bytes {
-    let body = pack(header);
-    let mut message = BytesMut::with_capacity(1 + body.len());
-    message.put_u8(HEADER_TAG);
-    message.put(body);
-    message.freeze()
+    [&[HEADER_TAG][..], &pack(header)].concat().into()
 }
 
 pub(super) fn encode_chunk(bytes: &[u8]) -> Bytes {
-    let mut message = BytesMut::with_capacity(5 + bytes.len());
-    message.put_u8(CHUNK_TAG);
-    message.put_u32(crc32fast::hash(bytes));
-    message.put_slice(bytes);
-    message.freeze()
+    [&[CHUNK_TAG][..], &crc32fast::hash(bytes).to_be_bytes(), bytes].concat().into()
 }
 
 pub(super) fn encode_end(bytes: u64, checksum: u32) -> Bytes {
-    let mut message = BytesMut::with_capacity(13);
-    message.put_u8(END_TAG);
-    message.put_u64(bytes);
-    message.put_u32(checksum);
-    message.freeze()
+    [&[END_TAG][..], &bytes.to_be_bytes(), &checksum.to_be_bytes()].concat().into()
 }
 
 pub(super) fn decode(message: &Bytes) -> Result<Message, Refusal> {
@@ -73,16 +63,11 @@ pub(super) fn decode(message: &Bytes) -> Result<Message, Refusal> {
             }
             Ok(Message::Chunk(message.slice(5..)))
         }
-        Some(&END_TAG) => match message[1..].split_first_chunk() {
-            Some((bytes, checksum)) => match checksum.try_into() {
-                Ok(checksum) => {
-                    let (bytes, checksum) = (u64::from_be_bytes(*bytes), u32::from_be_bytes(checksum));
-                    Ok(Message::End { bytes, checksum })
-                }
-                Err(_other_length) => malformed("trailer"),
-            },
-            None => malformed("trailer"),
-        },
+        Some(&END_TAG) if message.len() == END_BYTES => {
+            let mut fields = &message[1..];
+            Ok(Message::End { bytes: fields.get_u64(), checksum: fields.get_u32() })
+        }
+        Some(&END_TAG) => malformed("trailer"),
         Some(_) | None => malformed("message"),
     }
 }

@@ -100,24 +100,20 @@ impl Download {
                 (_, None) => return Err(Refusal::malformed("expected the snapshot header first").into()),
             });
         }
-        Err(CallError::Broken { reason: "the snapshot stream ended early".to_owned() })
+        Err(CallError::broken("the snapshot stream ended early"))
     }
 }
 
 /// Registers the handler that serves this node's snapshots.
 pub(super) fn serve(handlers: &mut Handlers, context: &HandlerContext) {
-    let context = context.clone();
-    handlers.streaming(Method::Fetch, move |_caller, mut messages: Messages| {
-        let context = context.clone();
-        async move {
-            let first =
-                messages.next().await.ok_or_else(|| Refusal::malformed("the fetch request is missing"))?;
-            let mut request: FetchRequest = unpack(&first?)?;
-            if request.parts == 0 {
-                request.of.meta = snapshot_at_least(&context, &request.of.meta).await?;
-            }
-            remaining_chunks(&context.snapshots, request)
+    handlers.streaming_with(Method::Fetch, context.clone(), |context, _caller, mut messages| async move {
+        let first =
+            messages.next().await.ok_or_else(|| Refusal::malformed("the fetch request is missing"))?;
+        let mut request: FetchRequest = unpack(&first?)?;
+        if request.parts == 0 {
+            request.of.meta = snapshot_at_least(&context, &request.of.meta).await?;
         }
+        remaining_chunks(&context.snapshots, request)
     });
 }
 
@@ -135,7 +131,7 @@ async fn snapshot_at_least(
         return Ok(newest);
     }
     raft.trigger().snapshot().await.map_err(Refusal::failed)?;
-    Err(Refusal::Busy { what: "a snapshot is being written".to_owned() })
+    Err(Refusal::busy("a snapshot is being written"))
 }
 
 /// Streams the header and the chunks not yet received. Earlier chunks are still read, to compute the overall checksum.
@@ -145,10 +141,8 @@ fn remaining_chunks(
 ) -> Result<Messages, Refusal> {
     let file = snapshots.snapshot(position_of(&meta)).map_err(Refusal::failed)?;
     let header = chunks::encode_header(&TransferHeader { vote, meta, bytes: file.length() });
-    Ok(stream::once(ready(header))
-        .chain(chunk_stream(file, SharedError::default()).skip(parts))
-        .map(Ok)
-        .boxed())
+    let chunks = chunk_stream(file, SharedError::default()).skip(parts);
+    Ok(stream::once(ready(header)).chain(chunks).map(Ok).boxed())
 }
 
 #[cfg(test)]

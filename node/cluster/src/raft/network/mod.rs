@@ -22,10 +22,9 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -60,10 +59,8 @@ impl Network {
     }
 
     fn client(&self, node: u64, member: &Member, lane: Lane) -> RaftClient {
-        RaftClient {
-            peers: self.peers.clone(),
-            target: Target { node, address: member.address.clone(), lane },
-        }
+        let target = Target { node, address: member.address.clone(), lane };
+        RaftClient { peers: self.peers.clone(), target }
     }
 }
 

@@ -57,20 +57,17 @@ pub(super) async fn send(client: &RaftClient, offer: &Offer) -> Result<SnapshotR
 /// Registers the handler for offers.
 pub(super) fn serve(handlers: &mut Handlers, context: &HandlerContext) {
     let receiver = Arc::new(OfferReceiver { context: context.clone(), transfer: Mutex::default() });
-    handlers.unary(Method::Offer, move |caller, message| {
-        let receiver = Arc::clone(&receiver);
-        async move {
-            let offer: Offer = unpack(&message)?;
-            check_sender(caller, &offer.vote)?;
-            let raft = &receiver.context.raft;
-            if vote_if_done(raft, &offer).is_none() {
-                receiver.ensure_transfer(&offer);
-                let (wait, index) = (raft.wait(Some(POLL_TIMEOUT)), position_of(&offer.meta).index);
-                let _may_time_out = wait.applied_index_at_least(Some(index), "a snapshot").await;
-                raft.metrics().borrow_watched().running_state.clone().map_err(Refusal::failed)?;
-            }
-            Ok(pack(&vote_if_done(raft, &offer)))
+    handlers.unary_with(Method::Offer, receiver, |receiver, caller, message| async move {
+        let offer: Offer = unpack(&message)?;
+        check_sender(caller, &offer.vote)?;
+        let raft = &receiver.context.raft;
+        if vote_if_done(raft, &offer).is_none() {
+            receiver.ensure_transfer(&offer);
+            let (wait, index) = (raft.wait(Some(POLL_TIMEOUT)), position_of(&offer.meta).index);
+            let _may_time_out = wait.applied_index_at_least(Some(index), "a snapshot").await;
+            raft.metrics().borrow_watched().running_state.clone().map_err(Refusal::failed)?;
         }
+        Ok(pack(&vote_if_done(raft, &offer)))
     });
 }
 
@@ -122,7 +119,7 @@ impl OfferReceiver {
             // A snapshot from a later term implies a newer leader, which will send its own offer.
             if position_of(&meta).term <= vote.leader_id().term {
                 let snapshot = SnapshotOf::<Types, _> { meta, snapshot };
-                let _reported_in_metrics = raft.install_full_snapshot(vote, snapshot).await;
+                _ = raft.install_full_snapshot(vote, snapshot).await; // An error shows in the metrics.
             }
             return;
         }

@@ -4,8 +4,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, future, stream};
 use openraft::Raft;
 use openraft::alias::{SnapshotOf, VoteOf};
-use openraft::raft::TransferLeaderRequest;
-use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 
 use super::{fetch, offer, snapshot};
 use crate::raft::abstention::Abstention;
@@ -33,82 +32,57 @@ pub struct HandlerContext {
 
 /// Registers the handlers for all Raft RPCs.
 pub fn serve(handlers: &mut Handlers, context: &HandlerContext) {
-    let HandlerContext { raft, snapshots, .. } = context;
-    serve_entries(handlers, raft);
+    serve_entries(handlers, &context.raft);
     serve_votes(handlers, context);
     offer::serve(handlers, context);
     fetch::serve(handlers, context);
-    let (raft, snapshots) = (raft.clone(), snapshots.clone());
-    handlers.streaming(Method::Snapshot, move |caller, messages| {
-        let (raft, snapshots) = (raft.clone(), snapshots.clone());
-        async move {
-            let (header, file) = snapshot::receive(messages, &snapshots).await?;
-            check_sender(caller, &header.vote)?;
-            let snapshot = SnapshotOf::<Types, _> { meta: header.meta, snapshot: file };
-            let response =
-                raft.install_full_snapshot(header.vote, snapshot).await.map_err(Refusal::failed)?;
-            Ok(Box::pin(stream::once(future::ready(Ok(pack(&response))))) as Messages)
-        }
+    handlers.streaming_with(Method::Snapshot, context.clone(), |context, caller, messages| async move {
+        let (header, file) = snapshot::receive(messages, &context.snapshots).await?;
+        check_sender(caller, &header.vote)?;
+        let snapshot = SnapshotOf::<Types, _> { meta: header.meta, snapshot: file };
+        let response =
+            context.raft.install_full_snapshot(header.vote, snapshot).await.map_err(Refusal::failed)?;
+        Ok(Box::pin(stream::once(future::ready(Ok(pack(&response))))) as Messages)
     });
 }
 
 fn serve_entries(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
-    let once = raft.clone();
-    handlers.unary(Method::AppendOnce, move |caller, message| {
-        let raft = once.clone();
-        async move {
-            let request = decode_append(caller, &message)?;
-            Ok(pack(&raft.append_entries(request).await.map_err(Refusal::failed)?))
-        }
+    handlers.unary_with(Method::AppendOnce, raft.clone(), |raft, caller, message| async move {
+        let request = decode_append(caller, &message)?;
+        Ok(pack(&raft.append_entries(request).await.map_err(Refusal::failed)?))
     });
-    let streamed = raft.clone();
-    handlers.streaming(Method::Append, move |caller, messages: Messages| {
-        let raft = streamed.clone();
-        async move {
-            let requests = messages.map(move |message| decode_append(caller, &message?));
-            // On an error, end the stream. The sender then resends the unacknowledged entries.
-            let requests = requests.take_while(move |request| {
-                if let Err(refusal) = request {
-                    tracing::debug!(node = caller.node, "the replication stream ended: {refusal}");
-                }
-                future::ready(request.is_ok())
-            });
-            let responses = raft.stream_append(requests.filter_map(|request| future::ready(request.ok())));
-            let responses = responses.map(|response| Ok(pack(&response.map_err(Refusal::failed)?)));
-            Ok(Box::pin(responses) as Messages)
-        }
+    handlers.streaming_with(Method::Append, raft.clone(), |raft, caller, messages| async move {
+        let requests = messages.map(move |message| decode_append(caller, &message?));
+        // On an error, end the stream. The sender then resends the unacknowledged entries.
+        let requests = requests.take_while(move |request| {
+            if let Err(refusal) = request {
+                tracing::debug!(node = caller.node, "the replication stream ended: {refusal}");
+            }
+            future::ready(request.is_ok())
+        });
+        let responses = raft.stream_append(requests.filter_map(|request| future::ready(request.ok())));
+        let responses = responses.map(|response| Ok(pack(&response.map_err(Refusal::failed)?)));
+        Ok(Box::pin(responses) as Messages)
     });
 }
 
-fn serve_votes(handlers: &mut Handlers, HandlerContext { raft, abstention, .. }: &HandlerContext) {
+fn serve_votes(handlers: &mut Handlers, context: &HandlerContext) {
     for method in [Method::Vote, Method::PreVote] {
-        let (raft, abstention) = (raft.clone(), abstention.clone());
-        handlers.unary(method, move |caller, message| {
-            let (raft, abstains) = (raft.clone(), abstention.missing_entries(&raft).is_some());
-            async move {
-                if abstains {
-                    return Err(Refusal::Busy {
-                        what: "this node lost log entries and cannot vote yet".to_owned(),
-                    });
-                }
-                let vote_request = decode_vote(caller, &message)?;
-                let response = if method == Method::Vote {
-                    raft.vote(vote_request).await
-                } else {
-                    raft.pre_vote(vote_request).await
-                };
-                Ok(pack(&response.map_err(Refusal::failed)?))
+        handlers.unary_with(method, context.clone(), move |context, caller, message| async move {
+            let HandlerContext { raft, abstention, .. } = &context;
+            if abstention.missing_entries(raft).is_some() {
+                return Err(Refusal::busy("this node lost log entries and cannot vote yet"));
             }
+            let request = decode_vote(caller, &message)?;
+            let response =
+                if method == Method::Vote { raft.vote(request).await } else { raft.pre_vote(request).await };
+            Ok(pack(&response.map_err(Refusal::failed)?))
         });
     }
-    let transfer = raft.clone();
-    handlers.unary(Method::TransferLeader, move |caller, message| {
-        let raft = transfer.clone();
-        async move {
-            let request: TransferLeaderRequest<Types> = unpack(&message)?;
-            check_sender(caller, request.from_leader())?;
-            Ok(pack(&raft.handle_transfer_leader(request).await.map_err(Refusal::failed)?))
-        }
+    handlers.unary_with(Method::TransferLeader, context.raft.clone(), |raft, caller, message| async move {
+        let request: TransferLeaderRequest<Types> = unpack(&message)?;
+        check_sender(caller, request.from_leader())?;
+        Ok(pack(&raft.handle_transfer_leader(request).await.map_err(Refusal::failed)?))
     });
 }
 

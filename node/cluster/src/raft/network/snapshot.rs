@@ -40,19 +40,12 @@ pub(super) async fn send(
     let within = option.soft_ttl();
     let response = timeout(within, async {
         let mut responses = client.peers.stream(&client.target, Method::Snapshot, messages, within).await?;
-        responses
-            .next()
-            .await
-            .unwrap_or_else(|| Err(CallError::Broken { reason: "no response to the snapshot".to_owned() }))
+        responses.next().await.unwrap_or_else(|| Err(CallError::broken("no response to the snapshot")))
     });
     let response = response.await.unwrap_or(Err(CallError::TimedOut { within }));
     if let Some(error) = lock(&read_error).take() {
-        return Err(StorageError::from_io_error(
-            ErrorSubject::Snapshot(Some(signature)),
-            ErrorVerb::Read,
-            error,
-        )
-        .into());
+        let subject = ErrorSubject::Snapshot(Some(signature));
+        return Err(StorageError::from_io_error(subject, ErrorVerb::Read, error).into());
     }
     let response = response
         .map_err(|error| to_streaming_error(client.to_rpc_error(RPCTypes::InstallSnapshot, error)))?;
