@@ -61,7 +61,6 @@ struct Inner {
     wallets: Mutex<BTreeMap<SessionId, mpsc::Sender<LeaderMessage>>>,
     entries: AtomicU64,
     batches: AtomicU64,
-    commit_us: AtomicU64,
 }
 
 /// Counters since the node started.
@@ -71,8 +70,6 @@ pub struct BatcherStats {
     pub entries: u64,
     /// Batches in those entries.
     pub batches: u64,
-    /// Total time from proposing those entries to applying them, in microseconds.
-    pub commit_us: u64,
 }
 
 struct Queued {
@@ -102,12 +99,10 @@ impl Batcher {
             wallets: Mutex::default(),
             entries: AtomicU64::new(0),
             batches: AtomicU64::new(0),
-            commit_us: AtomicU64::new(0),
         };
         let batcher = Self(Arc::new(inner));
-        let (proposing, notifying) =
-            (batcher.clone().propose(queued), batcher.clone().forward_notifications(notifications));
-        let notifying = tokio::spawn(notifying);
+        let proposing = batcher.clone().propose(queued);
+        let notifying = tokio::spawn(batcher.clone().forward_notifications(notifications));
         tokio::spawn(async move {
             proposing.await;
             notifying.abort();
@@ -121,7 +116,7 @@ impl Batcher {
         crate::transport::wallet::serve(handlers, move |caller, mut requests| {
             let batcher = batcher.clone();
             async move {
-                let (to_batcher, from_batcher) = batcher.attach(caller.node)?;
+                let (to_batcher, mut from_batcher) = batcher.attach(caller.node)?;
                 tokio::spawn(async move {
                     while let Some(Ok(request)) = requests.next().await {
                         if to_batcher.send(request).await.is_err() {
@@ -129,10 +124,7 @@ impl Batcher {
                         }
                     }
                 });
-                let replies = stream::unfold(from_batcher, |mut from_batcher| async {
-                    Some((Ok(from_batcher.recv().await?), from_batcher))
-                });
-                Ok(replies.boxed())
+                Ok(stream::poll_fn(move |cx| from_batcher.poll_recv(cx)).map(Ok).boxed())
             }
         });
     }
@@ -149,8 +141,7 @@ impl Batcher {
     /// Returns the current counters.
     pub fn stats(&self) -> BatcherStats {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let Inner { entries, batches, commit_us, .. } = &*self.0;
-        BatcherStats { entries: load(entries), batches: load(batches), commit_us: load(commit_us) }
+        BatcherStats { entries: load(&self.0.entries), batches: load(&self.0.batches) }
     }
 
     async fn receive_batches(
@@ -282,11 +273,8 @@ impl Batcher {
             lock(&self.0.wallets).clear();
             return;
         };
-        let Inner { entries, batches, commit_us, .. } = &*self.0;
-        entries.fetch_add(1, Ordering::Relaxed);
-        batches.fetch_add(count, Ordering::Relaxed);
-        let elapsed_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
-        commit_us.fetch_add(elapsed_us, Ordering::Relaxed);
+        self.0.entries.fetch_add(1, Ordering::Relaxed);
+        self.0.batches.fetch_add(count, Ordering::Relaxed);
         metrics::histogram!(metric_names::COMMIT).record(started.elapsed());
         for (response, reply_to) in responses.into_iter().zip(reply_to) {
             // If the response is dropped, the wallet resends the batch.
@@ -324,12 +312,10 @@ impl Batcher {
             match notifications.recv().await {
                 Ok(notifications) => {
                     let wallets = lock(&self.0.wallets);
-                    for notification in notifications.iter() {
+                    for &notification in notifications.iter() {
                         if let Some(reply_to) = wallets.get(&notification.session) {
-                            let _best_effort = reply_to.try_send(LeaderMessage::Notification {
-                                group: 0,
-                                notification: *notification,
-                            });
+                            let message = LeaderMessage::Notification { group: 0, notification };
+                            let _best_effort = reply_to.try_send(message);
                         }
                     }
                 }
@@ -340,11 +326,7 @@ impl Batcher {
     }
 
     fn is_leader(&self) -> bool {
-        self.leader() == Some(self.0.node)
-    }
-
-    fn leader(&self) -> Option<u64> {
-        self.0.raft.metrics().borrow_watched().current_leader
+        self.0.raft.metrics().borrow_watched().current_leader == Some(self.0.node)
     }
 
     fn check_leader(&self) -> Result<(), Refusal> {

@@ -23,9 +23,9 @@ use tollgate_ratelimit::ledger::outcome::{
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 
 use super::batcher::Batcher;
-use super::journal::Journal;
+use super::journal::{Journal, PreviousJournals};
 use super::metric_names;
-use super::recover::{read_previous_journals, recover, write};
+use super::recover::{recover, write};
 use super::{Shared, WalletCounters, clock};
 use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
@@ -49,7 +49,7 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 
 /// The state of the task that drives one wallet.
 pub(super) struct Driver {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     cluster: ClusterHandles,
     session: SessionId,
     /// The batch that awaits a response. `send_count` is how often it was sent.
@@ -98,7 +98,7 @@ impl Driver {
     pub(super) async fn start(cluster: ClusterHandles, folder: &Path) -> io::Result<Self> {
         let boot = lock(&cluster.identity).boot_id();
         let journal_folder = folder.to_owned();
-        let previous_runs = spawn_blocking(move || read_previous_journals(&journal_folder, BootId(boot)))
+        let previous_runs = spawn_blocking(move || PreviousJournals::read(&journal_folder, BootId(boot)))
             .await
             .map_err(io::Error::other)??;
         let (opened, earlier) = cluster.open_session().await?;
@@ -128,10 +128,6 @@ impl Driver {
             flushed_at: now,
             checkpoint_checked_at: now,
         })
-    }
-
-    pub(super) fn shared(&self) -> &Arc<Shared> {
-        &self.shared
     }
 
     /// Runs until `stopped` completes.
@@ -192,9 +188,14 @@ impl Driver {
     fn forfeit(&mut self) {
         if self.forfeited.replace(self.session) != Some(self.session) {
             tracing::error!("the journal may have lost records: this node's leases count as spent");
-            let (forward, session) = (self.cluster.forward.clone(), self.session);
-            tokio::spawn(async move { write(&forward, Command::CloseSession { session }).await });
+            self.spawn_close(self.session);
         }
+    }
+
+    /// Closes a session in the background.
+    fn spawn_close(&self, session: SessionId) {
+        let forward = self.cluster.forward.clone();
+        tokio::spawn(async move { write(&forward, Command::CloseSession { session }).await });
     }
 
     /// Sends the in-flight batch once it is durable in the journal.
@@ -314,10 +315,7 @@ impl Driver {
         self.shared.wallet.resume(opened.session, clock::now());
         for unfinished in earlier {
             // The old session's rows are reported under the new session. Its leases are forfeited.
-            let forward = self.cluster.forward.clone();
-            tokio::spawn(async move {
-                write(&forward, Command::CloseSession { session: unfinished.session }).await;
-            });
+            self.spawn_close(unfinished.session);
         }
     }
 
@@ -410,17 +408,13 @@ impl ClusterHandles {
 
     async fn connect(self, Leader { node: leader, member }: Leader) -> Option<OpenLink> {
         if leader == self.peers.local_id() {
-            let (requests, from_batcher) = self.batcher.attach(leader).ok()?;
-            let replies = stream::unfold(from_batcher, |mut from_batcher| async {
-                Some((Ok(from_batcher.recv().await?), from_batcher))
-            });
+            let (requests, mut from_batcher) = self.batcher.attach(leader).ok()?;
+            let replies = stream::poll_fn(move |cx| from_batcher.poll_recv(cx)).map(Ok);
             return Some(OpenLink { leader, requests, replies: replies.boxed() });
         }
         let target = Target { node: leader, address: member.address, lane: Lane::Control };
-        let (requests, sent) = mpsc::channel(4);
-        let sent = stream::unfold(sent, |mut sent: mpsc::Receiver<WalletMessage>| async {
-            Some((sent.recv().await?, sent))
-        });
+        let (requests, mut sent) = mpsc::channel::<WalletMessage>(4);
+        let sent = stream::poll_fn(move |cx| sent.poll_recv(cx));
         let replies = wallet::open(&self.peers, &target, sent, CONNECT_TIMEOUT).await;
         let replies =
             replies.inspect_err(|error| tracing::debug!("cannot connect to the leader: {error}")).ok()?;

@@ -159,18 +159,14 @@ impl Journal {
         *active = new;
         self.clear_failure();
         // The checkpoint supersedes the old file. If the removal fails, replay uses the file with the higher number.
-        if let Err(error) = fs::remove_file(&old) {
-            tracing::warn!("{}: {error}", old.display());
-        }
+        remove_or_warn(&old);
         Ok(())
     }
 
     /// Removes the file after the session was closed.
     pub(super) fn remove(&self) {
         let old = path(&self.folder, self.lock().number);
-        if let Err(error) = fs::remove_file(&old) {
-            tracing::warn!("{}: {error}", old.display());
-        }
+        remove_or_warn(&old);
     }
 
     /// Returns the file size in bytes.
@@ -218,17 +214,8 @@ impl JournalFile {
         fs::rename(&draft, &path)?;
         File::open(folder)?.sync_all()?;
         let file = Arc::new(OpenOptions::new().append(true).open(&path)?);
-        let bytes = bytes.len() as u64;
-        Ok(Self {
-            file,
-            number,
-            writer,
-            state,
-            buffer: Vec::new(),
-            bytes,
-            flushed: bytes,
-            initial_bytes: bytes,
-        })
+        let (buffer, bytes) = (Vec::new(), bytes.len() as u64);
+        Ok(Self { file, number, writer, state, buffer, bytes, flushed: bytes, initial_bytes: bytes })
     }
 
     fn append(&mut self, record: Record<'_>) -> io::Result<()> {
@@ -310,9 +297,7 @@ impl PreviousJournals {
     /// Removes a session's files once the ledger has all its records.
     pub(super) fn remove(&mut self, session: SessionId) {
         for path in self.sessions.remove(&session).into_iter().flat_map(|journal| journal.paths) {
-            if let Err(error) = fs::remove_file(&path) {
-                tracing::warn!("{}: {error}", path.display());
-            }
+            remove_or_warn(&path);
         }
     }
 
@@ -324,6 +309,12 @@ impl PreviousJournals {
 
 fn path(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("{number:016}"))
+}
+
+fn remove_or_warn(path: &Path) {
+    if let Err(error) = fs::remove_file(path) {
+        tracing::warn!("{}: {error}", path.display());
+    }
 }
 
 fn order_error(error: &tollgate_ratelimit::journal::RecordOrderError) -> io::Error {

@@ -30,7 +30,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::journal::Intent;
-use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{
     Allotment, Enqueued, Part, RefusalReason, Refused, Stats, Terms, Ticket, WaitResult, Wallet, WalletFull,
@@ -53,6 +52,8 @@ const JOURNAL: &str = "journal";
 const INLINE_BUDGETS: usize = 8;
 /// Time between two checks whether draining has finished.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const JOURNAL_FAILED: Refused = Refused { part: 0, reason: RefusalReason::Unreachable };
+const DRAINING: Refused = Refused { part: 0, reason: RefusalReason::Draining };
 
 /// The wallet that pays for requests. A node has one for each ledger that it leases from. Clones share the state.
 #[derive(Clone)]
@@ -123,15 +124,10 @@ impl NodeWallet {
     /// background.
     pub(crate) async fn open(cluster: ClusterHandles, folder: &Path) -> io::Result<Self> {
         let driver = Driver::start(cluster, &folder.join(JOURNAL)).await?;
-        let shared = Arc::clone(driver.shared());
+        let shared = Arc::clone(&driver.shared);
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(driver.run(stopped));
         Ok(Self { shared, driver: Arc::new(Mutex::new(Some(Running { stop, task }))) })
-    }
-
-    /// Returns the current time on the monotonic clock that deadlines use.
-    pub fn now(&self) -> NodeTime {
-        clock::now()
     }
 
     /// Returns the allotment of a bucket. Callers should look it up once per consumer and cache it.
@@ -149,7 +145,7 @@ impl NodeWallet {
     ) -> Result<Reservation, Refused> {
         let shared = &self.shared;
         if shared.journal.is_broken() {
-            return Err(Refused { part: 0, reason: RefusalReason::Unreachable });
+            return Err(JOURNAL_FAILED);
         }
         let parts =
             allotments.iter().zip(amounts).map(|(allotment, amount)| Part { allotment, amount: *amount });
@@ -313,11 +309,8 @@ struct Waiting<'a> {
 }
 
 impl Waiting<'_> {
-    async fn wait(
-        mut self,
-        receiver: oneshot::Receiver<Result<WalletReservation, Refused>>,
-    ) -> Result<WalletReservation, Refused> {
-        let result = receiver.await.unwrap_or(Err(Refused { part: 0, reason: RefusalReason::Draining }));
+    async fn wait(mut self, receiver: oneshot::Receiver<ReserveResult>) -> ReserveResult {
+        let result = receiver.await.unwrap_or(Err(DRAINING));
         self.ticket = None;
         result
     }

@@ -1,12 +1,11 @@
 //! Recovery after a restart: reports the usage of this node's earlier sessions and closes them, while the new session
 //! serves requests.
 
-use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::sleep;
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::journal::{BootId, Replayed, settle_previous_session};
+use tollgate_ratelimit::journal::{Replayed, settle_previous_session};
 use tollgate_ratelimit::ledger::command::Batch;
 use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, Outcome, UnfinishedSession};
 
@@ -81,9 +80,4 @@ pub(super) async fn write(forward: &Forward, command: Command) -> Outcome {
         }
         sleep(RETRY_DELAY).await;
     }
-}
-
-/// Reads the journals of earlier runs. Blocks.
-pub(super) fn read_previous_journals(folder: &Path, boot: BootId) -> std::io::Result<PreviousJournals> {
-    PreviousJournals::read(folder, boot)
 }

@@ -1,7 +1,6 @@
 //! The reservation of one request, and its journal records.
 
 use std::borrow::Cow;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -11,14 +10,15 @@ use tokio::sync::oneshot;
 use tollgate_ratelimit::journal::{
     FundingSource, Intent, Part as JournalPart, Record, Spent as JournalSpent,
 };
+use tollgate_ratelimit::ledger::command::LeaseId;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{
-    Allotment, Part, PendingSettlement, RefusalReason, Refused, ReservedPart, Ticket, WalletReservation,
+    Allotment, Part, PendingSettlement, Refused, ReservedPart, Ticket, WalletReservation,
 };
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
-use super::{INLINE_BUDGETS, Shared, clock};
+use super::{DRAINING, INLINE_BUDGETS, JOURNAL_FAILED, ReserveResult, Shared, clock};
 use crate::sync::lock;
 
 /// Maximum time that a streaming request waits for more quota. After that, its response is truncated.
@@ -38,7 +38,7 @@ pub struct Reservation {
 #[derive(Debug)]
 struct PendingExtension {
     ticket: Ticket,
-    receiver: oneshot::Receiver<Result<WalletReservation, Refused>>,
+    receiver: oneshot::Receiver<ReserveResult>,
 }
 
 /// A settlement that is not in the journal yet. It is queued while the disk fails.
@@ -65,15 +65,9 @@ impl Reservation {
             let (parts, intent) = (Cow::Owned(parts), Cow::Borrowed(intent));
             shared.journal.append(&mut file, Record::Reserved { hold: hold.id(), parts, intent })
         };
-        match appended {
-            Ok(()) => Ok(Self {
-                shared: Arc::clone(shared),
-                allotments: Arc::clone(allotments),
-                hold: Some(hold),
-                pending: None,
-            }),
-            Err(_already_logged) => Err(Refused { part: 0, reason: RefusalReason::Unreachable }),
-        }
+        appended.map_err(|_already_logged| JOURNAL_FAILED)?;
+        let (shared, allotments) = (Arc::clone(shared), Arc::clone(allotments));
+        Ok(Self { shared, allotments, hold: Some(hold), pending: None })
     }
 
     /// Returns the current time on the monotonic clock that reservations use.
@@ -88,9 +82,7 @@ impl Reservation {
 
     /// Increases each part by the amount in `more`, all or nothing, without waiting.
     pub fn extend(&mut self, more: &[Amount], usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
-        let Some(hold) = &mut self.hold else {
-            return Err(Refused { part: 0, reason: RefusalReason::Draining });
-        };
+        let Some(hold) = &mut self.hold else { return Err(DRAINING) };
         let before: Vec<ReservedPart> = hold.reserved_parts().collect();
         hold.extend(more, clock::now())?;
         self.shared.wake_if_urgent();
@@ -109,12 +101,9 @@ impl Reservation {
                 Err(refused) if refused.reason.needs_lease() => {}
                 known @ (Ok(()) | Err(_)) => return Poll::Ready(known),
             }
-            let parts: Vec<Part<'_>> = self
-                .allotments
-                .iter()
-                .zip(more)
-                .map(|(allotment, amount)| Part { allotment, amount: *amount })
-                .collect();
+            let amounts = self.allotments.iter().zip(more);
+            let parts: Vec<_> =
+                amounts.map(|(allotment, amount)| Part { allotment, amount: *amount }).collect();
             match self.shared.request_quota(&parts, EXTEND_TIMEOUT_MS) {
                 Ok((ticket, receiver)) => self.pending = Some(PendingExtension { ticket, receiver }),
                 Err(known) => return Poll::Ready(self.absorb(*known, usage, cost_nano_usd)),
@@ -123,16 +112,11 @@ impl Reservation {
         let Some(pending) = &mut self.pending else { return Poll::Pending };
         let receiver = std::task::ready!(Pin::new(&mut pending.receiver).poll(context));
         self.pending = None;
-        let result = receiver.unwrap_or(Err(Refused { part: 0, reason: RefusalReason::Draining }));
+        let result = receiver.unwrap_or(Err(DRAINING));
         Poll::Ready(self.absorb(result, usage, cost_nano_usd))
     }
 
-    fn absorb(
-        &mut self,
-        result: Result<WalletReservation, Refused>,
-        usage: Usage,
-        cost_nano_usd: Amount,
-    ) -> Result<(), Refused> {
+    fn absorb(&mut self, result: ReserveResult, usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
         let more = result?;
         let Some(hold) = &mut self.hold else { return Ok(()) };
         let before: Vec<ReservedPart> = hold.reserved_parts().collect();
@@ -154,9 +138,7 @@ impl Reservation {
             .collect();
         let record = Record::Extended { hold: hold.id(), parts: Cow::Owned(parts), usage, cost_nano_usd };
         // If the append fails, the extension is released with the rest of the reservation and must not be spent.
-        journal
-            .append(&mut file, record)
-            .map_err(|_already_logged| Refused { part: 0, reason: RefusalReason::Unreachable })
+        journal.append(&mut file, record).map_err(|_already_logged| JOURNAL_FAILED)
     }
 
     /// Settles the reservation with the `actual` amount of each part, and records `row` under `key`, which must be the
@@ -230,11 +212,7 @@ fn to_journal_part(held: &ReservedPart, allotments: &[Arc<Allotment>]) -> Journa
     }
 }
 
-fn funding_source(
-    lease: Option<tollgate_ratelimit::ledger::command::LeaseId>,
-    part: usize,
-    allotments: &[Arc<Allotment>],
-) -> FundingSource {
+fn funding_source(lease: Option<LeaseId>, part: usize, allotments: &[Arc<Allotment>]) -> FundingSource {
     lease.map_or_else(|| FundingSource::Bucket(allotments[part].name().clone()), FundingSource::Lease)
 }
 
