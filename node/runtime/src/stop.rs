@@ -1,8 +1,6 @@
 //! Shutdown signals. Installing the handlers disables default termination, so every later wait must also watch for
 //! shutdown.
 
-use std::future::Future;
-
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Returns a future that completes on the first SIGTERM or SIGINT after this call.

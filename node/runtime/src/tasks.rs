@@ -1,7 +1,5 @@
 //! Spawns named tasks and tracks them, so that shutdown can wait for all of them.
 
-use std::future::Future;
-
 use tokio::sync::mpsc;
 
 /// Tracks tasks. Each task holds a clone of the sender, so the channel closes when the last task ends.
