@@ -49,25 +49,21 @@ impl Inquiry {
 
     /// Registers the RPC that serves queries. `format` is the newest data format that this node accepts.
     pub fn serve(&self, handlers: &mut Handlers, format: u32) {
-        handlers.unary_with(
-            Method::Inquire,
-            Arc::clone(&self.handler),
-            move |handler, _caller, query| async move {
-                if query == FORMAT_QUERY && handler.get().is_some() {
-                    return Ok(Bytes::from(format.to_string()));
+        let handler = Arc::clone(&self.handler);
+        handlers.unary_with(Method::Inquire, handler, move |handler, _caller, query| async move {
+            if query == FORMAT_QUERY && handler.get().is_some() {
+                return Ok(Bytes::from(format.to_string()));
+            }
+            // The handler may read from disk.
+            let response = tokio::task::spawn_blocking(move || handler.get().map(|handler| handler(&query)));
+            match response.await.map_err(Refusal::failed)? {
+                Some(response) if response.len() <= MAX_RESPONSE_BYTES => Ok(Bytes::from(response)),
+                Some(response) => {
+                    Err(Refusal::failed(format!("the response is too large: {} bytes", response.len())))
                 }
-                // The handler may read from disk.
-                let response =
-                    tokio::task::spawn_blocking(move || handler.get().map(|handler| handler(&query)));
-                match response.await.map_err(Refusal::failed)? {
-                    Some(response) if response.len() <= MAX_RESPONSE_BYTES => Ok(Bytes::from(response)),
-                    Some(response) => {
-                        Err(Refusal::failed(format!("the response is too large: {} bytes", response.len())))
-                    }
-                    None => Err(Refusal::busy("this node is starting")),
-                }
-            },
-        );
+                None => Err(Refusal::busy("this node is starting")),
+            }
+        });
     }
 
     /// Sets the handler for queries from other nodes. Later calls are ignored.
