@@ -56,6 +56,13 @@ pub(crate) fn excerpt(value: &str) -> String {
     text
 }
 
+/// Adds a problem unless it was already reported, for input that is read more than once.
+pub(crate) fn report_once(problems: &mut Vec<Problem>, problem: Problem) {
+    if !problems.contains(&problem) {
+        problems.push(problem);
+    }
+}
+
 impl fmt::Display for Severity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

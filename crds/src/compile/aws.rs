@@ -1,13 +1,12 @@
 //! Compiles `AWSCredentials` into a signing region and a source of access keys.
 
-use super::certificates::{self, secret};
+use super::certificates;
+use super::credentials::read_secret;
 use super::index::Index;
 use super::oidc;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
-use crate::resources::{
-    AI_GROUP, AwsCredentials, AwsCredentialsFile, AwsOidcExchangeToken, OidcExchangeToken,
-};
+use crate::problem::Problem;
+use crate::resources::{AwsCredentials, AwsCredentialsFile, AwsOidcExchangeToken, OidcExchangeToken};
 use crate::snapshot::{Aws, AwsFederation, AwsKeys, AwsSource, Sensitive};
 
 /// The Secret key that holds the AWS credentials file.
@@ -23,8 +22,19 @@ pub(super) fn read(
     let AwsCredentials { region, credentials_file, oidc_exchange_token } = credentials?;
     let source = match (credentials_file, oidc_exchange_token) {
         (None, None) => AwsSource::DefaultChain,
-        (Some(file), None) => AwsSource::Keys(keys_from_secret(index, loaded, file, problems)?),
-        (None, Some(token)) => federated(index, loaded, token, problems)?,
+        (Some(AwsCredentialsFile { secret_ref, profile }), None) => {
+            let field = "spec.awsCredentials.credentialsFile.secretRef";
+            AwsSource::Keys(read_secret(index, loaded, (field, secret_ref), problems, |secret, problems| {
+                certificates::parse_text(secret, SECRET_KEY, problems, |file| keys(file, profile))
+            })?)
+        }
+        (None, Some(AwsOidcExchangeToken { oidc, grant_type, aud, aws_role_arn })) => {
+            let exchange =
+                OidcExchangeToken { oidc: oidc.clone(), grant_type: grant_type.clone(), aud: aud.clone() };
+            let path = "spec.awsCredentials.oidcExchangeToken";
+            let client = oidc::read(index, loaded, (path, &exchange), problems)?;
+            AwsSource::Federated(Box::new(AwsFederation { role_arn: aws_role_arn.clone(), client }))
+        }
         (Some(_), Some(_)) => {
             let expected = "either credentialsFile or oidcExchangeToken, not both";
             problems.push(loaded.problem("spec.awsCredentials.credentialsFile", "", expected));
@@ -32,45 +42,6 @@ pub(super) fn read(
         }
     };
     Some(Aws { region: region.clone(), service: None, source })
-}
-
-fn keys_from_secret(
-    index: &Index<'_>,
-    loaded: &Loaded,
-    file: &AwsCredentialsFile,
-    problems: &mut Vec<Problem>,
-) -> Option<AwsKeys> {
-    let AwsCredentialsFile { secret_ref, profile } = file;
-    let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
-    let keys = secret(index, from, secret_ref).and_then(|secret| {
-        let file = certificates::text(secret, SECRET_KEY, problems)?;
-        keys(file.expose(), profile).map_err(|expected| {
-            certificates::report_invalid(
-                secret.loaded,
-                &secret.spec.field_path(SECRET_KEY),
-                expected,
-                problems,
-            )
-        })
-    });
-    keys.map_err(|expected| {
-        let field = "spec.awsCredentials.credentialsFile.secretRef";
-        problems.push(loaded.problem(field, excerpt(&secret_ref.name), expected));
-    })
-    .ok()
-}
-
-fn federated(
-    index: &Index<'_>,
-    loaded: &Loaded,
-    token: &AwsOidcExchangeToken,
-    problems: &mut Vec<Problem>,
-) -> Option<AwsSource> {
-    let AwsOidcExchangeToken { oidc, grant_type, aud, aws_role_arn } = token;
-    let exchange = OidcExchangeToken { oidc: oidc.clone(), grant_type: grant_type.clone(), aud: aud.clone() };
-    let path = "spec.awsCredentials.oidcExchangeToken";
-    let client = oidc::read(index, loaded, (path, &exchange), problems)?;
-    Some(AwsSource::Federated(Box::new(AwsFederation { role_arn: aws_role_arn.clone(), client })))
 }
 
 /// Reads the keys of `profile` from an AWS CLI credentials file, or from a config file (section `profile NAME`).
@@ -89,9 +60,7 @@ pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
             found |= in_profile;
             continue;
         }
-        let Some((name, value)) = line.split_once('=').filter(|_| in_profile) else {
-            continue;
-        };
+        let Some((name, value)) = line.split_once('=').filter(|_| in_profile) else { continue };
         let value = Some(value.trim().to_owned()).filter(|value| !value.is_empty());
         match name.trim().to_ascii_lowercase().as_str() {
             "aws_access_key_id" => id = value,

@@ -1,12 +1,13 @@
 //! Compiles `AzureCredentials` into the Microsoft Entra application that obtains access tokens.
 
-use super::certificates::{self, secret};
+use super::certificates;
+use super::credentials::read_secret;
 use super::index::Index;
 use super::oidc;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
-use crate::resources::{AI_GROUP, AzureCredentials, SecretReference};
-use crate::snapshot::{AzureApp, AzureAppCredential, Sensitive};
+use crate::resources::AzureCredentials;
+use crate::snapshot::{AzureApp, AzureAppCredential};
 
 /// The Secret key that holds the application's client secret.
 const SECRET_KEY: &str = "client-secret";
@@ -27,7 +28,11 @@ pub(super) fn read(
     }
     let credential = match (client_secret_ref, oidc_exchange_token) {
         (Some(reference), None) => {
-            AzureAppCredential::Secret(client_secret(index, loaded, reference, problems)?)
+            let field = "spec.azureCredentials.clientSecretRef";
+            let secret = read_secret(index, loaded, (field, reference), problems, |secret, problems| {
+                certificates::text(secret, SECRET_KEY, problems)
+            });
+            AzureAppCredential::Secret(secret?)
         }
         (None, Some(exchange)) => {
             let path = "spec.azureCredentials.oidcExchangeToken";
@@ -37,20 +42,4 @@ pub(super) fn read(
         (None, None) | (Some(_), Some(_)) => return None,
     };
     Some(AzureApp { tenant: tenant_id.clone(), client_id: client_id.clone(), credential })
-}
-
-fn client_secret(
-    index: &Index<'_>,
-    loaded: &Loaded,
-    reference: &SecretReference,
-    problems: &mut Vec<Problem>,
-) -> Option<Sensitive> {
-    let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
-    let read =
-        secret(index, from, reference).and_then(|secret| certificates::text(secret, SECRET_KEY, problems));
-    read.map_err(|expected| {
-        let field = "spec.azureCredentials.clientSecretRef";
-        problems.push(loaded.problem(field, excerpt(&reference.name), expected));
-    })
-    .ok()
 }

@@ -21,15 +21,10 @@ use crate::snapshot::{Backend, BetaFilter, Egress, ResourceName};
 /// A backend whose egress (direct or through a proxy) is not resolved yet.
 #[derive(Debug)]
 pub(super) struct PreparedBackend<'a> {
-    name: ResourceName,
     pub(super) loaded: &'a Loaded,
-    schema: Schema,
-    version: Option<String>,
-    prefix: Option<String>,
-    upstream: Upstream,
-    auth: Option<BackendAuth>,
+    backend: Backend,
     edits: Edits,
-    betas: Vec<BetaFilter>,
+    fallback: bool,
 }
 
 /// A backend that route rules can use.
@@ -55,11 +50,13 @@ pub(super) fn prepare<'a>(
     }
     for pool in referenced_pools(index) {
         let name = pool_name(&pool.loaded.name);
-        let upstream = pools::resolve((index, upstreams), pool, problems);
-        let backend = upstream.and_then(|upstream| {
-            prepare_pool(pool.loaded, upstream, auth_by_backend.get(&name).cloned(), problems)
-        });
-        prepared.extend(backend.map(|backend| (name, backend)));
+        let auth = auth_by_backend.get(&name).cloned();
+        if let Some(upstream) = pools::resolve((index, upstreams), pool, problems)
+            && has_valid_policy(pool.loaded, auth.as_ref(), problems)
+        {
+            // The model servers of a pool use the default schema, OpenAI.
+            prepared.insert(name.clone(), PreparedBackend::new(pool.loaded, name, upstream, auth));
+        }
     }
     prepared
 }
@@ -87,26 +84,15 @@ pub(super) fn backend_name(route: &Loaded, reference: &BackendRef) -> ResourceNa
     if reference.kind.is_some() { pool_name(&target) } else { target }
 }
 
-/// Prepares an InferencePool. Its model servers use the OpenAI dialect.
-fn prepare_pool<'a>(
-    loaded: &'a Loaded,
-    upstream: Upstream,
-    auth: Option<BackendAuth>,
-    problems: &mut Vec<Problem>,
-) -> Option<PreparedBackend<'a>> {
-    if matches!(auth, Some(BackendAuth::Unusable)) {
-        problems.push(loaded.problem("", "", EXPECTED_VALID_POLICY));
-        return None;
+/// Returns false and reports a problem if the backend's BackendSecurityPolicy is invalid.
+fn has_valid_policy(loaded: &Loaded, auth: Option<&BackendAuth>, problems: &mut Vec<Problem>) -> bool {
+    let is_invalid = matches!(auth, Some(BackendAuth::Unusable));
+    if is_invalid {
+        let expected = "a valid BackendSecurityPolicy (the backend is disabled until its policy is fixed)";
+        problems.push(loaded.problem("", "", expected));
     }
-    let name = pool_name(&loaded.name);
-    let (schema, edits) = (Schema::OpenAi, Edits::default());
-    let betas = Vec::new();
-    Some(PreparedBackend { name, loaded, schema, version: None, prefix: None, upstream, auth, edits, betas })
+    !is_invalid
 }
-
-/// The problem text for a backend whose BackendSecurityPolicy is invalid.
-const EXPECTED_VALID_POLICY: &str =
-    "a valid BackendSecurityPolicy (the backend is disabled until its policy is fixed)";
 
 fn prepare_one<'a>(
     upstreams: &UpstreamResolver<'_, '_>,
@@ -119,32 +105,19 @@ fn prepare_one<'a>(
     let VersionedSchema { name, version, prefix } = schema;
     let loaded = entry.loaded;
     let schema = api_schema(*name);
-    let betas = betas(loaded, schema, header_value_filters, problems);
-    let version = match (schema, version) {
-        (
-            Schema::OpenAi
-            | Schema::Anthropic
-            | Schema::GcpVertexAi
-            | Schema::AwsBedrock
-            | Schema::AwsOpenAi
-            | Schema::Cohere
-            | Schema::TypeSafe,
-            Some(_),
-        ) => {
-            let expected =
-                "no version (only AzureOpenAI, AWSAnthropic and GCPAnthropic use it; set a path with prefix)";
-            problems.push(loaded.not_honoured("spec.schema.version", expected));
-            None
-        }
-        (_, version) => version.clone(),
-    };
+    let beta_filters = betas(loaded, schema, header_value_filters, problems);
+    let uses_version = matches!(schema, Schema::AzureOpenAi | Schema::AwsAnthropic | Schema::GcpAnthropic);
+    if version.is_some() && !uses_version {
+        let expected =
+            "no version (only AzureOpenAI, AWSAnthropic and GCPAnthropic use it; set a path with prefix)";
+        problems.push(loaded.not_honoured("spec.schema.version", expected));
+    }
     let edits = edits::read(loaded, "spec", (header_mutation.as_ref(), body_mutation.as_ref()), problems);
     let upstream = upstreams.resolve(loaded, backend_ref, problems);
     if let Err(expected) = &upstream {
         problems.push(loaded.problem("spec.backendRef", excerpt(&backend_ref.name), expected.clone()));
     }
-    if matches!(auth, Some(BackendAuth::Unusable)) {
-        problems.push(loaded.problem("", "", EXPECTED_VALID_POLICY));
+    if !has_valid_policy(loaded, auth.as_ref(), problems) {
         return None;
     }
     if lacks_project(schema, prefix.as_deref(), auth.as_ref()) {
@@ -152,17 +125,10 @@ fn prepare_one<'a>(
         problems.push(loaded.problem("spec.schema.name", format!("{name:?}"), expected));
         return None;
     }
-    Some(PreparedBackend {
-        name: loaded.name.clone(),
-        loaded,
-        schema,
-        version,
-        prefix: prefix.clone(),
-        upstream: upstream.ok()?,
-        auth,
-        edits: edits?,
-        betas,
-    })
+    let prepared = PreparedBackend::new(loaded, loaded.name.clone(), upstream.ok()?, auth);
+    let version = version.clone().filter(|_| uses_version);
+    let backend = Backend { schema, version, prefix: prefix.clone(), beta_filters, ..prepared.backend };
+    Some(PreparedBackend { loaded, backend, edits: edits?, fallback: prepared.fallback })
 }
 
 /// Compiles the filters for `anthropic-beta`, the only header whose values can be filtered.
@@ -172,16 +138,7 @@ fn betas(
     filters: &[HeaderValueFilter],
     problems: &mut Vec<Problem>,
 ) -> Vec<BetaFilter> {
-    let has_betas = match schema {
-        Schema::Anthropic | Schema::AwsAnthropic | Schema::GcpAnthropic => true,
-        Schema::OpenAi
-        | Schema::AzureOpenAi
-        | Schema::GcpVertexAi
-        | Schema::AwsBedrock
-        | Schema::AwsOpenAi
-        | Schema::Cohere
-        | Schema::TypeSafe => false,
-    };
+    let has_betas = matches!(schema, Schema::Anthropic | Schema::AwsAnthropic | Schema::GcpAnthropic);
     if !filters.is_empty() && !has_betas {
         let expected = "no filters (anthropic-beta is only sent to backends that use the Anthropic API)";
         problems.push(loaded.not_honoured("spec.headerValueFilters", expected));
@@ -197,18 +154,8 @@ fn betas(
 /// Whether the backend needs a GCP project and has none. Gemini with an API key and a `prefix` needs no project.
 fn lacks_project(schema: Schema, prefix: Option<&str>, auth: Option<&BackendAuth>) -> bool {
     let has_project = matches!(auth, Some(BackendAuth::Usable { configured, .. }) if matches!(**configured, ConfiguredCredential::Google(_)));
-    match schema {
-        Schema::GcpVertexAi => !has_project && prefix.is_none(),
-        Schema::GcpAnthropic => !has_project,
-        Schema::OpenAi
-        | Schema::AzureOpenAi
-        | Schema::Anthropic
-        | Schema::AwsBedrock
-        | Schema::AwsAnthropic
-        | Schema::AwsOpenAi
-        | Schema::Cohere
-        | Schema::TypeSafe => false,
-    }
+    let needs_project = schema == Schema::GcpAnthropic || (schema == Schema::GcpVertexAi && prefix.is_none());
+    needs_project && !has_project
 }
 
 /// Converts a resource's schema name to the API schema.
@@ -227,43 +174,35 @@ pub(super) fn api_schema(name: SchemaName) -> Schema {
     }
 }
 
-impl PreparedBackend<'_> {
-    /// Builds the backend with its resolved egress.
-    pub(super) fn finish(self, egress: Egress) -> UsableBackend {
-        let Self { name, loaded, schema, version, prefix, upstream, auth, edits, betas } = self;
-        let Upstream { endpoints, mut localities, tls, h2, fallback, picking } = upstream;
-        localities.resize_with(endpoints.len(), Default::default);
-        let localities =
-            localities.into_iter().map(|own| own.or_from_labels(&loaded.metadata.labels)).collect();
-        let (mut credential, mut google, mut aws, mut azure) = (None, None, None, None);
-        let mut credential_override = None;
-        if let Some(BackendAuth::Usable { configured, credential_override: own }) = auth {
-            credential_override = own;
+impl<'a> PreparedBackend<'a> {
+    /// Combines an upstream and its credentials. The schema is OpenAI, and there are no edits.
+    fn new(
+        loaded: &'a Loaded,
+        name: ResourceName,
+        mut upstream: Upstream,
+        auth: Option<BackendAuth>,
+    ) -> Self {
+        upstream.localities.resize_with(upstream.endpoints.len(), Default::default);
+        for locality in &mut upstream.localities {
+            *locality = std::mem::take(locality).or_from_labels(&loaded.metadata.labels);
+        }
+        let fallback = upstream.fallback;
+        let mut backend = upstream.into_backend(name);
+        if let Some(BackendAuth::Usable { configured, credential_override }) = auth {
+            backend.credential_override = credential_override;
             match *configured {
-                ConfiguredCredential::Key(configured) => credential = Some(configured),
-                ConfiguredCredential::Google(configured) => google = Some(configured),
-                ConfiguredCredential::Aws(configured) => aws = Some(configured),
-                ConfiguredCredential::Azure(configured) => azure = Some(configured),
+                ConfiguredCredential::Key(credential) => backend.credential = Some(credential),
+                ConfiguredCredential::Google(google) => backend.google = Some(google),
+                ConfiguredCredential::Aws(aws) => backend.aws = Some(aws),
+                ConfiguredCredential::Azure(azure) => backend.azure = Some(azure),
             }
         }
-        let backend = Backend {
-            name,
-            schema,
-            version,
-            prefix,
-            endpoints,
-            localities,
-            tls,
-            h2,
-            credential,
-            google,
-            aws,
-            azure,
-            load_balancing: picking,
-            credential_override,
-            egress,
-            beta_filters: betas,
-        };
-        UsableBackend { backend: Arc::new(backend), edits, fallback }
+        Self { loaded, backend, edits: Edits::default(), fallback }
+    }
+
+    /// Builds the backend with its resolved egress.
+    pub(super) fn finish(self, egress: Egress) -> UsableBackend {
+        let Self { loaded: _, backend, edits, fallback } = self;
+        UsableBackend { backend: Arc::new(Backend { egress, ..backend }), edits, fallback }
     }
 }

@@ -8,10 +8,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, Error, RootCertStore};
 
-use super::grants::{Grants, Reference};
+use super::grants;
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Problem, excerpt, report_once};
 use crate::resources::{GATEWAY_GROUP, ListenerTls, SecretContent, SecretReference, TlsMode};
 use crate::snapshot::{ResourceName, Sensitive};
 
@@ -133,6 +133,17 @@ pub(super) fn text(
     })
 }
 
+/// Parses the text under a key of a Secret. An error from `parse` is reported as a problem of the Secret.
+pub(super) fn parse_text<T>(
+    secret: Entry<'_, SecretContent>,
+    key: &str,
+    problems: &mut Vec<Problem>,
+    parse: impl FnOnce(&str) -> Result<T, String>,
+) -> Result<T, String> {
+    parse(text(secret, key, problems)?.expose())
+        .map_err(|expected| report_invalid(secret.loaded, &secret.spec.field_path(key), expected, problems))
+}
+
 /// Reports invalid content once, on the resource that holds it, so that its last valid version can stay in use.
 /// Returns the `expected` text for the resources that refer to it.
 pub(super) fn report_invalid(
@@ -141,10 +152,7 @@ pub(super) fn report_invalid(
     expected: impl Into<String>,
     problems: &mut Vec<Problem>,
 ) -> String {
-    let problem = loaded.problem(field, "", expected);
-    if !problems.contains(&problem) {
-        problems.push(problem);
-    }
+    report_once(problems, loaded.problem(field, "", expected));
     format!("a valid {} (see the problems reported for {})", loaded.kind, loaded.name)
 }
 
@@ -159,10 +167,7 @@ pub(super) fn secret<'a>(
         return Err("a Secret of the core group".to_owned());
     }
     let target = ResourceName::new(namespace.as_ref().map_or(from.2, |namespace| namespace), &**name);
-    let reference = Reference { from, to: ("", "Secret"), target: &target };
-    if !index.grants.permits(reference) {
-        return Err(Grants::expected_grant(reference));
-    }
+    grants::check(index, from, ("", "Secret"), &target)?;
     index.secret(&target)
 }
 

@@ -7,28 +7,16 @@ use std::collections::btree_map::Entry;
 
 use http::HeaderName;
 
-use super::aws;
-use super::azure;
 use super::certificates::secret;
-use super::google;
 use super::index::{self, Index, pool_name};
-use super::keys;
+use super::{aws, azure, google, keys};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AI_GROUP, BackendSecurityPolicySpec, CredentialSource, DynamicMetadata, PolicyType, RequestHeaders,
-    SecretKey,
+    SecretContent, SecretKey, SecretReference,
 };
 use crate::snapshot::{Aws, AzureApp, Credential, CredentialKind, CredentialOverride, Google, ResourceName};
-
-/// The default request header for a Google access token that overrides the configured credential.
-const GOOGLE_HEADER: &str = "x-aigw-gcp-access-token";
-/// The default request header for a Microsoft Entra access token.
-const AZURE_HEADER: &str = "x-aigw-azure-access-token";
-
-/// The default prefix of the request headers for AWS keys. It is followed by `access-key-id`, `secret-access-key` or
-/// `session-token`.
-const AWS_HEADER_PREFIX: &str = "x-aigw-aws-";
 
 /// A compiled BackendSecurityPolicy.
 #[derive(Clone, Debug)]
@@ -96,67 +84,60 @@ fn compile_policy(
         credential_override,
     } = policy.spec;
     let loaded = policy.loaded;
-    let (kind, field, key, default_header) = match policy_type {
-        PolicyType::ApiKey => (CredentialKind::ApiKey, "spec.apiKey", api_key, "x-aigw-api-key"),
-        PolicyType::AzureApiKey => {
-            (CredentialKind::AzureApiKey, "spec.azureAPIKey", azure_api_key, "x-aigw-azure-api-key")
-        }
-        PolicyType::AnthropicApiKey => (
-            CredentialKind::AnthropicApiKey,
-            "spec.anthropicAPIKey",
-            anthropic_api_key,
-            "x-aigw-anthropic-api-key",
-        ),
-        PolicyType::GcpCredentials => {
-            let google = google::read(index, loaded, gcp_credentials.as_ref(), problems);
-            let overrides = read_override(loaded, credential_override.as_ref(), GOOGLE_HEADER, problems);
-            return BackendAuth::new(google.map(ConfiguredCredential::Google), overrides);
-        }
-        PolicyType::AwsCredentials => {
-            let aws = aws::read(index, loaded, aws_credentials.as_ref(), problems);
-            let overrides = read_override(loaded, credential_override.as_ref(), AWS_HEADER_PREFIX, problems);
-            return BackendAuth::new(aws.map(ConfiguredCredential::Aws), overrides);
-        }
-        PolicyType::AzureCredentials => {
-            let app = azure::read(index, loaded, azure_credentials.as_ref(), problems);
-            let overrides = read_override(loaded, credential_override.as_ref(), AZURE_HEADER, problems);
-            return BackendAuth::new(app.map(ConfiguredCredential::Azure), overrides);
-        }
+    let mut read_key = |kind: CredentialKind, field: &str, key: Option<&SecretKey>| {
+        let field = format!("spec.{field}.secretRef");
+        let keys = read_secret(index, loaded, (&field, &key?.secret_ref), problems, keys::read)?;
+        Some(ConfiguredCredential::Key(Credential { kind, keys }))
     };
-    let credential = read_key(index, loaded, (field, key.as_ref(), kind), problems);
-    let overrides = read_override(loaded, credential_override.as_ref(), default_header, problems);
-    BackendAuth::new(credential.map(ConfiguredCredential::Key), overrides)
-}
-
-impl BackendAuth {
-    fn new(
-        configured: Option<ConfiguredCredential>,
-        credential_override: Result<Option<CredentialOverride>, ()>,
-    ) -> Self {
-        match (configured, credential_override) {
-            (Some(configured), Ok(credential_override)) => {
-                Self::Usable { configured: Box::new(configured), credential_override }
+    let configured =
+        match policy_type {
+            PolicyType::ApiKey => read_key(CredentialKind::ApiKey, "apiKey", api_key.as_ref()),
+            PolicyType::AzureApiKey => {
+                read_key(CredentialKind::AzureApiKey, "azureAPIKey", azure_api_key.as_ref())
             }
-            (_, _) => Self::Unusable,
+            PolicyType::AnthropicApiKey => {
+                read_key(CredentialKind::AnthropicApiKey, "anthropicAPIKey", anthropic_api_key.as_ref())
+            }
+            PolicyType::GcpCredentials => google::read(index, loaded, gcp_credentials.as_ref(), problems)
+                .map(ConfiguredCredential::Google),
+            PolicyType::AwsCredentials => {
+                aws::read(index, loaded, aws_credentials.as_ref(), problems).map(ConfiguredCredential::Aws)
+            }
+            PolicyType::AzureCredentials => azure::read(index, loaded, azure_credentials.as_ref(), problems)
+                .map(ConfiguredCredential::Azure),
+        };
+    let header = default_override_header(*policy_type);
+    match (configured, read_override(loaded, credential_override.as_ref(), header, problems)) {
+        (Some(configured), Ok(credential_override)) => {
+            BackendAuth::Usable { configured: Box::new(configured), credential_override }
         }
+        (_, _) => BackendAuth::Unusable,
     }
 }
 
-fn read_key(
+/// Resolves a BackendSecurityPolicy's Secret and passes it to `read`. An error is reported at the policy's `field`.
+pub(super) fn read_secret<T>(
     index: &Index<'_>,
     loaded: &Loaded,
-    (field, key, kind): (&str, Option<&SecretKey>, CredentialKind),
+    (field, reference): (&str, &SecretReference),
     problems: &mut Vec<Problem>,
-) -> Option<Credential> {
-    let reference = &key?.secret_ref;
+    read: impl FnOnce(index::Entry<'_, SecretContent>, &mut Vec<Problem>) -> Result<T, String>,
+) -> Option<T> {
     let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
-    let read = secret(index, from, reference).and_then(|secret| keys::read(secret, problems));
-    match read {
-        Ok(keys) => Some(Credential { kind, keys }),
-        Err(expected) => {
-            problems.push(loaded.problem(&format!("{field}.secretRef"), excerpt(&reference.name), expected));
-            None
-        }
+    let value = secret(index, from, reference).and_then(|secret| read(secret, problems));
+    value.map_err(|expected| problems.push(loaded.problem(field, excerpt(&reference.name), expected))).ok()
+}
+
+/// The default request header for a credential that overrides the configured one.
+fn default_override_header(policy_type: PolicyType) -> &'static str {
+    match policy_type {
+        PolicyType::ApiKey => "x-aigw-api-key",
+        PolicyType::AzureApiKey => "x-aigw-azure-api-key",
+        PolicyType::AnthropicApiKey => "x-aigw-anthropic-api-key",
+        PolicyType::GcpCredentials => "x-aigw-gcp-access-token",
+        PolicyType::AzureCredentials => "x-aigw-azure-access-token",
+        // A prefix. It is followed by `access-key-id`, `secret-access-key` or `session-token`.
+        PolicyType::AwsCredentials => "x-aigw-aws-",
     }
 }
 

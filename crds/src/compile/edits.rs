@@ -84,31 +84,23 @@ fn read_headers(
 ) -> HeaderEdits {
     let HeaderMutation { set, remove } = mutation;
     let mut edits = HeaderEdits::default();
+    let mut report = |field: &str, value: &str, expected: &str| {
+        problems.push(loaded.problem(&format!("{path}.{field}"), excerpt(value), expected));
+    };
     for (index, header) in set.iter().enumerate() {
-        let name = HeaderName::from_bytes(header.name.as_bytes());
-        let value = HeaderValue::from_str(&header.value);
-        match (name, value) {
+        match (HeaderName::from_bytes(header.name.as_bytes()), HeaderValue::from_str(&header.value)) {
             (Ok(name), Ok(value)) => edits.set.push((name, value)),
-            (Err(_), _) => problems.push(loaded.problem(
-                &format!("{path}.set[{index}].name"),
-                excerpt(&header.name),
-                "a valid header name",
-            )),
-            (_, Err(_)) => problems.push(loaded.problem(
-                &format!("{path}.set[{index}].value"),
-                excerpt(&header.value),
-                "a valid header value, without control characters",
-            )),
+            (Err(_), _) => report(&format!("set[{index}].name"), &header.name, "a valid header name"),
+            (_, Err(_)) => {
+                let expected = "a valid header value, without control characters";
+                report(&format!("set[{index}].value"), &header.value, expected);
+            }
         }
     }
     for (index, name) in remove.iter().enumerate() {
         match HeaderName::from_bytes(name.as_bytes()) {
             Ok(name) => edits.remove.push(name),
-            Err(_) => problems.push(loaded.problem(
-                &format!("{path}.remove[{index}]"),
-                excerpt(name),
-                "a valid header name",
-            )),
+            Err(_) => report(&format!("remove[{index}]"), name, "a valid header name"),
         }
     }
     edits

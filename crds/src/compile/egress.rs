@@ -30,10 +30,8 @@ pub(super) fn config_proxy(
     let field = format!("metadata.annotations[{SECRET_ANNOTATION}]");
     let Some(ForwardProxy { address }) = &spec.forward_proxy else {
         if let Some(name) = name {
-            problems.push(Problem {
-                value: excerpt(name),
-                ..loaded.not_honoured(&field, "spec.forwardProxy to be set as well")
-            });
+            let problem = loaded.not_honoured(&field, "spec.forwardProxy to be set as well");
+            problems.push(Problem { value: excerpt(name), ..problem });
         }
         return Ok(None);
     };
@@ -62,12 +60,8 @@ fn login(
     let password = certificates::text(secret, "password", problems)?;
     if user.expose().contains(':') {
         let expected = "a user name without a colon, as Basic authentication requires (RFC 7617)";
-        return Err(certificates::report_invalid(
-            secret.loaded,
-            &secret.spec.field_path("username"),
-            expected,
-            problems,
-        ));
+        let field = secret.spec.field_path("username");
+        return Err(certificates::report_invalid(secret.loaded, &field, expected, problems));
     }
     Ok(ProxyCredentials { user: user.expose().to_owned(), password })
 }
@@ -93,9 +87,7 @@ pub(super) fn by_backend(
     }
     let mut egress = BTreeMap::new();
     for (name, proxies) in proxies_by_backend {
-        let Some(backend) = prepared.get(&name) else {
-            continue;
-        };
+        let Some(backend) = prepared.get(&name) else { continue };
         if let Some(own) = backend_override(backend.loaded, problems) {
             egress.insert(name, own);
             continue;

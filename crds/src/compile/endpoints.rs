@@ -3,40 +3,51 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::grants::{Grants, Reference};
+use tollgate_api::endpoint::Schema;
+
 use super::index::{Entry, Index};
-use super::pools;
-use super::services;
 use super::tls::{self, CompiledTls, Target};
+use super::{grants, pools, services};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AI_GROUP, BackendEndpoint, BackendObjectReference, BackendSpec, BackendType, ENVOY_GROUP, GATEWAY_GROUP,
     HttpBackendRef, POOL_GROUP, TOLLGATE_GROUP,
 };
-use crate::snapshot::{Endpoint, LoadBalancing, Locality, ResourceName, Roots, UpstreamTls};
+use crate::snapshot::{Backend, Egress, Endpoint, LoadBalancing, Locality, ResourceName, Roots, UpstreamTls};
 
-/// The endpoints of an upstream and its connection settings.
-#[derive(Clone, Debug)]
+/// The endpoints of an upstream and its connection settings. The default is plaintext and round-robin.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Upstream {
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) localities: Vec<Locality>,
     pub(super) tls: Option<UpstreamTls>,
     pub(super) h2: bool,
     pub(super) fallback: bool,
-    pub(super) picking: LoadBalancing,
+    pub(super) load_balancing: LoadBalancing,
 }
 
 impl Upstream {
-    /// An upstream with default settings: plaintext and round-robin.
-    pub(super) fn new(endpoints: Vec<Endpoint>) -> Self {
-        Self {
+    /// Builds a backend with the OpenAI schema, without credentials or a proxy. Only model requests use the schema.
+    pub(super) fn into_backend(self, name: ResourceName) -> Backend {
+        let Self { endpoints, localities, tls, h2, fallback: _, load_balancing } = self;
+        Backend {
+            name,
+            schema: Schema::OpenAi,
+            version: None,
+            prefix: None,
             endpoints,
-            localities: Vec::new(),
-            tls: None,
-            h2: false,
-            fallback: false,
-            picking: LoadBalancing::RoundRobin,
+            localities,
+            tls,
+            h2,
+            credential: None,
+            google: None,
+            aws: None,
+            azure: None,
+            load_balancing,
+            credential_override: None,
+            egress: Egress::Direct,
+            beta_filters: Vec::new(),
         }
     }
 }
@@ -80,24 +91,17 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         let BackendObjectReference { group, kind, name, namespace, port } = reference;
         let own_ns = loaded.name.namespace.as_str();
         let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), name);
-        if &**group != TOLLGATE_GROUP {
-            let reference = Reference {
-                from: (AI_GROUP, "AIServiceBackend", own_ns),
-                to: (group, kind),
-                target: &target,
-            };
-            if !self.index.grants.permits(reference) {
-                return Err(Grants::expected_grant(reference));
-            }
+        let (group, kind) = (&**group, &**kind);
+        if group != TOLLGATE_GROUP {
+            grants::check(self.index, (AI_GROUP, "AIServiceBackend", own_ns), (group, kind), &target)?;
         }
-        match (&**group, &**kind) {
+        match (group, kind) {
             (ENVOY_GROUP, "Backend") => {
                 if port.is_some() {
-                    problems.push(
-                        loaded.not_honoured("spec.backendRef.port", "no port (the Backend sets its own)"),
-                    );
+                    let expected = "no port (the Backend sets its own)";
+                    problems.push(loaded.not_honoured("spec.backendRef.port", expected));
                 }
-                self.resolve_backend(target)
+                self.resolve_backend(&target)
             }
             ("", "Service") => self.resolve_service(&target, (*port, loaded)),
             (TOLLGATE_GROUP, "Host") => parse_host(name),
@@ -117,13 +121,10 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
     ) -> Result<Upstream, String> {
         let (group, kind) = (&*reference.group, &*reference.kind);
         let own_ns = loaded.name.namespace.as_str();
-        let permission = Reference { from: (GATEWAY_GROUP, "HTTPRoute", own_ns), to: (group, kind), target };
-        if !self.index.grants.permits(permission) {
-            return Err(Grants::expected_grant(permission));
-        }
+        grants::check(self.index, (GATEWAY_GROUP, "HTTPRoute", own_ns), (group, kind), target)?;
         match (group, kind) {
             ("", "Service") => self.resolve_service(target, (reference.port, loaded)),
-            (ENVOY_GROUP, "Backend") => self.resolve_backend(target.clone()),
+            (ENVOY_GROUP, "Backend") => self.resolve_backend(target),
             (POOL_GROUP, "InferencePool") => {
                 let pool = self.index.pools.find(target).ok_or_else(|| self.index.missing(kind, target))?;
                 pools::resolve((self.index, self), pool, problems)
@@ -144,28 +145,35 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
     ) -> Result<Upstream, String> {
         match (group, kind) {
             ("", "Service") => self.resolve_service(target, service),
-            (ENVOY_GROUP, "Backend") => self.resolve_backend(target.clone()),
+            (ENVOY_GROUP, "Backend") => self.resolve_backend(target),
             _ => Err(format!("a Service of the core group, or a Backend of group {ENVOY_GROUP}")),
         }
     }
 
-    fn resolve_backend(&self, name: ResourceName) -> Result<Upstream, String> {
-        let upstream = match self.backends.get(&name) {
-            None => return Err(self.index.missing("Backend", &name)),
-            Some(Err(())) => {
-                return Err(format!("a valid Backend (see the problems reported for {name})"));
-            }
+    /// Resolves a Backend and applies its BackendTLSPolicy. A Backend's sections are its ports, and a policy with a
+    /// `sectionName` must cover all endpoints. Otherwise it cannot be applied, and the Backend is not used.
+    fn resolve_backend(&self, name: &ResourceName) -> Result<Upstream, String> {
+        let upstream = match self.backends.get(name) {
+            None => return Err(self.index.missing("Backend", name)),
+            Some(Err(())) => return Err(format!("a valid Backend (see the problems reported for {name})")),
             Some(Ok(upstream)) => upstream.clone(),
         };
-        let ports: Vec<String> = upstream
-            .endpoints
-            .iter()
-            .filter_map(|endpoint| match endpoint {
-                Endpoint::Host { port, .. } => Some(port.to_string()),
-                Endpoint::Unix { .. } => None,
-            })
-            .collect();
-        self.with_policy(("Backend", name), &ports, upstream)
+        let first: Target = ("Backend", name.clone(), None);
+        let policies = self.policies.range(first..);
+        let policies = policies.take_while(|((kind, target, _), _)| *kind == "Backend" && target == name);
+        // A policy without a section sorts first, so one with a section overrides it.
+        let mut outcome = None;
+        for ((_, _, section), tls) in policies {
+            if let Some(section) = section
+                && !upstream.endpoints.iter().all(|endpoint| has_port(endpoint, section))
+            {
+                return Err(format!(
+                    "a BackendTLSPolicy that covers all endpoints of Backend {name} (sectionName {section} is not the port of every endpoint)"
+                ));
+            }
+            outcome = Some(tls);
+        }
+        self.apply_tls(("Backend", name), outcome, upstream)
     }
 
     /// Resolves a Service port and applies its BackendTLSPolicy.
@@ -174,45 +182,13 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         name: &ResourceName,
         (port, referrer): (Option<u16>, &Loaded),
     ) -> Result<Upstream, String> {
-        let Some(port) = port else {
-            return Err("a port in the reference to a Service".to_owned());
-        };
+        let port = port.ok_or("a port in the reference to a Service")?;
         let (upstream, section) = services::resolve(self.index, name, (port, referrer))?;
         // Policies for other ports do not apply.
         let sections = [Some(section), Some(port.to_string()), None];
         let outcome =
             sections.into_iter().find_map(|section| self.policies.get(&("Service", name.clone(), section)));
         self.apply_tls(("Service", name), outcome, upstream)
-    }
-
-    /// Applies the BackendTLSPolicy of a Backend, whose sections are its ports. A policy with a `sectionName` must
-    /// cover all endpoints. Otherwise it cannot be applied, and the Backend is not used.
-    fn with_policy(
-        &self,
-        (kind, name): (&'static str, ResourceName),
-        ports: &[String],
-        upstream: Upstream,
-    ) -> Result<Upstream, String> {
-        let without_section = (kind, name.clone(), None);
-        let sections = self
-            .policies
-            .range((kind, name.clone(), None)..)
-            .take_while(|((k, n, _), _)| *k == kind && *n == name);
-        let mut outcome = self.policies.get(&without_section);
-        for ((_, _, section), section_outcome) in sections {
-            let Some(section) = section else { continue };
-            if !ports.is_empty()
-                && ports.iter().all(|port| port == section)
-                && ports.len() == upstream.endpoints.len()
-            {
-                outcome = Some(section_outcome);
-            } else {
-                return Err(format!(
-                    "a BackendTLSPolicy that covers all endpoints of {kind} {name} (sectionName {section} is not the port of every endpoint)"
-                ));
-            }
-        }
-        self.apply_tls((kind, &name), outcome, upstream)
     }
 
     /// Applies a policy's TLS settings. An upstream whose policy is invalid is not used.
@@ -235,6 +211,10 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
     }
 }
 
+fn has_port(endpoint: &Endpoint, section: &str) -> bool {
+    matches!(endpoint, Endpoint::Host { port, .. } if port.to_string() == section)
+}
+
 /// Parses `host:port`. Port 443 implies TLS, so that credentials are not sent to it in plaintext.
 fn parse_host(address: &str) -> Result<Upstream, String> {
     let expected = || "host:port with a port from 1 to 65535".to_owned();
@@ -252,7 +232,8 @@ fn parse_host(address: &str) -> Result<Upstream, String> {
         skip_verify: false,
         offers_h2: true,
     });
-    Ok(Upstream { tls, ..Upstream::new(vec![Endpoint::Host { host: bare.to_owned(), port }]) })
+    let endpoints = vec![Endpoint::Host { host: bare.to_owned(), port }];
+    Ok(Upstream { endpoints, tls, ..Upstream::default() })
 }
 
 fn compile_backend(
@@ -286,7 +267,8 @@ fn compile_backend(
         }
     }
     let tls = tls.as_ref().map(|tls| tls::read_backend_tls(index, loaded, tls, problems)).transpose()?;
-    Ok(Upstream { localities, tls, h2, fallback: fallback.unwrap_or(false), ..Upstream::new(found) })
+    let fallback = fallback.unwrap_or(false);
+    Ok(Upstream { endpoints: found, localities, tls, h2, fallback, ..Upstream::default() })
 }
 
 fn address(
@@ -297,20 +279,15 @@ fn address(
     let BackendEndpoint { fqdn, ip, unix, zone: _, hostname } = endpoint;
     let path = format!("spec.endpoints[{i}]");
     if hostname.is_some() {
-        problems.push(
-            loaded
-                .not_honoured(&format!("{path}.hostname"), "no hostname (there are no active health checks)"),
-        );
+        let expected = "no hostname (there are no active health checks)";
+        problems.push(loaded.not_honoured(&format!("{path}.hostname"), expected));
     }
     match (fqdn, ip, unix) {
         (Some(fqdn), _, _) => Some(Endpoint::Host { host: fqdn.hostname.to_string(), port: fqdn.port }),
         (None, Some(ip), _) => {
             let Ok(address) = ip.address.parse::<IpAddr>() else {
-                problems.push(loaded.problem(
-                    &format!("{path}.ip.address"),
-                    excerpt(&ip.address),
-                    "an IP address",
-                ));
+                let field = format!("{path}.ip.address");
+                problems.push(loaded.problem(&field, excerpt(&ip.address), "an IP address"));
                 return None;
             };
             Some(Endpoint::Host { host: address.to_string(), port: ip.port })

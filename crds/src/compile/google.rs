@@ -5,13 +5,14 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use serde::Deserialize;
 
-use super::certificates::{self, secret};
+use super::certificates;
+use super::credentials::read_secret;
 use super::index::Index;
 use super::oidc;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
-    AI_GROUP, GcpCredentials, GcpCredentialsFile, ServiceAccountImpersonation, WorkloadIdentityFederation,
+    GcpCredentials, GcpCredentialsFile, ServiceAccountImpersonation, WorkloadIdentityFederation,
 };
 use crate::snapshot::{Google, GoogleAccount, GoogleFederation, Sensitive, ServiceAccount};
 
@@ -41,7 +42,13 @@ pub(super) fn read(
     let GcpCredentials { project_name, region, credentials_file, workload_identity_federation_config } =
         credentials?;
     let account = match (credentials_file, workload_identity_federation_config) {
-        (Some(file), _) => GoogleAccount::Key(account_from_secret(index, loaded, file, problems)?),
+        (Some(GcpCredentialsFile { secret_ref }), _) => {
+            let field = "spec.gcpCredentials.credentialsFile.secretRef";
+            let key = read_secret(index, loaded, (field, secret_ref), problems, |secret, problems| {
+                certificates::parse_text(secret, SECRET_KEY, problems, account)
+            });
+            GoogleAccount::Key(key?)
+        }
         (None, Some(config)) => {
             let federation = federation(index, loaded, (project_name, config), problems)?;
             GoogleAccount::Federated(Box::new(federation))
@@ -49,32 +56,6 @@ pub(super) fn read(
         (None, None) => GoogleAccount::ApplicationDefault,
     };
     Some(Google { project: project_name.clone(), region: region.clone(), account })
-}
-
-fn account_from_secret(
-    index: &Index<'_>,
-    loaded: &Loaded,
-    GcpCredentialsFile { secret_ref }: &GcpCredentialsFile,
-    problems: &mut Vec<Problem>,
-) -> Option<ServiceAccount> {
-    let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
-    let account = secret(index, from, secret_ref).and_then(|secret| {
-        let file = certificates::text(secret, SECRET_KEY, problems)?;
-        account(file.expose()).map_err(|expected| {
-            certificates::report_invalid(
-                secret.loaded,
-                &secret.spec.field_path(SECRET_KEY),
-                expected,
-                problems,
-            )
-        })
-    });
-    account
-        .map_err(|expected| {
-            let field = "spec.gcpCredentials.credentialsFile.secretRef";
-            problems.push(loaded.problem(field, excerpt(&secret_ref.name), expected));
-        })
-        .ok()
 }
 
 fn federation(
@@ -104,11 +85,8 @@ fn federation(
             };
             if !address.chars().all(|c| c.is_ascii_alphanumeric() || "-._@".contains(c)) {
                 let field = format!("{path}.serviceAccountImpersonation.serviceAccountName");
-                problems.push(loaded.problem(
-                    &field,
-                    excerpt(name),
-                    "the name or email address of a service account",
-                ));
+                let expected = "the name or email address of a service account";
+                problems.push(loaded.problem(&field, excerpt(name), expected));
                 return None;
             }
             Some(address)

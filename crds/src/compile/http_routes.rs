@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::Method;
+use tollgate_api::edit::BodyEdits;
 
 use super::attach::AttachedRoute;
-use super::endpoints::{Upstream, UpstreamResolver};
+use super::endpoints::UpstreamResolver;
+use super::index::Index;
 use super::rules::{read_header, read_timeouts};
 use super::security::AccessPolicies;
 use crate::load::Loaded;
@@ -19,13 +21,14 @@ use crate::resources::{
     HttpRouteSpec, PathMatchType,
 };
 use crate::snapshot::{
-    Backend, Candidate, Egress, HeaderEdits, HttpChanges, HttpMatch, HttpRule, HttpTable, NewHttpEntry,
+    Backend, Candidate, HeaderEdits, HeaderMatch, HttpChanges, HttpMatch, HttpRule, HttpTable, NewHttpEntry,
     PathCondition, ResourceName, RetryPolicy, Rule, TableBuilder, ValueMatch,
 };
 use filters::Filters;
 
-/// The inputs for compiling HTTPRoutes.
+/// The inputs for compiling HTTPRoutes and MCPRoutes.
 pub(super) struct Context<'a, 'i> {
+    pub(super) index: &'i Index<'a>,
     pub(super) upstreams: &'i UpstreamResolver<'a, 'i>,
     pub(super) access_policies: &'i AccessPolicies,
 }
@@ -43,13 +46,18 @@ impl HttpTableBuilder {
         self.entries.push(entry);
     }
 
-    /// Returns the backend with this name, creating it on first use.
-    pub(super) fn backend(
-        &mut self,
-        name: ResourceName,
-        make: impl FnOnce(ResourceName) -> Backend,
-    ) -> Arc<Backend> {
-        Arc::clone(self.backends.entry(name.clone()).or_insert_with(|| Arc::new(make(name))))
+    /// Returns a candidate for the backend. The first backend with a name is shared by all later ones.
+    pub(super) fn candidate(&mut self, backend: Backend, weight: u32) -> Candidate {
+        let backend = self.backends.entry(backend.name.clone()).or_insert_with(|| Arc::new(backend));
+        Candidate {
+            backend: Arc::clone(backend),
+            model_override: None,
+            is_context_fallback: false,
+            weight,
+            priority: 0,
+            headers: HeaderEdits::default(),
+            body: BodyEdits::default(),
+        }
     }
 
     /// Returns the table and the backends that it uses.
@@ -79,15 +87,15 @@ pub(super) fn compile(
         }
         let conditions = read_matches(loaded, (&path, matches), problems);
         let read = Filters::read(loaded, (&path, filters), problems);
-        let (mut candidates, mut of_candidates, mut lost) = (Vec::new(), Vec::new(), 0);
+        let (mut candidates, mut candidate_changes, mut invalid_weight) = (Vec::new(), Vec::new(), 0);
         for (number, reference) in backend_refs.iter().enumerate().filter(|_| read.is_some()) {
             let path = format!("{path}.backendRefs[{number}]");
             if let Some((candidate, changes)) = candidate(context, loaded, (&path, reference), http, problems)
             {
                 candidates.push(candidate);
-                of_candidates.push(changes);
+                candidate_changes.push(changes);
             } else {
-                lost += reference.weight;
+                invalid_weight += reference.weight;
             }
         }
         let (request_timeout, attempt_timeout) = match timeouts {
@@ -118,12 +126,12 @@ pub(super) fn compile(
                 table.add_rule(&rule);
                 let rule = Arc::new(HttpRule {
                     rule,
-                    candidate_changes: of_candidates.clone(),
+                    candidate_changes: candidate_changes.clone(),
                     changes: changes.clone(),
                     host: host.clone(),
                     path: path.clone(),
                     redirect: redirect.clone(),
-                    invalid_weight: lost,
+                    invalid_weight,
                     mcp: None,
                 });
                 let entries = conditions.iter().cloned();
@@ -160,40 +168,7 @@ fn candidate(
     let port = port.map_or_else(String::new, |port| format!(":{port}"));
     let name = format!("{}/{}{port}", kind.to_ascii_lowercase(), target.name);
     let name = ResourceName::new(target.namespace, name);
-    let candidate = Candidate {
-        backend: http.backend(name, |name| backend(name, upstream)),
-        model_override: None,
-        is_context_fallback: false,
-        weight: *weight,
-        priority: 0,
-        headers: HeaderEdits::default(),
-        body: tollgate_api::edit::BodyEdits::default(),
-    };
-    Some((candidate, changes))
-}
-
-/// Builds a backend that receives requests without translation or credentials.
-pub(super) fn backend(name: ResourceName, upstream: Upstream) -> Backend {
-    let Upstream { endpoints, localities, tls, h2, fallback: _, picking } = upstream;
-    Backend {
-        name,
-        // Unused, because requests are not translated.
-        schema: tollgate_api::endpoint::Schema::OpenAi,
-        version: None,
-        prefix: None,
-        endpoints,
-        localities,
-        tls,
-        h2,
-        credential: None,
-        google: None,
-        aws: None,
-        azure: None,
-        load_balancing: picking,
-        credential_override: None,
-        egress: Egress::Direct,
-        beta_filters: Vec::new(),
-    }
+    Some((http.candidate(upstream.into_backend(name), *weight), changes))
 }
 
 /// Compiles the valid matches. A rule without matches applies to every request.
@@ -238,7 +213,7 @@ fn read_match(spec: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
         let condition = read_header(header)
             .map_err(|(name, expected)| (format!("headers[{i}].{name}"), header.value.clone(), expected))?;
         // Gateway API: only the first entry of an equivalent name counts.
-        if conditions.iter().all(|known: &crate::snapshot::HeaderMatch| known.name != condition.name) {
+        if conditions.iter().all(|known: &HeaderMatch| known.name != condition.name) {
             conditions.push(condition);
         }
     }

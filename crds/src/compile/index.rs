@@ -4,7 +4,6 @@ use std::borrow::Borrow;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::grants::Grants;
 use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::resources::{
@@ -12,8 +11,8 @@ use crate::resources::{
     BackendTrafficPolicySpec, BudgetSpec, ClientTrafficPolicySpec, ConfigMapContent, ConsumerSpec,
     EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec, GatewayConfigSpec,
     GatewaySpec, HttpRouteSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent, PodContent, PriceListSpec,
-    Protection, QuotaPolicySpec, RejectedPolicy, Resource, SERVICE_LABEL, SecretContent, SecurityPolicySpec,
-    ServiceSpec,
+    Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource, SERVICE_LABEL, SecretContent,
+    SecurityPolicySpec, ServiceSpec,
 };
 use crate::snapshot::{ReferenceSet, ResourceName, labels_match};
 
@@ -73,7 +72,7 @@ pub(super) struct Index<'a> {
     /// Budgets that failed validation.
     pub(super) rejected_budgets: Vec<&'a Loaded>,
     pub(super) price_lists: Entries<'a, PriceListSpec>,
-    pub(super) grants: Grants<'a>,
+    pub(super) grants: Entries<'a, ReferenceGrantSpec>,
     /// The kind and name of each resource that failed validation.
     rejected: BTreeSet<(&'a str, &'a ResourceName)>,
     /// Backends whose BackendSecurityPolicy was rejected.

@@ -5,7 +5,7 @@ use http::HeaderValue;
 
 use super::certificates;
 use super::index::Entry;
-use crate::problem::Problem;
+use crate::problem::{Problem, report_once};
 use crate::resources::SecretContent;
 use crate::snapshot::ApiKey;
 
@@ -26,10 +26,7 @@ pub(super) fn read(
         let number = rest.parse::<u32>().ok().filter(|number| *number > 1 && number.to_string() == rest);
         let Some(number) = number else {
             let expected = "additional keys to be named apiKey-2, apiKey-3 and so on";
-            let problem = secret.loaded.not_honoured(&secret.spec.field_path(name), expected);
-            if !problems.contains(&problem) {
-                problems.push(problem);
-            }
+            report_once(problems, secret.loaded.not_honoured(&secret.spec.field_path(name), expected));
             continue;
         };
         names.push((number, name));
@@ -48,12 +45,8 @@ pub(super) fn read(
             keys.push(ApiKey { number, secret: key });
             continue;
         };
-        return Err(certificates::report_invalid(
-            secret.loaded,
-            &secret.spec.field_path(name),
-            expected,
-            problems,
-        ));
+        let field = secret.spec.field_path(name);
+        return Err(certificates::report_invalid(secret.loaded, &field, expected, problems));
     }
     Ok(keys)
 }

@@ -94,13 +94,12 @@ pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
     let unattached = routes.iter().filter(|route| route.parents.is_empty()).map(|route| route.loaded);
     let unserved = rejected.chain(unattached).flat_map(Loaded::model_matches);
     table.block_models(unserved.filter_map(|item| rules::read_header(&item).ok()));
-    let context = http_routes::Context { upstreams: &upstreams, access_policies: &access_policies };
+    let context =
+        http_routes::Context { index: &index, upstreams: &upstreams, access_policies: &access_policies };
     let mut http = HttpTableBuilder::default();
     for route in &http_routes {
         http_routes::compile(&context, route, (&mut table, &mut http), &mut problems);
     }
-    let context =
-        mcp_routes::Context { index: &index, upstreams: &upstreams, access_policies: &access_policies };
     for route in &mcp_routes {
         mcp_routes::compile(&context, route, (&mut table, &mut http), &mut problems);
     }

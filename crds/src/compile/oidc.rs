@@ -2,11 +2,12 @@
 
 use http::Uri;
 
-use super::certificates::{self, secret};
+use super::certificates;
+use super::credentials::read_secret;
 use super::index::Index;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
-use crate::resources::{AI_GROUP, Oidc, OidcExchangeToken, OidcProvider};
+use crate::resources::{Oidc, OidcExchangeToken, OidcProvider};
 use crate::snapshot::OidcClient;
 
 /// The Secret key that holds the client secret, as in Envoy Gateway.
@@ -38,14 +39,11 @@ pub(super) fn read(
         let expected = "a client ID (clientIDRef is not supported)";
         problems.push(loaded.problem(&format!("{path}.oidc.clientID"), "", expected));
     }
-    let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
-    let read = secret(index, from, client_secret)
-        .and_then(|secret| certificates::text(secret, SECRET_KEY, problems))
-        .map_err(|expected| {
-            let field = format!("{path}.oidc.clientSecret");
-            problems.push(loaded.problem(&field, excerpt(&client_secret.name), expected));
-        });
-    let client_secret = read.ok().filter(|_| problems.len() == before)?;
+    let field = format!("{path}.oidc.clientSecret");
+    let secret = read_secret(index, loaded, (&field, client_secret), problems, |secret, problems| {
+        certificates::text(secret, SECRET_KEY, problems)
+    });
+    let client_secret = secret.filter(|_| problems.len() == before)?;
     Some(OidcClient {
         issuer: issuer.clone(),
         token_endpoint: token_endpoint.clone(),

@@ -34,7 +34,7 @@ pub(super) fn resolve(
         })
     });
     let (endpoints, localities) = pairs.unzip();
-    let picking = match endpoint_picker_ref {
+    let load_balancing = match endpoint_picker_ref {
         None => LoadBalancing::ByLoad,
         Some(reference) => match picker(upstreams, loaded, reference) {
             Ok(picker) => LoadBalancing::External(picker),
@@ -45,7 +45,7 @@ pub(super) fn resolve(
             }
         },
     };
-    Some(Upstream { localities, h2, picking, ..Upstream::new(endpoints) })
+    Some(Upstream { endpoints, localities, h2, load_balancing, ..Upstream::default() })
 }
 
 /// An invalid `endpointPickerRef`: the field, its value, and what was expected.
@@ -58,20 +58,17 @@ fn picker(
 ) -> Result<Picker, PickerRefError> {
     let EndpointPickerRef { group, kind, name, port, failure_mode } = reference;
     if (&**group, &**kind) != ("", "Service") {
-        return Err((
-            ".kind",
-            format!("{} of {:?}", &**kind, &**group),
-            "a Service of the core group".to_owned(),
-        ));
+        let value = format!("{} of {:?}", &**kind, &**group);
+        return Err((".kind", value, "a Service of the core group".to_owned()));
     }
     let service = ResourceName::new(&*pool.name.namespace, &**name);
     let port = port.as_ref().map(|PortNumber { number }| *number);
     let upstream = upstreams
         .resolve_service(&service, (port, pool))
         .map_err(|expected| (".name", name.to_string(), expected))?;
-    let on_failure = match failure_mode {
+    let failure_mode = match failure_mode {
         FailureMode::FailClose => PickerFailureMode::FailClose,
         FailureMode::FailOpen => PickerFailureMode::FailOpen,
     };
-    Ok(Picker { endpoints: upstream.endpoints, tls: upstream.tls, failure_mode: on_failure })
+    Ok(Picker { endpoints: upstream.endpoints, tls: upstream.tls, failure_mode })
 }

@@ -8,14 +8,11 @@ use http::HeaderName;
 
 use super::attach::AttachedRoute;
 use super::backends::{self, UsableBackend};
-use super::costs;
-use super::edits;
-use super::grants::{Grants, Reference};
 use super::index::Index;
 use super::quota::{exact_models, matches_any_model};
 use super::security::AccessPolicies;
-use super::timeouts;
 use super::traffic_policies::TrafficPolicies;
+use super::{costs, edits, grants, timeouts};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
@@ -124,13 +121,13 @@ pub(super) fn read_timeouts(
 ) -> (Option<Duration>, Option<Duration>) {
     let total = request.as_ref().map_or(Some(DEFAULT_REQUEST_TIMEOUT), timeout_limit);
     let attempt = backend_request.as_ref().and_then(timeout_limit);
-    if let (Some(total), Some(longer)) =
-        (total, attempt.filter(|attempt| total.is_some_and(|total| *attempt > total)))
+    if let (Some(total), Some(attempt)) = (total, attempt)
+        && attempt > total
     {
         let field = format!("{path}.timeouts.backendRequest");
-        let expected = format!("at most the request timeout of {total:?}");
+        let expected = format!("at most the request timeout of {total:?}, got {attempt:?}");
         // The rule is still served. The request timeout just ends the attempt early.
-        problems.push(loaded.not_honoured(&field, format!("{expected}, got {longer:?}")));
+        problems.push(loaded.not_honoured(&field, expected));
     }
     (total, attempt)
 }
@@ -151,7 +148,7 @@ fn read_matches(
     }
     let mut all = Vec::new();
     for (i, RouteMatch { headers }) in matches.iter().enumerate() {
-        let before = problems.len();
+        let mut is_valid = true;
         let mut conditions: Vec<HeaderMatch> = Vec::new();
         for (number, header) in headers.iter().enumerate() {
             let field = format!("{path}.matches[{i}].headers[{number}]");
@@ -165,13 +162,12 @@ fn read_matches(
                 Err((name, expected)) => {
                     let value = if name == "value" { &*header.value } else { &*header.name };
                     problems.push(route.loaded.problem(&format!("{field}.{name}"), excerpt(value), expected));
+                    is_valid = false;
                 }
             }
         }
         // Without one of its conditions, the match would accept too many requests.
-        let is_invalid =
-            problems[before..].iter().any(|problem| problem.severity == crate::problem::Severity::Rejected);
-        if !is_invalid {
+        if is_valid {
             all.push(conditions);
         }
     }
@@ -199,13 +195,8 @@ fn candidates(
 ) -> Vec<Candidate> {
     let mut candidates = Vec::new();
     for (i, reference) in references.iter().enumerate() {
-        candidates.extend(candidate(
-            context,
-            route,
-            (&format!("{path}.backendRefs[{i}]"), reference),
-            conditions,
-            problems,
-        ));
+        let path = format!("{path}.backendRefs[{i}]");
+        candidates.extend(candidate(context, route, (&path, reference), conditions, problems));
     }
     if !references.is_empty()
         && references.iter().all(|reference| reference.context_window_fallback == Some(true))
@@ -244,23 +235,18 @@ fn candidate(
         Some(_) => ((POOL_GROUP, "InferencePool"), context.index.pools.find(&target).is_some()),
         None => ((AI_GROUP, "AIServiceBackend"), context.index.service_backends.find(&target).is_some()),
     };
-    let permission = Reference { from: (AI_GROUP, "AIGatewayRoute", own_ns), to, target: &target };
-    let found = if !context.index.grants.permits(permission) {
-        Err(Grants::expected_grant(permission))
-    } else if !exists {
-        Err(context.index.missing(to.1, &target))
-    } else {
-        let usable = context.backends.get(&backends::backend_name(loaded, reference));
-        usable.ok_or_else(|| format!("a valid {} (see the problems reported for {target})", to.1))
-    };
+    let found =
+        grants::check(context.index, (AI_GROUP, "AIGatewayRoute", own_ns), to, &target).and_then(|()| {
+            if !exists {
+                return Err(context.index.missing(to.1, &target));
+            }
+            let usable = context.backends.get(&backends::backend_name(loaded, reference));
+            usable.ok_or_else(|| format!("a valid {} (see the problems reported for {target})", to.1))
+        });
     let edits = edits::read(loaded, path, (header_mutation.as_ref(), body_mutation.as_ref()), problems);
-    let usable = match found {
-        Ok(usable) => usable,
-        Err(expected) => {
-            problems.push(loaded.problem(&format!("{path}.name"), excerpt(name), expected));
-            return None;
-        }
-    };
+    let usable = found
+        .map_err(|expected| problems.push(loaded.problem(&format!("{path}.name"), excerpt(name), expected)))
+        .ok()?;
     let (headers, body) = edits::merge(&edits?, &usable.edits);
     if *weight == 0 {
         // Gateway API: weight 0 receives no requests, not even as a last resort.

@@ -14,7 +14,8 @@ pub(super) fn resolve(
     name: &ResourceName,
     (port, referrer): (u16, &Loaded),
 ) -> Result<(Upstream, String), String> {
-    let by_name = |host: String, h2| Upstream { h2, ..Upstream::new(vec![Endpoint::Host { host, port }]) };
+    let upstream = |endpoints: Vec<Endpoint>, h2: bool| Upstream { endpoints, h2, ..Upstream::default() };
+    let by_name = |host: String, h2| upstream(vec![Endpoint::Host { host, port }], h2);
     let host = format!("{}.{}.svc", name.name, name.namespace);
     let Some((spec, slices)) = index.service(name) else {
         if referrer.is_from_api_server() && index.can_list_services() {
@@ -44,5 +45,5 @@ pub(super) fn resolve(
     // An address can appear in two slices while it moves between them.
     endpoints.sort();
     endpoints.dedup();
-    Ok((Upstream { h2, ..Upstream::new(endpoints) }, section_name))
+    Ok((upstream(endpoints, h2), section_name))
 }

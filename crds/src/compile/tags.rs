@@ -2,6 +2,7 @@
 
 use http::HeaderName;
 
+use crate::problem::report_once;
 use crate::snapshot::tags::{MAX_VALUE_BYTES, Tags};
 use crate::{Loaded, Problem};
 
@@ -22,9 +23,7 @@ pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> Tags {
         for pair in pairs.map(str::trim).filter(|pair| !pair.is_empty()) {
             if let Err(expected) = add(&mut tags, annotation, pair) {
                 let problem = route.not_honoured(&format!("metadata.annotations[{annotation}]"), expected);
-                if !problems.contains(&problem) {
-                    problems.push(problem);
-                }
+                report_once(problems, problem);
             }
         }
     }

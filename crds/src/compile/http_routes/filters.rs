@@ -52,19 +52,16 @@ impl Filters {
         } = filter;
         match filter_type.as_str() {
             "RequestHeaderModifier" => {
-                let field = ".requestHeaderModifier";
                 read_headers(request_header_modifier.as_ref(), &mut self.changes.request)
-                    .map_err(|expected| (field, expected))
+                    .map_err(|expected| (".requestHeaderModifier", expected))
             }
             "ResponseHeaderModifier" => {
-                let field = ".responseHeaderModifier";
                 read_headers(response_header_modifier.as_ref(), &mut self.changes.response)
-                    .map_err(|expected| (field, expected))
+                    .map_err(|expected| (".responseHeaderModifier", expected))
             }
             "URLRewrite" => {
-                let Some(UrlRewrite { hostname, path }) = url_rewrite else {
-                    return Err(missing("urlRewrite"));
-                };
+                let UrlRewrite { hostname, path } =
+                    url_rewrite.as_ref().ok_or_else(|| missing("urlRewrite"))?;
                 self.host = hostname.as_ref().and_then(|host| HeaderValue::from_str(host).ok());
                 self.path = path.as_ref().map(read_path).transpose()?;
                 Ok(())
@@ -77,10 +74,9 @@ impl Filters {
             other => {
                 let supported =
                     "RequestHeaderModifier, ResponseHeaderModifier, URLRewrite or RequestRedirect";
-                Err((
-                    ".type",
-                    format!("{supported} ({other} is not supported, so the affected requests fail)"),
-                ))
+                let expected =
+                    format!("{supported} ({other} is not supported, so the affected requests fail)");
+                Err((".type", expected))
             }
         }
     }
@@ -91,9 +87,7 @@ fn missing(field: &str) -> (&'static str, String) {
 }
 
 fn read_headers(spec: Option<&HeaderModifier>, into: &mut HeaderChanges) -> Result<(), String> {
-    let Some(HeaderModifier { set, add, remove }) = spec else {
-        return Err("headers to set, add or remove".to_owned());
-    };
+    let HeaderModifier { set, add, remove } = spec.ok_or("headers to set, add or remove")?;
     let header = |HeaderSpec { name, value }: &HeaderSpec| {
         let read = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value));
         if let (Ok(name), Ok(value)) = read {

@@ -8,11 +8,9 @@ mod servers;
 use std::sync::Arc;
 
 use super::attach::{AttachedParent, AttachedRoute};
-use super::endpoints::UpstreamResolver;
-use super::http_routes::HttpTableBuilder;
-use super::index::Index;
+use super::http_routes::{Context, HttpTableBuilder};
 use super::rules::read_header;
-use super::security::{self, AccessPolicies};
+use super::security;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{McpOauth, McpRouteSpec};
 use crate::snapshot::{
@@ -27,13 +25,6 @@ const DEFAULT_PATH: &str = "/mcp";
 const RESOURCE_METADATA: &str = "/.well-known/oauth-protected-resource";
 /// RFC 8414, section 3.1. Older clients look for the issuer's metadata here.
 const ISSUER_METADATA: &str = "/.well-known/oauth-authorization-server";
-
-/// The inputs for compiling MCPRoutes.
-pub(super) struct Context<'a, 'i> {
-    pub(super) index: &'i Index<'a>,
-    pub(super) upstreams: &'i UpstreamResolver<'a, 'i>,
-    pub(super) access_policies: &'i AccessPolicies,
-}
 
 /// The route settings that are the same at every Gateway.
 struct RouteSettings<'a> {
@@ -159,11 +150,8 @@ fn add_entries(
             entries.push((path, Arc::clone(&public), McpEndpoint::ResourceMetadata(resource.clone())));
         }
         for path in [format!("{ISSUER_METADATA}{path}"), ISSUER_METADATA.to_owned()] {
-            entries.push((
-                path,
-                Arc::clone(&public),
-                McpEndpoint::IssuerMetadata(security::oauth::discovered_jwks(oauth)),
-            ));
+            let jwks = security::oauth::discovered_jwks(oauth);
+            entries.push((path, Arc::clone(&public), McpEndpoint::IssuerMetadata(jwks)));
         }
     }
     for (path, rule, target) in entries {

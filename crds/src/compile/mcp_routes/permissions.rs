@@ -19,14 +19,8 @@ pub(super) fn backend_selector(
     let mut compiled = Vec::new();
     for (i, SelectorRule { cel, action }) in rules.iter().enumerate() {
         let condition = condition(loaded, (&format!("spec.backendSelector.rules[{i}]"), cel), problems)?;
-        let (scopes, claims, tools) = (Vec::new(), Vec::new(), Vec::new());
-        compiled.push(McpRule {
-            scopes,
-            claims,
-            tools,
-            condition,
-            verdict: verdict(*action, Verdict::Allow),
-        });
+        let verdict = verdict(*action, Verdict::Allow);
+        compiled.push(McpRule { scopes: vec![], claims: vec![], tools: vec![], condition, verdict });
     }
     Ok(Permissions { default_verdict: verdict(*default_action, Verdict::Deny), rules: compiled })
 }
@@ -75,15 +69,9 @@ fn condition(
     problems: &mut Vec<Problem>,
 ) -> Result<Option<McpCondition>, InvalidRule> {
     let Some(text) = cel else { return Ok(None) };
-    match McpCondition::compile(text) {
-        Ok(condition) => Ok(Some(condition)),
-        Err(error) => {
-            problems.push(loaded.problem(
-                &format!("{path}.cel"),
-                excerpt(text),
-                format!("a valid CEL expression ({error})"),
-            ));
-            Err(InvalidRule)
-        }
-    }
+    McpCondition::compile(text).map(Some).map_err(|error| {
+        let expected = format!("a valid CEL expression ({error})");
+        problems.push(loaded.problem(&format!("{path}.cel"), excerpt(text), expected));
+        InvalidRule
+    })
 }

@@ -2,23 +2,19 @@
 
 use http::HeaderName;
 use regex::Regex;
-use tollgate_api::edit::BodyEdits;
 
-use super::{Context, exchange};
-use crate::compile::certificates;
-use crate::compile::endpoints::Upstream;
-use crate::compile::grants::{Grants, Reference};
-use crate::compile::http_routes::{HttpTableBuilder, backend};
+use super::exchange;
+use crate::compile::http_routes::{Context, HttpTableBuilder};
 use crate::compile::index::Index;
+use crate::compile::{certificates, grants};
 use crate::load::Loaded;
-use crate::problem::{FieldError, Problem, excerpt};
+use crate::problem::{FieldError, Problem, excerpt, report_once};
 use crate::resources::{
     AI_GROUP, ForwardedHeader, InjectionPolicy, McpApiKey, McpBackendRef, McpBackendSecurity, McpRouteSpec,
     NameSelector, PrefixMode,
 };
 use crate::snapshot::{
-    Backend, Candidate, HeaderEdits, McpKey, McpKeyLocation, McpServer, NameFilter, NameList, ResourceName,
-    Sensitive,
+    Backend, Candidate, McpKey, McpKeyLocation, McpServer, NameFilter, NameList, ResourceName, Sensitive,
 };
 
 /// The default path of an MCP server.
@@ -44,10 +40,7 @@ pub(super) fn compile(
         match read_server(context, loaded, (spec, reference), http) {
             Ok(server) => servers.push(server),
             Err((field, value, expected)) => {
-                let problem = loaded.problem(&format!("{path}{field}"), value, expected);
-                if !problems.contains(&problem) {
-                    problems.push(problem);
-                }
+                report_once(problems, loaded.problem(&format!("{path}{field}"), value, expected));
             }
         }
     }
@@ -57,10 +50,7 @@ pub(super) fn compile(
     if servers.iter().filter(is_ambiguous).count() > 1 {
         let expected =
             "toolSelector.include on all unprefixed servers but one (otherwise tool names are ambiguous)";
-        let problem = loaded.problem("spec.prefixMode", "Never", expected);
-        if !problems.contains(&problem) {
-            problems.push(problem);
-        }
+        report_once(problems, loaded.problem("spec.prefixMode", "Never", expected));
         return Vec::new();
     }
     servers
@@ -88,13 +78,9 @@ fn read_server(
     let own_ns = loaded.name.namespace.as_str();
     let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), &**name);
     let (group, kind) = (group.as_deref().unwrap_or_default(), kind.as_deref().unwrap_or("Service"));
-    let permission = Reference { from: (AI_GROUP, "MCPRoute", own_ns), to: (group, kind), target: &target };
-    let upstream = if context.index.grants.permits(permission) {
-        context.upstreams.resolve_mcp((group, kind), &target, (*port, loaded))
-    } else {
-        Err(Grants::expected_grant(permission))
-    };
-    let upstream: Upstream = upstream.map_err(|expected| (".name".to_owned(), excerpt(name), expected))?;
+    let upstream = grants::check(context.index, (AI_GROUP, "MCPRoute", own_ns), (group, kind), &target)
+        .and_then(|()| context.upstreams.resolve_mcp((group, kind), &target, (*port, loaded)))
+        .map_err(|expected| (".name".to_owned(), excerpt(name), expected))?;
     let id = format!("{}/{}", kind.to_ascii_lowercase(), target.name);
     let id = port.map_or(id.clone(), |port| format!("{id}:{port}"));
     let aws = security_policy.as_ref().and_then(|policy| policy.aws_credentials.as_ref());
@@ -102,16 +88,7 @@ fn read_server(
     // A different signing region needs a separate backend.
     let id = aws.as_ref().map_or(id.clone(), |aws| format!("{id}@{}", aws.region));
     let id = ResourceName::new(&*target.namespace, id);
-    let backend = http.backend(id, |name| Backend { aws, ..backend(name, upstream) });
-    let candidate = Candidate {
-        backend,
-        model_override: None,
-        is_context_fallback: false,
-        weight: 1,
-        priority: 0,
-        headers: HeaderEdits::default(),
-        body: BodyEdits::default(),
-    };
+    let candidate = http.candidate(Backend { aws, ..upstream.into_backend(id) }, 1);
     let prefix_mode = prefix_mode.or(spec.prefix_mode).unwrap_or(PrefixMode::Always);
     let filter = |field: &str, selector: &Option<NameSelector>| {
         selector.as_ref().map_or(Ok(NameFilter::default()), |selector| {
