@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::gateways::{ALL, CompiledGateway, CompiledListener};
-use super::index::{Entry, Index};
+use super::index::{Entries, Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{Problem, Severity, excerpt};
 use crate::resources::{
     AI_GROUP, AiGatewayRouteSpec, GATEWAY_GROUP, Hostname, HttpRouteSpec, McpRouteSpec, ParentReference,
     Untyped,
 };
-use crate::schema::parse_unix_seconds;
 use crate::snapshot::{Attachment, HostPattern, ResourceName};
 
 /// A route and the Gateways that it is attached to.
@@ -20,7 +19,6 @@ pub(super) struct AttachedRoute<'a, Spec = AiGatewayRouteSpec> {
     pub(super) spec: &'a Spec,
     /// In the order of the parent references. Empty if the route is not attached.
     pub(super) parents: Vec<AttachedParent<'a>>,
-    pub(super) created_at_s: u64,
 }
 
 /// A Gateway and those of its listeners that a route is attached to.
@@ -36,70 +34,45 @@ struct ListenerIndex<'a> {
     hostnames: BTreeMap<u16, BTreeSet<&'a HostPattern>>,
 }
 
-/// Attaches every AIGatewayRoute. The result is in Gateway API precedence order: oldest first, then by name.
-pub(super) fn routes<'a>(
-    index: &Index<'a>,
+/// Attaches every route of one kind. The result is in Gateway API precedence order: oldest first, then by name.
+pub(super) fn routes<'a, Spec: Attachable>(
+    index: &Index<'_>,
+    routes: &Entries<'a, Spec>,
     gateways: &'a [CompiledGateway],
     problems: &mut Vec<Problem>,
-) -> Vec<AttachedRoute<'a>> {
+) -> Vec<AttachedRoute<'a, Spec>> {
     let listeners = ListenerIndex::new(gateways);
-    let mut routes: Vec<AttachedRoute<'a>> =
-        index.routes.iter().map(|route| attach(index, &listeners, route, problems)).collect();
-    routes.sort_by(|a, b| (a.created_at_s, &a.loaded.name).cmp(&(b.created_at_s, &b.loaded.name)));
-    routes
-}
-
-/// Attaches every HTTPRoute, ordered like [`routes`].
-pub(super) fn http_routes<'a>(
-    index: &Index<'a>,
-    gateways: &'a [CompiledGateway],
-    problems: &mut Vec<Problem>,
-) -> Vec<AttachedRoute<'a, HttpRouteSpec>> {
-    let listeners = ListenerIndex::new(gateways);
-    let mut routes = Vec::new();
-    for route in index.http_routes.iter() {
-        if index.routes.find(&route.loaded.name).is_some() {
+    let mut attached: Vec<AttachedRoute<'a, Spec>> = Vec::new();
+    for Entry { loaded, spec } in routes.iter() {
+        if Spec::KIND == HttpRouteSpec::KIND && index.routes.find(&loaded.name).is_some() {
             // Envoy AI Gateway generates an HTTPRoute for each AIGatewayRoute. Serving it would bypass that route's
             // checks.
             let expected = "a name that no AIGatewayRoute has (the AIGatewayRoute is served instead)";
-            problems.push(route.loaded.not_honoured("metadata.name", expected));
+            problems.push(loaded.not_honoured("metadata.name", expected));
             continue;
         }
-        routes.push(attach(index, &listeners, route, problems));
+        let parents = attach(index, &listeners, (loaded, spec), problems);
+        attached.push(AttachedRoute { loaded, spec, parents });
     }
-    routes.sort_by(|a, b| (a.created_at_s, &a.loaded.name).cmp(&(b.created_at_s, &b.loaded.name)));
-    routes
-}
-
-/// Attaches every MCPRoute, ordered like [`routes`].
-pub(super) fn mcp_routes<'a>(
-    index: &Index<'a>,
-    gateways: &'a [CompiledGateway],
-    problems: &mut Vec<Problem>,
-) -> Vec<AttachedRoute<'a, McpRouteSpec>> {
-    let listeners = ListenerIndex::new(gateways);
-    let routes = index.mcp_routes.iter().map(|route| attach(index, &listeners, route, problems));
-    let mut routes: Vec<_> = routes.collect();
-    routes.sort_by(|a, b| (a.created_at_s, &a.loaded.name).cmp(&(b.created_at_s, &b.loaded.name)));
-    routes
+    attached.sort_by_cached_key(|route| route.loaded.precedence());
+    attached
 }
 
 /// The attachment fields that all route kinds share.
-trait Attachable {
+pub(super) trait Attachable {
     const KIND: (&'static str, &'static str);
     fn parents(&self) -> &[ParentReference];
-    /// Whether the route attaches to every default Gateway.
-    fn uses_default_gateways(&self) -> bool;
     fn hosts(&self) -> &[Hostname];
+    /// Whether the route attaches to every default Gateway.
+    fn uses_default_gateways(&self) -> bool {
+        self.parents().is_empty()
+    }
 }
 
 impl Attachable for AiGatewayRouteSpec {
     const KIND: (&'static str, &'static str) = (AI_GROUP, "AIGatewayRoute");
     fn parents(&self) -> &[ParentReference] {
         &self.parent_refs
-    }
-    fn uses_default_gateways(&self) -> bool {
-        self.parent_refs.is_empty()
     }
     fn hosts(&self) -> &[Hostname] {
         &self.hostnames
@@ -110,9 +83,6 @@ impl Attachable for McpRouteSpec {
     const KIND: (&'static str, &'static str) = (AI_GROUP, "MCPRoute");
     fn parents(&self) -> &[ParentReference] {
         &self.parent_refs
-    }
-    fn uses_default_gateways(&self) -> bool {
-        self.parent_refs.is_empty()
     }
     fn hosts(&self) -> &[Hostname] {
         &self.hostnames
@@ -135,15 +105,13 @@ impl Attachable for HttpRouteSpec {
 fn attach<'a, Spec: Attachable>(
     index: &Index<'_>,
     listeners: &ListenerIndex<'a>,
-    route: Entry<'a, Spec>,
+    (loaded, spec): (&Loaded, &Spec),
     problems: &mut Vec<Problem>,
-) -> AttachedRoute<'a, Spec> {
-    let Entry { loaded, spec } = route;
+) -> Vec<AttachedParent<'a>> {
     if index.has_unenforceable_policy(&["HTTPRoute", "AIGatewayRoute"], &loaded.name) {
         let expected = "a valid SecurityPolicy (the route is not served until its policy is fixed)";
         problems.push(loaded.problem("", "", expected));
-        let created_at_s = created_at(loaded);
-        return AttachedRoute { loaded, spec, parents: Vec::new(), created_at_s };
+        return Vec::new();
     }
     let hosts: Vec<HostPattern> = spec.hosts().iter().map(|host| HostPattern::parse(host)).collect();
     let mut parents: Vec<AttachedParent<'a>> = Vec::new();
@@ -174,13 +142,10 @@ fn attach<'a, Spec: Attachable>(
         }
     }
     if spec.parents().is_empty() && parents.is_empty() {
-        problems.push(loaded.problem(
-            "spec.parentRefs",
-            "none",
-            "at least one parent, or a Gateway with defaultScope: All (the route is not served)",
-        ));
+        let expected = "at least one parent, or a Gateway with defaultScope: All (the route is not served)";
+        problems.push(loaded.problem("spec.parentRefs", "none", expected));
     }
-    AttachedRoute { loaded, spec, parents, created_at_s: created_at(loaded) }
+    parents
 }
 
 fn add<'a>(parents: &mut Vec<AttachedParent<'a>>, gateway: &'a CompiledGateway, added: Vec<Attachment>) {
@@ -193,11 +158,6 @@ fn add<'a>(parents: &mut Vec<AttachedParent<'a>>, gateway: &'a CompiledGateway, 
     attachments.extend(added);
     attachments.sort();
     attachments.dedup();
-}
-
-/// The object's creation time in Unix seconds, or 0 if it is unknown, as for objects from files.
-pub(super) fn created_at(loaded: &Loaded) -> u64 {
-    loaded.metadata.creation_timestamp.as_deref().and_then(parse_unix_seconds).unwrap_or(0)
 }
 
 fn parent_attachments<'a>(
@@ -233,19 +193,15 @@ fn gateway_attachments(
     is_named: impl Fn(&CompiledListener) -> bool,
 ) -> Result<Vec<Attachment>, String> {
     let own_ns = loaded.name.namespace.as_str();
-    let entries: Vec<&CompiledListener> = gateway.entries.iter().filter(|entry| is_named(entry)).collect();
+    let mut entries: Vec<&CompiledListener> =
+        gateway.entries.iter().filter(|entry| is_named(entry)).collect();
     if entries.is_empty() {
         return Err("the name and port of a listener that is served".to_owned());
     }
-    let entries: Vec<&CompiledListener> = entries
-        .into_iter()
-        .filter(|entry| entry.allowed.contains(index, own_ns) && entry.allows_kind(route_kind))
-        .collect();
+    entries.retain(|entry| entry.allowed.contains(index, own_ns) && entry.allows_kind(route_kind));
     if entries.is_empty() {
-        return Err(format!(
-            "a listener whose allowedRoutes accept {}s from namespace {own_ns}",
-            route_kind.1
-        ));
+        let (_, kind) = route_kind;
+        return Err(format!("a listener whose allowedRoutes accept {kind}s from namespace {own_ns}"));
     }
     let attachments: Vec<Attachment> =
         entries.into_iter().flat_map(|entry| listeners.attachments(entry, hosts)).collect();

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::attach::created_at;
 use super::index::{Entry, Index};
-use super::targets::Targets;
+use super::targets::{Target, TargetError, Targets};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
@@ -17,17 +16,14 @@ use crate::snapshot::ResourceName;
 /// Maximum request body sizes, by Gateway and optional listener name.
 #[derive(Debug, Default)]
 pub(super) struct BodyLimits {
-    by_target: BTreeMap<(ResourceName, Option<String>), Option<u64>>,
+    by_target: BTreeMap<Target, Option<u64>>,
 }
 
 /// Compiles every ClientTrafficPolicy, oldest first. Marks Gateways that require client certificates as disabled in the
 /// index.
 pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> BodyLimits {
-    let mut policies: Vec<Entry<'_, ClientTrafficPolicySpec>> = index.client_policies.iter().collect();
-    policies
-        .sort_by(|a, b| (created_at(a.loaded), &a.loaded.name).cmp(&(created_at(b.loaded), &b.loaded.name)));
     let mut limits = BodyLimits::default();
-    for Entry { loaded, spec } in policies {
+    for Entry { loaded, spec } in index.client_policies.oldest_first() {
         if let Some(rejected) = RejectedPolicy::read(loaded.kind, &loaded.json) {
             let expected = "no clientValidation (client certificate validation is not supported, so the Gateway is not opened)";
             problems.push(loaded.problem("spec.tls.clientValidation", "", expected));
@@ -38,16 +34,15 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Bod
         report_unsupported(loaded, problems);
         let bytes = connection.as_ref().and_then(|connection| max_body_bytes(loaded, connection, problems));
         for (field, target) in targets.all(index, loaded) {
-            let found = resolve_target(index, loaded, &target).map_err(|(part, expected)| {
-                loaded.problem(&format!("{field}{part}"), excerpt(&target.name), expected)
-            });
-            match found {
+            match resolve_target(index, loaded, &target) {
                 Ok(target) if limits.by_target.contains_key(&target) => {
                     let expected = "a target without another ClientTrafficPolicy (the older policy applies)";
                     problems.push(loaded.problem(&field, "", expected));
                 }
                 Ok(target) => _ = limits.by_target.insert(target, bytes),
-                Err(problem) => problems.push(problem),
+                Err((part, expected)) => {
+                    problems.push(loaded.problem(&format!("{field}{part}"), excerpt(&target.name), expected));
+                }
             }
         }
         if targets.is_empty() {
@@ -60,27 +55,22 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Bod
 impl BodyLimits {
     /// The limit from the listener's policy, or else from its Gateway's policy.
     pub(super) fn for_listener(&self, gateway: &ResourceName, listener: &str) -> Option<u64> {
-        let own = self.by_target.get(&(gateway.clone(), Some(listener.to_owned())));
-        own.or_else(|| self.by_target.get(&(gateway.clone(), None))).copied().flatten()
+        let own = self.by_target.get(&Target::Gateway(gateway.clone(), Some(listener.to_owned())));
+        own.or_else(|| self.by_target.get(&Target::Gateway(gateway.clone(), None))).copied().flatten()
     }
 }
 
-fn resolve_target(
-    index: &Index<'_>,
-    loaded: &Loaded,
-    target: &PolicyTarget,
-) -> Result<(ResourceName, Option<String>), (&'static str, String)> {
-    let PolicyTarget { group, kind, name, section_name } = target;
-    if (&**group, &**kind) != (GATEWAY_GROUP, "Gateway") {
+fn resolve_target(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Target, TargetError> {
+    if !target.is_gateway() {
         return Err((".kind", format!("a Gateway of group {GATEWAY_GROUP}")));
     }
-    let name = ResourceName::new(&*loaded.name.namespace, &**name);
-    let gateway = index.gateways.find(&name).ok_or_else(|| (".name", index.missing("Gateway", &name)))?;
-    let Some(section) = section_name else { return Ok((name, None)) };
-    if gateway.spec.listeners.iter().any(|listener| *listener.name == **section) {
-        return Ok((name, Some(section.to_string())));
+    let target = Target::resolve(index, loaded, target)?;
+    if let Target::Gateway(name, Some(listener)) = &target
+        && !index.has_listener(name, listener)
+    {
+        return Err((".sectionName", format!("the name of a listener of {name}")));
     }
-    Err((".sectionName", format!("the name of a listener of {name}")))
+    Ok(target)
 }
 
 fn max_body_bytes(

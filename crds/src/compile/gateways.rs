@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::attach::created_at;
 use super::certificates;
 use super::client_traffic::BodyLimits;
 use super::costs;
@@ -54,12 +53,10 @@ pub(super) enum AllowedNamespaces {
 }
 
 /// A compiled GatewayConfig.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct CompiledConfig {
     costs: Vec<Cost>,
     forward_proxy: Option<Proxy>,
-    /// The configured forward proxy is invalid.
-    has_invalid_proxy: bool,
 }
 
 impl CompiledListener {
@@ -70,12 +67,6 @@ impl CompiledListener {
                 || (allowed_group == GATEWAY_GROUP && allowed_kind == "HTTPRoute")
         };
         self.kinds.is_empty() || self.kinds.iter().any(is_allowed)
-    }
-}
-
-impl CompiledGateway {
-    pub(super) fn into_listeners(self) -> impl Iterator<Item = Listener> {
-        self.entries.into_iter().map(|entry| entry.listener)
     }
 }
 
@@ -96,22 +87,21 @@ pub(super) fn compile(
     limits: &BodyLimits,
     problems: &mut Vec<Problem>,
 ) -> Vec<CompiledGateway> {
-    let configs: BTreeMap<&ResourceName, CompiledConfig> = index
+    let configs: BTreeMap<&ResourceName, Option<CompiledConfig>> = index
         .configs
         .iter()
         .map(|config| (&config.loaded.name, compile_config(index, config, problems)))
         .collect();
-    let mut sorted: Vec<Entry<'_, GatewaySpec>> = index.gateways.iter().collect();
-    sorted
-        .sort_by(|a, b| (created_at(a.loaded), &a.loaded.name).cmp(&(created_at(b.loaded), &b.loaded.name)));
     let mut gateways = Vec::new();
     let mut claims = PortClaims::default();
-    for gateway in sorted {
+    let mut next_id = 0;
+    for gateway in index.gateways.oldest_first() {
         if let Some(mut compiled) = compile_gateway(index, gateway, &configs, problems) {
             compiled.entries.retain(|entry| claims.claim(gateway.loaded, &entry.listener, problems));
             for CompiledListener { listener, id, .. } in &mut compiled.entries {
                 listener.max_body_bytes = limits.for_listener(&listener.gateway, &listener.name);
-                *id = claims.next_id();
+                *id = next_id;
+                next_id += 1;
             }
             gateways.push(compiled);
         }
@@ -119,11 +109,12 @@ pub(super) fn compile(
     gateways
 }
 
+/// Returns `None` if the forward proxy is invalid.
 fn compile_config(
     index: &Index<'_>,
     config: Entry<'_, GatewayConfigSpec>,
     problems: &mut Vec<Problem>,
-) -> CompiledConfig {
+) -> Option<CompiledConfig> {
     let GatewayConfigSpec { ext_proc, global_llm_request_costs, forward_proxy: _ } = config.spec;
     if let Some(ExtProc { kubernetes, metadata_forwarding_namespaces }) = ext_proc {
         if kubernetes.is_some() {
@@ -137,18 +128,13 @@ fn compile_config(
     }
     let costs =
         costs::compile(config.loaded, "spec.globalLLMRequestCosts", global_llm_request_costs, problems);
-    let forward_proxy = egress::config_proxy(index, config, problems);
-    CompiledConfig {
-        costs,
-        has_invalid_proxy: forward_proxy.is_err(),
-        forward_proxy: forward_proxy.ok().flatten(),
-    }
+    Some(CompiledConfig { costs, forward_proxy: egress::config_proxy(index, config, problems).ok()? })
 }
 
 fn compile_gateway(
     index: &Index<'_>,
     gateway: Entry<'_, GatewaySpec>,
-    configs: &BTreeMap<&ResourceName, CompiledConfig>,
+    configs: &BTreeMap<&ResourceName, Option<CompiledConfig>>,
     problems: &mut Vec<Problem>,
 ) -> Option<CompiledGateway> {
     let GatewaySpec {
@@ -188,13 +174,11 @@ fn compile_gateway(
         problems.push(loaded.problem("spec.infrastructure.parametersRef", excerpt(&name), expected));
         return None;
     }
-    let config = find_config(loaded, configs, problems).ok()?;
+    let CompiledConfig { costs, forward_proxy } = find_config(loaded, configs, problems)?;
     let mut entries = Vec::new();
     for (i, listener) in listeners.iter().enumerate() {
         entries.extend(compile_listener(index, loaded, (i, listener), problems));
     }
-    let (costs, forward_proxy) =
-        config.map_or_else(Default::default, |config| (config.costs.clone(), config.forward_proxy.clone()));
     for entry in &mut entries {
         entry.listener.forward_proxy.clone_from(&forward_proxy);
     }
@@ -231,34 +215,30 @@ fn report_unsupported(gateway: Entry<'_, GatewaySpec>, problems: &mut Vec<Proble
         ("spec.allowedListeners", spec.allowed_listeners.is_some(), "no ListenerSets (not supported)"),
         ("spec.tls", spec.tls.is_some(), "TLS settings on listeners and backends instead"),
     ];
-    problems.extend(
-        unsupported
-            .into_iter()
-            .filter(|(_, set, _)| *set)
-            .map(|(field, _, expected)| loaded.not_honoured(field, expected)),
-    );
+    for (field, _, expected) in unsupported.into_iter().filter(|(_, is_set, _)| *is_set) {
+        problems.push(loaded.not_honoured(field, expected));
+    }
 }
 
-fn find_config<'c>(
+/// Returns `None` if the Gateway's GatewayConfig is missing or invalid. Serving without it could bypass a proxy or skip
+/// charges.
+fn find_config(
     loaded: &Loaded,
-    configs: &'c BTreeMap<&ResourceName, CompiledConfig>,
+    configs: &BTreeMap<&ResourceName, Option<CompiledConfig>>,
     problems: &mut Vec<Problem>,
-) -> Result<Option<&'c CompiledConfig>, InvalidConfig> {
-    let Some(name) = loaded.metadata.annotations.get(CONFIG_ANNOTATION) else { return Ok(None) };
+) -> Option<CompiledConfig> {
+    let Some(name) = loaded.metadata.annotations.get(CONFIG_ANNOTATION) else {
+        return Some(CompiledConfig::default());
+    };
     let found = configs.get(&ResourceName::new(&loaded.name.namespace, name));
     if found.is_none() {
         let field = format!("metadata.annotations[{CONFIG_ANNOTATION}]");
-        problems.push(loaded.problem(
-            &field,
-            excerpt(name),
-            "the name of a valid GatewayConfig in the same namespace (the Gateway is not opened without it)",
-        ));
+        let expected =
+            "the name of a valid GatewayConfig in the same namespace (the Gateway is not opened without it)";
+        problems.push(loaded.problem(&field, excerpt(name), expected));
     }
-    found.filter(|config| !config.has_invalid_proxy).map(Some).ok_or(InvalidConfig)
+    found.cloned().flatten()
 }
-
-/// The Gateway's GatewayConfig is missing or invalid. Serving without it could bypass a proxy or skip charges.
-struct InvalidConfig;
 
 fn compile_listener(
     index: &Index<'_>,
@@ -279,11 +259,8 @@ fn compile_listener(
     let certificates = match (protocol, tls) {
         (Protocol::Http, _) => Vec::new(),
         (Protocol::Https, None) => {
-            problems.push(loaded.problem(
-                &format!("{path}.tls"),
-                "",
-                "tls with certificateRefs, which HTTPS requires",
-            ));
+            let expected = "tls with certificateRefs, which HTTPS requires";
+            problems.push(loaded.problem(&format!("{path}.tls"), "", expected));
             return None;
         }
         (Protocol::Https, Some(tls)) => certificates::read(index, loaded, (&path, tls), problems)?,
@@ -341,25 +318,16 @@ fn parse_selector(
 struct PortClaims {
     protocols: BTreeMap<u16, Protocol>,
     hosts: BTreeMap<(u16, Option<HostPattern>), ResourceName>,
-    listener_count: ListenerId,
 }
 
 impl PortClaims {
-    fn next_id(&mut self) -> ListenerId {
-        self.listener_count += 1;
-        self.listener_count - 1
-    }
-
     fn claim(&mut self, loaded: &Loaded, listener: &Listener, problems: &mut Vec<Problem>) -> bool {
         let Listener { port, protocol, hostname, name, .. } = listener;
         let claimed = self.protocols.entry(*port).or_insert(*protocol);
         if claimed != protocol {
             let expected = format!("the protocol {claimed}, which an earlier listener uses on port {port}");
-            problems.push(loaded.problem(
-                "spec.listeners",
-                format!("{protocol} of listener {name}"),
-                expected,
-            ));
+            let value = format!("{protocol} of listener {name}");
+            problems.push(loaded.problem("spec.listeners", value, expected));
             return false;
         }
         if let Some(other) = self.hosts.get(&(*port, hostname.clone())) {

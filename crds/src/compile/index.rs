@@ -197,6 +197,12 @@ impl<'a> Index<'a> {
         matching.filter_map(|pod| Some((pod.spec.ready_address()?, &pod.loaded.metadata.labels))).collect()
     }
 
+    /// Whether the Gateway exists and has a listener with this name.
+    pub(super) fn has_listener(&self, gateway: &ResourceName, name: &str) -> bool {
+        let gateway = self.gateways.find(gateway);
+        gateway.is_some_and(|gateway| gateway.spec.listeners.iter().any(|listener| &*listener.name == name))
+    }
+
     /// The rule names of an AIGatewayRoute or HTTPRoute, or `None` if the route does not exist.
     pub(super) fn rule_names(&self, route: &ResourceName) -> Option<Vec<&'a str>> {
         if let Some(route) = self.routes.find(route) {
@@ -311,5 +317,12 @@ impl<'a, T> Entries<'a, T> {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Entry<'a, T>> {
         self.in_order.iter().copied()
+    }
+
+    /// The resources in precedence order.
+    pub(super) fn oldest_first(&self) -> Vec<Entry<'a, T>> {
+        let mut entries = self.in_order.clone();
+        entries.sort_by_cached_key(|entry| entry.loaded.precedence());
+        entries
     }
 }

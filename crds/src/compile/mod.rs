@@ -66,9 +66,9 @@ pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
     let access_policies = security::compile(&mut index, &mut problems);
     let body_limits = client_traffic::compile(&mut index, &mut problems);
     let gateways = gateways::compile(&index, &body_limits, &mut problems);
-    let routes = attach::routes(&index, &gateways, &mut problems);
-    let http_routes = attach::http_routes(&index, &gateways, &mut problems);
-    let mcp_routes = attach::mcp_routes(&index, &gateways, &mut problems);
+    let routes = attach::routes(&index, &index.routes, &gateways, &mut problems);
+    let http_routes = attach::routes(&index, &index.http_routes, &gateways, &mut problems);
+    let mcp_routes = attach::routes(&index, &index.mcp_routes, &gateways, &mut problems);
     let upstreams = UpstreamResolver::new(&index, &mut problems);
     let prepared = backends::prepare((&index, &upstreams), &mut problems);
     let mut egress_by_backend = egress::by_backend(&routes, &prepared, &mut problems);
@@ -110,7 +110,7 @@ pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
     let routing = quota::Routing { rules: table.rules(), backends: &backends };
     let quota = quota::compile(&index, routing, access_policies.issuers, &mut problems);
     let listeners: Vec<_> =
-        gateways.into_iter().flat_map(gateways::CompiledGateway::into_listeners).collect();
+        gateways.into_iter().flat_map(|gateway| gateway.entries).map(|entry| entry.listener).collect();
     let snapshot = Snapshot {
         listener_table: ListenerTable::new(&listeners),
         listeners,

@@ -1,10 +1,11 @@
-//! Lists the targets of an Envoy Gateway policy: its explicit references and the matches of its label selectors.
+//! Lists and resolves the targets of an Envoy Gateway policy: its references and the matches of its label selectors.
 
 use super::index::{Entries, Index};
 use crate::load::Loaded;
 use crate::resources::{
     AI_GROUP, GATEWAY_GROUP, Group, KindName, LabelSelector, ObjectName, PolicyTarget, TargetSelector,
 };
+use crate::snapshot::ResourceName;
 
 /// The `targetRef`, `targetRefs` and `targetSelectors` fields of a policy.
 #[derive(Clone, Copy)]
@@ -12,6 +13,60 @@ pub(super) struct Targets<'p> {
     pub(super) target_ref: Option<&'p PolicyTarget>,
     pub(super) target_refs: &'p [PolicyTarget],
     pub(super) selectors: &'p [TargetSelector],
+}
+
+/// A resolved policy target.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Target {
+    /// A Gateway, or one of its listeners.
+    Gateway(ResourceName, Option<String>),
+    /// A route, or one of its rules.
+    Route(ResourceName, Option<String>),
+}
+
+/// The invalid field of a target reference, such as `.name`, and what was expected.
+pub(super) type TargetError = (&'static str, String);
+
+impl Target {
+    /// Converts a reference without checking it. Any kind other than Gateway is taken as a route.
+    pub(super) fn new(policy: &Loaded, reference: &PolicyTarget) -> Self {
+        let name = ResourceName::new(&*policy.name.namespace, &*reference.name);
+        let section = reference.section_name.as_deref().map(str::to_owned);
+        if reference.is_gateway() { Self::Gateway(name, section) } else { Self::Route(name, section) }
+    }
+
+    /// Resolves a reference to an existing Gateway or route. The caller checks the section.
+    pub(super) fn resolve(
+        index: &Index<'_>,
+        policy: &Loaded,
+        reference: &PolicyTarget,
+    ) -> Result<Self, TargetError> {
+        let target = Self::new(policy, reference);
+        let (name, exists) = match (&target, &*reference.group, &*reference.kind) {
+            (Self::Gateway(name, _), _, _) => (name, index.gateways.find(name).is_some()),
+            (Self::Route(name, _), GATEWAY_GROUP, "HTTPRoute")
+            | (Self::Route(name, _), AI_GROUP, "AIGatewayRoute") => (name, index.rule_names(name).is_some()),
+            (Self::Route(..), _, _) => {
+                let expected = format!(
+                    "a Gateway or HTTPRoute of group {GATEWAY_GROUP}, or an AIGatewayRoute of group {AI_GROUP}"
+                );
+                return Err((".kind", expected));
+            }
+        };
+        if exists { Ok(target) } else { Err((".name", index.missing(&reference.kind, name))) }
+    }
+
+    /// The targets that cover a rule, most specific first: the rule, its route and its Gateway.
+    pub(super) fn covering(route: &ResourceName, rule: Option<&str>, gateway: &ResourceName) -> [Self; 3] {
+        let rule = Self::Route(route.clone(), rule.map(str::to_owned));
+        [rule, Self::Route(route.clone(), None), Self::Gateway(gateway.clone(), None)]
+    }
+}
+
+impl PolicyTarget {
+    pub(super) fn is_gateway(&self) -> bool {
+        (&*self.group, &*self.kind) == (GATEWAY_GROUP, "Gateway")
+    }
 }
 
 impl Targets<'_> {

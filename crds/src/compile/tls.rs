@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, btree_map};
 
-use super::attach::created_at;
 use super::certificates;
 use super::index::{Entry, Index};
 use crate::load::Loaded;
@@ -29,11 +28,8 @@ pub(super) type CompiledTls = Result<UpstreamTls, ()>;
 
 /// Compiles every BackendTLSPolicy, keyed by target. The oldest policy wins a conflict, then the first by name.
 pub(super) fn policies(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMap<Target, CompiledTls> {
-    let mut in_order: Vec<Entry<'_, BackendTlsPolicySpec>> = index.tls_policies.iter().collect();
-    in_order
-        .sort_by(|a, b| (created_at(a.loaded), &a.loaded.name).cmp(&(created_at(b.loaded), &b.loaded.name)));
     let mut by_target = BTreeMap::new();
-    for policy in in_order {
+    for policy in index.tls_policies.oldest_first() {
         let Entry { loaded, spec: BackendTlsPolicySpec { target_refs, validation, options } } = policy;
         let offers_h2 = read_options(loaded, options, problems);
         let outcome = read_validation(index, loaded, validation, problems);
@@ -143,9 +139,8 @@ pub(super) fn read_backend_tls(
         .extend(set.map(|(name, _, expected)| loaded.not_honoured(&format!("spec.tls.{name}"), expected)));
     let offers_h2 = alpn_protocols.as_ref().is_none_or(|offered| offered.iter().any(|name| name == H2));
     let known = |name: &String| [H1, H2].contains(&name.as_str());
-    let without_h1 = |offered: &&Vec<String>| !offered.iter().any(|name| name == H1);
-    if let Some(offered) =
-        alpn_protocols.as_ref().filter(|offered| !offered.iter().all(known) || without_h1(offered))
+    if let Some(offered) = alpn_protocols
+        && !(offered.iter().all(known) && offered.iter().any(|name| name == H1))
     {
         let expected = format!("{H1}, optionally with {H2} (use appProtocols for {H2} only)");
         let problem = loaded.not_honoured("spec.tls.alpnProtocols", expected);

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::attach::created_at;
 use super::index::{Entry, Index};
 use super::quota::target_refs;
+use super::targets::Target;
 use crate::resources::{
-    BackendTrafficPolicySpec, GATEWAY_GROUP, GatewayDuration, HttpTimeout, PerRetry, PolicyTarget,
-    PolicyTimeout, Retry, RetryOn,
+    BackendTrafficPolicySpec, GatewayDuration, HttpTimeout, PerRetry, PolicyTimeout, Retry, RetryOn,
 };
 use crate::snapshot::{ResourceName, RetryPolicy};
 
@@ -22,9 +21,6 @@ pub(super) struct TrafficSettings {
     pub(super) idle: Option<GatewayDuration>,
 }
 
-/// A policy target: whether it is a Gateway, its name, and an optional section.
-type Target = (bool, ResourceName, Option<String>);
-
 /// The settings of all policies, by target.
 #[derive(Debug, Default)]
 pub(super) struct TrafficPolicies(BTreeMap<Target, TrafficSettings>);
@@ -32,19 +28,10 @@ pub(super) struct TrafficPolicies(BTreeMap<Target, TrafficSettings>);
 impl TrafficPolicies {
     /// Reads every policy, oldest first. Missing targets are reported when rate limits are compiled.
     pub(super) fn new(index: &Index<'_>) -> Self {
-        let mut policies: Vec<Entry<'_, BackendTrafficPolicySpec>> = index.traffic_policies.iter().collect();
-        policies.sort_by(|a, b| {
-            (created_at(a.loaded), &a.loaded.name).cmp(&(created_at(b.loaded), &b.loaded.name))
-        });
         let mut all = BTreeMap::new();
-        for Entry { loaded, spec } in policies {
-            let settings = read(spec);
-            for (_, PolicyTarget { group, kind, name, section_name }) in target_refs(spec).all(index, loaded)
-            {
-                let is_gateway = (&*group, &*kind) == (GATEWAY_GROUP, "Gateway");
-                let name = ResourceName::new(&*loaded.name.namespace, &*name);
-                let section = section_name.as_ref().map(|section| section.to_string());
-                all.entry((is_gateway, name, section)).or_insert_with(|| settings.clone());
+        for Entry { loaded, spec } in index.traffic_policies.oldest_first() {
+            for (_, target) in target_refs(spec).all(index, loaded) {
+                all.entry(Target::new(loaded, &target)).or_insert_with(|| read(spec));
             }
         }
         Self(all)
@@ -56,17 +43,15 @@ impl TrafficPolicies {
         (route, rule): (&ResourceName, Option<&str>),
         gateway: &ResourceName,
     ) -> TrafficSettings {
-        let rule_target = rule.map(|rule| (false, route.clone(), Some(rule.to_owned())));
-        let targets =
-            rule_target.into_iter().chain([(false, route.clone(), None), (true, gateway.clone(), None)]);
-        targets.into_iter().find_map(|target| self.0.get(&target)).cloned().unwrap_or_default()
+        let targets = Target::covering(route, rule, gateway);
+        targets.iter().find_map(|target| self.0.get(target)).cloned().unwrap_or_default()
     }
 }
 
 fn read(BackendTrafficPolicySpec { retry, timeout, .. }: &BackendTrafficPolicySpec) -> TrafficSettings {
-    let Retry { num_retries, each: per_retry, on, .. } = retry.clone().unwrap_or_default();
+    let Retry { num_retries, per_retry, retry_on } = retry.clone().unwrap_or_default();
     let PerRetry { timeout: attempt, .. } = per_retry.unwrap_or_default();
-    let RetryOn { http_status_codes, .. } = on.unwrap_or_default();
+    let RetryOn { http_status_codes, .. } = retry_on.unwrap_or_default();
     let PolicyTimeout { http, .. } = timeout.clone().unwrap_or_default();
     let HttpTimeout { request_timeout, stream_idle_timeout, .. } = http.unwrap_or_default();
     TrafficSettings {

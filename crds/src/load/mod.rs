@@ -23,6 +23,7 @@ use serde_json::Value;
 
 use crate::problem::{Problem, Severity, SourceLocation};
 use crate::resources::{HttpHeaderMatch, Metadata, Resource, kinds};
+use crate::schema::parse_unix_seconds;
 use crate::snapshot::{MatchSyntax, ResourceName};
 
 use lines::Lines;
@@ -136,6 +137,16 @@ impl Loaded {
     /// The header matches that the route's `models` expand to, even if the route is rejected.
     pub(crate) fn model_matches(&self) -> impl Iterator<Item = HttpHeaderMatch> {
         self.model_names().filter_map(|name| serde_json::from_value(shorthand::header(name)).ok())
+    }
+
+    /// The creation time in Unix seconds, or 0 if it is unknown, as for objects from files.
+    pub(crate) fn created_at_s(&self) -> u64 {
+        self.metadata.creation_timestamp.as_deref().and_then(parse_unix_seconds).unwrap_or(0)
+    }
+
+    /// The sort key for Gateway API's precedence order: oldest first, then by name.
+    pub(crate) fn precedence(&self) -> (u64, &ResourceName) {
+        (self.created_at_s(), &self.name)
     }
 
     /// Whether the object comes from the Kubernetes API server, where everything that it refers to must exist.

@@ -57,11 +57,9 @@ pub(crate) struct Retry {
     #[schemars(extend("minimum" = 0))]
     pub(crate) num_retries: Option<u32>,
     /// Settings for each attempt.
-    #[serde(rename = "perRetry")]
-    pub(crate) each: Option<PerRetry>,
+    pub(crate) per_retry: Option<PerRetry>,
     /// Additional conditions that cause a retry.
-    #[serde(rename = "retryOn")]
-    pub(crate) on: Option<RetryOn>,
+    pub(crate) retry_on: Option<RetryOn>,
 }
 
 /// Settings for each attempt.

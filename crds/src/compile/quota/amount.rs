@@ -5,30 +5,16 @@ use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Unit};
 
 /// Parses an amount in the given unit. An error describes what was expected.
 pub fn read(text: &str, unit: &Unit) -> Result<Amount, String> {
-    let is_money = text.trim_end().ends_with(|c: char| c.is_ascii_uppercase()) && text.contains(' ');
-    match unit {
-        Unit::Cost => parse_usd(text)
+    if *unit == Unit::Cost {
+        return parse_usd(text)
             .map_err(|error| error.to_string().trim_start_matches("expected ").to_owned())
-            .map_err(|message| message.split(", not ").next().unwrap_or_default().to_owned()),
-        Unit::Requests
-        | Unit::InputTokens
-        | Unit::OutputTokens
-        | Unit::TotalTokens
-        | Unit::CachedInputTokens
-        | Unit::ReasoningTokens
-        | Unit::Expression(_)
-            if is_money =>
-        {
-            Err("an integer (an amount of money requires unit: cost)".to_owned())
-        }
-        Unit::Requests
-        | Unit::InputTokens
-        | Unit::OutputTokens
-        | Unit::TotalTokens
-        | Unit::CachedInputTokens
-        | Unit::ReasoningTokens
-        | Unit::Expression(_) => count(text),
+            .map_err(|message| message.split(", not ").next().unwrap_or_default().to_owned());
     }
+    let is_money = text.trim_end().ends_with(|c: char| c.is_ascii_uppercase()) && text.contains(' ');
+    if is_money {
+        return Err("an integer (an amount of money requires unit: cost)".to_owned());
+    }
+    count(text)
 }
 
 fn count(text: &str) -> Result<Amount, String> {

@@ -13,7 +13,7 @@ use super::covers;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
-use crate::resources::{ApiKey, ConsumerSpec, JwtSubject, KeyReference, LimitedTo, Pattern};
+use crate::resources::{ApiKey, ConsumerSpec, JwtSubject, KeyReference, LimitedTo, NameText, Pattern};
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{
     Allowlist, BudgetBuilder, CompiledBudget, Consumer, ConsumerBuilder, ConsumerTable, Digest,
@@ -45,7 +45,7 @@ pub(super) fn compile(
             jwt,
             limited_to,
         } = spec;
-        let text = |name: &Option<_>| name.as_ref().map(|name: &crate::resources::NameText| name.to_string());
+        let text = |name: &Option<NameText>| name.as_deref().map(str::to_owned);
         let consumer = Arc::new(Consumer {
             name: loaded.name.clone(),
             full_name: loaded.name.to_string(),
@@ -61,7 +61,7 @@ pub(super) fn compile(
         for (i, key) in api_keys.iter().enumerate() {
             let field = format!("spec.apiKeys[{i}]");
             let Some(digest) = digest(index, loaded, (&field, key), problems) else { continue };
-            let holder = KeyRecord {
+            let record = KeyRecord {
                 consumer: Arc::clone(&consumer),
                 key: format!("{}/{}", loaded.name, key.name).into(),
                 not_after_s: key.not_after.as_deref().and_then(parse_unix_seconds),
@@ -69,8 +69,8 @@ pub(super) fn compile(
                     .filter(|limits| *limits != Allowlist::default())
                     .map(Arc::new),
             };
-            if let Err(DuplicateCredential { owner: by }) = table.add_key(digest, holder) {
-                let expected = format!("a unique key ({by} already uses this key and keeps it)");
+            if let Err(DuplicateCredential { owner }) = table.add_key(digest, record) {
+                let expected = format!("a unique key ({owner} already uses this key and keeps it)");
                 problems.push(loaded.problem(&field, excerpt(&key.name), expected));
             }
         }
@@ -80,8 +80,8 @@ pub(super) fn compile(
                 "the issuer of a JWT provider in a SecurityPolicy (no route accepts tokens from this issuer)";
             problems.push(loaded.problem("spec.jwt.issuer", excerpt(issuer), expected));
         }
-        if let Err(DuplicateCredential { owner: by }) = table.add_subject((issuer, subject), &consumer) {
-            let expected = format!("a unique subject ({by} already uses this subject and keeps it)");
+        if let Err(DuplicateCredential { owner }) = table.add_subject((issuer, subject), &consumer) {
+            let expected = format!("a unique subject ({owner} already uses this subject and keeps it)");
             problems.push(loaded.problem("spec.jwt.subject", excerpt(subject), expected));
         }
     }

@@ -3,10 +3,11 @@
 use tollgate_ratelimit::selector::{self, BudgetSelector, Dimension, Matcher};
 
 use super::budgets::Context;
+use crate::compile::index::Entries;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{BudgetMatch, DimensionSpec, HeaderPattern, Pattern};
-use crate::snapshot::{Consumer, MODEL_HEADER, ResourceName};
+use crate::snapshot::{Consumer, MODEL_HEADER};
 
 /// Compiles `match` into the set of requests that a budget covers.
 pub(super) fn cover(
@@ -71,7 +72,8 @@ fn matcher(dimension: Dimension, patterns: Vec<String>) -> Matcher {
     Matcher { dimension, patterns }
 }
 
-fn header(name: &str) -> Dimension {
+/// The dimension of a header. The model header stands for the model.
+pub(super) fn header(name: &str) -> Dimension {
     let name = name.to_ascii_lowercase();
     if name == MODEL_HEADER { Dimension::Model } else { Dimension::Header(name) }
 }
@@ -114,23 +116,13 @@ fn report_unmatched(
             Dimension::Consumer => {
                 ("consumer", "Consumer", consumer_values(context, |c| Some(c.full_name.clone())))
             }
-            Dimension::Label(name) => {
-                let field = format!("spec.match.labels.{name}");
-                let known = consumer_values(context, |consumer| consumer.labels.get(name).cloned());
-                for_each_unmatched(&known, patterns, &mut |_, pattern| {
-                    problems.push(no_match_problem(loaded, &field, pattern, "Consumer's label value"));
-                });
-                continue;
-            }
-            Dimension::Route => (
-                "routes",
-                "AIGatewayRoute",
-                names(context.index.routes.iter().map(|route| &route.loaded.name)),
+            Dimension::Label(name) => (
+                "labels",
+                "Consumer's label value",
+                consumer_values(context, |c| c.labels.get(name).cloned()),
             ),
-            Dimension::Backend => {
-                let all = context.index.service_backends.iter().map(|backend| &backend.loaded.name);
-                ("backends", "AIServiceBackend", names(all))
-            }
+            Dimension::Route => ("routes", "AIGatewayRoute", names(&context.index.routes)),
+            Dimension::Backend => ("backends", "AIServiceBackend", names(&context.index.service_backends)),
             // These values come from requests, so the configuration cannot confirm them.
             Dimension::ApiKey
             | Dimension::Model
@@ -138,23 +130,19 @@ fn report_unmatched(
             | Dimension::Source
             | Dimension::EndUser => continue,
         };
-        let is_list = matches!(dimension, Dimension::Route | Dimension::Backend);
-        for_each_unmatched(&known, patterns, &mut |i, pattern| {
-            let i = if is_list { format!("[{i}]") } else { String::new() };
-            problems.push(no_match_problem(loaded, &format!("spec.match.{field}{i}"), pattern, subject));
-        });
-    }
-}
-
-fn no_match_problem(loaded: &Loaded, field: &str, pattern: &str, subject: &str) -> Problem {
-    let expected = format!("an existing {subject} (this pattern matches nothing)");
-    loaded.problem(field, excerpt(pattern), expected)
-}
-
-fn for_each_unmatched(known: &[String], patterns: &[String], report: &mut dyn FnMut(usize, &str)) {
-    for (i, pattern) in patterns.iter().enumerate() {
-        if !known.iter().any(|known| selector::matches(pattern, known)) {
-            report(i, pattern);
+        for (i, pattern) in patterns.iter().enumerate() {
+            if known.iter().any(|known| selector::matches(pattern, known)) {
+                continue;
+            }
+            let field = if let Dimension::Label(name) = dimension {
+                format!("spec.match.{field}.{name}")
+            } else if matches!(dimension, Dimension::Route | Dimension::Backend) {
+                format!("spec.match.{field}[{i}]")
+            } else {
+                format!("spec.match.{field}")
+            };
+            let expected = format!("an existing {subject} (this pattern matches nothing)");
+            problems.push(loaded.problem(&field, excerpt(pattern), expected));
         }
     }
 }
@@ -163,6 +151,6 @@ fn consumer_values(context: &Context<'_, '_>, value: impl Fn(&Consumer) -> Optio
     context.consumers.all().iter().filter_map(|consumer| value(consumer)).collect()
 }
 
-fn names<'n>(all: impl Iterator<Item = &'n ResourceName>) -> Vec<String> {
-    all.map(ToString::to_string).collect()
+fn names<T>(all: &Entries<'_, T>) -> Vec<String> {
+    all.iter().map(|entry| entry.loaded.name.to_string()).collect()
 }

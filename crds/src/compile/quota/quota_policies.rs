@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::ledger::regions::RegionReserves;
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::budgets::{Context, add};
+use super::budgets::{Context, add, with_defaults};
 use super::measures::{self, CostUnit};
 use super::selectors::{self, Selection};
 use crate::compile::index::Entry;
@@ -20,9 +19,7 @@ use crate::resources::{
     BucketRule, ModelQuota, PerModelQuota, QuotaDuration, QuotaMode, QuotaPolicySpec, QuotaValue,
     ServiceQuota,
 };
-use crate::snapshot::{
-    BudgetBuilder, CompiledBudget, Condition, MissingDimension, ReservationMode, ResourceName,
-};
+use crate::snapshot::{BudgetBuilder, CompiledBudget, Condition, MissingDimension, ResourceName};
 
 /// The cost expression of a policy that sets none.
 const DEFAULT_EXPRESSION: &str = "total_tokens";
@@ -62,11 +59,8 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             let backend = ResourceName::new(&*loaded.name.namespace, &*target.name);
             if context.index.service_backends.find(&backend).is_none() {
                 let expected = context.index.missing("AIServiceBackend", &backend);
-                problems.push(loaded.problem(
-                    &format!("spec.targetRefs[{i}]"),
-                    excerpt(&target.name),
-                    expected,
-                ));
+                let field = format!("spec.targetRefs[{i}]");
+                problems.push(loaded.problem(&field, excerpt(&target.name), expected));
                 continue;
             }
             let scope = QuotaTarget { loaded, backend };
@@ -236,25 +230,20 @@ fn bucket_budget(scope: &QuotaTarget<'_>, bucket: Bucket<'_>) -> CompiledBudget 
     let (unit, expression) = cost_unit;
     matchers.push(Matcher { dimension: Dimension::Backend, patterns: vec![backend.to_string()] });
     conditions.extend(model.map(|model| Condition::UpstreamModel(model.to_owned())));
+    let budget = Budget {
+        name: format!("QuotaPolicy/{}/{}/{name}", loaded.name, backend.name),
+        covers: BudgetSelector { matchers },
+        per,
+        unit,
+        limit: *limit,
+        window: Window::Fixed(Fixed { every, zone: "UTC".to_owned(), boundaries: Vec::new() }),
+        enforcement,
+        on_exhausted: OnExhausted::NextPriority,
+    };
     CompiledBudget {
-        reserved: RegionReserves::new(),
-        resource: format!("{} {}", loaded.kind, loaded.name),
-        budget: Budget {
-            name: format!("QuotaPolicy/{}/{}/{name}", loaded.name, backend.name),
-            covers: BudgetSelector { matchers },
-            per,
-            unit,
-            limit: *limit,
-            window: Window::Fixed(Fixed { every, zone: "UTC".to_owned(), boundaries: Vec::new() }),
-            enforcement,
-            on_exhausted: OnExhausted::NextPriority,
-        },
-        expression,
         alternative_group: alternatives,
-        depends_on_backend: true,
         conditions,
-        rules: None,
         missing_dimension: MissingDimension::Skip,
-        reservation_mode: ReservationMode::MaxCost,
+        ..with_defaults(loaded, budget, expression)
     }
 }

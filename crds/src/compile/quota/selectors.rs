@@ -3,13 +3,14 @@
 use http::{HeaderName, Method};
 use tollgate_ratelimit::selector::{Dimension, Matcher};
 
+use super::covers;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
     ClientSelector, HeaderSelector, HeaderSelectorType, MethodSelector, PathSelector, PathSelectorType,
     SourceSelector, SourceSelectorType,
 };
-use crate::snapshot::{Condition, HeaderMatch, MODEL_HEADER, Network, PathMatch, ValueMatch};
+use crate::snapshot::{Condition, HeaderMatch, Network, PathMatch, ValueMatch};
 
 /// The longest value that a matcher supports.
 const MAX_MATCHED_BYTES: usize = 256;
@@ -77,7 +78,7 @@ impl Selection {
                 return Err(("invert", "no invert with type Distinct".to_owned()));
             }
             (HeaderSelectorType::Distinct, None) => {
-                self.add_dimension(dimension(&name));
+                self.add_dimension(covers::header(name.as_str()));
                 return Ok(());
             }
             (HeaderSelectorType::Exact | HeaderSelectorType::RegularExpression, None) => {
@@ -91,7 +92,8 @@ impl Selection {
         };
         match value {
             ValueMatch::Exact(exact) if !invert && is_matchable(&exact) => {
-                self.matchers.push(Matcher { dimension: dimension(&name), patterns: vec![exact] });
+                self.matchers
+                    .push(Matcher { dimension: covers::header(name.as_str()), patterns: vec![exact] });
             }
             value @ (ValueMatch::Exact(_) | ValueMatch::Pattern(_)) => {
                 let matched = HeaderMatch { name, value };
@@ -136,10 +138,6 @@ impl Selection {
             self.per.push(dimension);
         }
     }
-}
-
-fn dimension(name: &HeaderName) -> Dimension {
-    if *name == MODEL_HEADER { Dimension::Model } else { Dimension::Header(name.as_str().to_owned()) }
 }
 
 /// Whether a matcher can express the value. Matchers treat `*` as a wildcard and reject empty patterns.

@@ -8,17 +8,16 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
-use tollgate_ratelimit::ledger::regions::RegionReserves;
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::budgets::{Context, add};
+use super::budgets::{Context, add, with_defaults};
 use super::consumers::concurrency_window;
 use super::measures;
 use super::prices::fingerprint;
 use super::selectors::{self, Selection};
-use super::targets::{self, Claim, Policy};
+use super::targets::{self, Claim};
 use crate::compile::index::Entry;
 use crate::compile::targets::Targets;
 use crate::load::Loaded;
@@ -43,13 +42,10 @@ struct CostGroup {
 
 /// Compiles every BackendTrafficPolicy.
 pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, problems: &mut Vec<Problem>) {
-    let policies: Vec<Entry<'_, BackendTrafficPolicySpec>> = context.index.traffic_policies.iter().collect();
-    let targets: Vec<Policy<'_>> =
-        policies.iter().map(|Entry { loaded, spec }| Policy { loaded, refs: target_refs(spec) }).collect();
-    let claims = targets::claim((context.index, context.routed), &targets, problems);
-    for (number, Entry { loaded, spec }) in policies.into_iter().enumerate() {
+    let claims = targets::claim(context, problems);
+    for Entry { loaded, spec } in context.index.traffic_policies.iter() {
         report_unsupported(loaded, spec, problems);
-        let claims: Vec<&Claim> = claims.iter().filter(|claimed| claimed.policy == number).collect();
+        let claims: Vec<&Claim> = claims.iter().filter(|claimed| claimed.policy == loaded.name).collect();
         for Claim { label, .. } in claims.iter().filter(|claimed| claimed.rules.is_empty()) {
             let expected = format!(
                 "a target with rules to apply to ({label} has none, or more specific policies cover them all)"
@@ -121,7 +117,7 @@ fn concurrency_limit(
             on_exhausted: OnExhausted::NextPriority,
         };
         let rules = Some(rules.clone().into());
-        let defaults = super::budgets::with_defaults(loaded, budget, None);
+        let defaults = with_defaults(loaded, budget, None);
         let compiled = CompiledBudget { rules, reservation_mode: ReservationMode::Concurrency, ..defaults };
         add(context, (loaded, "spec.circuitBreaker"), compiled, (budgets, problems));
     }
@@ -263,7 +259,7 @@ fn rule_budget(
     // A constant cost is reserved in full. A cost that is known only after the response admits the request that crosses
     // the limit.
     let is_known = source.trim_end_matches('u').parse::<u64>().is_ok();
-    let holding = if is_known { ReservationMode::MaxCost } else { ReservationMode::OneUnit };
+    let reservation_mode = if is_known { ReservationMode::MaxCost } else { ReservationMode::OneUnit };
     let every = match window {
         RateLimitUnit::Second => Period::Second,
         RateLimitUnit::Minute => Period::Minute,
@@ -277,25 +273,21 @@ fn rule_budget(
     if !shared && label.starts_with("gateway/") {
         per.insert(0, Dimension::Route);
     }
+    let budget = Budget {
+        name: format!("BackendTrafficPolicy/{}/{i}/{label}", loaded.name),
+        covers: BudgetSelector { matchers: selected.matchers.clone() },
+        per,
+        unit,
+        limit: *requests,
+        window: Window::Fixed(Fixed { every, zone: "UTC".to_owned(), boundaries: Vec::new() }),
+        enforcement: if shadow_mode { Enforcement::Shadow } else { Enforcement::Strict },
+        on_exhausted: OnExhausted::Refuse,
+    };
     Ok(CompiledBudget {
-        reserved: RegionReserves::new(),
-        resource: format!("{} {}", loaded.kind, loaded.name),
-        budget: Budget {
-            name: format!("BackendTrafficPolicy/{}/{i}/{label}", loaded.name),
-            covers: BudgetSelector { matchers: selected.matchers.clone() },
-            per,
-            unit,
-            limit: *requests,
-            window: Window::Fixed(Fixed { every, zone: "UTC".to_owned(), boundaries: Vec::new() }),
-            enforcement: if shadow_mode { Enforcement::Shadow } else { Enforcement::Strict },
-            on_exhausted: OnExhausted::Refuse,
-        },
-        expression,
-        alternative_group: None,
-        depends_on_backend: false,
         conditions: selected.conditions.clone(),
         rules: Some(rules.into()),
         missing_dimension: MissingDimension::Skip,
-        reservation_mode: holding,
+        reservation_mode,
+        ..with_defaults(loaded, budget, expression)
     })
 }

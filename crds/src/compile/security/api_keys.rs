@@ -31,25 +31,21 @@ pub(super) fn compile(
     let mut seen: BTreeSet<&str> = BTreeSet::new();
     for (i, reference) in credential_refs.iter().enumerate() {
         let field = format!("spec.apiKeyAuth.credentialRefs[{i}]");
-        let found = secret(index, from, reference);
-        let found = found
-            .map_err(|expected| problems.push(loaded.problem(&field, excerpt(&reference.name), expected)))
-            .ok()?;
+        let problem = |expected: String| loaded.problem(&field, excerpt(&reference.name), expected);
+        let found =
+            secret(index, from, reference).map_err(|expected| problems.push(problem(expected))).ok()?;
         for client in found.spec.keys() {
             if !seen.insert(client) {
                 continue; // As in Envoy Gateway, the first entry for a client applies.
             }
             let key = certificates::text(found, client, problems);
-            let key = key
-                .map_err(|expected| problems.push(loaded.problem(&field, excerpt(&reference.name), expected)))
-                .ok()?;
-            let holder = holder(loaded, client);
-            clients.add(&holder.consumer);
-            if let Err(DuplicateCredential { owner: by }) =
-                clients.add_key(Digest::of(key.expose().as_bytes()), holder)
-            {
-                let expected = format!("a unique key for each client ({client} has the same key as {by})");
-                problems.push(loaded.problem(&field, excerpt(&reference.name), expected));
+            let key = key.map_err(|expected| problems.push(problem(expected))).ok()?;
+            let record = key_record(loaded, client);
+            clients.add(&record.consumer);
+            let digest = Digest::of(key.expose().as_bytes());
+            if let Err(DuplicateCredential { owner }) = clients.add_key(digest, record) {
+                let expected = format!("a unique key for each client ({client} has the same key as {owner})");
+                problems.push(problem(expected));
             }
         }
     }
@@ -62,7 +58,7 @@ pub(super) fn compile(
     })
 }
 
-fn holder(loaded: &Loaded, client: &str) -> KeyRecord {
+fn key_record(loaded: &Loaded, client: &str) -> KeyRecord {
     let full_name = format!("{}/{client}", loaded.name);
     let consumer = Consumer {
         name: ResourceName::new(&*loaded.name.namespace, client),

@@ -10,29 +10,20 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 
-use super::attach::{AttachedParent, created_at};
+use super::attach::AttachedParent;
 use super::index::{Entry, Index};
-use super::targets::Targets;
+use super::targets::{Target, TargetError, Targets};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
-    AI_GROUP, CorsSpec, ExtensionPolicySpec, GATEWAY_GROUP, IGNORABLE_FIELDS, PolicyTarget, Protection,
-    RejectedPolicy, SECURITY_FIELDS, SecurityPolicySpec,
+    CorsSpec, ExtensionPolicySpec, IGNORABLE_FIELDS, PolicyTarget, Protection, RejectedPolicy,
+    SECURITY_FIELDS, SecurityPolicySpec,
 };
 use crate::snapshot::{Access, Attachment, Cors, Issuer, JwtAccess, ResourceName};
 
 /// The name prefix of the EnvoyExtensionPolicies that Envoy AI Gateway generates per Gateway (see its
 /// `internal/controller`).
 const GENERATED_POLICY_PREFIX: &str = "ai-eg-eep-";
-
-/// A resolved policy target.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Target {
-    Gateway(ResourceName),
-    Listener(ResourceName, String),
-    Route(ResourceName),
-    Rule(ResourceName, String),
-}
 
 /// An access policy, if any, and the attachments that it applies to.
 pub(super) type AccessGroup = (Option<Arc<Access>>, Arc<[Attachment]>);
@@ -47,12 +38,9 @@ pub(super) struct AccessPolicies {
 /// Compiles every SecurityPolicy, oldest first. Marks the targets of unenforceable policies as disabled in the index.
 pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> AccessPolicies {
     disable_extension_targets(index, problems);
-    let mut policies: Vec<Entry<'_, SecurityPolicySpec>> = index.access_policies.iter().collect();
-    policies
-        .sort_by(|a, b| (created_at(a.loaded), &a.loaded.name).cmp(&(created_at(b.loaded), &b.loaded.name)));
     let mut compiled = AccessPolicies::default();
     let mut unenforced = Vec::new();
-    for policy in policies {
+    for policy in index.access_policies.oldest_first() {
         let enforced = access(index, policy, problems).filter(|access| {
             // If one target is invalid, all targets are disabled, so that the mistake is noticed at once.
             compiled.apply(index, policy, access, problems)
@@ -77,16 +65,14 @@ impl AccessPolicies {
         (route, rule): (&ResourceName, Option<&str>),
         AttachedParent { gateway, attachments }: &AttachedParent<'_>,
     ) -> Vec<AccessGroup> {
-        let rule_target = rule.map(|rule| Target::Rule(route.clone(), rule.to_owned()));
-        let mut route_targets = rule_target.into_iter().chain([Target::Route(route.clone())]);
-        let all = || attachments.as_slice().into();
-        if let Some(access) = route_targets.find_map(|target| self.by_target.get(&target)) {
-            return vec![(Some(Arc::clone(access)), all())];
+        let [rule, route, whole_gateway] = Target::covering(route, rule, &gateway.name);
+        if let Some(access) = self.by_target.get(&rule).or_else(|| self.by_target.get(&route)) {
+            return vec![(Some(Arc::clone(access)), attachments.as_slice().into())];
         }
-        let gateway_access = self.by_target.get(&Target::Gateway(gateway.name.clone()));
+        let gateway_access = self.by_target.get(&whole_gateway);
         let listener_access = |id| {
             let entry = gateway.entries.iter().find(|entry| entry.id == id)?;
-            self.by_target.get(&Target::Listener(gateway.name.clone(), entry.listener.name.clone()))
+            self.by_target.get(&Target::Gateway(gateway.name.clone(), Some(entry.listener.name.clone())))
         };
         let mut groups: Vec<(Option<&Arc<Access>>, Vec<Attachment>)> = Vec::new();
         for attachment in attachments {
@@ -131,41 +117,21 @@ impl AccessPolicies {
     }
 }
 
-fn resolve_target(
-    index: &Index<'_>,
-    loaded: &Loaded,
-    target: &PolicyTarget,
-) -> Result<Target, (&'static str, String)> {
-    let PolicyTarget { group, kind, name, section_name } = target;
-    let name = ResourceName::new(&*loaded.name.namespace, &**name);
-    match (&**group, &**kind, section_name) {
-        (GATEWAY_GROUP, "Gateway", None) if index.gateways.find(&name).is_some() => Ok(Target::Gateway(name)),
-        (GATEWAY_GROUP, "Gateway", None) => Err((".name", index.missing("Gateway", &name))),
-        (GATEWAY_GROUP, "Gateway", Some(section)) => {
-            let gateway =
-                index.gateways.find(&name).ok_or_else(|| (".name", index.missing("Gateway", &name)))?;
-            if gateway.spec.listeners.iter().any(|listener| *listener.name == **section) {
-                return Ok(Target::Listener(name, section.to_string()));
-            }
-            Err((".sectionName", format!("the name of a listener of {name} (the Gateway is not opened)")))
+fn resolve_target(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Target, TargetError> {
+    let target = Target::resolve(index, loaded, target)?;
+    let has_rule = |route: &ResourceName, rule: &str| {
+        index.rule_names(route).into_iter().flatten().any(|name| name == rule)
+    };
+    let expected = match &target {
+        Target::Gateway(name, Some(listener)) if !index.has_listener(name, listener) => {
+            format!("the name of a listener of {name} (the Gateway is not opened)")
         }
-        (GATEWAY_GROUP, "HTTPRoute", section) | (AI_GROUP, "AIGatewayRoute", section) => {
-            let Some(rules) = index.rule_names(&name) else {
-                return Err((".name", index.missing(kind, &name)));
-            };
-            let Some(section) = section else { return Ok(Target::Route(name)) };
-            if rules.contains(&&**section) {
-                return Ok(Target::Rule(name, section.to_string()));
-            }
-            Err((".sectionName", format!("the name of a rule of {name} (the route is not served)")))
+        Target::Route(name, Some(rule)) if !has_rule(name, rule) => {
+            format!("the name of a rule of {name} (the route is not served)")
         }
-        (_, _, _) => {
-            let expected = format!(
-                "a Gateway or HTTPRoute of group {GATEWAY_GROUP}, or an AIGatewayRoute of group {AI_GROUP}"
-            );
-            Err((".kind", expected))
-        }
-    }
+        Target::Gateway(..) | Target::Route(..) => return Ok(target),
+    };
+    Err((".sectionName", expected))
 }
 
 fn targets(spec: &SecurityPolicySpec) -> Targets<'_> {
