@@ -66,7 +66,7 @@ pub mod wallet;
 pub mod window;
 pub mod wire;
 
-pub use ledger::rows::{Row, RowKey, Rows, Settlement};
+pub use ledger::rows::{Row, RowKey, Rows};
 pub use ledger::{Ledger, command::Command, outcome::Outcome};
-pub use slots::{Need, Refused, Slot, Slots};
+pub use slots::{Refused, Slot, Slots};
 pub use usage::{Certainty, Usage};

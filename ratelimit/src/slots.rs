@@ -4,15 +4,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Upper bounds of a request's tokens, known before it is sent.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Need {
-    /// Max input tokens. A byte-level tokenizer never produces more tokens than bytes.
-    pub input_tokens_bound: u64,
-    /// The client's output token limit, if any.
-    pub output_tokens_bound: Option<u64>,
-}
-
 /// The reason that no slot is available. This is a normal result, not a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
@@ -37,12 +28,12 @@ impl Slots {
     }
 
     /// Takes a slot, or refuses if all are in use.
-    pub fn reserve(self: &Arc<Self>, need: Need) -> Result<Slot, Refused> {
+    pub fn reserve(self: &Arc<Self>) -> Result<Slot, Refused> {
         let taken = self
             .held
             .try_update(Ordering::AcqRel, Ordering::Acquire, |held| (held < self.limit).then_some(held + 1));
         match taken {
-            Ok(_) => Ok(Slot { slots: Arc::clone(self), need }),
+            Ok(_) => Ok(Slot { slots: Arc::clone(self) }),
             Err(_) => Err(Refused::Busy { limit: self.limit }),
         }
     }
@@ -62,24 +53,6 @@ impl Slots {
 #[derive(Debug)]
 pub struct Slot {
     slots: Arc<Slots>,
-    need: Need,
-}
-
-impl Slot {
-    /// The bounds that the slot was reserved with.
-    pub const fn need(&self) -> Need {
-        self.need
-    }
-
-    /// Releases the slot of a request that has finished.
-    pub fn settle(self) {
-        drop(self);
-    }
-
-    /// Releases the slot of a request that never reached an upstream.
-    pub fn release(self) {
-        drop(self);
-    }
 }
 
 impl Drop for Slot {
@@ -95,15 +68,15 @@ mod tests {
     #[test]
     fn limit_is_enforced_and_slots_are_released() {
         let slots = Slots::new(2);
-        let first = slots.reserve(Need::default()).expect("all are free");
-        let second = slots.reserve(Need::default()).expect("one left");
-        assert_eq!(slots.reserve(Need::default()).err(), Some(Refused::Busy { limit: 2 }));
+        let first = slots.reserve().expect("all are free");
+        let second = slots.reserve().expect("one left");
+        assert_eq!(slots.reserve().err(), Some(Refused::Busy { limit: 2 }));
         assert_eq!(slots.held(), 2, "a refusal holds nothing");
 
-        first.settle();
+        drop(first);
         assert_eq!(slots.held(), 1);
-        second.release();
-        drop(slots.reserve(Need::default()).expect("free again"));
+        drop(second);
+        drop(slots.reserve().expect("free again"));
         assert_eq!(slots.held(), 0, "a dropped hold is released");
     }
 
@@ -114,9 +87,9 @@ mod tests {
             for _ in 0..4 {
                 scope.spawn(|| {
                     for _ in 0..10_000 {
-                        if let Ok(hold) = slots.reserve(Need::default()) {
+                        if let Ok(hold) = slots.reserve() {
                             assert!(slots.held() <= 3);
-                            hold.settle();
+                            drop(hold);
                         }
                     }
                 });

@@ -28,7 +28,7 @@ use tollgate_crds::{CompiledBudget, PriceTable, ReservationMode, Rule};
 use tollgate_ratelimit::budget::{Budget, OnExhausted};
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::{Certainty, Need, Row, Slot};
+use tollgate_ratelimit::{Certainty, Row, Slot};
 use tollgate_runtime::clock;
 
 use super::accept::Kind;
@@ -109,7 +109,7 @@ pub(crate) async fn reserve(routed: Routed<'_>, context: &mut RequestContext) ->
         return Ok(admission(None, None, 0, Tried::new()));
     }
     let started = Instant::now();
-    let slot = gateway.slots.reserve(Need::default());
+    let slot = gateway.slots.reserve();
     let slot = slot.map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
     let mut skipped: Tried =
         plan.rule.candidates.iter().map(|candidate| candidate.is_context_fallback).collect();

@@ -5,9 +5,10 @@
 //! consumer ␟ key ␟ user ␟ end user ␟ organization ␟ team  |  model  |  backend ␟ served model ␟ route ␟ region ␟ tags
 //! ```
 
-use super::callers::SEPARATOR;
 use super::{RowKey, Rows};
 
+/// Separates columns that share a string. No value may contain it.
+pub(super) const SEPARATOR: char = '\u{1f}';
 /// A longer value is recorded as [`Rows::OTHER`].
 const MAX_VALUE_BYTES: usize = 256;
 /// The same limit for all tags of a row together.

@@ -5,7 +5,6 @@
 //! Names are interned (`names`), so a row takes about 200 bytes regardless of its names. All collections are bounded.
 //! Usage that does not fit is recorded under [`Rows::OTHER`], so totals stay correct.
 
-mod callers;
 mod columns;
 mod entries;
 mod names;
@@ -19,12 +18,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::unit::Amount;
-use crate::usage::{Certainty, Usage, subtract_part};
+use crate::usage::{Usage, subtract_part};
 pub use columns::{Column, ColumnValues};
 pub use entries::{Cursor, Entry};
 use names::{NameId, Names};
 pub use period::{Granularity, TimePeriod};
-pub use query::{GroupBy, Line, Query, QueryScan};
+pub use query::{GroupBy, Line, Query};
 pub use rollup::Retention;
 
 /// Max named rows, and max corrections. Beyond this, new usage goes to the hour's [`Rows::OTHER`] row. Lower in tests,
@@ -53,19 +52,8 @@ pub struct RowKey {
 impl RowKey {
     /// Joins a consumer and the name of its API key into one string.
     pub fn caller(consumer: &str, key: Option<&str>) -> String {
-        key.map_or_else(|| consumer.to_owned(), |key| format!("{consumer}{}{key}", callers::SEPARATOR))
+        key.map_or_else(|| consumer.to_owned(), |key| format!("{consumer}{}{key}", columns::SEPARATOR))
     }
-}
-
-/// The usage of one request.
-#[derive(Clone, Debug)]
-pub struct Settlement {
-    /// The row to record it in.
-    pub key: RowKey,
-    /// The token usage.
-    pub usage: Usage,
-    /// The source of the token counts.
-    pub certainty: Certainty,
 }
 
 /// Totals of one row.
@@ -105,22 +93,6 @@ pub struct Change {
 }
 
 impl Row {
-    fn add(&mut self, usage: Usage, certainty: Certainty) {
-        self.requests = self.requests.saturating_add(1);
-        self.usage = self.usage.plus(usage);
-        match certainty {
-            Certainty::Reported => {}
-            Certainty::Estimated => {
-                self.estimated_requests = self.estimated_requests.saturating_add(1);
-                self.estimated_usage = self.estimated_usage.plus(usage);
-            }
-            Certainty::Unknown => {
-                self.unknown_requests = self.unknown_requests.saturating_add(1);
-                self.unknown_usage = self.unknown_usage.plus(usage);
-            }
-        }
-    }
-
     /// Adds another row's totals.
     pub fn merge(&mut self, other: &Self) {
         self.requests = self.requests.saturating_add(other.requests);
@@ -196,13 +168,6 @@ impl Rows {
     /// Replaces consumer, model and backend when the table is full, and any name that is too long or exceeds the name
     /// limit.
     pub const OTHER: &'static str = "_other";
-
-    /// Records one settlement.
-    pub fn settle(&mut self, settlement: Settlement) {
-        let Settlement { key, usage, certainty } = settlement;
-        let row_id = self.row_id(&key);
-        slot(&mut self.settled, row_id).add(usage, certainty);
-    }
 
     /// Adds a row from a batch.
     pub fn add(&mut self, key: &RowKey, row: &Row) {

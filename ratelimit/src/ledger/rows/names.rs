@@ -19,7 +19,7 @@ impl NameId {
     pub(super) const OTHER: Self = Self(0);
 
     /// The position in the name table.
-    pub(super) fn index(self) -> usize {
+    fn index(self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
     }
 }
@@ -68,12 +68,7 @@ impl Names {
 
     /// All names in ID order, except [`Rows::OTHER`], which every table has.
     pub(super) fn iter(&self) -> impl Iterator<Item = &str> {
-        self.after(1).map(|name| &**name)
-    }
-
-    /// All names except the first `count`.
-    pub(super) fn after(&self, count: usize) -> impl Iterator<Item = &Arc<str>> {
-        self.by_id.iter().skip(count)
+        self.by_id.iter().skip(1).map(|name| &**name)
     }
 
     /// Appends the next name from a snapshot. Duplicates are not skipped, because that would shift all later IDs.

@@ -1,17 +1,12 @@
-//! Usage queries over any period, with filters and grouping. A large table is scanned in steps, so that the writer can
-//! run in between.
+//! Sums one table with filters and grouping, for tests and simulations. Nodes answer queries with `tollgate_ledger`,
+//! which also reads volumes.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
-use serde::{Deserialize, Serialize};
-
-use super::callers::{Callers, TextId};
-use super::names::NameId;
-use super::{Change, Granularity, Row, RowId, Rows, TimePeriod};
+use super::{Change, Column, Cursor, Entry, Granularity, Row, Rows, TimePeriod};
 
 /// A dimension to group by. Rows are summed over all other dimensions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupBy {
     /// By consumer.
     Consumer,
@@ -30,7 +25,7 @@ pub enum GroupBy {
 }
 
 /// A usage query.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
     /// The start of the range, in hours since 1970-01-01.
     pub since_hour: u32,
@@ -47,7 +42,7 @@ pub struct Query {
 }
 
 /// One line of a query result. Dimensions that are not grouped by are `None`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Line {
     /// The consumer.
     pub consumer: Option<String>,
@@ -65,197 +60,66 @@ pub struct Line {
     pub unpriced_requests: u64,
     /// Operators' corrections.
     pub change: Change,
-    /// The period of the newest row in this line.
+    /// The period of the newest row or correction in this line.
     pub last: Option<TimePeriod>,
     /// The line includes rolled-up rows that are coarser than the query, so it covers more hours than requested: all of
     /// `term`, if set.
     pub coarse: bool,
 }
 
-/// The grouping key of a result line.
-type GroupKey = (Option<TextId>, Option<TextId>, Option<NameId>, Option<NameId>, Option<TimePeriod>);
-
-/// A query in progress. It counts all usage recorded before it began, and some of the usage recorded since.
-#[derive(Debug)]
-pub struct QueryScan {
-    query: Query,
-    granularity: Option<Granularity>,
-    callers: Callers,
-    filters: Filters,
-    lines: BTreeMap<GroupKey, Line>,
-    phase: ScanPhase,
-    /// A rollup moves rows, so the scan restarts when this changes.
-    rolled_up_on: u32,
-}
-
-/// The query's filters, resolved to IDs.
-#[derive(Debug, Default)]
-struct Filters {
-    consumer: Option<TextId>,
-    model: Option<NameId>,
-    backend: Option<NameId>,
-}
-
-/// The next phase of the scan, and the last row visited.
-#[derive(Clone, Copy, Debug)]
-enum ScanPhase {
-    Names,
-    Settled(Option<RowId>),
-    Changes(Option<RowId>),
-    Done,
-}
-
 impl Rows {
-    /// Runs a query. The result is ordered by consumer, model, backend and time.
+    /// Runs a query. The result is ordered by consumer, key, model, backend and time.
     pub fn query(&self, query: &Query) -> Vec<Line> {
-        let mut scan = QueryScan::new(query.clone());
-        while !scan.step(self, usize::MAX) {}
-        scan.lines()
+        query.sum(&self.entries(&mut Cursor::default(), usize::MAX))
     }
 }
 
-impl Line {
-    fn sort_key(&self) -> ([Option<&str>; 4], Option<TimePeriod>) {
-        ([&self.consumer, &self.key, &self.model, &self.backend].map(Option::as_deref), self.term)
-    }
-}
-
-impl QueryScan {
-    /// Starts a scan.
-    pub fn new(query: Query) -> Self {
-        let finest = [
+impl Query {
+    /// Sums the matching entries into one line per group.
+    pub(super) fn sum(&self, entries: &[Entry]) -> Vec<Line> {
+        let is_by = |group: GroupBy| self.group_by.contains(&group);
+        let finest_first = [
             (GroupBy::Hour, Granularity::Hour),
             (GroupBy::Day, Granularity::Day),
             (GroupBy::Month, Granularity::Month),
         ];
-        Self {
-            granularity: finest
-                .iter()
-                .find(|(group, _)| query.group_by.contains(group))
-                .map(|(_, granularity)| *granularity),
-            query,
-            callers: Callers::default(),
-            filters: Filters::default(),
-            lines: BTreeMap::new(),
-            phase: ScanPhase::Names,
-            rolled_up_on: 0,
-        }
-    }
-
-    /// Scans up to `max` more rows. Every call must pass the same table, which may have grown. Returns true when the
-    /// scan is complete.
-    pub fn step(&mut self, rows: &Rows, max: usize) -> bool {
-        if !self.callers.read(&rows.names, max) {
-            return false;
-        }
-        if self.rolled_up_on != rows.rolled_up_on {
-            (self.rolled_up_on, self.phase) = (rows.rolled_up_on, ScanPhase::Names);
-            self.lines.clear();
-        }
-        self.phase = match self.phase {
-            ScanPhase::Names => self.resolve_filters(rows).map_or(ScanPhase::Done, |filters| {
-                self.filters = filters;
-                ScanPhase::Settled(None)
-            }),
-            ScanPhase::Settled(after) => {
-                let add = |line: &mut Line, row_id: &RowId, row: &Row| {
-                    line.row.merge(row);
-                    line.last = line.last.max(Some(row_id.term));
-                    if row.is_unpriced() {
-                        line.unpriced_requests = line.unpriced_requests.saturating_add(row.requests);
-                    }
-                };
-                let last = self.sum((&rows.settled, after), max, add);
-                last.map_or(ScanPhase::Changes(None), |last| ScanPhase::Settled(Some(last)))
+        let granularity = finest_first.into_iter().find_map(|(group, length)| is_by(group).then_some(length));
+        let mut lines: BTreeMap<_, Line> = BTreeMap::new();
+        for entry in entries.iter().filter(|entry| self.matches(entry)) {
+            let values = entry.values();
+            let names = [
+                (Column::Consumer, is_by(GroupBy::Consumer) || is_by(GroupBy::Key)),
+                (Column::Key, is_by(GroupBy::Key)),
+                (Column::Model, is_by(GroupBy::Model)),
+                (Column::Backend, is_by(GroupBy::Backend)),
+            ];
+            let names = names.map(|(column, is_grouped)| is_grouped.then_some(values[column as usize]));
+            let term = granularity.map(|granularity| entry.term.within(granularity));
+            let line = lines.entry((names, term)).or_insert_with(|| {
+                let [consumer, key, model, backend] = names.map(|name| name.map(str::to_owned));
+                Line { consumer, key, model, backend, term, ..Line::default() }
+            });
+            line.row.merge(&entry.row);
+            line.change.merge(&entry.change);
+            if entry.row.is_unpriced() {
+                line.unpriced_requests = line.unpriced_requests.saturating_add(entry.row.requests);
             }
-            ScanPhase::Changes(after) => {
-                let add = |line: &mut Line, _: &RowId, change: &Change| line.change.merge(change);
-                let last = self.sum((&rows.changes, after), max, add);
-                last.map_or(ScanPhase::Done, |last| ScanPhase::Changes(Some(last)))
-            }
-            ScanPhase::Done => ScanPhase::Done,
-        };
-        matches!(self.phase, ScanPhase::Done)
-    }
-
-    /// The result, once the scan is complete.
-    pub fn lines(self) -> Vec<Line> {
-        let Self { callers, lines, .. } = self;
-        let text = |id: Option<TextId>| id.map(|id| callers.text(id).to_owned());
-        let name = |id: Option<NameId>| id.map(|id| callers.name(id).to_owned());
-        let mut lines: Vec<_> = lines
-            .into_iter()
-            .map(|((consumer, key, model, backend, term), line)| Line {
-                consumer: text(consumer),
-                key: text(key),
-                model: name(model),
-                backend: name(backend),
-                term,
-                ..line
-            })
-            .collect();
-        lines.sort_by(|one, other| one.sort_key().cmp(&other.sort_key()));
-        lines
-    }
-
-    /// `None` if a filter names a value that no row has.
-    fn resolve_filters(&self, rows: &Rows) -> Option<Filters> {
-        let Query { consumer, model, backend, .. } = &self.query;
-        let number = |name: &Option<String>| match name {
-            Some(name) => rows.names.lookup(name).map(Some),
-            None => Some(None),
-        };
-        Some(Filters {
-            consumer: match consumer {
-                Some(name) => Some(self.callers.lookup(name)?),
-                None => None,
-            },
-            model: number(model)?,
-            backend: number(backend)?,
-        })
-    }
-
-    /// Adds up to `max` more entries to their lines. Returns the last one visited, or `None` at the end of the table.
-    fn sum<T>(
-        &mut self,
-        (table, after): (&BTreeMap<RowId, T>, Option<RowId>),
-        max: usize,
-        add: impl Fn(&mut Line, &RowId, &T),
-    ) -> Option<RowId> {
-        let (mut last, mut visited) = (None, 0);
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        for (row_id, entry) in table.range((from, Bound::Unbounded)).take(max) {
-            (last, visited) = (Some(*row_id), visited + 1);
-            if let Some(line) = self.line(row_id) {
-                add(line, row_id, entry);
-            }
+            line.last = line.last.max(Some(entry.term));
+            line.coarse |= granularity.is_some_and(|granularity| entry.term.granularity > granularity)
+                || entry.term.first_hour < self.since_hour
+                || self.until_hour.is_some_and(|until_hour| until_hour < entry.term.end_hour());
         }
-        last.filter(|_| visited == max)
+        lines.into_values().collect()
     }
 
-    /// The result line for a row. `None` if the query excludes the row.
-    fn line(&mut self, row_id: &RowId) -> Option<&mut Line> {
-        let (first_hour, end_hour) = (row_id.term.first_hour, row_id.term.end_hour());
-        let (since_hour, until_hour) = (self.query.since_hour, self.query.until_hour.unwrap_or(u32::MAX));
-        let (consumer, key) = self.callers.parts(row_id.consumer);
-        let is_match = self.filters.consumer.is_none_or(|filter| filter == consumer)
-            && self.filters.model.is_none_or(|filter| filter == row_id.model)
-            && self.filters.backend.is_none_or(|filter| filter == row_id.backend);
-        if !is_match || end_hour <= since_hour || until_hour <= first_hour {
-            return None;
-        }
-        let is_by = |group: GroupBy| self.query.group_by.contains(&group);
-        let by = |group: GroupBy, id| is_by(group).then_some(id);
-        let group = (
-            (is_by(GroupBy::Consumer) || is_by(GroupBy::Key)).then_some(consumer),
-            is_by(GroupBy::Key).then_some(key),
-            by(GroupBy::Model, row_id.model),
-            by(GroupBy::Backend, row_id.backend),
-            self.granularity.map(|granularity| row_id.term.within(granularity)),
-        );
-        let longer = self.granularity.is_some_and(|granularity| row_id.term.granularity > granularity);
-        let line = self.lines.entry(group).or_default();
-        line.coarse |= longer || first_hour < since_hour || until_hour < end_hour;
-        Some(line)
+    fn matches(&self, entry: &Entry) -> bool {
+        let values = entry.values();
+        let passes =
+            |filter: Option<&str>, column: Column| filter.is_none_or(|name| name == values[column as usize]);
+        passes(self.consumer.as_deref(), Column::Consumer)
+            && passes(self.model.as_deref(), Column::Model)
+            && passes(self.backend.as_deref(), Column::Backend)
+            && self.since_hour < entry.term.end_hour()
+            && self.until_hour.is_none_or(|until_hour| entry.term.first_hour < until_hour)
     }
 }

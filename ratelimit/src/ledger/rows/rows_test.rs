@@ -17,11 +17,12 @@ fn at(consumer: &str, model: &str, hour: u32) -> RowKey {
     RowKey { consumer: owned(consumer), model: owned(model), backend: owned("default/openai"), hour }
 }
 
-fn settlement(model: &str, output: u64, certainty: Certainty) -> Settlement {
-    Settlement {
-        key: key("alice", model, DAY),
+/// The row of one request.
+fn request(output: u64) -> Row {
+    Row {
+        requests: 1,
         usage: Usage { input: 1, output, total: 1 + output, ..Usage::default() },
-        certainty,
+        ..Row::default()
     }
 }
 
@@ -38,11 +39,12 @@ fn total(rows: &Rows) -> (u64, i64) {
 #[test]
 fn totals_sum_settlements_and_track_estimates() {
     let mut ledger = Rows::default();
-    ledger.settle(settlement("b", 3, Certainty::Reported));
-    ledger.settle(settlement("a", 10, Certainty::Reported));
-    ledger.settle(settlement("a", 5, Certainty::Estimated));
+    ledger.add(&key("alice", "b", DAY), &request(3));
+    ledger.add(&key("alice", "a", DAY), &request(10));
+    let estimated = Row { estimated_requests: 1, estimated_usage: request(5).usage, ..request(5) };
+    ledger.add(&key("alice", "a", DAY), &estimated);
     let mut other = Rows::default();
-    other.settle(settlement("a", 2, Certainty::Reported));
+    other.add(&key("alice", "a", DAY), &request(2));
     ledger.merge(&other);
 
     let rows: Vec<_> = ledger.rows().collect();
@@ -80,7 +82,7 @@ fn unpriced_requests_differ_from_free_ones() {
 fn a_full_ledger_keeps_its_totals() {
     let mut ledger = Rows::default();
     for model in 0..MAX_ROWS + 10 {
-        ledger.settle(settlement(&model.to_string(), 1, Certainty::Reported));
+        ledger.add(&key("alice", &model.to_string(), DAY), &request(1));
     }
     let output: u64 = ledger.rows().map(|(_, row)| row.usage.output).sum();
     assert_eq!(output, MAX_ROWS as u64 + 10);
@@ -396,25 +398,27 @@ fn incremental_scan_matches_full_query() {
     let query = Query { group_by: vec![GroupBy::Consumer, GroupBy::Model], ..Query::default() };
     let before = ledger.query(&query);
     for max in [1, 7, 100, 1_000] {
-        let mut scan = QueryScan::new(query.clone());
-        let mut steps = 1;
-        while !scan.step(&ledger, max) {
-            steps += 1;
-        }
-        assert_eq!(scan.lines(), before, "{max} at once");
-        assert!(steps >= 300 / max, "{steps} looks at {max}");
+        let mut cursor = Cursor::default();
+        let pages = std::iter::repeat_with(|| ledger.entries(&mut cursor, max));
+        let pages: Vec<_> = pages.take_while(|page| !page.is_empty()).collect();
+        assert_eq!(query.sum(&pages.concat()), before, "{max} at once");
+        assert!(pages.len() >= 200 / max, "{} looks at {max}", pages.len());
     }
-    // Rows added during the scan may or may not appear. Existing rows appear exactly once, even across a roll-up.
-    let mut scan = QueryScan::new(query);
-    let mut steps = 0;
-    while !scan.step(&ledger, 10) {
-        steps += 1;
-        ledger.add(&by(1_000 + steps, DAY), &row(1));
-        if steps == 25 {
+    // Rows added during the scan may or may not appear. Existing rows appear exactly once, even across a roll-up,
+    // after which a reader starts again.
+    let (mut cursor, mut entries) = (Cursor::default(), Vec::new());
+    for step in 0..50 {
+        entries.extend(ledger.entries(&mut cursor, 10));
+        let rolled_up_on = ledger.rolled_up_on();
+        ledger.add(&by(1_000 + step, DAY), &row(1));
+        if step == 15 {
             ledger.roll_up(DAY + 1_000, Retention::default());
         }
+        if ledger.rolled_up_on() != rolled_up_on {
+            (cursor, entries) = (Cursor::default(), Vec::new());
+        }
     }
-    let lines = scan.lines();
+    let lines = query.sum(&entries);
     let old = lines.iter().filter(|line| line.consumer.as_ref().is_some_and(|name| name.len() <= 3));
     let old: Vec<_> = old.map(|line| (line.row.requests, line.change.requests)).collect();
     assert_eq!(old, vec![(11, 5); 100]);
