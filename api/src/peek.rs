@@ -166,50 +166,35 @@ fn stored_prompt(endpoint: Endpoint, body: &str) -> Option<String> {
 
 /// Whether the endpoint supports the `stream` field. Other endpoints ignore it.
 const fn supports_stream(endpoint: Endpoint) -> bool {
-    match endpoint {
+    matches!(
+        endpoint,
         Endpoint::ChatCompletions
-        | Endpoint::Completions
-        | Endpoint::Responses
-        | Endpoint::Messages
-        | Endpoint::GenerateContent
-        | Endpoint::CohereChat
-        | Endpoint::ImageGenerations
-        | Endpoint::ImageEdits
-        | Endpoint::Transcriptions => true,
-        Endpoint::Embeddings
-        | Endpoint::InputTokens
-        | Endpoint::CountTokens
-        | Endpoint::Tokenize
-        | Endpoint::Rerank
-        | Endpoint::CountContents
-        | Endpoint::Speech
-        | Endpoint::Translations
-        | Endpoint::ImageVariations
-        | Endpoint::SystemOne => false,
-    }
+            | Endpoint::Completions
+            | Endpoint::Responses
+            | Endpoint::Messages
+            | Endpoint::GenerateContent
+            | Endpoint::CohereChat
+            | Endpoint::ImageGenerations
+            | Endpoint::ImageEdits
+            | Endpoint::Transcriptions
+    )
 }
 
 /// The output cap fields of `endpoint`, with the preferred field first.
 pub(crate) const fn output_cap_fields(endpoint: Endpoint) -> &'static [&'static str] {
+    use Endpoint::{
+        ChatCompletions, CohereChat, Completions, CountContents, CountTokens, Embeddings, GenerateContent,
+        ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Rerank, Responses, Speech,
+        SystemOne, Tokenize, Transcriptions, Translations,
+    };
     match endpoint {
-        Endpoint::ChatCompletions => &["max_completion_tokens", "max_tokens"],
-        Endpoint::Completions | Endpoint::Messages | Endpoint::CohereChat => &["max_tokens"],
-        Endpoint::Responses => &["max_output_tokens"],
+        ChatCompletions => &["max_completion_tokens", "max_tokens"],
+        Completions | Messages | CohereChat => &["max_tokens"],
+        Responses => &["max_output_tokens"],
         // Gemini's cap is nested: see `gemini`.
-        Endpoint::Embeddings
-        | Endpoint::GenerateContent
-        | Endpoint::ImageGenerations
-        | Endpoint::InputTokens
-        | Endpoint::CountTokens
-        | Endpoint::Tokenize
-        | Endpoint::Rerank
-        | Endpoint::CountContents
-        | Endpoint::Speech
-        | Endpoint::Transcriptions
-        | Endpoint::Translations
-        | Endpoint::ImageEdits
-        | Endpoint::ImageVariations
-        | Endpoint::SystemOne => &[],
+        Embeddings | GenerateContent | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank
+        | CountContents | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
+        | SystemOne => &[],
     }
 }
 
@@ -260,30 +245,12 @@ impl<'a> Fields<'a> {
     }
 
     fn wants_usage(&self, endpoint: Endpoint) -> Result<bool, Malformed> {
-        match endpoint {
-            Endpoint::ChatCompletions | Endpoint::Completions => {
-                let options: Option<StreamOptions> =
-                    self.read("stream_options", "an object whose `include_usage` is a boolean, given once")?;
-                Ok(options.and_then(|options| options.include_usage).unwrap_or(false))
-            }
-            Endpoint::Embeddings
-            | Endpoint::Responses
-            | Endpoint::Messages
-            | Endpoint::GenerateContent
-            | Endpoint::ImageGenerations
-            | Endpoint::InputTokens
-            | Endpoint::CountTokens
-            | Endpoint::Tokenize
-            | Endpoint::Rerank
-            | Endpoint::CohereChat
-            | Endpoint::CountContents
-            | Endpoint::Speech
-            | Endpoint::Transcriptions
-            | Endpoint::Translations
-            | Endpoint::ImageEdits
-            | Endpoint::ImageVariations
-            | Endpoint::SystemOne => Ok(false),
+        if !matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Completions) {
+            return Ok(false);
         }
+        let options: Option<StreamOptions> =
+            self.read("stream_options", "an object whose `include_usage` is a boolean, given once")?;
+        Ok(options.and_then(|options| options.include_usage).unwrap_or(false))
     }
 
     /// Values are not validated here, because the provider rejects unknown ones.

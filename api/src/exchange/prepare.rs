@@ -376,10 +376,7 @@ fn request_usage(draft: &mut Draft, wire: Wire) -> bool {
         return false;
     }
     let json_true = || Bytes::from_static(b"true");
-    let mut options = match draft.value("stream_options") {
-        Some(options) if options.first() == Some(&b'{') => Draft::read(options),
-        _ => Draft::read(Bytes::from_static(b"{}")),
-    };
+    let mut options = nested_object(draft, "stream_options");
     let is_missing = options.value("include_usage") != Some(json_true());
     if is_missing {
         options.set("include_usage", json_true());
@@ -431,8 +428,7 @@ fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), cap: u64) {
 /// Caps the output in Gemini's `generationConfig`. Google accepts both camel case and snake case.
 fn cap_generation(draft: &mut Draft, cap: u64) {
     let field = gemini::spelling_in_use(gemini::CONFIG, |name| draft.value(name).is_some());
-    let given = draft.value(field).filter(|config| config.first() == Some(&b'{'));
-    let mut config = Draft::read(given.unwrap_or_else(|| Bytes::from_static(b"{}")));
+    let mut config = nested_object(draft, field);
     let cap_field = gemini::spelling_in_use(gemini::OUTPUT_CAP, |name| config.value(name).is_some());
     if exceeds_cap(&config, cap_field, cap) {
         config.set(cap_field, Bytes::from(cap.to_string()));
@@ -442,12 +438,17 @@ fn cap_generation(draft: &mut Draft, cap: u64) {
 
 /// Caps the output in the Converse API's `inferenceConfig`.
 fn cap_inference(draft: &mut Draft, cap: u64) {
-    let given = draft.value("inferenceConfig").filter(|config| config.first() == Some(&b'{'));
-    let mut config = Draft::read(given.unwrap_or_else(|| Bytes::from_static(b"{}")));
+    let mut config = nested_object(draft, "inferenceConfig");
     if exceeds_cap(&config, "maxTokens", cap) {
         config.set("maxTokens", Bytes::from(cap.to_string()));
         draft.set("inferenceConfig", config.finish().concat());
     }
+}
+
+/// The object in `field`, or an empty one if the field is missing or has another type.
+fn nested_object(draft: &Draft, field: &str) -> Draft {
+    let object = draft.value(field).filter(|value| value.first() == Some(&b'{'));
+    Draft::read(object.unwrap_or_else(|| Bytes::from_static(b"{}")))
 }
 
 /// Whether `field` exceeds `cap`. A missing or invalid value counts as exceeding it, so it cannot bypass the cap.

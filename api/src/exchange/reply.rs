@@ -227,33 +227,26 @@ impl ResponseContext {
     }
 
     fn observer(&self, wire: Wire) -> Option<Box<dyn StreamObserver + Send>> {
+        use Wire::{
+            AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Completions, Converse,
+            CountContents, CountConverse, CountInvoke, CountTokens, Embeddings, GenerateContent,
+            GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Rerank,
+            Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
+        };
         let usage_chunk = if self.wants_usage { UsageChunk::Shown } else { UsageChunk::Hidden };
         match wire {
-            Wire::ChatCompletions => Some(Box::new(ChoicesObserver::new(Kind::Chat, usage_chunk))),
-            Wire::Completions => Some(Box::new(ChoicesObserver::new(Kind::Completions, usage_chunk))),
-            Wire::Responses => Some(Box::new(ResponsesObserver::default())),
-            Wire::Messages => Some(Box::new(MessagesObserver::default())),
-            Wire::GenerateContent => Some(Box::new(GeminiObserver::default())),
-            Wire::CohereChat => Some(Box::new(CohereObserver::default())),
-            Wire::ImageGenerations
-            | Wire::ImageEdits
-            | Wire::Speech
-            | Wire::Transcriptions
-            | Wire::Translations => Some(Box::new(MediaObserver)),
-            Wire::Embeddings
-            | Wire::InputTokens
-            | Wire::CountTokens
-            | Wire::Tokenize
-            | Wire::Rerank
-            | Wire::CountContents
-            | Wire::Converse
-            | Wire::CountConverse
-            | Wire::CountInvoke
-            | Wire::GoogleEmbeddings
-            | Wire::AmazonEmbeddings
-            | Wire::CohereEmbeddings
-            | Wire::ImageVariations
-            | Wire::SystemOne => None,
+            ChatCompletions => Some(Box::new(ChoicesObserver::new(Kind::Chat, usage_chunk))),
+            Completions => Some(Box::new(ChoicesObserver::new(Kind::Completions, usage_chunk))),
+            Responses => Some(Box::new(ResponsesObserver::default())),
+            Messages => Some(Box::new(MessagesObserver::default())),
+            GenerateContent => Some(Box::new(GeminiObserver::default())),
+            CohereChat => Some(Box::new(CohereObserver::default())),
+            ImageGenerations | ImageEdits | Speech | Transcriptions | Translations => {
+                Some(Box::new(MediaObserver))
+            }
+            Embeddings | InputTokens | CountTokens | Tokenize | Rerank | CountContents | Converse
+            | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings | CohereEmbeddings
+            | ImageVariations | SystemOne => None,
         }
     }
 }
@@ -302,26 +295,31 @@ impl ResponseProcessor {
     /// ended or the response is not streamed. In that case, use `ApiError::render` if nothing has been sent, and abort
     /// a partly sent body.
     pub fn fail(&mut self, error: &ApiError, request_id: &str, out: &mut Vec<Bytes>) {
-        let _cannot_fail = self.write_framed(out, |processor, out| {
-            processor.fail_events(error, request_id, out);
-            Ok(())
-        });
-        self.close(out);
+        self.end_early(out, |processor, out| processor.fail_events(error, request_id, out));
     }
 
     /// Ends a started stream early because its budget is exhausted. Sends finish reason `length` or the dialect's
     /// equivalent, and a usage event if the client requested one.
     pub fn truncate(&mut self, usage: &Usage, out: &mut Vec<Bytes>) {
-        let _cannot_fail = self.write_framed(out, |processor, out| {
-            processor.truncate_events(usage, out);
-            Ok(())
-        });
-        self.close(out);
+        self.end_early(out, |processor, out| processor.truncate_events(usage, out));
     }
 
     /// Usage and progress of the response so far.
     pub fn stats(&self) -> &ResponseStats {
         &self.stats
+    }
+
+    /// Ends the response with the events from `write`, unless it has already ended.
+    fn end_early(&mut self, out: &mut Vec<Bytes>, write: impl FnOnce(&mut Self, &mut Vec<Bytes>)) {
+        let is_open = !(self.finished || self.stats.complete || self.stats.failed);
+        self.finished = true;
+        let _cannot_fail = self.write_framed(out, |processor, out| {
+            if is_open {
+                write(processor, out);
+            }
+            Ok(())
+        });
+        self.close(out);
     }
 
     /// Calls `write` and converts its events to JSON array elements if the client requested that format.
@@ -406,11 +404,6 @@ impl ResponseProcessor {
     }
 
     fn fail_events(&mut self, error: &ApiError, request_id: &str, out: &mut Vec<Bytes>) {
-        if self.finished || self.stats.complete || self.stats.failed {
-            self.finished = true;
-            return;
-        }
-        self.finished = true;
         let event = match &mut self.body {
             BodyState::Pass(_) | BodyState::Collect(_) | BodyState::Gather(_) => None,
             BodyState::Stream(stream) => Some(stream.observer().error(error, request_id)),
@@ -426,11 +419,6 @@ impl ResponseProcessor {
     }
 
     fn truncate_events(&mut self, usage: &Usage, out: &mut Vec<Bytes>) {
-        if self.finished || self.stats.complete || self.stats.failed {
-            self.finished = true;
-            return;
-        }
-        self.finished = true;
         match &mut self.body {
             BodyState::Pass(_) | BodyState::Collect(_) => {}
             BodyState::Gather(gather) => {

@@ -100,32 +100,8 @@ impl TranslatedStream {
     /// Whether the terminal event is optional. Some OpenAI-compatible servers omit `[DONE]`, and Google has no terminal
     /// event.
     fn is_end_optional(&self) -> bool {
-        match self.upstream {
-            // After Bedrock's `messageStop`, only the usage metadata can be missing.
-            Wire::ChatCompletions | Wire::GenerateContent | Wire::Converse => true,
-            Wire::Completions
-            | Wire::Embeddings
-            | Wire::Responses
-            | Wire::Messages
-            | Wire::ImageGenerations
-            | Wire::InputTokens
-            | Wire::CountTokens
-            | Wire::Tokenize
-            | Wire::Rerank
-            | Wire::CohereChat
-            | Wire::CountContents
-            | Wire::CountConverse
-            | Wire::CountInvoke
-            | Wire::GoogleEmbeddings
-            | Wire::AmazonEmbeddings
-            | Wire::CohereEmbeddings
-            | Wire::Speech
-            | Wire::Transcriptions
-            | Wire::Translations
-            | Wire::ImageEdits
-            | Wire::ImageVariations
-            | Wire::SystemOne => false,
-        }
+        // After Bedrock's `messageStop`, only the usage metadata can be missing.
+        matches!(self.upstream, Wire::ChatCompletions | Wire::GenerateContent | Wire::Converse)
     }
 
     fn write(&mut self, events: &[Event]) -> Bytes {
