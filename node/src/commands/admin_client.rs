@@ -87,10 +87,10 @@ async fn exchange(
     if let Ok(name) = std::env::var("TOLLGATE_OPERATOR").or_else(|_| std::env::var("USER")) {
         request = request.header(crate::admin::audit::OPERATOR_HEADER, super::inspect::escape_query(&name));
     }
-    let body = payload.map_or_else(Bytes::new, |RequestBody { content_type: kind, body }| {
-        request = std::mem::take(&mut request).header(header::CONTENT_TYPE, kind);
-        body
-    });
+    if let Some(payload) = &payload {
+        request = request.header(header::CONTENT_TYPE, payload.content_type);
+    }
+    let body = payload.map(|payload| payload.body).unwrap_or_default();
     let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
     let client: Client<HttpConnector, Full<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
     let response = client.request(request).await.map_err(|error| {

@@ -39,7 +39,8 @@ impl AccountCache {
         request: &BudgetRequest<'_>,
         row: RowContext<'_>,
     ) -> Option<Arc<Account>> {
-        let (hash, candidate) = (self.hash(request), candidate_index(request)?);
+        let (hash, candidate) =
+            (hash_of(&self.hasher, request.consumer, request.model), candidate_index(request)?);
         let account = &mut self.table.find_mut(hash, |entry| entry.matches(request, candidate))?.account;
         if account.key.hour != row.hour {
             *account = Arc::new(Account::new(Arc::clone(&account.shares), tables, request, row));
@@ -63,28 +64,19 @@ impl AccountCache {
             candidate,
             account: Arc::clone(account),
         };
-        let (hash, hasher) = (self.hash(request), self.hasher.clone());
-        self.table
-            .insert_unique(hash, entry, |entry| hash_of(&hasher, entry.consumer.as_ref(), &entry.model));
+        let rehash = |entry: &CacheEntry| hash_of(&self.hasher, entry.consumer.as_ref(), &entry.model);
+        self.table.insert_unique(rehash(&entry), entry, rehash);
     }
 
     pub(super) fn clear(&mut self) {
         self.table.clear();
     }
-
-    fn hash(&self, request: &BudgetRequest<'_>) -> u64 {
-        hash_of(&self.hasher, request.consumer, request.model)
-    }
 }
 
 impl CacheEntry {
     fn matches(&self, request: &BudgetRequest<'_>, candidate: usize) -> bool {
-        let same_consumer = match (&self.consumer, request.consumer) {
-            (Some(cached), Some(other)) => Arc::ptr_eq(cached, other) || cached == other,
-            (None, None) => true,
-            (Some(_), None) | (None, Some(_)) => false,
-        };
-        same_consumer
+        // `Arc` compares pointers first, because `Consumer` is `Eq`.
+        self.consumer.as_ref() == request.consumer
             && (self.rule, self.candidate) == (request.rule.index, candidate)
             && *self.model == *request.model
             && self.api_key.as_deref() == request.api_key

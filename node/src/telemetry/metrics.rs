@@ -104,7 +104,6 @@ const OTHER_ERROR: &str = "_OTHER";
 /// The node's metrics registry.
 pub(crate) struct Metrics {
     recorder: Arc<PrometheusRecorder>,
-    handle: PrometheusHandle,
     admission: Histogram,
     instruments: ArcSwap<HashMap<OwnedLabels, Arc<Instruments>>>,
     model_names: Mutex<ModelNames>,
@@ -242,12 +241,10 @@ impl Metrics {
             recorder.describe_gauge(name, None, help);
         }
         mcp::describe(&recorder);
-        let handle = recorder.handle();
         let admission = recorder.register_histogram(&Key::from_static_name(ADMISSION_DURATION), &METADATA);
         Ok(Self {
             admission,
             recorder: Arc::new(recorder),
-            handle,
             instruments: ArcSwap::default(),
             model_names: Mutex::default(),
             insert_lock: Mutex::new(()),
@@ -262,19 +259,18 @@ impl Metrics {
 
     /// The handle that renders `/metrics` and runs the periodic upkeep that bounds histogram memory.
     pub(crate) fn handle(&self) -> PrometheusHandle {
-        self.handle.clone()
+        self.recorder.handle()
     }
 
     /// Registers the instruments that other modules update.
     pub(crate) fn gauges(&self) -> Gauges {
         let gauge = |name| self.recorder.register_gauge(&Key::from_static_name(name), &METADATA);
+        let counter = |name| self.recorder.register_counter(&Key::from_static_name(name), &METADATA);
         Gauges {
             in_flight: gauge(IN_FLIGHT),
             config_problems: gauge(CONFIG_PROBLEMS),
             config_revision: gauge(CONFIG_REVISION),
-            log_lines_dropped: self
-                .recorder
-                .register_counter(&Key::from_static_name(LOG_LINES_DROPPED), &METADATA),
+            log_lines_dropped: counter(LOG_LINES_DROPPED),
         }
     }
 
@@ -371,7 +367,7 @@ pub(crate) static METADATA: Metadata<'static> = Metadata::new("tollgate", Level:
 
 impl Instruments {
     fn register(recorder: &PrometheusRecorder, labels: &Labels<&str>) -> Self {
-        let mut common = vec![
+        let common = vec![
             Label::new("gen_ai.operation.name", labels.operation),
             Label::new("gen_ai.provider.name", labels.provider),
             Label::new("gen_ai.original.model", labels.original_model.to_owned()),
@@ -379,33 +375,22 @@ impl Instruments {
             Label::new("gen_ai.response.model", labels.response_model.to_owned()),
             Label::new("gen_ai.backend", format!("{}/{}", labels.backend_namespace, labels.backend_name)),
         ];
-        let tokens = |kind: &'static str| {
-            let mut labels = common.clone();
-            labels.push(Label::from_static_parts("gen_ai.token.type", kind));
-            recorder.register_histogram(&Key::from_parts(TOKEN_USAGE, labels), &METADATA)
+        let histogram = |name: &'static str, extra: Option<Label>| {
+            let labels: Vec<Label> = common.iter().cloned().chain(extra).collect();
+            recorder.register_histogram(&Key::from_parts(name, labels), &METADATA)
         };
-        let input = tokens("input");
-        let output = tokens("output");
-        let cached_input = tokens("cached_input");
-        let cache_creation_input = tokens("cache_creation_input");
-        let reasoning = tokens("reasoning");
-        let cost = recorder.register_counter(&Key::from_parts(COST, common.clone()), &METADATA);
-        if labels.failed {
-            common.push(Label::from_static_parts("error.type", OTHER_ERROR));
-        }
-        let histogram = |name: &'static str| {
-            recorder.register_histogram(&Key::from_parts(name, common.clone()), &METADATA)
-        };
+        let tokens = |kind| histogram(TOKEN_USAGE, Some(Label::from_static_parts("gen_ai.token.type", kind)));
+        let error_type = labels.failed.then(|| Label::from_static_parts("error.type", OTHER_ERROR));
         Self {
-            duration: histogram(REQUEST_DURATION),
-            first_token: histogram(TIME_TO_FIRST_TOKEN),
-            per_token: histogram(TIME_PER_OUTPUT_TOKEN),
-            input,
-            output,
-            cached_input,
-            cache_creation_input,
-            reasoning,
-            cost,
+            input: tokens("input"),
+            output: tokens("output"),
+            cached_input: tokens("cached_input"),
+            cache_creation_input: tokens("cache_creation_input"),
+            reasoning: tokens("reasoning"),
+            cost: recorder.register_counter(&Key::from_parts(COST, common.clone()), &METADATA),
+            duration: histogram(REQUEST_DURATION, error_type.clone()),
+            first_token: histogram(TIME_TO_FIRST_TOKEN, error_type.clone()),
+            per_token: histogram(TIME_PER_OUTPUT_TOKEN, error_type),
         }
     }
 

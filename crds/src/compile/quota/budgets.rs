@@ -18,7 +18,7 @@ use tollgate_ratelimit::window::{self, Fixed, Period, Rolling, Window};
 use super::{Routing, amount, covers, reach};
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Problem, excerpt, report_once};
 use crate::resources::{
     AmountText, BudgetMatch, BudgetSpec, BudgetWindow, DayText, OnExhaustedSpec, PeriodSpec, Untyped,
 };
@@ -311,10 +311,7 @@ fn report_unpriced(
                     "a price for every matched model ({model} at {} has none, so its requests are refused)",
                     backend.name
                 );
-                let problem = loaded.problem("spec.unit", "cost", expected);
-                if !problems.contains(&problem) {
-                    problems.push(problem);
-                }
+                report_once(problems, loaded.problem("spec.unit", "cost", expected));
             }
         }
     }
@@ -340,10 +337,7 @@ fn report_single_priority(
                 "rules with more than one backend priority ({}{name} has only one, so it refuses instead)",
                 rule.route
             );
-            let problem = loaded.problem("spec.onExhausted", "NextPriority", expected);
-            if !problems.contains(&problem) {
-                problems.push(problem);
-            }
+            report_once(problems, loaded.problem("spec.onExhausted", "NextPriority", expected));
         }
     }
 }

@@ -63,10 +63,7 @@ impl Credential {
     }
 
     pub(super) fn into_key(self) -> Option<KeyGuard> {
-        match self {
-            Self::Key(key) => Some(key),
-            Self::ClientOrNone | Self::Token(_) | Self::Signature(_) => None,
-        }
+        if let Self::Key(key) = self { Some(key) } else { None }
     }
 }
 

@@ -40,9 +40,7 @@ impl Attempt<'_> {
                     responses.push((index, (processor, body)));
                     first.get_or_insert((status, headers, deadline, idle_timeout));
                 }
-                Err(error) => {
-                    failure.get_or_insert(error);
-                }
+                Err(error) => _ = failure.get_or_insert(error),
             }
             if length > MAX_JOINED_BYTES {
                 failure.get_or_insert_with(|| self.join_error("the joined response is too large"));
@@ -53,10 +51,9 @@ impl Attempt<'_> {
         }
         responses.sort_by_key(|(index, _)| *index);
         if let Some(error) = failure {
-            let spent = responses.iter().map(|(index, (processor, _))| {
-                let counted = meter::count(processor.stats(), parts[*index].len());
-                counted.usage
-            });
+            let spent = responses
+                .iter()
+                .map(|(index, (processor, _))| meter::count(processor.stats(), parts[*index].len()).usage);
             return Err(AttemptError { spent: spent.reduce(Usage::plus).map(Box::new), ..error });
         }
         let responses: Vec<(exchange::ResponseProcessor, Bytes)> =

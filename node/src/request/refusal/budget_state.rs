@@ -144,14 +144,7 @@ fn header_names(unit: &Unit, dialect: Dialect) -> Option<&'static HeaderNames> {
     let names = match (dialect, unit) {
         (_, Unit::Cost | Unit::Expression(_)) | (Dialect::Gemini | Dialect::Cohere, _) => return None,
         (Dialect::OpenAi, Unit::Requests) => &OPENAI_REQUESTS,
-        (
-            Dialect::OpenAi,
-            Unit::InputTokens
-            | Unit::OutputTokens
-            | Unit::TotalTokens
-            | Unit::CachedInputTokens
-            | Unit::ReasoningTokens,
-        ) => &OPENAI_TOKENS,
+        (Dialect::OpenAi, _) => &OPENAI_TOKENS,
         (Dialect::Anthropic, Unit::Requests) => &ANTHROPIC_REQUESTS,
         (Dialect::Anthropic, Unit::InputTokens) => &ANTHROPIC_INPUT_TOKENS,
         (Dialect::Anthropic, Unit::OutputTokens) => &ANTHROPIC_OUTPUT_TOKENS,

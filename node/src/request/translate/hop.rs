@@ -47,15 +47,9 @@ pub(crate) fn client_visible(upstream: &HeaderMap) -> impl Iterator<Item = (&Hea
 /// Returns the headers of an upstream error that the client may see, such as `Retry-After` and the provider's rate
 /// limits.
 pub(crate) fn error_headers(headers: &HeaderMap) -> HeaderMap {
-    let mut kept = HeaderMap::new();
-    for (name, value) in client_visible(headers) {
-        let describes_body =
-            [header::CONTENT_TYPE, header::CONTENT_LENGTH, header::CONTENT_ENCODING].contains(name);
-        if !describes_body && *name != header::LOCATION {
-            kept.append(name.clone(), value.clone());
-        }
-    }
-    kept
+    let dropped = [header::CONTENT_TYPE, header::CONTENT_LENGTH, header::CONTENT_ENCODING, header::LOCATION];
+    let kept = client_visible(headers).filter(|(name, _)| !dropped.contains(name));
+    kept.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 fn is_listed_in_connection(headers: &HeaderMap, name: &HeaderName) -> bool {

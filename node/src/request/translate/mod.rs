@@ -143,22 +143,14 @@ pub(crate) fn prepare(
     };
     credentials::inject(backend, &accepted.headers, &mut headers).map_err(to_refusal)?;
     let client_aws_keys = credentials::client_aws_keys(backend, &accepted.headers).map_err(to_refusal)?;
-    let exchange::UpstreamRequest {
-        path,
-        body,
-        response_context,
-        may_fall_back_to_chat,
-        added: added_fields,
-        ..
-    } = upstream;
     Ok(PreparedRequest {
-        path,
+        path: upstream.path,
         headers,
-        body,
-        response_context,
+        body: upstream.body,
+        response_context: upstream.response_context,
         client_aws_keys,
-        may_fall_back_to_chat,
-        added_fields,
+        may_fall_back_to_chat: upstream.may_fall_back_to_chat,
+        added_fields: upstream.added,
     })
 }
 
