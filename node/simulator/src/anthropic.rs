@@ -5,18 +5,17 @@
 
 mod stream;
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::content;
 use super::error::ApiError;
-use super::generate::{Completion, FinishReason, Part, ToolCall, Usage, generate};
-use super::reply::{HandlerContext, Payload, Reply};
-use super::request::{ModelRequest, ParallelCalls, Tool, ToolChoice, flag, list, optional_count, strings};
+use super::generate::{Completion, FinishReason, Part, ToolCall, Usage};
+use super::reply::{Caching, HandlerContext, Payload, Reply};
+use super::request::{
+    ModelRequest, ParallelCalls, THINKING_TOKENS, Tool, ToolChoice, array_items, flag, list, optional_count,
+    strings,
+};
 use super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
-
-/// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
-const THINKING_TOKENS: u64 = 16;
 
 pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let mut request = read(context)?;
@@ -24,28 +23,19 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     if request.output_cap.is_none() {
         return Err(ApiError::field("max_tokens", "a whole number above 0"));
     }
-    let completion = generate(&request, context.generation, context.fingerprint);
-    let cached = context.use_cache_to_breakpoint(&request.prompt);
-    let usage = Usage {
-        input: request.prompt.tokens(),
-        cached: cached.read,
-        cache_written: cached.written,
-        output: completion.output_tokens(),
-        reasoning: completion.reasoning_tokens(),
-    };
+    let (completion, usage) = context.complete(&request, Caching::ToBreakpoint);
     let payload = if flag(context.body, "stream")? {
         Payload::Events(stream::events(context, &completion, &usage))
     } else {
-        Payload::Json(full_response(context, &completion, &usage))
+        Payload::json(&full_response(context, &completion, &usage))
     };
     Ok(Reply { usage, payload })
 }
 
 /// Counts input tokens without generating output. Records no usage.
 pub(crate) fn count_tokens(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
-    let request = read(context)?;
-    let body = json!({"input_tokens": request.prompt.tokens()}).to_string();
-    Ok(Reply { usage: Usage::default(), payload: Payload::Json(body.into()) })
+    let count = read(context)?.prompt.tokens();
+    Ok(Reply::unbilled(&json!({"input_tokens": count})))
 }
 
 pub(crate) fn models(names: &[String]) -> Value {
@@ -76,17 +66,13 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
                 }
             }
             Some("assistant" | "system") => {}
-            Some(_) | None => {
-                return Err(ApiError::field("messages", "the role user or assistant"));
-            }
+            Some(_) | None => return Err(ApiError::field("messages", "the role user or assistant")),
         }
     }
     request.prompt.add_fixed(PRIMING_TOKENS);
     request.stop_sequences = strings(body, "stop_sequences")?;
-    request.schema = match &body["output_config"]["format"] {
-        format if format["type"] == "json_schema" => Some(format["schema"].clone()),
-        _ => None,
-    };
+    let format = &body["output_config"]["format"];
+    request.schema = (format["type"] == "json_schema").then(|| format["schema"].clone());
     request.reasoning = match body["thinking"]["type"].as_str() {
         Some("enabled") => match body["thinking"]["budget_tokens"].as_u64() {
             Some(budget) => budget.min(THINKING_TOKENS),
@@ -99,7 +85,7 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
 }
 
 fn read_tools(request: &mut ModelRequest, body: &Value) -> Result<(), ApiError> {
-    for tool in body["tools"].as_array().map_or(&[][..], Vec::as_slice) {
+    for tool in array_items(&body["tools"]) {
         let name = tool["name"].as_str().ok_or_else(|| ApiError::field("tools", "a name for each tool"))?;
         // A tool without a schema is a server-side tool, which the provider runs.
         if let Some(schema) = tool.get("input_schema") {
@@ -115,12 +101,8 @@ fn read_tools(request: &mut ModelRequest, body: &Value) -> Result<(), ApiError> 
         (None | Some("auto"), _) => ToolChoice::Auto,
         (Some("none"), _) => ToolChoice::Never,
         (Some("any"), _) => ToolChoice::Any,
-        (Some("tool"), Some(name)) if request.tools.iter().any(|tool| tool.name == name) => {
-            ToolChoice::Named(name.to_owned())
-        }
-        _ => {
-            return Err(ApiError::field("tool_choice", "auto, any, none or one of the tools"));
-        }
+        (Some("tool"), Some(name)) if request.has_tool(name) => ToolChoice::Named(name.to_owned()),
+        _ => return Err(ApiError::field("tool_choice", "auto, any, none or one of the tools")),
     };
     if choice["disable_parallel_tool_use"] == true {
         request.parallel = ParallelCalls::Forbidden;
@@ -140,14 +122,14 @@ fn message(context: &HandlerContext<'_>) -> Value {
     })
 }
 
-fn usage_json(usage: &Usage, output: u64, reasoning: u64) -> Value {
+fn usage_json(usage: &Usage) -> Value {
     json!({
         "input_tokens": usage.input - usage.cached - usage.cache_written,
         "cache_creation_input_tokens": usage.cache_written,
         "cache_read_input_tokens": usage.cached,
         "cache_creation": {"ephemeral_5m_input_tokens": usage.cache_written, "ephemeral_1h_input_tokens": 0},
-        "output_tokens": output,
-        "output_tokens_details": {"thinking_tokens": reasoning},
+        "output_tokens": usage.output,
+        "output_tokens_details": {"thinking_tokens": usage.reasoning},
         "service_tier": "standard",
     })
 }
@@ -161,15 +143,14 @@ fn stop_reason(finish: &FinishReason) -> (&'static str, Option<&str>) {
     }
 }
 
-fn full_response(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Bytes {
-    let blocks: Vec<Value> = completion.parts.iter().map(block).collect();
+fn full_response(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Value {
     let (reason, sequence) = stop_reason(&completion.finish);
     let mut response = message(context);
-    response["content"] = Value::Array(blocks);
+    response["content"] = completion.parts.iter().map(block).collect();
     response["stop_reason"] = reason.into();
     response["stop_sequence"] = sequence.into();
-    response["usage"] = usage_json(usage, usage.output, usage.reasoning);
-    Bytes::from(response.to_string())
+    response["usage"] = usage_json(usage);
+    response
 }
 
 fn block(part: &Part) -> Value {
@@ -179,10 +160,8 @@ fn block(part: &Part) -> Value {
             json!({"type": "thinking", "signature": signature(&text), "thinking": text})
         }
         Part::Text(tokens) => json!({"type": "text", "text": tokens.concat()}),
-        // Arguments truncated by the output cap are not valid JSON, so `input` is left empty.
         Part::Call(call) => {
-            let input = serde_json::from_str(&call.arguments.concat()).unwrap_or_else(|_| json!({}));
-            json!({"type": "tool_use", "id": call_id(call), "name": call.name, "input": input})
+            json!({"type": "tool_use", "id": call_id(call), "name": call.name, "input": call.input()})
         }
     }
 }

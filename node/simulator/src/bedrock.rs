@@ -6,18 +6,17 @@
 
 mod frames;
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::generate::{Completion, FinishReason, Part, ToolCall, Usage, generate};
-use super::reply::{Events, HandlerContext, Payload, Reply, TokenCount, chunks};
-use super::request::{ModelRequest, ParallelCalls, Tool, ToolChoice, list, optional_count, strings};
+use super::generate::{Completion, FinishReason, Part, ToolCall, Usage};
+use super::reply::{Caching, Events, HandlerContext, Payload, Reply, TokenCount};
+use super::request::{
+    ModelRequest, THINKING_TOKENS, Tool, ToolChoice, array_items, check_fields, list, optional_count, strings,
+};
 use super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 use frames::Frames;
 
-/// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
-const THINKING_TOKENS: u64 = 16;
 /// The signature of every reasoning block.
 const SIGNATURE: &str = "c2ltdWxhdGVkIHNpZ25hdHVyZQ==";
 /// The `anthropic_version` that Bedrock requires.
@@ -43,27 +42,17 @@ const KNOWN_BLOCKS: [&str; 7] =
 
 /// Handles Converse and ConverseStream.
 pub(crate) fn reply(context: &HandlerContext<'_>, stream: bool) -> Result<Reply, ApiError> {
-    let request = read(context)?;
-    let completion = generate(&request, context.generation, context.fingerprint);
-    let cached = context.use_cache_to_breakpoint(&request.prompt);
-    let usage = Usage {
-        input: request.prompt.tokens(),
-        cached: cached.read,
-        cache_written: cached.written,
-        output: completion.output_tokens(),
-        reasoning: completion.reasoning_tokens(),
-    };
+    let (completion, usage) = context.complete(&read(context)?, Caching::ToBreakpoint);
     let payload = if stream {
         Payload::Events(events(context, &completion, &usage))
     } else {
         let blocks: Vec<Value> = completion.parts.iter().map(block).collect();
-        let response = json!({
+        Payload::json(&json!({
             "output": {"message": {"role": "assistant", "content": blocks}},
             "stopReason": stop_reason(&completion.finish),
             "usage": usage_json(&usage),
             "metrics": {"latencyMs": 1},
-        });
-        Payload::Json(Bytes::from(response.to_string()))
+        }))
     };
     Ok(Reply { usage, payload })
 }
@@ -74,8 +63,7 @@ pub(crate) fn invoke(context: &HandlerContext<'_>, stream: bool) -> Result<Reply
         return Err(ApiError::field("anthropic_version", VERSION));
     }
     if let Some(field) = ["model", "stream"].into_iter().find(|name| context.body.get(name).is_some()) {
-        let message = format!("extraneous key [{field}] is not permitted");
-        return Err(ApiError::new(http::StatusCode::BAD_REQUEST, message));
+        return Err(ApiError::bad_request(format!("extraneous key [{field}] is not permitted")));
     }
     let mut body = context.body.clone();
     body["stream"] = stream.into();
@@ -86,17 +74,9 @@ pub(crate) fn invoke(context: &HandlerContext<'_>, stream: bool) -> Result<Reply
     Ok(reply)
 }
 
-fn reject_unknown_fields(value: &Value, allowed: &[&str], param: &'static str) -> Result<(), ApiError> {
-    let mut names = value.as_object().into_iter().flat_map(serde_json::Map::keys);
-    match names.find(|name| !allowed.contains(&name.as_str())) {
-        None => Ok(()),
-        Some(name) => Err(ApiError::field(param, &format!("no member {name:?}"))),
-    }
-}
-
 pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
     let body = context.body;
-    reject_unknown_fields(body, &KNOWN_FIELDS, "the body")?;
+    check_fields(body, &KNOWN_FIELDS, "the body")?;
     let mut request = ModelRequest::new(context.model);
     read_tools(&mut request, &body["toolConfig"])?;
     if let Some(blocks) = body["system"].as_array() {
@@ -117,7 +97,7 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
     }
     request.prompt.add_fixed(PRIMING_TOKENS);
     let config = &body["inferenceConfig"];
-    reject_unknown_fields(config, &["maxTokens", "temperature", "topP", "stopSequences"], "inferenceConfig")?;
+    check_fields(config, &["maxTokens", "temperature", "topP", "stopSequences"], "inferenceConfig")?;
     request.output_cap = optional_count(config, "maxTokens")?;
     request.stop_sequences = strings(config, "stopSequences")?;
     let schema = body["outputConfig"]["textFormat"]["structure"]["jsonSchema"]["schema"].as_str();
@@ -171,7 +151,7 @@ fn read_message(
 }
 
 fn read_block(request: &mut ModelRequest, block: &Value) -> Result<(), ApiError> {
-    reject_unknown_fields(block, &KNOWN_BLOCKS, "content")?;
+    check_fields(block, &KNOWN_BLOCKS, "content")?;
     let Some((kind, value)) = block.as_object().and_then(|members| members.iter().next()) else {
         return Err(ApiError::field("content", "blocks with one member"));
     };
@@ -194,7 +174,7 @@ fn read_block(request: &mut ModelRequest, block: &Value) -> Result<(), ApiError>
 }
 
 fn read_tools(request: &mut ModelRequest, config: &Value) -> Result<(), ApiError> {
-    for tool in config["tools"].as_array().map_or(&[][..], Vec::as_slice) {
+    for tool in array_items(&config["tools"]) {
         if tool.get("cachePoint").is_some() {
             request.prompt.set_breakpoint();
             continue;
@@ -209,12 +189,9 @@ fn read_tools(request: &mut ModelRequest, config: &Value) -> Result<(), ApiError
     request.choice = match choice.map(|(kind, value)| (kind.as_str(), value["name"].as_str())) {
         None | Some(("auto", _)) => ToolChoice::Auto,
         Some(("any", _)) => ToolChoice::Any,
-        Some(("tool", Some(name))) if request.tools.iter().any(|tool| tool.name == name) => {
-            ToolChoice::Named(name.to_owned())
-        }
+        Some(("tool", Some(name))) if request.has_tool(name) => ToolChoice::Named(name.to_owned()),
         Some(_) => return Err(ApiError::field("toolChoice", "auto, any or one of the tools")),
     };
-    request.parallel = ParallelCalls::Allowed;
     Ok(())
 }
 
@@ -249,8 +226,7 @@ fn block(part: &Part) -> Value {
         }
         Part::Text(tokens) => json!({"text": tokens.concat()}),
         Part::Call(call) => {
-            let input = serde_json::from_str(&call.arguments.concat()).unwrap_or_else(|_| json!({}));
-            json!({"toolUse": {"toolUseId": call_id(call), "name": call.name, "input": input}})
+            json!({"toolUse": {"toolUseId": call_id(call), "name": call.name, "input": call.input()}})
         }
     }
 }
@@ -259,7 +235,7 @@ fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) 
     let mut frames = Frames::default();
     frames.event("messageStart", &json!({"role": "assistant"}), TokenCount::Zero);
     for (index, part) in completion.parts.iter().enumerate() {
-        stream_part(&mut frames, (index, part), context.generation.chunk_tokens);
+        stream_part(&mut frames, context, index, part);
     }
     let stop = json!({"stopReason": stop_reason(&completion.finish)});
     frames.event("messageStop", &stop, TokenCount::Zero);
@@ -268,17 +244,12 @@ fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) 
     frames.finish()
 }
 
-fn stream_part(frames: &mut Frames, (index, part): (usize, &Part), chunk_tokens: usize) {
-    let (tokens, token_count): (&[String], fn(u64) -> TokenCount) = match part {
-        Part::Reasoning(tokens) => (tokens, TokenCount::Reasoning),
-        Part::Text(tokens) => (tokens, TokenCount::Output),
-        Part::Call(call) => {
-            let start = json!({"toolUse": {"toolUseId": call_id(call), "name": call.name}});
-            let start = json!({"contentBlockIndex": index, "start": start});
-            frames.event("contentBlockStart", &start, TokenCount::Output(call.name_tokens));
-            (&call.arguments, TokenCount::Output)
-        }
-    };
+fn stream_part(frames: &mut Frames, context: &HandlerContext<'_>, index: usize, part: &Part) {
+    if let Part::Call(call) = part {
+        let start = json!({"toolUse": {"toolUseId": call_id(call), "name": call.name}});
+        let start = json!({"contentBlockIndex": index, "start": start});
+        frames.event("contentBlockStart", &start, TokenCount::Output(call.name_tokens));
+    }
     let delta = |text: &str| match part {
         Part::Reasoning(_) => json!({"reasoningContent": {"text": text}}),
         Part::Text(_) => json!({"text": text}),
@@ -288,8 +259,8 @@ fn stream_part(frames: &mut Frames, (index, part): (usize, &Part), chunk_tokens:
         let delta = json!({"contentBlockIndex": index, "delta": delta});
         frames.event("contentBlockDelta", &delta, token_count);
     };
-    for (text, count) in chunks(tokens, chunk_tokens) {
-        push(delta(&text), token_count(count));
+    for (text, token_count) in context.chunks(part) {
+        push(delta(&text), token_count);
     }
     if matches!(part, Part::Reasoning(_)) {
         push(json!({"reasoningContent": {"signature": SIGNATURE}}), TokenCount::Zero);

@@ -3,7 +3,6 @@
 
 pub(crate) mod chat;
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
@@ -14,9 +13,7 @@ use super::tokens::Prompt;
 
 pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let body = context.body;
-    let Some(query) = body["query"].as_str() else {
-        return Err(ApiError::field("query", "a text"));
-    };
+    let query = body["query"].as_str().ok_or_else(|| ApiError::field("query", "a text"))?;
     let mut prompt = Prompt::new(context.model);
     let mut scored = Vec::new();
     for (index, document) in list(body, "documents")?.iter().enumerate() {
@@ -33,11 +30,9 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let results: Vec<Value> = scored
         .into_iter()
         .take(top_n.unwrap_or(usize::MAX))
-        .map(|(shared, index)| json!({"index": index, "relevance_score": shared * 1_000 / words}))
-        .map(|mut result| {
-            let thousandths = result["relevance_score"].as_f64().unwrap_or_default();
-            result["relevance_score"] = (thousandths / 1_000.0).into();
-            result
+        .map(|(shared, index)| {
+            let thousandths = u32::try_from(shared * 1_000 / words).expect("`shared` is at most `words`");
+            json!({"index": index, "relevance_score": f64::from(thousandths) / 1_000.0})
         })
         .collect();
     let usage = Usage { input: prompt.tokens(), ..Usage::default() };
@@ -50,5 +45,5 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
             "tokens": {"input_tokens": usage.input, "output_tokens": 0},
         },
     });
-    Ok(Reply { usage, payload: Payload::Json(Bytes::from(response.to_string())) })
+    Ok(Reply { usage, payload: Payload::json(&response) })
 }

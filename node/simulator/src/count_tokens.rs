@@ -2,13 +2,10 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
-use bytes::Bytes;
-use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::generate::Usage;
-use super::reply::{HandlerContext, Payload, Reply};
+use super::reply::{HandlerContext, Reply};
 use super::{anthropic, bedrock, gemini};
 
 /// `:countTokens`
@@ -22,15 +19,14 @@ pub(crate) fn google(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         body = request;
     }
     let count = gemini::read(&HandlerContext { body: &body, ..*context })?.prompt.tokens();
-    Ok(count_reply(&json!({"totalTokens": count})))
+    Ok(Reply::unbilled(&json!({"totalTokens": count})))
 }
 
 /// `/model/{id}/count-tokens`
 pub(crate) fn amazon(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     // Cross-region inference profiles and some models do not support token counting.
     if context.model.starts_with("us.") || context.model.starts_with("amazon.") {
-        let message = "The provided model doesn't support counting tokens.";
-        return Err(ApiError::new(StatusCode::BAD_REQUEST, message));
+        return Err(ApiError::bad_request("The provided model doesn't support counting tokens."));
     }
     let input = &context.body["input"];
     let prompt = if let Some(body) = input["invokeModel"]["body"].as_str() {
@@ -43,9 +39,5 @@ pub(crate) fn amazon(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     } else {
         bedrock::read(&HandlerContext { body: &input["converse"], ..*context })?.prompt
     };
-    Ok(count_reply(&json!({"inputTokens": prompt.tokens()})))
-}
-
-fn count_reply(response: &Value) -> Reply {
-    Reply { usage: Usage::default(), payload: Payload::Json(Bytes::from(response.to_string())) }
+    Ok(Reply::unbilled(&json!({"inputTokens": prompt.tokens()})))
 }

@@ -1,14 +1,13 @@
 //! Google's, Amazon's and Cohere's embedding endpoints. For the same model and seed, a text gets the same vector as
 //! from OpenAI's endpoint. Batch limits match those of the real providers.
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
 use super::generate::Usage;
 use super::openai::embeddings::vector;
 use super::reply::{HandlerContext, Payload, Reply};
-use super::request::{list, optional_count};
+use super::request::{check_fields, list, optional_count};
 use super::tokens;
 
 /// The vector size if the request does not specify one.
@@ -33,7 +32,7 @@ pub(crate) fn reply(context: &HandlerContext<'_>, api: EmbeddingApi) -> Result<R
     match api {
         EmbeddingApi::Predict => predict(context),
         EmbeddingApi::EmbedContent => {
-            reject_unknown_fields(context.body, &["content", "embedContentConfig"])?;
+            check_fields(context.body, &["content", "embedContentConfig"], "the body")?;
             let dimensions = optional_count(&context.body["embedContentConfig"], "outputDimensionality")?;
             let (vector, tokens) = embed(context, content(context.body)?, dimensions);
             let usage = json!({"promptTokenCount": tokens});
@@ -52,23 +51,23 @@ pub(crate) fn invoke(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         }
         return cohere(context);
     }
-    reject_unknown_fields(context.body, &["inputText", "dimensions", "normalize", "embeddingTypes"])?;
+    check_fields(context.body, &["inputText", "dimensions", "normalize", "embeddingTypes"], "the body")?;
     let text = context.body["inputText"].as_str().ok_or_else(|| ApiError::field("inputText", "a text"))?;
-    let dimensions = match optional_count(context.body, "dimensions")? {
-        Some(256 | 512 | 1024) | None => context.body["dimensions"].as_u64(),
-        Some(_) => return Err(ApiError::field("dimensions", "256, 512 or 1024")),
-    };
+    let dimensions = optional_count(context.body, "dimensions")?;
+    if !matches!(dimensions, None | Some(256 | 512 | 1024)) {
+        return Err(ApiError::field("dimensions", "256, 512 or 1024"));
+    }
     let (vector, tokens) = embed(context, text, dimensions);
     Ok(json_reply(&json!({"embedding": vector, "inputTextTokenCount": tokens}), tokens))
 }
 
 fn predict(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
-    reject_unknown_fields(context.body, &["instances", "parameters"])?;
+    check_fields(context.body, &["instances", "parameters"], "the body")?;
     let dimensions = optional_count(&context.body["parameters"], "outputDimensionality")?;
     let max = if context.model.starts_with("gemini-embedding") { 1 } else { MAX_PREDICT_TEXTS };
     let (mut predictions, mut sum) = (Vec::new(), 0);
     for instance in bounded_list(context.body, "instances", max)? {
-        reject_unknown_fields(instance, &["content", "task_type", "title"])?;
+        check_fields(instance, &["content", "task_type", "title"], "the body")?;
         let text = instance["content"].as_str().ok_or_else(|| ApiError::field("content", "a text"))?;
         let (vector, tokens) = embed(context, text, dimensions);
         let statistics = json!({"truncated": false, "token_count": tokens});
@@ -82,10 +81,11 @@ fn predict(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
 }
 
 fn batch(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
-    reject_unknown_fields(context.body, &["requests"])?;
+    check_fields(context.body, &["requests"], "the body")?;
     let (mut embeddings, mut sum) = (Vec::new(), 0);
     for request in bounded_list(context.body, "requests", MAX_BATCH_TEXTS)? {
-        reject_unknown_fields(request, &["model", "content", "taskType", "title", "outputDimensionality"])?;
+        let allowed = ["model", "content", "taskType", "title", "outputDimensionality"];
+        check_fields(request, &allowed, "the body")?;
         if request["model"] != format!("models/{}", context.model) {
             return Err(ApiError::field("model", "the model that the path names"));
         }
@@ -99,10 +99,8 @@ fn batch(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
 
 fn cohere(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let body = context.body;
-    reject_unknown_fields(
-        body,
-        &["model", "texts", "input_type", "embedding_types", "output_dimension", "truncate"],
-    )?;
+    let allowed = ["model", "texts", "input_type", "embedding_types", "output_dimension", "truncate"];
+    check_fields(body, &allowed, "the body")?;
     if !body["input_type"].is_string() || body["embedding_types"] != json!(["float"]) {
         return Err(ApiError::field("input_type", "what the vectors are for, and embedding_types: float"));
     }
@@ -143,15 +141,6 @@ fn bounded_list<'a>(body: &'a Value, param: &'static str, max: usize) -> Result<
     }
 }
 
-fn reject_unknown_fields(value: &Value, allowed: &[&str]) -> Result<(), ApiError> {
-    let mut names = value.as_object().into_iter().flat_map(serde_json::Map::keys);
-    match names.find(|name| !allowed.contains(&name.as_str())) {
-        None => Ok(()),
-        Some(name) => Err(ApiError::field("the body", &format!("no member {name:?}"))),
-    }
-}
-
 fn json_reply(response: &Value, input: u64) -> Reply {
-    let usage = Usage { input, ..Usage::default() };
-    Reply { usage, payload: Payload::Json(Bytes::from(response.to_string())) }
+    Reply { usage: Usage { input, ..Usage::default() }, payload: Payload::json(response) }
 }

@@ -22,12 +22,13 @@ impl ApiError {
         Self { status, message: message.into(), code: None, param: None, headers: Vec::new() }
     }
 
+    pub(crate) fn bad_request(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
+    }
+
     /// A 400 error for an invalid request field.
     pub(crate) fn field(param: &'static str, expected: &str) -> Self {
-        Self {
-            param: Some(param),
-            ..Self::new(StatusCode::BAD_REQUEST, format!("{param}: expected {expected}"))
-        }
+        Self { param: Some(param), ..Self::bad_request(format!("{param}: expected {expected}")) }
     }
 
     pub(crate) fn code(self, code: &str) -> Self {
@@ -51,7 +52,7 @@ impl ApiError {
                 "message": self.message,
                 "type": openai_type(status, self.code.as_deref()),
                 "param": self.param,
-                "code": self.code.as_deref().or(openai_code(status)),
+                "code": self.code.as_deref().or((status == 429).then_some("rate_limit_exceeded")),
             }}),
             Dialect::Anthropic => json!({
                 "type": "error",
@@ -112,10 +113,6 @@ pub(crate) fn amazon_type(status: u16) -> &'static str {
         500..=599 => "InternalServerException",
         _ => "ValidationException",
     }
-}
-
-fn openai_code(status: u16) -> Option<&'static str> {
-    (status == 429).then_some("rate_limit_exceeded")
 }
 
 fn anthropic_type(status: u16) -> &'static str {

@@ -3,17 +3,16 @@
 //! Like Google, rejects common gateway mistakes: unknown fields, function responses that do not match the preceding
 //! calls and, from Gemini 3 on, function calls sent back without their signature.
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::generate::{Completion, FinishReason, Part, ToolCall, Usage, generate};
-use super::reply::{Frames, HandlerContext, Payload, Reply, TokenCount, chunks};
-use super::request::{ModelRequest, Tool, ToolChoice, list, optional_count, strings};
+use super::generate::{Completion, FinishReason, Part, Usage};
+use super::reply::{Caching, Frames, HandlerContext, Payload, Reply, TokenCount};
+use super::request::{
+    ModelRequest, THINKING_TOKENS, Tool, ToolChoice, array_items, check_fields, list, optional_count, strings,
+};
 use super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 
-/// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
-const THINKING_TOKENS: u64 = 16;
 /// The signature of every function call, in base64.
 const SIGNATURE: &str = "c2ltdWxhdGVkIHNpZ25hdHVyZQ==";
 /// The placeholder that Google accepts when a call's signature has been lost.
@@ -34,26 +33,13 @@ const KNOWN_PART_FIELDS: [&str; 7] =
     ["text", "thought", "thoughtSignature", "inlineData", "fileData", "functionCall", "functionResponse"];
 
 pub(crate) fn reply(context: &HandlerContext<'_>, stream: bool) -> Result<Reply, ApiError> {
-    let request = read(context)?;
-    let completion = generate(&request, context.generation, context.fingerprint);
-    let cached = context.use_cache(&request.prompt);
-    let usage = Usage {
-        input: request.prompt.tokens(),
-        cached: cached.read,
-        cache_written: 0,
-        output: completion.output_tokens(),
-        reasoning: completion.reasoning_tokens(),
-    };
-    let thoughts = &context.body["generationConfig"]["thinkingConfig"]["includeThoughts"];
-    let shown = if *thoughts == true { Thoughts::Shown } else { Thoughts::Hidden };
+    let (completion, usage) = context.complete(&read(context)?, Caching::Automatic);
     let payload = if stream {
-        events(context, (&completion, shown), &usage)
+        events(context, &completion, &usage)
     } else {
-        let mut response = envelope(context);
-        let parts: Vec<Value> = completion.parts.iter().flat_map(|part| parts(part, shown)).collect();
-        response["candidates"] = json!([candidate(&parts, Some(finish_reason(&completion.finish)))]);
-        response["usageMetadata"] = usage_json(&usage);
-        Payload::Json(Bytes::from(response.to_string()))
+        let shown = completion.parts.iter().filter(|part| !is_hidden(context, part));
+        let parts: Vec<Value> = shown.map(part_json).collect();
+        Payload::json(&response(context, &parts, Some((&completion.finish, &usage))))
     };
     Ok(Reply { usage, payload })
 }
@@ -67,23 +53,9 @@ pub(crate) fn model(name: &str) -> Value {
     json!({"name": format!("models/{name}"), "supportedGenerationMethods": ["generateContent"]})
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Thoughts {
-    Shown,
-    Hidden,
-}
-
-fn reject_unknown_fields(value: &Value, allowed: &[&str], param: &'static str) -> Result<(), ApiError> {
-    let mut names = value.as_object().into_iter().flat_map(serde_json::Map::keys);
-    match names.find(|name| !allowed.contains(&name.as_str())) {
-        None => Ok(()),
-        Some(name) => Err(ApiError::field(param, &format!("no member {name:?}"))),
-    }
-}
-
 pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiError> {
     let body = context.body;
-    reject_unknown_fields(body, &KNOWN_FIELDS, "the body")?;
+    check_fields(body, &KNOWN_FIELDS, "the body")?;
     let mut request = ModelRequest::new(context.model);
     read_tools(&mut request, body)?;
     if let Some(parts) = body["systemInstruction"]["parts"].as_array() {
@@ -142,7 +114,7 @@ fn read_content(
     }
     let mut message_text = String::new();
     for part in parts {
-        reject_unknown_fields(part, &KNOWN_PART_FIELDS, "parts")?;
+        check_fields(part, &KNOWN_PART_FIELDS, "parts")?;
         match part["text"].as_str() {
             // Reasoning from earlier turns is not billed again.
             Some(_) if part["thought"] == true => {}
@@ -166,14 +138,10 @@ fn read_content(
 }
 
 fn check_signatures(model: &str, parts: &[Value]) -> Result<(), ApiError> {
-    let signatures = parts.iter().filter_map(|part| part["thoughtSignature"].as_str());
-    if let Some(other) =
-        signatures.into_iter().find(|signature| ![SIGNATURE, SKIP_SIGNATURE].contains(signature))
-    {
-        return Err(ApiError::field(
-            "thoughtSignature",
-            &format!("one that was given before, not {other:?}"),
-        ));
+    let mut signatures = parts.iter().filter_map(|part| part["thoughtSignature"].as_str());
+    if let Some(other) = signatures.find(|signature| ![SIGNATURE, SKIP_SIGNATURE].contains(signature)) {
+        let expected = format!("one that was given before, not {other:?}");
+        return Err(ApiError::field("thoughtSignature", &expected));
     }
     let first_call = parts.iter().find(|part| part.get("functionCall").is_some());
     match first_call {
@@ -185,8 +153,8 @@ fn check_signatures(model: &str, parts: &[Value]) -> Result<(), ApiError> {
 }
 
 fn read_tools(request: &mut ModelRequest, body: &Value) -> Result<(), ApiError> {
-    for tool in body["tools"].as_array().map_or(&[][..], Vec::as_slice) {
-        for function in tool["functionDeclarations"].as_array().map_or(&[][..], Vec::as_slice) {
+    for tool in array_items(&body["tools"]) {
+        for function in array_items(&tool["functionDeclarations"]) {
             let name = function["name"].as_str();
             let name = name.ok_or_else(|| ApiError::field("tools", "a name for each function"))?;
             // Google accepts camelCase and snake_case field names. Its Python SDK sends this one in snake_case.
@@ -201,28 +169,26 @@ fn read_tools(request: &mut ModelRequest, body: &Value) -> Result<(), ApiError> 
         (None | Some("AUTO"), None) => ToolChoice::Auto,
         (Some("NONE"), None) => ToolChoice::Never,
         (Some("ANY"), None) => ToolChoice::Any,
-        (Some("ANY"), Some(name)) if request.tools.iter().any(|tool| tool.name == name) => {
-            ToolChoice::Named(name.to_owned())
-        }
+        (Some("ANY"), Some(name)) if request.has_tool(name) => ToolChoice::Named(name.to_owned()),
         _ => return Err(ApiError::field("toolConfig", "AUTO, NONE, or ANY, which may name functions")),
     };
     Ok(())
 }
 
-fn envelope(context: &HandlerContext<'_>) -> Value {
-    json!({
+/// Builds a full response or a stream chunk. `end` is `None` for every chunk but the last.
+fn response(context: &HandlerContext<'_>, parts: &[Value], end: Option<(&FinishReason, &Usage)>) -> Value {
+    let mut response = json!({
         "modelVersion": context.model,
         "responseId": context.meta.id(""),
         "createTime": "2026-01-01T00:00:00Z",
-    })
-}
-
-fn candidate(parts: &[Value], finish: Option<&str>) -> Value {
-    let mut candidate = json!({"content": {"role": "model", "parts": parts}, "index": 0});
-    if let Some(finish) = finish {
-        candidate["finishReason"] = finish.into();
+        "candidates": [{"content": {"role": "model", "parts": parts}, "index": 0}],
+        "usageMetadata": {"trafficType": "ON_DEMAND"},
+    });
+    if let Some((finish, usage)) = end {
+        response["candidates"][0]["finishReason"] = finish_reason(finish).into();
+        response["usageMetadata"] = usage_json(usage);
     }
-    candidate
+    response
 }
 
 fn usage_json(usage: &Usage) -> Value {
@@ -243,58 +209,47 @@ fn finish_reason(finish: &FinishReason) -> &'static str {
     }
 }
 
-fn parts(part: &Part, thoughts: Thoughts) -> Vec<Value> {
-    match part {
-        Part::Reasoning(_) if thoughts == Thoughts::Hidden => Vec::new(),
-        Part::Reasoning(tokens) => vec![json!({"text": tokens.concat(), "thought": true})],
-        Part::Text(tokens) => vec![json!({"text": tokens.concat()})],
-        Part::Call(call) => vec![call_json(call)],
-    }
+/// Reasoning is shown only on request.
+fn is_hidden(context: &HandlerContext<'_>, part: &Part) -> bool {
+    let include_thoughts = &context.body["generationConfig"]["thinkingConfig"]["includeThoughts"];
+    matches!(part, Part::Reasoning(_)) && *include_thoughts != true
 }
 
 /// Google signs only the first of several parallel calls. The simulator signs all of them, which Google also accepts.
-fn call_json(call: &ToolCall) -> Value {
-    let args = serde_json::from_str(&call.arguments.concat()).unwrap_or_else(|_| json!({}));
-    json!({"functionCall": {"name": call.name, "args": args}, "thoughtSignature": SIGNATURE})
+fn part_json(part: &Part) -> Value {
+    match part {
+        Part::Reasoning(tokens) => json!({"text": tokens.concat(), "thought": true}),
+        Part::Text(tokens) => json!({"text": tokens.concat()}),
+        Part::Call(call) => {
+            json!({"functionCall": {"name": call.name, "args": call.input()}, "thoughtSignature": SIGNATURE})
+        }
+    }
 }
 
-fn events(
-    context: &HandlerContext<'_>,
-    (completion, thoughts): (&Completion, Thoughts),
-    usage: &Usage,
-) -> Payload {
+fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Payload {
     let mut frames = Frames::default();
-    let mut push = |parts: Vec<Value>, token_count| {
-        let mut chunk = envelope(context);
-        chunk["candidates"] = json!([candidate(&parts, None)]);
-        chunk["usageMetadata"] = json!({"trafficType": "ON_DEMAND"});
-        frames.data(&chunk.to_string(), token_count);
+    let mut push = |parts: &[Value], token_count| {
+        frames.data(&response(context, parts, None).to_string(), token_count);
     };
     for part in &completion.parts {
         match part {
-            Part::Reasoning(tokens) if thoughts == Thoughts::Hidden => {
-                push(Vec::new(), TokenCount::HiddenReasoning(tokens.len() as u64));
+            Part::Reasoning(_) if is_hidden(context, part) => {
+                push(&[], TokenCount::HiddenReasoning(part.tokens()));
             }
-            Part::Reasoning(tokens) => {
-                for (text, count) in chunks(tokens, context.generation.chunk_tokens) {
-                    push(vec![json!({"text": text, "thought": true})], TokenCount::Reasoning(count));
+            Part::Reasoning(_) => {
+                for (text, token_count) in context.chunks(part) {
+                    push(&[json!({"text": text, "thought": true})], token_count);
                 }
             }
-            Part::Text(tokens) => {
-                for (text, count) in chunks(tokens, context.generation.chunk_tokens) {
-                    push(vec![json!({"text": text})], TokenCount::Output(count));
+            Part::Text(_) => {
+                for (text, token_count) in context.chunks(part) {
+                    push(&[json!({"text": text})], token_count);
                 }
             }
-            Part::Call(call) => {
-                let tokens = call.name_tokens + call.arguments.len() as u64;
-                push(vec![call_json(call)], TokenCount::Output(tokens));
-            }
+            Part::Call(_) => push(&[part_json(part)], TokenCount::Output(part.tokens())),
         }
     }
-    let mut last = envelope(context);
-    let empty = vec![json!({"text": ""})];
-    last["candidates"] = json!([candidate(&empty, Some(finish_reason(&completion.finish)))]);
-    last["usageMetadata"] = usage_json(usage);
+    let last = response(context, &[json!({"text": ""})], Some((&completion.finish, usage)));
     frames.data(&last.to_string(), TokenCount::Zero);
     let error = json!({"error": {"code": 503, "message": "simulated failure in the stream", "status": "UNAVAILABLE"}});
     Payload::Events(frames.finish(format!("data: {error}\n\n")))

@@ -95,8 +95,15 @@ impl Completion {
     }
 }
 
+impl ToolCall {
+    /// Parses the arguments. Arguments truncated by the output cap are not valid JSON, and give an empty object.
+    pub(crate) fn input(&self) -> Value {
+        serde_json::from_str(&self.arguments.concat()).unwrap_or_else(|_| Value::Object(Map::new()))
+    }
+}
+
 impl Part {
-    fn tokens(&self) -> u64 {
+    pub(crate) fn tokens(&self) -> u64 {
         match self {
             Self::Reasoning(tokens) | Self::Text(tokens) => tokens.len() as u64,
             Self::Call(call) => call.name_tokens + call.arguments.len() as u64,
@@ -116,12 +123,12 @@ pub(crate) fn generate(
         parts.push(Part::Reasoning(prose(mix(seed, 1), request.reasoning)));
     }
     let calls = chosen_calls(request);
-    let mut finish = if calls.is_empty() { FinishReason::Stop } else { FinishReason::Tools };
+    let mut finish = FinishReason::Tools;
     if calls.is_empty() {
         let (text, stop) =
             truncate_at_stop(generate_text(request, generation, seed), &request.stop_sequences);
         parts.push(Part::Text(text));
-        finish = stop.map_or(finish, FinishReason::StopSequence);
+        finish = stop.map_or(FinishReason::Stop, FinishReason::StopSequence);
     }
     for (index, (tool, arguments)) in calls.into_iter().enumerate() {
         parts.push(Part::Call(call(tool, arguments, mix(seed, 100 + index as u64))));
@@ -144,11 +151,9 @@ fn chosen_calls(request: &ModelRequest) -> Vec<(&Tool, Map<String, Value>)> {
         ToolChoice::Named(name) => tool.name == *name,
     });
     if explicit.is_empty() {
-        let example = |tool: &Tool| match schema::example(&tool.schema) {
-            Value::Object(arguments) => arguments,
-            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
-                Map::new()
-            }
+        let example = |tool: &Tool| {
+            let Value::Object(arguments) = schema::example(&tool.schema) else { return Map::new() };
+            arguments
         };
         return chosen_tools(request).into_iter().map(|tool| (tool, example(tool))).collect();
     }
@@ -193,18 +198,14 @@ fn chosen_tools(request: &ModelRequest) -> Vec<&Tool> {
             Some(tool) => tool,
             None => return Vec::new(),
         },
-        ToolChoice::Auto if named.is_empty() && !mentions("tool") && !mentions("tools") => {
-            return Vec::new();
-        }
+        ToolChoice::Auto if named.is_empty() && !mentions("tool") && !mentions("tools") => return Vec::new(),
         ToolChoice::Auto | ToolChoice::Any => named.first().copied().unwrap_or(&request.tools[0]),
     };
     if !mentions("twice") || request.parallel == ParallelCalls::Forbidden {
         return vec![first];
     }
-    let second = match &request.choice {
-        ToolChoice::Named(_) => first,
-        ToolChoice::Auto | ToolChoice::Any | ToolChoice::Never => named.get(1).copied().unwrap_or(first),
-    };
+    let is_forced = matches!(request.choice, ToolChoice::Named(_));
+    let second = if is_forced { first } else { named.get(1).copied().unwrap_or(first) };
     vec![first, second]
 }
 

@@ -2,7 +2,7 @@
 //! object with its name, size, fingerprint and detected media properties.
 
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode, header};
+use http::{HeaderMap, header};
 use memchr::memmem;
 use serde_json::{Map, Value, json};
 
@@ -18,8 +18,7 @@ pub(crate) fn read(headers: &HeaderMap, body: &Bytes) -> Result<Option<Value>, A
     let Some(parameters) = content_type.and_then(|text| text.strip_prefix("multipart/form-data")) else {
         return Ok(None);
     };
-    let invalid =
-        |expected: &str| ApiError::new(StatusCode::BAD_REQUEST, format!("the form: expected {expected}"));
+    let invalid = |expected: &str| ApiError::bad_request(format!("the form: expected {expected}"));
     let (_, boundary) = parameters.split_once("boundary=").ok_or_else(|| invalid("a boundary"))?;
     let delimiter = format!("\r\n--{}", boundary.trim_matches('"'));
     let mut rest =

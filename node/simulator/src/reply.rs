@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::generate::{GenerationOptions, Usage};
+use super::generate::{Completion, GenerationOptions, Part, Usage, generate};
+use super::request::ModelRequest;
 use super::text::mix;
 use super::tokens::{CacheUsage, PrefixCache, Prompt};
 
@@ -37,9 +38,7 @@ pub(crate) struct Reply {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Payload {
-    /// JSON.
     Json(Bytes),
-    /// Plain text.
     Text(Bytes),
     Events(Events),
 }
@@ -72,18 +71,61 @@ pub(crate) enum TokenCount {
     HiddenReasoning(u64),
 }
 
+/// How a provider caches prompts.
+#[derive(Clone, Copy)]
+pub(crate) enum Caching {
+    /// Every prompt is cached, and cache writes are not reported.
+    Automatic,
+    /// A prompt is cached only up to its last breakpoint.
+    ToBreakpoint,
+}
+
 impl HandlerContext<'_> {
-    pub(crate) fn use_cache(&self, prompt: &Prompt) -> CacheUsage {
-        self.lock().lookup_and_store(prompt)
+    /// Generates one completion, and updates the cache.
+    pub(crate) fn complete(&self, request: &ModelRequest, caching: Caching) -> (Completion, Usage) {
+        let completion = generate(request, self.generation, self.fingerprint);
+        let usage = self.usage(&request.prompt, std::slice::from_ref(&completion), caching);
+        (completion, usage)
     }
 
-    pub(crate) fn use_cache_to_breakpoint(&self, prompt: &Prompt) -> CacheUsage {
-        self.lock().lookup_and_store_to_breakpoint(prompt)
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, PrefixCache> {
+    /// Counts the tokens of a prompt and its completions, and updates the cache.
+    pub(crate) fn usage(&self, prompt: &Prompt, completions: &[Completion], caching: Caching) -> Usage {
         // A panic can at worst leave a prefix partly stored, and the cache is still valid then.
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        let lock = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = match caching {
+            Caching::Automatic => CacheUsage { written: 0, ..lock().lookup_and_store(prompt) },
+            Caching::ToBreakpoint => lock().lookup_and_store_to_breakpoint(prompt),
+        };
+        Usage {
+            input: prompt.tokens(),
+            cached: cached.read,
+            cache_written: cached.written,
+            output: completions.iter().map(Completion::output_tokens).sum(),
+            reasoning: completions.iter().map(Completion::reasoning_tokens).sum(),
+        }
+    }
+
+    /// Splits a part's text, or a call's arguments, into stream chunks.
+    pub(crate) fn chunks(&self, part: &Part) -> impl Iterator<Item = (String, TokenCount)> {
+        let (tokens, token_count): (&[String], fn(u64) -> TokenCount) = match part {
+            Part::Reasoning(tokens) => (tokens, TokenCount::Reasoning),
+            Part::Text(tokens) => (tokens, TokenCount::Output),
+            Part::Call(call) => (&call.arguments, TokenCount::Output),
+        };
+        chunks(tokens, self.generation.chunk_tokens).map(move |(text, count)| (text, token_count(count)))
+    }
+}
+
+impl Payload {
+    pub(crate) fn json(body: &Value) -> Self {
+        Self::Json(body.to_string().into())
+    }
+}
+
+impl Reply {
+    /// The response of a token counting endpoint, which records no usage.
+    pub(crate) fn unbilled(body: &Value) -> Self {
+        Self { usage: Usage::default(), payload: Payload::json(body) }
     }
 }
 
@@ -124,11 +166,11 @@ pub(crate) struct Frames(Vec<Frame>);
 impl Frames {
     /// Adds an event without a name, as in OpenAI's Chat Completions.
     pub(crate) fn data(&mut self, json: &str, token_count: TokenCount) {
-        self.push(format!("data: {json}\n\n"), token_count);
+        self.raw(format!("data: {json}\n\n").into(), token_count);
     }
 
     pub(crate) fn event(&mut self, name: &str, json: &str, token_count: TokenCount) {
-        self.push(event(name, json), token_count);
+        self.raw(event(name, json).into(), token_count);
     }
 
     pub(crate) fn finish(self, error: String) -> Events {
@@ -145,11 +187,6 @@ impl Frames {
     /// Finishes a stream that has no error event.
     pub(crate) fn finish_raw(self, content_type: &'static str) -> Events {
         Events { frames: self.0.into(), error: Bytes::new(), content_type }
-    }
-
-    fn push(&mut self, text: String, token_count: TokenCount) {
-        let bytes = Bytes::from(text);
-        self.0.push(Frame { bytes, token_count });
     }
 }
 

@@ -5,8 +5,11 @@ use serde_json::Value;
 use super::error::ApiError;
 use super::tokens::Prompt;
 
+/// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
+pub(crate) const THINKING_TOKENS: u64 = 16;
+
 /// The prompt and limits of a request.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ModelRequest {
     pub(crate) prompt: Prompt,
     /// The text of the last user message.
@@ -49,18 +52,11 @@ pub(crate) enum ParallelCalls {
 
 impl ModelRequest {
     pub(crate) fn new(model: &str) -> Self {
-        Self {
-            prompt: Prompt::new(model),
-            user_message: String::new(),
-            after_tool_result: false,
-            output_cap: None,
-            stop_sequences: Vec::new(),
-            tools: Vec::new(),
-            choice: ToolChoice::Auto,
-            parallel: ParallelCalls::Allowed,
-            schema: None,
-            reasoning: 0,
-        }
+        Self { prompt: Prompt::new(model), ..Self::default() }
+    }
+
+    pub(crate) fn has_tool(&self, name: &str) -> bool {
+        self.tools.iter().any(|tool| tool.name == name)
     }
 }
 
@@ -102,6 +98,20 @@ pub(crate) fn list<'a>(body: &'a Value, param: &'static str) -> Result<&'a [Valu
     match body[param].as_array() {
         Some(items) if !items.is_empty() => Ok(items),
         Some(_) | None => Err(ApiError::field(param, "a list with at least one item")),
+    }
+}
+
+/// Returns the items of a list. Any other value has none.
+pub(crate) fn array_items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Rejects an object that has a field outside `allowed`.
+pub(crate) fn check_fields(value: &Value, allowed: &[&str], param: &'static str) -> Result<(), ApiError> {
+    let mut names = value.as_object().into_iter().flat_map(serde_json::Map::keys);
+    match names.find(|name| !allowed.contains(&name.as_str())) {
+        None => Ok(()),
+        Some(name) => Err(ApiError::field(param, &format!("no member {name:?}"))),
     }
 }
 

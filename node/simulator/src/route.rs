@@ -120,7 +120,7 @@ pub(crate) fn find(
         .map(|(model, _)| percent_decode_str(model));
     let model = named.map(|model| model.decode_utf8_lossy().into_owned());
     if matches!(endpoint, Endpoint::Generate { stream: true }) && uri.query() != Some("alt=sse") {
-        return Err(ApiError::new(StatusCode::BAD_REQUEST, "only alt=sse is simulated"));
+        return Err(ApiError::bad_request("only alt=sse is simulated"));
     }
     Ok(Route { endpoint, dialect, deployment, model })
 }

@@ -7,6 +7,8 @@ use std::cell::Cell;
 
 use serde_json::{Map, Value, json};
 
+use super::request::array_items;
+
 /// Deeper than any real schema. Stops the expansion of recursive schemas.
 const MAX_DEPTH: u32 = 24;
 /// The limit on values in one response, because a schema of a few lines can require billions.
@@ -37,10 +39,8 @@ impl Generator<'_> {
             return fixed.clone();
         }
         if let Some(target) = schema["$ref"].as_str() {
-            return match target.strip_prefix('#').and_then(|path| self.root.pointer(path)) {
-                Some(target) => self.generate(target, depth + 1),
-                None => Value::Null,
-            };
+            let target = target.strip_prefix('#').and_then(|path| self.root.pointer(path));
+            return target.map_or(Value::Null, |target| self.generate(target, depth + 1));
         }
         for union in ["anyOf", "oneOf"] {
             if let Some(first) = schema[union].get(0) {
@@ -59,14 +59,12 @@ impl Generator<'_> {
 
     fn object(&self, schema: &Value, depth: u32) -> Value {
         let mut object = Map::new();
-        let parts = schema["allOf"].as_array().map_or(&[][..], Vec::as_slice);
-        for part in parts {
+        for part in array_items(&schema["allOf"]) {
             if let Value::Object(fields) = self.generate(part, depth + 1) {
                 object.extend(fields);
             }
         }
-        let required = schema["required"].as_array().map_or(&[][..], Vec::as_slice);
-        for name in required.iter().filter_map(Value::as_str) {
+        for name in array_items(&schema["required"]).filter_map(Value::as_str) {
             if self.remaining.get() == 0 {
                 break;
             }
@@ -81,12 +79,8 @@ impl Generator<'_> {
 
     fn array(&self, schema: &Value, depth: u32) -> Value {
         let length = schema["minItems"].as_u64().unwrap_or(0).min(MAX_LENGTH);
-        Value::Array(
-            (0..length)
-                .take_while(|_| self.remaining.get() > 0)
-                .map(|_| self.generate(&schema["items"], depth + 1))
-                .collect(),
-        )
+        let indices = (0..length).take_while(|_| self.remaining.get() > 0);
+        indices.map(|_| self.generate(&schema["items"], depth + 1)).collect()
     }
 }
 
@@ -119,7 +113,7 @@ fn string(schema: &Value) -> String {
     };
     let min_length = schema["minLength"].as_u64().unwrap_or(0).min(MAX_LENGTH);
     let max_length = schema["maxLength"].as_u64().unwrap_or(MAX_LENGTH);
-    let mut text: String = known.chars().take(to_usize(max_length)).collect();
+    let mut text: String = known.chars().take(usize::try_from(max_length).unwrap_or(usize::MAX)).collect();
     while (text.len() as u64) < min_length {
         text.push('e');
     }
@@ -142,10 +136,6 @@ fn number(schema: &Value) -> Value {
         Some(maximum) if maximum.as_f64().is_some_and(|maximum| maximum < 1.0) => maximum.clone(),
         Some(_) | None => json!(1),
     }
-}
-
-fn to_usize(number: u64) -> usize {
-    usize::try_from(number).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]

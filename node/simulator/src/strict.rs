@@ -8,6 +8,7 @@ use http::StatusCode;
 use serde_json::Value;
 
 use super::error::ApiError;
+use super::request::array_items;
 use super::route::Endpoint;
 
 /// JSON Schema keywords that Claude's structured outputs reject.
@@ -244,12 +245,8 @@ fn is_identifier(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'))
 }
 
-fn array_items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 fn reject(message: &str) -> Result<(), ApiError> {
-    Err(ApiError::new(StatusCode::BAD_REQUEST, message))
+    Err(ApiError::bad_request(message))
 }
 
 #[cfg(test)]

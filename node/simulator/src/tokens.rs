@@ -41,7 +41,7 @@ pub(crate) fn split(text: &str) -> Vec<String> {
 }
 
 /// A prompt's token count, and the rolling hash of its prefix at the end of each block.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Prompt {
     tokens: u64,
     rolling_hash: u64,
@@ -52,13 +52,11 @@ pub(crate) struct Prompt {
 
 impl Prompt {
     pub(crate) fn new(model: &str) -> Self {
-        Self { tokens: 0, rolling_hash: fingerprint(model.as_bytes()), blocks: Vec::new(), breakpoint: None }
+        Self { rolling_hash: fingerprint(model.as_bytes()), ..Self::default() }
     }
 
     pub(crate) fn add_text(&mut self, text: &str) {
-        for_each_token(text, |range| {
-            self.add_token(fingerprint(&text.as_bytes()[range]));
-        });
+        for_each_token(text, |range| self.add_token(fingerprint(&text.as_bytes()[range])));
     }
 
     pub(crate) fn add_fixed(&mut self, tokens: u64) {
@@ -112,21 +110,16 @@ pub(crate) struct PrefixCache {
 impl PrefixCache {
     /// Looks up and stores the cacheable prefix of the prompt.
     pub(crate) fn lookup_and_store(&mut self, prompt: &Prompt) -> CacheUsage {
-        self.lookup_and_store_up_to(prompt, prompt.tokens.saturating_sub(1))
+        self.lookup_and_store_up_to(prompt, prompt.tokens)
     }
 
     /// Like `lookup_and_store`, but only up to the last breakpoint. A prompt without a breakpoint is not cached.
     pub(crate) fn lookup_and_store_to_breakpoint(&mut self, prompt: &Prompt) -> CacheUsage {
-        match prompt.breakpoint {
-            None => CacheUsage::default(),
-            Some(breakpoint) => {
-                self.lookup_and_store_up_to(prompt, breakpoint.min(prompt.tokens.saturating_sub(1)))
-            }
-        }
+        self.lookup_and_store_up_to(prompt, prompt.breakpoint.unwrap_or(0))
     }
 
     fn lookup_and_store_up_to(&mut self, prompt: &Prompt, tokens: u64) -> CacheUsage {
-        let blocks = prompt.blocks_within(tokens);
+        let blocks = prompt.blocks_within(tokens.min(prompt.tokens.saturating_sub(1)));
         let hits = blocks.iter().take_while(|block| self.known.contains(block)).count();
         for block in &blocks[hits..] {
             self.store(*block);

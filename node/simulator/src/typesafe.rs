@@ -1,6 +1,5 @@
 //! TypeSafe's `POST /v1/systemone`. Each question gets a fixed answer or its first choice.
 
-use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
 use super::error::ApiError;
@@ -26,7 +25,7 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         "answers": answers,
         "usage": {"input_tokens": usage.input, "output_tokens": usage.output},
     });
-    Ok(Reply { usage, payload: Payload::Json(Bytes::from(response.to_string())) })
+    Ok(Reply { usage, payload: Payload::json(&response) })
 }
 
 fn answer(question: &Value) -> Result<Value, ApiError> {

@@ -40,24 +40,22 @@ pub(crate) fn check(
         // On Vertex AI, the version is in the body.
         (Dialect::Anthropic, None) if path.contains("/publishers/anthropic/") => Ok(()),
         (Dialect::Anthropic, Some(version)) if VERSIONS.contains(&version) => Ok(()),
-        (Dialect::Anthropic, Some(version)) => Err(bad_request(format!(
+        (Dialect::Anthropic, Some(version)) => Err(ApiError::bad_request(format!(
             "anthropic-version: {version:?} is not a valid version, expected one of {VERSIONS:?}"
         ))),
-        (Dialect::Anthropic, None) => Err(bad_request("anthropic-version: header is required".to_owned())),
+        (Dialect::Anthropic, None) => Err(ApiError::bad_request("anthropic-version: header is required")),
     }
 }
 
 /// Rejects the sampling parameters that Anthropic's newer API version has removed.
 pub(crate) fn check_sampling(headers: &HeaderMap, body: &Value) -> Result<(), ApiError> {
-    if header_value(headers, "anthropic-version") != Some(VERSIONS[1]) {
-        return Ok(());
+    let version = VERSIONS[1];
+    if header_value(headers, "anthropic-version") == Some(version)
+        && let Some(name) = REMOVED_PARAMS.iter().find(|name| body.get(**name).is_some())
+    {
+        return Err(ApiError::bad_request(format!("{name}: not supported with anthropic-version {version}")));
     }
-    match REMOVED_PARAMS.iter().find(|name| body.get(**name).is_some()) {
-        None => Ok(()),
-        Some(name) => {
-            Err(bad_request(format!("{name}: not supported with anthropic-version {}", VERSIONS[1])))
-        }
-    }
+    Ok(())
 }
 
 /// Checks `anthropic_version` in the body, which Vertex AI requires and Anthropic's own API rejects.
@@ -65,8 +63,8 @@ pub(crate) fn check_version(route: &Route, body: &Value) -> Result<(), ApiError>
     const VERTEX_VERSION: &str = "vertex-2023-10-16";
     match (&route.model, body["anthropic_version"].as_str()) {
         (Some(_), Some(VERTEX_VERSION)) | (None, None) => Ok(()),
-        (Some(_), _) => Err(bad_request(format!("anthropic_version: expected {VERTEX_VERSION}"))),
-        (None, Some(_)) => Err(bad_request("anthropic_version: Extra inputs are not permitted".to_owned())),
+        (Some(_), _) => Err(ApiError::bad_request(format!("anthropic_version: expected {VERTEX_VERSION}"))),
+        (None, Some(_)) => Err(ApiError::bad_request("anthropic_version: Extra inputs are not permitted")),
     }
 }
 
@@ -85,10 +83,6 @@ fn check_key(key: Option<&str>, route: &Route) -> Result<(), ApiError> {
             (Dialect::OpenAi, None) => "You didn't provide an API key: expected Authorization: Bearer KEY",
         }),
     }
-}
-
-fn bad_request(message: String) -> ApiError {
-    ApiError::new(StatusCode::BAD_REQUEST, message)
 }
 
 fn bearer(headers: &HeaderMap) -> Option<&str> {

@@ -1,25 +1,25 @@
 //! The events of a streamed message: initial usage, content blocks with their deltas, then cumulative usage.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::super::generate::{Completion, Part, Usage};
-use super::super::reply::{Events, Frames, HandlerContext, TokenCount, chunks, event, quoted};
+use super::super::reply::{Events, Frames, HandlerContext, TokenCount, event, quoted};
 use super::{call_id, message, signature, stop_reason, usage_json};
 
 pub(super) fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Events {
     let mut frames = Frames::default();
     let mut initial = message(context);
-    initial["usage"] = usage_json(usage, 1, 0);
+    initial["usage"] = usage_json(&Usage { output: 1, reasoning: 0, ..*usage });
     let start = json!({"type": "message_start", "message": initial}).to_string();
     frames.event("message_start", &start, TokenCount::Zero);
     for (index, part) in completion.parts.iter().enumerate() {
-        stream_block(&mut frames, index, part, context.generation.chunk_tokens);
+        stream_block(&mut frames, context, index, part);
     }
     let (reason, sequence) = stop_reason(&completion.finish);
     let delta = json!({
         "type": "message_delta",
         "delta": {"stop_reason": reason, "stop_sequence": sequence},
-        "usage": usage_json(usage, usage.output, usage.reasoning),
+        "usage": usage_json(usage),
     });
     frames.event("message_delta", &delta.to_string(), TokenCount::Zero);
     frames.event("message_stop", r#"{"type":"message_stop"}"#, TokenCount::Zero);
@@ -30,24 +30,17 @@ pub(super) fn events(context: &HandlerContext<'_>, completion: &Completion, usag
     frames.finish(event("error", &error.to_string()))
 }
 
-fn stream_block(frames: &mut Frames, index: usize, part: &Part, chunk_tokens: usize) {
-    let (begin, kind, key, tokens, token_count): (Value, _, _, &[String], fn(u64) -> TokenCount) = match part
-    {
-        Part::Reasoning(tokens) => {
+fn stream_block(frames: &mut Frames, context: &HandlerContext<'_>, index: usize, part: &Part) {
+    let (begin, kind, key, name_token_count) = match part {
+        Part::Reasoning(_) => {
             let begin = json!({"type": "thinking", "thinking": "", "signature": ""});
-            (begin, "thinking_delta", "thinking", tokens, TokenCount::Reasoning)
+            (begin, "thinking_delta", "thinking", TokenCount::Zero)
         }
-        Part::Text(tokens) => {
-            (json!({"type": "text", "text": ""}), "text_delta", "text", tokens, TokenCount::Output)
-        }
+        Part::Text(_) => (json!({"type": "text", "text": ""}), "text_delta", "text", TokenCount::Zero),
         Part::Call(call) => {
             let begin = json!({"type": "tool_use", "id": call_id(call), "name": call.name, "input": {}});
-            (begin, "input_json_delta", "partial_json", &call.arguments, TokenCount::Output)
+            (begin, "input_json_delta", "partial_json", TokenCount::Output(call.name_tokens))
         }
-    };
-    let name_token_count = match part {
-        Part::Call(call) => TokenCount::Output(call.name_tokens),
-        Part::Reasoning(_) | Part::Text(_) => TokenCount::Zero,
     };
     let start = json!({"type": "content_block_start", "index": index, "content_block": begin});
     frames.event("content_block_start", &start.to_string(), name_token_count);
@@ -61,8 +54,8 @@ fn stream_block(frames: &mut Frames, index: usize, part: &Part, chunk_tokens: us
         );
         frames.event("content_block_delta", &json, token_count);
     };
-    for (text, count) in chunks(tokens, chunk_tokens) {
-        delta(kind, key, &text, token_count(count));
+    for (text, token_count) in context.chunks(part) {
+        delta(kind, key, &text, token_count);
     }
     if let Part::Reasoning(tokens) = part {
         delta("signature_delta", "signature", &signature(&tokens.concat()), TokenCount::Zero);

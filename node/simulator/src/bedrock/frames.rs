@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::generate::Usage;
 use crate::reply::{Events, Frame, TokenCount};
 
-pub(super) const CONTENT_TYPE: &str = "application/vnd.amazon.eventstream";
+const CONTENT_TYPE: &str = "application/vnd.amazon.eventstream";
 /// The header value type for a string.
 const STRING_HEADER_TYPE: u8 = 7;
 
@@ -19,7 +19,9 @@ pub(super) struct Frames(Vec<Frame>);
 
 impl Frames {
     pub(super) fn event(&mut self, kind: &str, payload: &Value, token_count: TokenCount) {
-        self.0.push(Frame { bytes: event(kind, payload), token_count });
+        let headers =
+            [(":event-type", kind), (":content-type", "application/json"), (":message-type", "event")];
+        self.0.push(Frame { bytes: frame(&headers, payload.to_string().as_bytes()), token_count });
     }
 
     pub(super) fn finish(self) -> Events {
@@ -28,12 +30,8 @@ impl Frames {
             (":exception-type", "serviceUnavailableException"),
             (":content-type", "application/json"),
         ];
-        let payload = json!({"message": "simulated failure in the stream"}).to_string();
-        Events {
-            frames: self.0.into(),
-            error: frame(&headers, payload.as_bytes()),
-            content_type: CONTENT_TYPE,
-        }
+        let error = frame(&headers, br#"{"message":"simulated failure in the stream"}"#);
+        Events { frames: self.0.into(), error, content_type: CONTENT_TYPE }
     }
 }
 
@@ -54,20 +52,14 @@ pub(super) fn wrap_anthropic_events(events: &Events, usage: &Usage) -> Events {
     frames.finish()
 }
 
-fn event(kind: &str, payload: &Value) -> Bytes {
-    let headers = [(":event-type", kind), (":content-type", "application/json"), (":message-type", "event")];
-    frame(&headers, payload.to_string().as_bytes())
-}
-
 fn frame(headers: &[(&str, &str)], payload: &[u8]) -> Bytes {
     let mut block = Vec::new();
     for (name, value) in headers {
         block.push(u8::try_from(name.len()).expect("header names are short constants"));
         block.extend_from_slice(name.as_bytes());
         block.push(STRING_HEADER_TYPE);
-        block.extend_from_slice(
-            &u16::try_from(value.len()).expect("header values are short constants").to_be_bytes(),
-        );
+        let length = u16::try_from(value.len()).expect("header values are short constants");
+        block.extend_from_slice(&length.to_be_bytes());
         block.extend_from_slice(value.as_bytes());
     }
     let number = |number: usize| u32::try_from(number).expect("a frame is smaller than 4 GiB").to_be_bytes();

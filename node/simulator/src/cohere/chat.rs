@@ -1,36 +1,25 @@
 //! Cohere's `POST /v2/chat`. Reasoning is returned as `tool_plan` if tool calls follow, and as content otherwise.
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::super::error::ApiError;
-use super::super::generate::{Completion, FinishReason, Part, ToolCall, Usage, generate};
-use super::super::reply::{
-    Events, Frames, HandlerContext, Payload, Reply, TokenCount, chunks, event, quoted,
+use crate::error::ApiError;
+use crate::generate::{Completion, FinishReason, Part, ToolCall, Usage};
+use crate::reply::{
+    Caching, Events, Frames, HandlerContext, Payload, Reply, TokenCount, chunks, event, quoted,
 };
-use super::super::request::{ModelRequest, ToolChoice, flag, list, optional_count, strings};
-use super::super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
-use super::super::{content, openai};
+use crate::request::{ModelRequest, THINKING_TOKENS, ToolChoice, flag, list, optional_count, strings};
+use crate::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
+use crate::{content, openai};
 
 /// Tokens that Cohere's template adds to a prompt. They are reported but not billed.
 const TEMPLATE_TOKENS: u64 = 200;
-/// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
-const THINKING_TOKENS: u64 = 16;
 
 pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
-    let request = read(context)?;
-    let completion = generate(&request, context.generation, context.fingerprint);
-    let usage = Usage {
-        input: request.prompt.tokens(),
-        cached: context.use_cache(&request.prompt).read,
-        cache_written: 0,
-        output: completion.output_tokens(),
-        reasoning: completion.reasoning_tokens(),
-    };
+    let (completion, usage) = context.complete(&read(context)?, Caching::Automatic);
     let payload = if flag(context.body, "stream")? {
         Payload::Events(events(context, &completion, &usage))
     } else {
-        Payload::Json(full_response(context, &completion, &usage))
+        Payload::json(&full_response(context, &completion, &usage))
     };
     Ok(Reply { usage, payload })
 }
@@ -94,7 +83,7 @@ fn call_json(call: &ToolCall, arguments: &str) -> Value {
     json!({"id": format!("{}_{}", call.name, call.id), "type": "function", "function": function})
 }
 
-fn full_response(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Bytes {
+fn full_response(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Value {
     let calls: Vec<Value> =
         completion.calls().map(|call| call_json(call, &call.arguments.concat())).collect();
     let (mut message, mut blocks) = (json!({"role": "assistant"}), Vec::new());
@@ -113,13 +102,12 @@ fn full_response(context: &HandlerContext<'_>, completion: &Completion, usage: &
             message[name] = list.into();
         }
     }
-    let response = json!({
+    json!({
         "id": context.meta.id(""),
         "finish_reason": finish_reason(&completion.finish),
         "message": message,
         "usage": usage_json(usage),
-    });
-    Bytes::from(response.to_string())
+    })
 }
 
 fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Events {
@@ -132,23 +120,14 @@ fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) 
     let (mut content_index, mut call_index) = (0, 0);
     for part in &completion.parts {
         match part {
-            Part::Reasoning(tokens) if calls > 0 => {
-                for (text, count) in chunks(tokens, context.generation.chunk_tokens) {
+            Part::Reasoning(_) if calls > 0 => {
+                for (text, token_count) in context.chunks(part) {
                     let message = format!(r#"{{"tool_plan":{}}}"#, quoted(&text));
-                    push_delta(&mut frames, "tool-plan-delta", None, &message, TokenCount::Reasoning(count));
+                    push_delta(&mut frames, "tool-plan-delta", None, &message, token_count);
                 }
             }
-            Part::Reasoning(tokens) => {
-                stream_block(
-                    &mut frames,
-                    ("thinking", content_index),
-                    tokens,
-                    (context, TokenCount::Reasoning),
-                );
-                content_index += 1;
-            }
-            Part::Text(tokens) => {
-                stream_block(&mut frames, ("text", content_index), tokens, (context, TokenCount::Output));
+            Part::Reasoning(_) | Part::Text(_) => {
+                stream_block(&mut frames, context, content_index, part);
                 content_index += 1;
             }
             Part::Call(call) => {
@@ -164,18 +143,14 @@ fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) 
     frames.finish(event("message-end", &json!({"type": "message-end", "delta": delta}).to_string()))
 }
 
-/// Streams one content block. `kind` is both its type and the name of the field that holds its text.
-fn stream_block(
-    frames: &mut Frames,
-    (kind, index): (&str, usize),
-    tokens: &[String],
-    (context, token_count): (&HandlerContext<'_>, fn(u64) -> TokenCount),
-) {
+fn stream_block(frames: &mut Frames, context: &HandlerContext<'_>, index: usize, part: &Part) {
+    // Both the block's type and the name of the field that holds its text.
+    let kind = if matches!(part, Part::Reasoning(_)) { "thinking" } else { "text" };
     let begin = format!(r#"{{"content":{{"type":"{kind}","{kind}":""}}}}"#);
     push_delta(frames, "content-start", Some(index), &begin, TokenCount::Zero);
-    for (text, count) in chunks(tokens, context.generation.chunk_tokens) {
+    for (text, token_count) in context.chunks(part) {
         let message = format!(r#"{{"content":{{"{kind}":{}}}}}"#, quoted(&text));
-        push_delta(frames, "content-delta", Some(index), &message, token_count(count));
+        push_delta(frames, "content-delta", Some(index), &message, token_count);
     }
     push_end(frames, "content-end", index);
 }
@@ -192,11 +167,8 @@ fn stream_call(frames: &mut Frames, index: usize, call: &ToolCall, chunk_tokens:
 
 fn push_delta(frames: &mut Frames, name: &str, index: Option<usize>, message: &str, token_count: TokenCount) {
     let index = index.map(|index| format!(r#""index":{index},"#)).unwrap_or_default();
-    frames.event(
-        name,
-        &format!(r#"{{"type":"{name}",{index}"delta":{{"message":{message}}}}}"#),
-        token_count,
-    );
+    let json = format!(r#"{{"type":"{name}",{index}"delta":{{"message":{message}}}}}"#);
+    frames.event(name, &json, token_count);
 }
 
 fn push_end(frames: &mut Frames, name: &str, index: usize) {

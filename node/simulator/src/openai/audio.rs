@@ -1,8 +1,6 @@
 //! `POST /v1/audio/…`: speech with a duration proportional to the input text, and generated transcripts.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
 use super::super::audio::AudioFormat;
@@ -43,17 +41,15 @@ pub(crate) fn speech(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         let count = count * AUDIO_TOKENS_PER_TEXT_TOKEN;
         let audio = format.audio_data(count);
         if is_sse {
-            let event = json!({"type": "speech.audio.delta", "audio": STANDARD.encode(&audio)});
+            let event = json!({"type": "speech.audio.delta", "audio": BASE64_STANDARD.encode(&audio)});
             frames.data(&event.to_string(), TokenCount::Output(count));
         } else {
             frames.raw(audio, TokenCount::Output(count));
         }
     }
     let events = if is_sse {
-        frames.data(
-            &json!({"type": "speech.audio.done", "usage": token_usage_json(&usage)}).to_string(),
-            TokenCount::Zero,
-        );
+        let done = json!({"type": "speech.audio.done", "usage": token_usage_json(&usage)});
+        frames.data(&done.to_string(), TokenCount::Zero);
         frames.finish(super::stream_error())
     } else {
         frames.finish_raw(format.content_type())
@@ -63,7 +59,7 @@ pub(crate) fn speech(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
 
 pub(crate) fn transcription(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let transcript = Transcript::new(context)?;
-    if context.body["stream"] == "true" && !transcript.is_billed_by_duration() {
+    if context.body["stream"] == "true" && !transcript.is_billed_by_duration {
         return Ok(transcript.stream(context));
     }
     transcript.full_reply(context)
@@ -78,7 +74,8 @@ struct Transcript {
     words: Vec<String>,
     length_ms: u64,
     usage: Usage,
-    model: String,
+    /// Whisper is billed by duration and does not support streaming.
+    is_billed_by_duration: bool,
 }
 
 impl Transcript {
@@ -96,12 +93,8 @@ impl Transcript {
             Part::Text(words) => words,
             Part::Reasoning(_) | Part::Call(_) => Vec::new(),
         });
-        Ok(Self { words: words.collect(), length_ms, usage, model: context.model.to_owned() })
-    }
-
-    /// Whisper is billed by duration and does not support streaming.
-    fn is_billed_by_duration(&self) -> bool {
-        self.model.starts_with("whisper")
+        let is_billed_by_duration = context.model.starts_with("whisper");
+        Ok(Self { words: words.collect(), length_ms, usage, is_billed_by_duration })
     }
 
     fn seconds(&self) -> u64 {
@@ -109,7 +102,7 @@ impl Transcript {
     }
 
     fn usage_json(&self) -> Value {
-        if self.is_billed_by_duration() {
+        if self.is_billed_by_duration {
             return json!({"type": "duration", "seconds": self.seconds()});
         }
         let mut usage = token_usage_json(&self.usage);
@@ -124,20 +117,19 @@ impl Transcript {
         let text = self.words.concat();
         let end = format!("00:{:02}:{:02}", self.seconds() / 60, self.seconds() % 60);
         let payload = match context.body["response_format"].as_str().unwrap_or("json") {
-            "json" => Payload::Json(json!({"text": text, "usage": self.usage_json()}).to_string().into()),
+            "json" => Payload::json(&json!({"text": text, "usage": self.usage_json()})),
             "verbose_json" => {
                 let segment = json!({"id": 0, "start": 0.0, "end": self.seconds(), "text": text});
-                let response = json!({
+                Payload::json(&json!({
                     "task": "transcribe",
                     "language": "english",
                     "duration": self.seconds(),
                     "text": text,
                     "segments": [segment],
                     "usage": {"type": "duration", "seconds": self.seconds()},
-                });
-                Payload::Json(response.to_string().into())
+                }))
             }
-            "text" => Payload::Text(Bytes::from(text + "\n")),
+            "text" => Payload::Text((text + "\n").into()),
             "srt" => Payload::Text(format!("1\n00:00:00,000 --> {end},000\n{text}\n\n").into()),
             "vtt" => Payload::Text(format!("WEBVTT\n\n00:00:00.000 --> {end}.000\n{text}\n\n").into()),
             _ => return Err(ApiError::field("response_format", "json, verbose_json, text, srt or vtt")),

@@ -2,25 +2,20 @@
 //!
 //! As with OpenAI's models, reasoning tokens are counted and billed, but their text is not returned.
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::super::content;
 use super::super::error::ApiError;
-use super::super::generate::{Completion, Part, Usage, generate};
-use super::super::reply::{Frames, HandlerContext, Payload, Reply, TokenCount, chunks, quoted};
-use super::super::request::{ModelRequest, effort_tokens, flag, list, optional_count, strings};
-use super::super::text::mix;
+use super::super::generate::{Completion, Part, Usage};
+use super::super::reply::{Frames, HandlerContext, Payload, Reply, TokenCount, quoted};
+use super::super::request::{ModelRequest, array_items, effort_tokens, flag, list, optional_count, strings};
 use super::super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 
 pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let request = read(context)?;
     let choices = super::read_choices(context.body)?;
     let streamed = flag(context.body, "stream")?;
-    let completions: Vec<Completion> = (0..choices)
-        .map(|choice| generate(&request, context.generation, mix(context.fingerprint, choice)))
-        .collect();
-    let usage = super::usage_of(context, &request.prompt, &completions);
+    let (completions, usage) = super::complete(context, &request, choices);
     let payload = if streamed {
         stream(context, &completions, &usage)
     } else {
@@ -52,7 +47,7 @@ fn read_message(request: &mut ModelRequest, message: &Value) -> Result<(), ApiEr
         message["role"].as_str().ok_or_else(|| ApiError::field("messages", "a role in each message"))?;
     request.prompt.add_fixed(MESSAGE_TOKENS);
     let content = content::read(&mut request.prompt, &message["content"])?;
-    for call in message["tool_calls"].as_array().map_or(&[][..], Vec::as_slice) {
+    for call in array_items(&message["tool_calls"]) {
         request.prompt.add_text(call["function"]["name"].as_str().unwrap_or_default());
         request.prompt.add_text(call["function"]["arguments"].as_str().unwrap_or_default());
     }
@@ -66,7 +61,7 @@ fn read_message(request: &mut ModelRequest, message: &Value) -> Result<(), ApiEr
 
 fn full_response(context: &HandlerContext<'_>, completions: &[Completion], usage: &Usage) -> Payload {
     let choices: Vec<Value> = completions.iter().enumerate().map(choice_json).collect();
-    let body = json!({
+    Payload::json(&json!({
         "id": context.meta.id("chatcmpl-"),
         "object": "chat.completion",
         "created": context.meta.created_s,
@@ -75,8 +70,7 @@ fn full_response(context: &HandlerContext<'_>, completions: &[Completion], usage
         "usage": super::usage_json(usage),
         "service_tier": tier(context.body),
         "system_fingerprint": "fp_simulated",
-    });
-    Payload::Json(Bytes::from(body.to_string()))
+    }))
 }
 
 /// The requested service tier is always granted.
@@ -143,7 +137,7 @@ fn stream(context: &HandlerContext<'_>, completions: &[Completion], usage: &Usag
         suffix: if include_usage { r#","usage":null}"# } else { "}" },
     };
     for (index, completion) in completions.iter().enumerate() {
-        stream_choice(&mut out, index, completion, context.generation.chunk_tokens);
+        stream_choice(&mut out, context, index, completion);
     }
     if include_usage {
         let json = format!(r#"{}[],"usage":{}}}"#, out.prefix, super::usage_json(usage));
@@ -153,17 +147,17 @@ fn stream(context: &HandlerContext<'_>, completions: &[Completion], usage: &Usag
     Payload::Events(out.frames.finish(super::stream_error()))
 }
 
-fn stream_choice(out: &mut ChunkWriter, index: usize, completion: &Completion, chunk_tokens: usize) {
+fn stream_choice(out: &mut ChunkWriter, context: &HandlerContext<'_>, index: usize, completion: &Completion) {
     let role = r#"{"role":"assistant","content":"","refusal":null}"#;
     out.delta(index, role, TokenCount::HiddenReasoning(completion.reasoning_tokens()));
     let mut call_index = 0;
     for part in &completion.parts {
         match part {
             Part::Reasoning(_) => {}
-            Part::Text(tokens) => {
-                for (text, count) in chunks(tokens, chunk_tokens) {
+            Part::Text(_) => {
+                for (text, token_count) in context.chunks(part) {
                     let delta = format!(r#"{{"content":{}}}"#, quoted(&text));
-                    out.delta(index, &delta, TokenCount::Output(count));
+                    out.delta(index, &delta, token_count);
                 }
             }
             Part::Call(call) => {
@@ -173,12 +167,12 @@ fn stream_choice(out: &mut ChunkWriter, index: usize, completion: &Completion, c
                     quoted(&call.name),
                 );
                 out.delta(index, &delta, TokenCount::Output(call.name_tokens));
-                for (text, count) in chunks(&call.arguments, chunk_tokens) {
+                for (text, token_count) in context.chunks(part) {
                     let delta = format!(
                         r#"{{"tool_calls":[{{"index":{call_index},"function":{{"arguments":{}}}}}]}}"#,
                         quoted(&text)
                     );
-                    out.delta(index, &delta, TokenCount::Output(count));
+                    out.delta(index, &delta, token_count);
                 }
                 call_index += 1;
             }

@@ -1,13 +1,11 @@
 //! The legacy `POST /v1/completions` endpoint.
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::super::error::ApiError;
-use super::super::generate::{Completion, generate};
-use super::super::reply::{Frames, HandlerContext, Payload, Reply, TokenCount, chunks, quoted};
+use super::super::generate::{Completion, Part};
+use super::super::reply::{Frames, HandlerContext, Payload, Reply, TokenCount, quoted};
 use super::super::request::{ModelRequest, flag, optional_count, strings};
-use super::super::text::mix;
 
 /// The same as OpenAI's limit on the number of prompts.
 const MAX_COMPLETIONS: u64 = 2048;
@@ -29,10 +27,7 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     }
     request.output_cap = optional_count(body, "max_tokens")?;
     request.stop_sequences = strings(body, "stop")?;
-    let completions: Vec<Completion> = (0..count)
-        .map(|choice| generate(&request, context.generation, mix(context.fingerprint, choice)))
-        .collect();
-    let usage = super::usage_of(context, &request.prompt, &completions);
+    let (completions, usage) = super::complete(context, &request, count);
     let payload = if flag(body, "stream")? {
         let usage = super::includes_usage(body).then(|| super::usage_json(&usage));
         stream(context, &completions, usage.as_ref())
@@ -40,7 +35,7 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         let mut response = envelope(context);
         response["choices"] = completions.iter().enumerate().map(choice_json).collect();
         response["usage"] = super::usage_json(&usage);
-        Payload::Json(Bytes::from(response.to_string()))
+        Payload::json(&response)
     };
     Ok(Reply { usage, payload })
 }
@@ -102,12 +97,9 @@ fn stream(context: &HandlerContext<'_>, completions: &[Completion], usage: Optio
         )
     };
     for (index, completion) in completions.iter().enumerate() {
-        for part in &completion.parts {
-            let super::super::generate::Part::Text(tokens) = part else {
-                continue;
-            };
-            for (text, count) in chunks(tokens, context.generation.chunk_tokens) {
-                frames.data(&chunk(index, &text, "null"), TokenCount::Output(count));
+        for part in completion.parts.iter().filter(|part| matches!(part, Part::Text(_))) {
+            for (text, token_count) in context.chunks(part) {
+                frames.data(&chunk(index, &text, "null"), token_count);
             }
         }
         let finish = quoted(super::finish_reason(&completion.finish));

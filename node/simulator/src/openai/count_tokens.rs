@@ -1,18 +1,16 @@
 //! Token counting: `POST /v1/responses/input_tokens` and vLLM's `POST /tokenize`. Neither records usage.
 
-use bytes::Bytes;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::super::content;
 use super::super::error::ApiError;
-use super::super::generate::Usage;
-use super::super::reply::{HandlerContext, Payload, Reply};
+use super::super::reply::{HandlerContext, Reply};
 use super::super::tokens::Prompt;
 use super::responses;
 
 pub(crate) fn input_tokens(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let count = responses::read(context)?.prompt.tokens();
-    Ok(count_reply(&json!({"object": "response.input_tokens", "input_tokens": count})))
+    Ok(Reply::unbilled(&json!({"object": "response.input_tokens", "input_tokens": count})))
 }
 
 /// Tokenizes a text prompt or a list of chat messages.
@@ -31,11 +29,6 @@ pub(crate) fn tokenize(context: &HandlerContext<'_>) -> Result<Reply, ApiError> 
         _ => return Err(ApiError::field("prompt", "a text here, or messages")),
     }
     let tokens: Vec<u64> = (1..=prompt.tokens()).collect();
-    Ok(count_reply(
-        &json!({"count": prompt.tokens(), "max_model_len": 4096, "tokens": tokens, "token_strs": null}),
-    ))
-}
-
-fn count_reply(response: &Value) -> Reply {
-    Reply { usage: Usage::default(), payload: Payload::Json(Bytes::from(response.to_string())) }
+    let body = json!({"count": prompt.tokens(), "max_model_len": 4096, "tokens": tokens, "token_strs": null});
+    Ok(Reply::unbilled(&body))
 }

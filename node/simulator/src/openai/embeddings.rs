@@ -1,6 +1,6 @@
 //! `POST /v1/embeddings`: unit vectors that are determined by the input, the model and the seed.
 
-use bytes::Bytes;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 
 use super::super::error::ApiError;
@@ -26,68 +26,52 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         None | Some("float") => |vector| json!(vector),
         Some("base64") => |vector| {
             let bytes: Vec<u8> = vector.iter().flat_map(|number| number.to_le_bytes()).collect();
-            Value::String(base64(&bytes))
+            Value::String(BASE64_STANDARD.encode(bytes))
         },
         Some(_) => return Err(ApiError::field("encoding_format", "float or base64")),
     };
-    let inputs = inputs(&body["input"])?;
-    let data: Vec<Value> = inputs
-        .iter()
-        .enumerate()
-        .map(|(index, input)| {
-            let vector = unit_vector(seed(context, input.fingerprint), dimensions);
-            json!({"object": "embedding", "index": index, "embedding": render(&vector)})
-        })
-        .collect();
-    let usage = Usage { input: inputs.iter().map(|input| input.tokens).sum(), ..Usage::default() };
+    let (inputs, input_tokens) = inputs(&body["input"])
+        .ok_or_else(|| ApiError::field("input", "a string, tokens, or a list of at most 2048 of either"))?;
+    let item = |(index, input): (usize, &Value)| {
+        let embedding = render(&vector(context, input, dimensions));
+        json!({"object": "embedding", "index": index, "embedding": embedding})
+    };
+    let data: Vec<Value> = inputs.iter().enumerate().map(item).collect();
+    let usage = Usage { input: input_tokens, ..Usage::default() };
     let response = json!({
         "object": "list",
         "data": data,
         "model": context.model,
         "usage": {"prompt_tokens": usage.input, "total_tokens": usage.input},
     });
-    let payload = Payload::Json(Bytes::from(response.to_string()));
-    Ok(Reply { usage, payload })
+    Ok(Reply { usage, payload: Payload::json(&response) })
 }
 
 /// Returns the vector for one input. All embedding APIs return the same vector.
 pub(crate) fn vector(context: &HandlerContext<'_>, input: &Value, dimensions: u64) -> Vec<f32> {
-    unit_vector(seed(context, fingerprint(input.to_string().as_bytes())), dimensions.min(MAX_DIMENSIONS))
+    let seed = mix(context.generation.seed, fingerprint(context.model.as_bytes()));
+    unit_vector(mix(seed, fingerprint(input.to_string().as_bytes())), dimensions.min(MAX_DIMENSIONS))
 }
 
-fn seed(context: &HandlerContext<'_>, input: u64) -> u64 {
-    mix(mix(context.generation.seed, fingerprint(context.model.as_bytes())), input)
-}
-
-struct Input {
-    tokens: u64,
-    fingerprint: u64,
-}
-
-fn inputs(input: &Value) -> Result<Vec<Input>, ApiError> {
-    let invalid = || ApiError::field("input", "a string, tokens, or a list of at most 2048 of either");
-    let single = || parse_input(input).map(|input| vec![input]).ok_or_else(invalid);
-    match input.as_array() {
+/// Returns the inputs and their total token count, or `None` if `input` is invalid.
+fn inputs(input: &Value) -> Option<(&[Value], u64)> {
+    let inputs = match input.as_array() {
+        Some(items) if items.is_empty() => return None,
+        Some(items) if !items.iter().all(Value::is_u64) => items.as_slice(),
         // A list of numbers is one input, given as tokens.
-        None => single(),
-        Some(items) if items.iter().all(Value::is_u64) && !items.is_empty() => single(),
-        Some(items) if (1..=MAX_INPUTS).contains(&items.len()) => {
-            items.iter().map(|item| parse_input(item).ok_or_else(invalid)).collect()
-        }
-        Some(_) => Err(invalid()),
+        Some(_) | None => std::slice::from_ref(input),
+    };
+    if inputs.len() > MAX_INPUTS {
+        return None;
     }
+    Some((inputs, inputs.iter().map(count_tokens).sum::<Option<u64>>()?))
 }
 
-fn parse_input(input: &Value) -> Option<Input> {
-    let tokens = match input {
-        Value::String(text) => tokens::count(text),
-        Value::Array(tokens) if tokens.iter().all(Value::is_u64) => tokens.len() as u64,
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
-            return None;
-        }
-    };
-    let fingerprint = fingerprint(input.to_string().as_bytes());
-    Some(Input { tokens, fingerprint })
+fn count_tokens(input: &Value) -> Option<u64> {
+    match input.as_array() {
+        Some(ids) => ids.iter().all(Value::is_u64).then_some(ids.len() as u64),
+        None => input.as_str().map(tokens::count),
+    }
 }
 
 fn unit_vector(seed: u64, dimensions: u64) -> Vec<f32> {
@@ -106,25 +90,6 @@ fn unit_vector(seed: u64, dimensions: u64) -> Vec<f32> {
     vector
 }
 
-/// RFC 4648, section 4, with padding.
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let byte = |index: usize| group.get(index).copied().unwrap_or(0);
-        let bits = u32::from_be_bytes([0, byte(0), byte(1), byte(2)]);
-        for index in 0..4 {
-            if index > group.len() {
-                out.push('=');
-                continue;
-            }
-            let six = (bits >> (18 - 6 * index)) & 63;
-            out.push(char::from(ALPHABET[six as usize]));
-        }
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -134,7 +99,7 @@ mod tests {
         #[rustfmt::skip]
         let cases = [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")];
         for (plain, coded) in cases {
-            assert_eq!(base64(plain.as_bytes()), coded); // RFC 4648, section 10
+            assert_eq!(BASE64_STANDARD.encode(plain), coded); // RFC 4648, section 10
         }
     }
 

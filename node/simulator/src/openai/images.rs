@@ -1,6 +1,5 @@
 //! `POST /v1/images/…`: returns `n` copies of the same small image.
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::super::error::ApiError;
@@ -69,7 +68,7 @@ fn reply(
     let usage =
         Usage { input: counted_prompt.tokens(), output: count * OUTPUT_IMAGE_TOKENS, ..Usage::default() };
     if context.body["stream"] == true || context.body["stream"] == "true" {
-        return Ok(Reply { usage, payload: events(context, kind, (&usage, count)) });
+        return Ok(Reply { usage, payload: events(context, kind, &usage, count) });
     }
     let images: Vec<Value> = (0..count).map(|_| json!({"b64_json": PIXEL})).collect();
     let response = json!({
@@ -82,11 +81,11 @@ fn reply(
             "total_tokens": usage.input + usage.output,
         },
     });
-    Ok(Reply { usage, payload: Payload::Json(Bytes::from(response.to_string())) })
+    Ok(Reply { usage, payload: Payload::json(&response) })
 }
 
 /// Streams each image with its own output usage. The first image also carries the input usage.
-fn events(context: &HandlerContext<'_>, kind: &str, (usage, count): (&Usage, u64)) -> Payload {
+fn events(context: &HandlerContext<'_>, kind: &str, usage: &Usage, count: u64) -> Payload {
     let image = |step: &str| {
         json!({
             "type": format!("{kind}.{step}"),
@@ -111,11 +110,8 @@ fn events(context: &HandlerContext<'_>, kind: &str, (usage, count): (&Usage, u64
             "output_tokens": OUTPUT_IMAGE_TOKENS,
             "total_tokens": input + OUTPUT_IMAGE_TOKENS,
         });
-        frames.event(
-            &format!("{kind}.completed"),
-            &completed.to_string(),
-            TokenCount::Output(OUTPUT_IMAGE_TOKENS),
-        );
+        let token_count = TokenCount::Output(OUTPUT_IMAGE_TOKENS);
+        frames.event(&format!("{kind}.completed"), &completed.to_string(), token_count);
     }
     Payload::Events(frames.finish(super::stream_error()))
 }

@@ -12,10 +12,10 @@ mod responses_stream;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::generate::{Completion, FinishReason, ToolCall, Usage};
-use super::reply::HandlerContext;
+use super::generate::{Completion, FinishReason, ToolCall, Usage, generate};
+use super::reply::{Caching, HandlerContext};
 use super::request::{ModelRequest, ParallelCalls, Tool, ToolChoice};
-use super::tokens::Prompt;
+use super::text::mix;
 
 /// The error event for streams whose protocol has no named error event.
 pub(crate) fn stream_error() -> String {
@@ -41,20 +41,16 @@ pub(crate) fn model(name: &str, created_s: u64) -> Value {
 /// Reads `tools`. `at` is the JSON pointer to the function in a tool: `/function` for Chat Completions, empty for
 /// Responses.
 pub(super) fn read_functions(request: &mut ModelRequest, body: &Value, at: &str) -> Result<(), ApiError> {
-    let tools = match &body["tools"] {
-        Value::Null => return Ok(()),
-        Value::Array(tools) => tools,
-        Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Object(_) => {
-            return Err(ApiError::field("tools", "a list of tools"));
-        }
-    };
+    if body["tools"].is_null() {
+        return Ok(());
+    }
+    let tools = body["tools"].as_array().ok_or_else(|| ApiError::field("tools", "a list of tools"))?;
     for (namespace, tool) in functions(tools) {
         let function = tool.pointer(at).unwrap_or(&Value::Null);
         let name =
             function["name"].as_str().ok_or_else(|| ApiError::field("tools", "a name for each function"))?;
-        request
-            .tools
-            .push(Tool { name: qualified_name(namespace, name), schema: function["parameters"].clone() });
+        let name = qualified_name(namespace, name);
+        request.tools.push(Tool { name, schema: function["parameters"].clone() });
     }
     request.prompt.add_text(&body["tools"].to_string());
     Ok(())
@@ -66,25 +62,17 @@ fn read_tools(request: &mut ModelRequest, body: &Value, at: &str) -> Result<(), 
     if body["tools"].is_null() {
         return Ok(());
     }
-    request.choice = match &body["tool_choice"] {
-        Value::Null => ToolChoice::Auto,
-        Value::String(choice) => match choice.as_str() {
-            "auto" => ToolChoice::Auto,
-            "none" => ToolChoice::Never,
-            "required" => ToolChoice::Any,
-            _ => {
-                return Err(ApiError::field("tool_choice", "auto, none, required or a function"));
-            }
-        },
-        choice @ (Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_)) => {
-            match choice.pointer(at).and_then(|function| function["name"].as_str()) {
-                Some(name) => ToolChoice::Named(qualified_name(choice["namespace"].as_str(), name)),
-                None => ToolChoice::Auto,
-            }
-        }
+    let choice = &body["tool_choice"];
+    let function = choice.pointer(at).and_then(|function| function["name"].as_str());
+    request.choice = match (choice.as_str(), function) {
+        (Some("auto"), _) | (None, None) => ToolChoice::Auto,
+        (Some("none"), _) => ToolChoice::Never,
+        (Some("required"), _) => ToolChoice::Any,
+        (Some(_), _) => return Err(ApiError::field("tool_choice", "auto, none, required or a function")),
+        (None, Some(name)) => ToolChoice::Named(qualified_name(choice["namespace"].as_str(), name)),
     };
     if let ToolChoice::Named(name) = &request.choice
-        && !request.tools.iter().any(|tool| tool.name == *name)
+        && !request.has_tool(name)
     {
         return Err(ApiError::field("tool_choice", "the name of one of the tools"));
     }
@@ -142,14 +130,13 @@ fn read_choices(body: &Value) -> Result<u64, ApiError> {
     }
 }
 
-fn usage_of(context: &HandlerContext<'_>, prompt: &Prompt, completions: &[Completion]) -> Usage {
-    Usage {
-        input: prompt.tokens(),
-        cached: context.use_cache(prompt).read,
-        cache_written: 0,
-        output: completions.iter().map(Completion::output_tokens).sum(),
-        reasoning: completions.iter().map(Completion::reasoning_tokens).sum(),
-    }
+/// Generates `count` different completions, and updates the cache.
+fn complete(context: &HandlerContext<'_>, request: &ModelRequest, count: u64) -> (Vec<Completion>, Usage) {
+    let completions: Vec<Completion> = (0..count)
+        .map(|choice| generate(request, context.generation, mix(context.fingerprint, choice)))
+        .collect();
+    let usage = context.usage(&request.prompt, &completions, Caching::Automatic);
+    (completions, usage)
 }
 
 /// Usage in the format of the Chat Completions and Completions APIs.

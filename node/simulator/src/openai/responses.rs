@@ -1,24 +1,21 @@
 //! `POST /v1/responses`: request parsing and response objects. Streaming is in `responses_stream`.
 
-use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::super::content;
 use super::super::error::ApiError;
-use super::super::generate::{Completion, FinishReason, Part, Usage, generate};
-use super::super::reply::{HandlerContext, Payload, Reply};
+use super::super::generate::{Completion, FinishReason, Part, Usage};
+use super::super::reply::{Caching, HandlerContext, Payload, Reply};
 use super::super::request::{ModelRequest, effort_tokens, flag, optional_count};
 use super::super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 use super::responses_stream;
 
 pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
-    let request = read(context)?;
-    let completion = generate(&request, context.generation, context.fingerprint);
-    let usage = super::usage_of(context, &request.prompt, std::slice::from_ref(&completion));
+    let (completion, usage) = context.complete(&read(context)?, Caching::Automatic);
     let payload = if flag(context.body, "stream")? {
         Payload::Events(responses_stream::events(context, &completion, &usage))
     } else {
-        Payload::Json(Bytes::from(response(context, &completion, &usage).to_string()))
+        Payload::json(&response(context, &completion, &usage))
     };
     Ok(Reply { usage, payload })
 }
@@ -45,10 +42,7 @@ pub(super) fn response(context: &HandlerContext<'_>, completion: &Completion, us
 /// The response object before any output is generated.
 pub(super) fn initial_response(context: &HandlerContext<'_>) -> Value {
     let body = context.body;
-    let given = |name: &str, default: Value| match body.get(name) {
-        Some(value) if !value.is_null() => value.clone(),
-        Some(_) | None => default,
-    };
+    let given = |name: &str, default: Value| if body[name].is_null() { default } else { body[name].clone() };
     json!({
         "id": context.meta.id("resp_"),
         "object": "response",

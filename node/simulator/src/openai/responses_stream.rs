@@ -3,8 +3,8 @@
 
 use serde_json::{Value, json};
 
-use super::super::generate::{Completion, FinishReason, Part, ToolCall, Usage};
-use super::super::reply::{Events, Frames, HandlerContext, TokenCount, chunks, event};
+use super::super::generate::{Completion, FinishReason, Part, Usage};
+use super::super::reply::{Events, Frames, HandlerContext, TokenCount, event};
 use super::responses::{initial_response, item, response, status, text_part};
 
 pub(super) fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Events {
@@ -57,24 +57,20 @@ struct ItemWriter<'a> {
 impl ItemWriter<'_> {
     fn write(&self, out: &mut EventWriter) {
         let done = item(self.context, self.index, self.part, self.status);
-        let id = done["id"].clone();
+        let mut initial = done.clone();
         match self.part {
-            Part::Reasoning(tokens) => {
-                self.added(out, &done, TokenCount::HiddenReasoning(tokens.len() as u64));
-            }
+            Part::Reasoning(_) => self.added(out, &initial, TokenCount::HiddenReasoning(self.part.tokens())),
             Part::Text(tokens) => {
-                let mut initial = done.clone();
                 initial["status"] = "in_progress".into();
                 initial["content"] = json!([]);
                 self.added(out, &initial, TokenCount::Zero);
-                self.text(out, &id, tokens);
+                self.text(out, &done["id"], &tokens.concat());
             }
             Part::Call(call) => {
-                let mut initial = done.clone();
                 initial["status"] = "in_progress".into();
                 initial["arguments"] = "".into();
                 self.added(out, &initial, TokenCount::Output(call.name_tokens));
-                self.arguments(out, &done, call);
+                self.arguments(out, &done);
             }
         }
         let event = json!({"output_index": self.index, "item": done});
@@ -86,7 +82,7 @@ impl ItemWriter<'_> {
         out.push("response.output_item.added", event, token_count);
     }
 
-    fn text(&self, out: &mut EventWriter, id: &Value, tokens: &[String]) {
+    fn text(&self, out: &mut EventWriter, id: &Value, text: &str) {
         let with_position = |mut event: Value| {
             event["item_id"] = id.clone();
             event["output_index"] = self.index.into();
@@ -95,21 +91,20 @@ impl ItemWriter<'_> {
         };
         let added = with_position(json!({"part": text_part("")}));
         out.push("response.content_part.added", added, TokenCount::Zero);
-        for (text, count) in chunks(tokens, self.context.generation.chunk_tokens) {
-            let delta = with_position(json!({"delta": text, "logprobs": []}));
-            out.push("response.output_text.delta", delta, TokenCount::Output(count));
+        for (chunk, token_count) in self.context.chunks(self.part) {
+            let delta = with_position(json!({"delta": chunk, "logprobs": []}));
+            out.push("response.output_text.delta", delta, token_count);
         }
-        let text = tokens.concat();
         let done = with_position(json!({"text": text, "logprobs": []}));
         out.push("response.output_text.done", done, TokenCount::Zero);
-        let done = with_position(json!({"part": text_part(&text)}));
+        let done = with_position(json!({"part": text_part(text)}));
         out.push("response.content_part.done", done, TokenCount::Zero);
     }
 
-    fn arguments(&self, out: &mut EventWriter, item: &Value, call: &ToolCall) {
-        for (text, count) in chunks(&call.arguments, self.context.generation.chunk_tokens) {
-            let event = json!({"item_id": item["id"], "output_index": self.index, "delta": text});
-            out.push("response.function_call_arguments.delta", event, TokenCount::Output(count));
+    fn arguments(&self, out: &mut EventWriter, item: &Value) {
+        for (chunk, token_count) in self.context.chunks(self.part) {
+            let event = json!({"item_id": item["id"], "output_index": self.index, "delta": chunk});
+            out.push("response.function_call_arguments.delta", event, token_count);
         }
         let event = json!({
             "item_id": item["id"],
