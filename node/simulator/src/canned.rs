@@ -25,15 +25,22 @@ enum Shape {
     StreamedWithUsage,
 }
 
+type Handler = fn(&HandlerContext<'_>) -> Result<Reply, ApiError>;
+
 /// A response for each chat endpoint and shape.
 pub(crate) struct Canned(Vec<(Endpoint, Shape, Reply)>);
 
 impl Canned {
     pub(crate) fn new(generation: &GenerationOptions) -> Result<Self, ApiError> {
+        let handlers: [(Endpoint, Handler); 3] = [
+            (Endpoint::Chat, openai::chat::reply),
+            (Endpoint::Responses, openai::responses::reply),
+            (Endpoint::Messages, anthropic::reply),
+        ];
         let mut all = Vec::new();
-        for endpoint in [Endpoint::Chat, Endpoint::Responses, Endpoint::Messages] {
+        for (endpoint, handler) in handlers {
             for shape in [Shape::NonStreamed, Shape::Streamed, Shape::StreamedWithUsage] {
-                all.push((endpoint.clone(), shape, build(&endpoint, shape, generation)?));
+                all.push((endpoint.clone(), shape, build(handler, shape, generation)?));
             }
         }
         Ok(Self(all))
@@ -51,7 +58,7 @@ impl Canned {
     }
 }
 
-fn build(endpoint: &Endpoint, shape: Shape, generation: &GenerationOptions) -> Result<Reply, ApiError> {
+fn build(handler: Handler, shape: Shape, generation: &GenerationOptions) -> Result<Reply, ApiError> {
     let body = json!({
         "messages": [{"role": "user", "content": "hello"}],
         "input": "hello",
@@ -59,41 +66,14 @@ fn build(endpoint: &Endpoint, shape: Shape, generation: &GenerationOptions) -> R
         "stream": shape != Shape::NonStreamed,
         "stream_options": {"include_usage": shape == Shape::StreamedWithUsage},
     });
-    let context = HandlerContext {
+    handler(&HandlerContext {
         body: &body,
         model: MODEL,
         fingerprint: 0,
         generation,
         meta: ResponseMeta { number: 0, created_s: 0 },
         cache: &Mutex::new(PrefixCache::default()),
-    };
-    match endpoint {
-        Endpoint::Responses => openai::responses::reply(&context),
-        Endpoint::Messages => anthropic::reply(&context),
-        Endpoint::Chat
-        | Endpoint::Completions
-        | Endpoint::Embeddings
-        | Endpoint::Embed(_)
-        | Endpoint::CountTokens
-        | Endpoint::Images
-        | Endpoint::InputTokens
-        | Endpoint::Tokenize
-        | Endpoint::CountContents
-        | Endpoint::CountConverse
-        | Endpoint::Rerank
-        | Endpoint::CohereChat
-        | Endpoint::Speech
-        | Endpoint::Transcriptions
-        | Endpoint::Translations
-        | Endpoint::ImageEdits
-        | Endpoint::ImageVariations
-        | Endpoint::SystemOne
-        | Endpoint::Generate { .. }
-        | Endpoint::Converse { .. }
-        | Endpoint::Invoke { .. }
-        | Endpoint::Models
-        | Endpoint::Model(_) => openai::chat::reply(&context),
-    }
+    })
 }
 
 /// Returns whether `key` has the value `true` in the body, without parsing the JSON.

@@ -28,7 +28,7 @@ pub(crate) fn handle(server: &Server, method: &Method, uri: &Uri) -> Option<(Sta
 fn reset(server: &Server, query: &str) -> (StatusCode, Value) {
     let given = query.split('&').find_map(|pair| pair.strip_prefix("fail="));
     let script = match given.map(|text| decode_query_value(text).parse::<Script>()) {
-        None => server.script(),
+        None => server.schedule().script.clone(),
         Some(Ok(script)) => script,
         Some(Err(error)) => return (StatusCode::BAD_REQUEST, json!({"error": error.to_string()})),
     };

@@ -70,39 +70,31 @@ enum Step {
 impl Playback {
     pub(crate) fn events(events: Events, mut config: PlaybackConfig) -> Self {
         config.tracker.begin_stream();
-        if events.error.is_empty() {
-            // Raw audio has no lines or SSE comments.
-            config.options.comments = false;
-            config.options.crlf = false;
-        }
         let fault = config.fault.map(|fault| (fault_index(&events.frames, fault.after_chunks), fault.kind));
         Self::new(events.frames, fault, events.error, config)
     }
 
     /// Sends a non-streamed body in two halves, with an optional fault between them.
-    pub(crate) fn in_halves(
-        body: &Bytes,
-        kind: Option<FaultKind>,
-        usage: &Usage,
-        config: PlaybackConfig,
-    ) -> Self {
+    pub(crate) fn in_halves(body: &Bytes, usage: &Usage, config: PlaybackConfig) -> Self {
         config.tracker.record_output(usage);
         let (first, second) = (body.slice(..body.len() / 2), body.slice(body.len() / 2..));
         let frames: Arc<[Frame]> =
             [first, second].map(|bytes| Frame { bytes, token_count: TokenCount::Zero }).into();
-        let mut config = config;
-        // Comments and line endings apply only to event streams.
-        config.options.comments = false;
-        config.options.crlf = false;
-        Self::new(frames, kind.map(|kind| (1, kind)), Bytes::new(), config)
+        let fault = config.fault.map(|fault| (1, fault.kind));
+        Self::new(frames, fault, Bytes::new(), config)
     }
 
     fn new(
         frames: Arc<[Frame]>,
         fault: Option<(usize, FaultKind)>,
         error: Bytes,
-        config: PlaybackConfig,
+        mut config: PlaybackConfig,
     ) -> Self {
+        if error.is_empty() {
+            // Only event streams have lines and SSE comments. Raw audio and non-streamed bodies do not.
+            config.options.comments = false;
+            config.options.crlf = false;
+        }
         Self {
             frames,
             next: 0,
@@ -202,11 +194,8 @@ impl Playback {
         }
         if self.due_for != Some(self.next) {
             self.due_for = Some(self.next);
-            self.due += self
-                .config
-                .token_interval
-                .saturating_mul(u32::try_from(token_count.total()).unwrap_or(u32::MAX))
-                + slow;
+            let tokens = u32::try_from(token_count.total()).unwrap_or(u32::MAX);
+            self.due += self.config.token_interval.saturating_mul(tokens) + slow;
         }
         (self.due > Instant::now()).then_some(self.due)
     }
@@ -259,9 +248,7 @@ impl Playback {
                 Step::Send(bytes) => self.enqueue(bytes),
                 Step::Wait(until) => self.sleep = Some(Box::pin(sleep_until(until))),
                 Step::Never => return Poll::Pending,
-                Step::Abort => {
-                    return Poll::Ready(Some(Err(io::ErrorKind::ConnectionReset.into())));
-                }
+                Step::Abort => return Poll::Ready(Some(Err(io::ErrorKind::ConnectionReset.into()))),
                 Step::End => return Poll::Ready(None),
             }
         }

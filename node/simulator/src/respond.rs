@@ -13,11 +13,11 @@ use hyper::body::Incoming;
 
 use super::connection::ResetFlag;
 use super::error::{ApiError, html};
-use super::generate::{GenerationOptions, Usage};
+use super::generate::GenerationOptions;
 use super::playback::{Playback, PlaybackConfig};
 use super::prepare::{AcceptedRequest, Prepared, ReplySource, prepare};
 use super::reply::{HandlerContext, Payload, Reply, ResponseMeta};
-use super::response_body::{CompleteBody, ResponseBody};
+use super::response_body::ResponseBody;
 use super::route::{Dialect, Endpoint};
 use super::script::{Action, FaultKind, ResponseOptions};
 use super::server::Server;
@@ -38,7 +38,7 @@ pub(crate) async fn respond(
 ) -> io::Result<Response<ResponseBody>> {
     let (head, body) = request.into_parts();
     if let Some((status, body)) = control::handle(&server, &head.method, &head.uri) {
-        return Ok(plain(status, "application/json", body));
+        return Ok(plain(status, JSON, body));
     }
     let (body, too_long) = match Limited::new(body, MAX_BODY_BYTES).collect().await {
         Ok(body) => (body.to_bytes(), None),
@@ -61,7 +61,7 @@ pub(crate) async fn respond(
     let exchange = Exchange { server: &server, request: &request, reset_flag };
     let prepared = too_long.map_or_else(|| prepare(&server, &request), Err);
     match prepared {
-        Ok(Prepared::Models(body)) => Ok(plain(StatusCode::OK, "application/json", body)),
+        Ok(Prepared::Models(body)) => Ok(plain(StatusCode::OK, JSON, body)),
         Ok(Prepared::Accepted(accepted)) => exchange.run_script(*accepted).await,
         Err(error) => {
             server.stats.track(NO_MODEL).end(Outcome::Failed);
@@ -78,7 +78,7 @@ struct Exchange<'a> {
 
 impl Exchange<'_> {
     async fn run_script(&self, accepted: AcceptedRequest) -> io::Result<Response<ResponseBody>> {
-        let options = accepted.schedule.options().clone();
+        let options = accepted.schedule.script.options.clone();
         let mut tracker = self.server.stats.track(options.counted_as.as_ref().unwrap_or(&accepted.model));
         let fault = match accepted.schedule.next(accepted.seed) {
             Action::Respond => None,
@@ -172,8 +172,7 @@ impl Exchange<'_> {
         }
     }
 
-    async fn send(&self, reply: Reply, config: PlaybackConfig) -> Response<ResponseBody> {
-        let fault_kind = config.fault.map(|fault| fault.kind);
+    async fn send(&self, reply: Reply, mut config: PlaybackConfig) -> Response<ResponseBody> {
         let (bytes, content_type) = match reply.payload {
             Payload::Events(events) => {
                 self.delay(&config.options, Duration::ZERO).await;
@@ -186,29 +185,19 @@ impl Exchange<'_> {
         };
         let output = u32::try_from(reply.usage.output).unwrap_or(u32::MAX);
         self.delay(&config.options, config.token_interval.saturating_mul(output)).await;
-        let mut tracker = config.tracker;
-        match fault_kind {
+        match config.fault.map(|fault| fault.kind) {
             Some(FaultKind::Error) => {
-                tracker.end(Outcome::Failed);
-                let error = ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "simulated failure");
-                self.refusal(&error)
+                config.tracker.end(Outcome::Failed);
+                self.refusal(&ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "simulated failure"))
             }
             Some(FaultKind::Garbage) => {
-                tracker.record_output(&reply.usage);
-                tracker.end(Outcome::Failed);
+                config.tracker.record_output(&reply.usage);
+                config.tracker.end(Outcome::Failed);
                 let half = bytes.slice(..bytes.len() / 2);
                 self.ok(content_type, ResponseBody::Plain(Full::new(half)))
             }
-            Some(FaultKind::Reset | FaultKind::Cut | FaultKind::Stall) => {
-                let config = PlaybackConfig { tracker, ..config };
-                self.in_halves((&bytes, content_type), fault_kind, reply.usage, config)
-            }
-            None if config.options.chunk_bytes.is_some() => {
-                let config = PlaybackConfig { tracker, ..config };
-                self.in_halves((&bytes, content_type), None, reply.usage, config)
-            }
-            None => {
-                let body = ResponseBody::Complete(CompleteBody { bytes, usage: reply.usage, tracker });
+            None if config.options.chunk_bytes.is_none() => {
+                let body = ResponseBody::Complete { bytes, usage: reply.usage, tracker: config.tracker };
                 let mut response = self.ok(content_type, body);
                 if self.dialect() == Dialect::Amazon {
                     let name = HeaderName::from_static("x-amzn-bedrock-input-token-count");
@@ -216,20 +205,13 @@ impl Exchange<'_> {
                 }
                 response
             }
+            Some(FaultKind::Reset | FaultKind::Cut | FaultKind::Stall) | None => {
+                let playback = Playback::in_halves(&bytes, &reply.usage, config);
+                let mut response = self.ok(content_type, ResponseBody::Playback(Box::new(playback)));
+                response.headers_mut().insert(CONTENT_LENGTH, bytes.len().into());
+                response
+            }
         }
-    }
-
-    fn in_halves(
-        &self,
-        (bytes, content_type): (&Bytes, &'static str),
-        fault_kind: Option<FaultKind>,
-        usage: Usage,
-        config: PlaybackConfig,
-    ) -> Response<ResponseBody> {
-        let playback = Playback::in_halves(bytes, fault_kind, &usage, config);
-        let mut response = self.ok(content_type, ResponseBody::Playback(Box::new(playback)));
-        response.headers_mut().insert(CONTENT_LENGTH, bytes.len().into());
-        response
     }
 
     /// Sleeps for the configured time to first byte, plus `extra`.
@@ -242,15 +224,14 @@ impl Exchange<'_> {
 
     fn ok(&self, content_type: &'static str, body: ResponseBody) -> Response<ResponseBody> {
         let mut response = Response::new(body);
-        let content_type = HeaderValue::from_static(content_type);
-        response.headers_mut().insert(CONTENT_TYPE, content_type);
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         self.add_request_id(&mut response);
         response
     }
 
     fn refusal(&self, error: &ApiError) -> Response<ResponseBody> {
         let body = error.body(self.dialect(), &self.request_id());
-        let mut response = plain(error.status, "application/json", body);
+        let mut response = plain(error.status, JSON, body);
         response.headers_mut().extend(error.headers.iter().cloned());
         if self.dialect() == Dialect::Amazon {
             let kind = HeaderValue::from_static(super::error::amazon_type(error.status.as_u16()));
@@ -285,7 +266,6 @@ impl Exchange<'_> {
 fn plain(status: StatusCode, content_type: &'static str, body: Bytes) -> Response<ResponseBody> {
     let mut response = Response::new(ResponseBody::Plain(Full::new(body)));
     *response.status_mut() = status;
-    let content_type = HeaderValue::from_static(content_type);
-    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }

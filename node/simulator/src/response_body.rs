@@ -17,14 +17,12 @@ pub(crate) enum ResponseBody {
     /// An error or control response, which needs no further counting.
     Plain(Full<Bytes>),
     /// A non-streamed response, counted when hyper polls the body.
-    Complete(CompleteBody),
+    Complete {
+        bytes: Bytes,
+        usage: Usage,
+        tracker: RequestTracker,
+    },
     Playback(Box<Playback>),
-}
-
-pub(crate) struct CompleteBody {
-    pub(crate) bytes: Bytes,
-    pub(crate) usage: Usage,
-    pub(crate) tracker: RequestTracker,
 }
 
 impl Body for ResponseBody {
@@ -35,13 +33,13 @@ impl Body for ResponseBody {
         match self.get_mut() {
             Self::Plain(body) => Pin::new(body).poll_frame(cx).map_err(|never| match never {}),
             Self::Playback(playback) => playback.poll(cx),
-            Self::Complete(complete) => {
-                if complete.bytes.is_empty() {
+            Self::Complete { bytes, usage, tracker } => {
+                if bytes.is_empty() {
                     return Poll::Ready(None);
                 }
-                complete.tracker.record_output(&complete.usage);
-                complete.tracker.end(Outcome::Completed);
-                Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut complete.bytes)))))
+                tracker.record_output(usage);
+                tracker.end(Outcome::Completed);
+                Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes)))))
             }
         }
     }
@@ -49,7 +47,7 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Plain(body) => body.size_hint(),
-            Self::Complete(complete) => SizeHint::with_exact(complete.bytes.len() as u64),
+            Self::Complete { bytes, .. } => SizeHint::with_exact(bytes.len() as u64),
             Self::Playback(_) => SizeHint::default(),
         }
     }

@@ -112,7 +112,7 @@ pub(crate) struct ResponseOptions {
 /// A script and the current position in it.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
-    script: Script,
+    pub(crate) script: Script,
     /// The number of requests so far.
     requests: AtomicU64,
     /// The number of requests that took a sequential step because no random step applied.
@@ -122,14 +122,6 @@ pub(crate) struct Schedule {
 impl Schedule {
     pub(crate) fn new(script: Script) -> Self {
         Self { script, ..Self::default() }
-    }
-
-    pub(crate) fn options(&self) -> &ResponseOptions {
-        &self.script.options
-    }
-
-    pub(crate) fn script(&self) -> &Script {
-        &self.script
     }
 
     /// Returns the action for the next request. The same seed gives the same sequence.

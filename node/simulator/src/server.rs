@@ -17,7 +17,7 @@ use super::canned::Canned;
 use super::connection::{ResetFlag, ResettableStream};
 use super::options::{Behaviour, Dialects, Options, ResponseMode, StartError};
 use super::respond::respond;
-use super::script::{Schedule, Script};
+use super::script::Schedule;
 use super::stats::Stats;
 use super::tokens::PrefixCache;
 
@@ -101,10 +101,6 @@ impl Server {
 
     pub(crate) fn schedule(&self) -> Arc<Schedule> {
         self.schedule.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    pub(crate) fn script(&self) -> Script {
-        self.schedule().script().clone()
     }
 
     /// Clears the prefix cache and the stats, and replaces the schedule.

@@ -87,7 +87,7 @@ impl Stats {
 
     pub(crate) fn to_json(&self) -> Value {
         let models = self.models.read().unwrap_or_else(PoisonError::into_inner);
-        let mut total = BTreeMap::new();
+        let mut total = BTreeMap::from(Counts::default().list());
         let mut by_model = Map::new();
         for (name, counts) in models.iter() {
             let listed = counts.list();
@@ -95,9 +95,6 @@ impl Stats {
                 *total.entry(name).or_insert(0) += count;
             }
             by_model.insert(name.clone(), json!(BTreeMap::from(listed)));
-        }
-        for (name, _) in Counts::default().list() {
-            total.entry(name).or_insert(0);
         }
         json!({"total": total, "models": by_model})
     }
@@ -202,12 +199,8 @@ impl RecordedRequest {
     fn to_json(&self) -> Value {
         let mut headers = Map::new();
         for name in self.headers.keys() {
-            let values: Vec<_> = self
-                .headers
-                .get_all(name)
-                .iter()
-                .map(|value| String::from_utf8_lossy(value.as_bytes()))
-                .collect();
+            let values = self.headers.get_all(name).into_iter();
+            let values: Vec<_> = values.map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
             headers.insert(name.to_string(), Value::String(values.join(", ")));
         }
         let shown = &self.body[..self.body.len().min(MAX_SHOWN_BODY_BYTES)];
@@ -235,15 +228,15 @@ mod tests {
         stats.track("a").end(Outcome::Completed);
         stats.track("a").end(Outcome::Failed);
         drop(stats.track("b"));
-        let mut ticket = stats.track("b");
-        ticket.begin_stream();
-        ticket.record_frame(TokenCount::Output(3));
-        ticket.record_frame(TokenCount::HiddenReasoning(2));
+        let mut tracker = stats.track("b");
+        tracker.begin_stream();
+        tracker.record_frame(TokenCount::Output(3));
+        tracker.record_frame(TokenCount::HiddenReasoning(2));
         let open = stats.to_json();
         assert_eq!(open["models"]["b"]["open_streams"], 1);
-        ticket.end(Outcome::Completed);
-        ticket.end(Outcome::Failed);
-        drop(ticket);
+        tracker.end(Outcome::Completed);
+        tracker.end(Outcome::Failed);
+        drop(tracker);
         let json = stats.to_json();
         #[rustfmt::skip]
         let cases = [
