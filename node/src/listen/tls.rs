@@ -2,6 +2,7 @@
 //! certificates, so none are validated here.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -64,7 +65,7 @@ fn server_config(keys: SniResolver) -> Arc<ServerConfig> {
 }
 
 /// Certificates by hostname. A wildcard such as `*.example.com` matches exactly one label.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct SniResolver {
     by_name: BTreeMap<String, Arc<CertifiedKey>>,
     /// The fallback for clients that send an unknown server name or none.
@@ -90,5 +91,12 @@ impl ResolvesServerCert for SniResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let named = hello.server_name().and_then(|name| self.find(name));
         named.or(self.fallback.as_ref()).cloned()
+    }
+}
+
+/// Lists only the hostnames, so that certificates and keys stay out of logs.
+impl fmt::Debug for SniResolver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.by_name.keys()).finish()
     }
 }
