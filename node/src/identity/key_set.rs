@@ -62,7 +62,8 @@ impl KeySet {
         Ok(Self { keys: jwk.filter_map(Key::from_jwk).take(MAX_KEYS).collect() })
     }
 
-    /// Verifies a signature with each key that matches the algorithm and key ID.
+    /// Verifies a signature with each key that matches the algorithm and key ID. Fails with `UnknownKey` if no key
+    /// matches, and with `InvalidSignature` if none of the matching keys verifies it.
     pub(crate) fn verify(
         &self,
         (algorithm, id): (&str, Option<&str>),

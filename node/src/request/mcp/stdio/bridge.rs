@@ -74,7 +74,8 @@ async fn run_once(program: &Program) -> Result<(), String> {
                     _ = connection.as_mut() => return,
                     () = process.exited() => connection.as_mut().graceful_shutdown(),
                 }
-                // Close the connection, so that the next request reaches the restarted process.
+                // Close the connection, so that the next request reaches the restarted process. Responses that
+                // remain after the timeout are dropped.
                 let _ = tokio::time::timeout(RESTART_DELAYS[0], connection).await;
             });
         }
