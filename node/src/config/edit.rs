@@ -39,10 +39,11 @@ impl EditScope {
         }
     }
 
-    /// Returns the hint to append to the error for a resource that is out of scope.
+    /// Returns the hint to append to the error for a resource that is out of scope. It names the commands, because
+    /// `tollgate key` gets the same error and has no such flag.
     fn hint(stored: &StoredResource) -> &'static str {
         if stored.entry.source == Source::Files {
-            "; if no node has the file any more, use --take-over"
+            "; if no node has the file any more, pass --take-over to `tollgate apply` or `tollgate delete`"
         } else {
             ""
         }
@@ -283,6 +284,8 @@ mod tests {
         resources.insert(key.clone(), Arc::new(StoredResource::parse(6, entry)));
         let problems = delete(&resources, std::slice::from_ref(&key), EditScope::ApiOnly).unwrap_err();
         assert!(problems[0].to_string().contains("at its source, files (api:1)"), "{problems:?}");
+        let problems = apply(&resources, apply_request(&secret("k", "sk-2"))).unwrap_err();
+        assert!(problems[0].expected.contains("--take-over to `tollgate apply`"), "{problems:?}");
 
         // The file no longer exists on any node.
         let taken = ApplyRequest { scope: EditScope::ApiAndFiles, ..apply_request(&secret("k", "sk-1")) };
