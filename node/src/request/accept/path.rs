@@ -37,7 +37,9 @@ fn decode_escapes(path: &str, should_decode: impl Fn(u8) -> bool) -> String {
     let mut rest = path;
     while let Some((before, escaped)) = rest.split_once('%') {
         text.push_str(before);
-        let byte = escaped.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        // `from_str_radix` alone would accept a sign, as in `%+a`.
+        let digits = escaped.get(..2).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
+        let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
         match byte {
             Some(byte) if should_decode(byte) => text.push(char::from(byte)),
             Some(_) => {
@@ -94,6 +96,7 @@ mod tests {
             ("/v1/models/a%2Fb",     "/v1/models/a%2Fb"),
             ("/100%",                "/100%"),
             ("/%zz/%é",              "/%zz/%é"),
+            ("/%+a",                 "/%+a"),         // a sign is not a hex digit
             ("/a...b/..c/.d",        "/a...b/..c/.d"),
             ("*",                    "*"),
         ];
