@@ -52,6 +52,7 @@ pub(crate) const SUPPORTED_FIELDS: [&str; 10] = [
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
+#[expect(clippy::struct_field_names, reason = "the names match the manifest fields")]
 pub(crate) struct Retry {
     /// The max number of retries after the first attempt. Defaults to 3.
     #[schemars(extend("minimum" = 0))]
