@@ -104,6 +104,18 @@ fn bedrock_claude_counts_an_invoke_model_body() {
 }
 
 #[test]
+fn max_tokens_saturates_above_the_largest_thinking_budget() {
+    use base64::Engine;
+    let request = MESSAGES.replace("2000", &u64::MAX.to_string());
+    let response = json!({"inputTokens": 7});
+    let (_, sent, _) = exchanged((CountTokens, request.as_str()), (AwsAnthropic, Some("")), &response);
+    let body = sent["input"]["invokeModel"]["body"].as_str().unwrap();
+    let body = base64::engine::general_purpose::STANDARD.decode(body).unwrap();
+    let body: Value = serde_json::from_slice(&body).unwrap();
+    assert_eq!(body["max_tokens"], u64::MAX);
+}
+
+#[test]
 fn estimates_token_counts_locally() {
     let tool =
         r#"{"model":"m","messages":[],"tools":[{"name":"f","description":"find it","input_schema":{}}]}"#;

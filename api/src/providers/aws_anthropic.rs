@@ -81,7 +81,7 @@ fn wrap_for_counting(draft: &mut Draft) {
         .value("thinking")
         .and_then(|thinking| serde_json::from_slice(&thinking).ok())
         .unwrap_or_default();
-    draft.set("max_tokens", json(&(thinking["budget_tokens"].as_u64().unwrap_or(0) + 1)));
+    draft.set("max_tokens", json(&thinking["budget_tokens"].as_u64().unwrap_or(0).saturating_add(1)));
     let request = std::mem::replace(draft, Draft::read(Bytes::new())).finish().concat();
     let body = serde_json::json!({"input": {"invokeModel": {"body": STANDARD.encode(request)}}});
     *draft = Draft::read(Bytes::from(body.to_string()));
