@@ -60,7 +60,7 @@ impl Splitter {
     pub(crate) fn next(&mut self) -> Result<Option<Message<'_>>, Malformed> {
         let remaining = &self.buffer[self.consumed..];
         let Some(prelude) = remaining.first_chunk::<PRELUDE_BYTES>() else { return Ok(None) };
-        let (total, headers) = lengths(prelude)?;
+        let Lengths { total, headers } = lengths(prelude)?;
         let Some(frame) = remaining.get(..total) else { return Ok(None) };
         let (checked, checksum) = frame.split_at(total - TRAILER_BYTES);
         check("message", checked, checksum)?;
@@ -75,8 +75,12 @@ impl Splitter {
     }
 }
 
-/// The length of the frame and the length of its headers.
-fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<(usize, usize), Malformed> {
+struct Lengths {
+    total: usize,
+    headers: usize,
+}
+
+fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<Lengths, Malformed> {
     let (numbers, checksum) = prelude.split_at(PRELUDE_BYTES - TRAILER_BYTES);
     check("prelude", numbers, checksum)?;
     let (total, headers) = numbers.split_at(4);
@@ -92,7 +96,7 @@ fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<(usize, usize), Malformed> {
             "the upstream sent an event of {total} bytes that is too short for its {headers} header bytes"
         )));
     }
-    Ok((total, headers))
+    Ok(Lengths { total, headers })
 }
 
 fn check(what: &str, bytes: &[u8], expected: &[u8]) -> Result<(), Malformed> {

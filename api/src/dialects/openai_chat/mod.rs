@@ -138,7 +138,8 @@ fn stop_reason(finish_reason: &str) -> StopReason {
     }
 }
 
-/// Corrects the stop reason. Both OpenAI APIs report a normal end for a refusal, and can report one for a tool call.
+/// Corrects the stop reason. Chat Completions reports `stop` for a refusal, and for a call of a tool that was forced by
+/// name. The status of a Responses API response does not indicate refusals or tool calls.
 pub(super) fn effective_stop_reason(reason: StopReason, refused: bool, tool_use: ToolsCalled) -> StopReason {
     if refused && reason == StopReason::EndTurn { StopReason::Refusal } else { reason.or_tool_use(tool_use) }
 }
