@@ -12,15 +12,12 @@
 //! CA key is in the replicated state. It is encrypted with a key derived from the cluster secret, which each node
 //! receives when it joins. A node can therefore renew its own certificate. A compromised node can impersonate all
 //! others, but it already has the full replicated state.
-//!
-//! **Operator-provided certificates.** They are trusted in addition to the cluster CA, not instead of it, because they
-//! must contain the node's name (`node-<id>.<cluster>`), which is known only after the node has joined.
 
 pub mod authority;
 mod cluster_id;
-pub mod files;
 pub mod folder;
 mod joining;
+mod leaf;
 mod name;
 pub mod node_identity;
 mod record;
@@ -29,6 +26,7 @@ pub mod token;
 
 pub use self::cluster_id::ClusterId;
 pub use self::joining::{Admitted, JoinGrant, JoiningNode};
+pub use self::leaf::Leaf;
 pub use self::name::NodeName;
 pub(crate) use self::name::{join_server_name, requested_cluster};
 

@@ -9,13 +9,12 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 
 use super::authority::{Authority, RENEW_AFTER, new_key};
-use super::files::Leaf;
 use super::folder::{Folder, FolderError};
 use super::joining::{Admitted, JoinGrant};
 use super::record::FileFormat;
 use super::secret::ClusterSecret;
 use super::token::{Fingerprint, JoinToken, TokenHash, unix_seconds};
-use super::{ClusterId, JoiningNode, NodeName};
+use super::{ClusterId, JoiningNode, Leaf, NodeName};
 
 const FILE: FileFormat = FileFormat { name: "identity", magic: *b"TGID", format: 1 };
 const TOKEN: &str = "join-token";

@@ -11,8 +11,7 @@ use super::super::handlers::{Caller, Handlers, Messages};
 use super::super::testing::{Cluster, LogRecorder, serve, target};
 use super::super::tls::Credentials;
 use super::*;
-use crate::identity::files::{Leaf, OperatorCertificates};
-use crate::identity::{ClusterId, NodeName};
+use crate::identity::{ClusterId, Leaf, NodeName};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -143,7 +142,7 @@ async fn forged_certificate_is_rejected() {
     for (issued, expected_log) in leaves {
         let name = NodeName { node: 2, cluster: ours.id };
         let authority = ours.authority.certificate().clone();
-        let keys = Keys::new(&Credentials { name, issued, authority, own: None }).unwrap();
+        let keys = Keys::new(&Credentials { name, issued, authority }).unwrap();
         let refused = hello(&Peers::new(keys), &target(1, server.address())).await.unwrap_err();
         assert!(!matches!(refused, CallError::Refused(_)), "the TLS handshake succeeded: {refused}");
         until(|| logged.text().contains(expected_log)).await;
@@ -154,14 +153,14 @@ async fn forged_certificate_is_rejected() {
 async fn shared_root_does_not_admit_another_cluster() {
     let (logged, _listening) = LogRecorder::start();
     let (ours, theirs) = (Cluster::new(), Cluster::new());
-    let own =
-        OperatorCertificates { leaf: ours.leaf(1), roots: vec![theirs.authority.certificate().clone()] };
-    let credentials = Credentials { own: Some(Arc::new(own)), ..ours.credentials(1) };
+    // The server trusts the other cluster's CA, so only the cluster id in the certificate tells the nodes apart.
+    let credentials =
+        Credentials { authority: theirs.authority.certificate().clone(), ..ours.credentials(1) };
     let server = serve(Keys::new(&credentials).unwrap(), handlers(), None).await;
     // Node 2 of the other cluster knows our name and trusts our authority.
     let name = NodeName { node: 2, cluster: ours.id };
     let authority = ours.authority.certificate().clone();
-    let keys = Keys::new(&Credentials { name, issued: theirs.leaf(2), authority, own: None }).unwrap();
+    let keys = Keys::new(&Credentials { name, issued: theirs.leaf(2), authority }).unwrap();
     let refused = hello(&Peers::new(keys), &target(1, server.address())).await;
     assert!(refused.is_err(), "it was let in");
     until(|| logged.text().contains(&format!("node 2 of another cluster, {}", theirs.id))).await;
@@ -271,37 +270,28 @@ async fn oversized_requests_are_rejected() {
 
 #[tokio::test]
 async fn certificates_are_replaced_without_a_restart() {
-    let (cluster, operator) = (Cluster::new(), Cluster::new());
+    let cluster = Cluster::new();
     let keys = cluster.keys(1);
     let server = serve(keys.clone(), handlers(), None).await;
     let one = target(1, server.address());
-    // The operator's authority signs for a node of this cluster.
-    let signed = crate::identity::authority::Authority::create(cluster.id, std::time::SystemTime::now());
-    let own = Arc::new({
-        let key = rcgen::KeyPair::generate().unwrap();
-        let certificate = signed.issue(1, key.public_key_raw(), std::time::SystemTime::now()).unwrap();
-        let key = rustls::pki_types::PrivatePkcs8KeyDer::from(key.serialize_der()).into();
-        OperatorCertificates {
-            leaf: Leaf { chain: vec![certificate], key },
-            roots: vec![signed.certificate().clone()],
-        }
-    });
+    // Another CA issues the new certificate, so that a client can tell which one the server presents.
+    let authority = crate::identity::authority::Authority::create(cluster.id, std::time::SystemTime::now());
+    let other = Cluster { id: cluster.id, authority: Arc::new(authority) };
     let stranger = cluster.peers(2);
     assert_eq!(hello(&stranger, &one).await.unwrap(), "2");
 
-    keys.replace(&Credentials { own: Some(Arc::clone(&own)), ..cluster.credentials(1) }).unwrap();
+    keys.replace(&Credentials { issued: other.leaf(1), ..cluster.credentials(1) }).unwrap();
     assert_eq!(hello(&stranger, &one).await.unwrap(), "2", "an open connection stays");
     stranger.forget(1);
     let error = hello(&stranger, &one).await.unwrap_err();
     assert!(error.to_string().contains("the peer claims to be node 1 of this cluster"), "{error}");
 
-    // A client that also trusts the operator's root succeeds. The server still accepts the cluster's own certificates.
-    let roots = OperatorCertificates { leaf: cluster.leaf(2), roots: own.roots.clone() };
-    let trusting = Credentials { own: Some(Arc::new(roots)), ..cluster.credentials(2) };
+    // A client that trusts the other CA succeeds. The server still accepts the cluster's own certificates.
+    let trusting = Credentials { authority: other.authority.certificate().clone(), ..cluster.credentials(2) };
     assert_eq!(hello(&Peers::new(Keys::new(&trusting).unwrap()), &one).await.unwrap(), "2");
 
     // Invalid credentials change nothing. Here the certificate and the key do not match.
-    let mixed = Leaf { chain: cluster.leaf(1).chain, key: operator.leaf(1).key };
+    let mixed = Leaf { chain: cluster.leaf(1).chain, key: other.leaf(1).key };
     assert!(keys.replace(&Credentials { issued: mixed, ..cluster.credentials(1) }).is_err());
     assert_eq!(hello(&Peers::new(Keys::new(&trusting).unwrap()), &one).await.unwrap(), "2");
 }

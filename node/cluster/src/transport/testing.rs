@@ -14,8 +14,7 @@ use tracing::{Event, Metadata, Subscriber};
 
 use super::{Credentials, Handlers, JoinHooks, Keys, Lane, Peers, Server, Setup, Target};
 use crate::identity::authority::Authority;
-use crate::identity::files::Leaf;
-use crate::identity::{ClusterId, NodeName};
+use crate::identity::{ClusterId, Leaf, NodeName};
 
 pub(crate) struct Cluster {
     pub(crate) id: ClusterId,
@@ -41,7 +40,6 @@ impl Cluster {
             name: NodeName { node, cluster: self.id },
             issued: self.leaf(node),
             authority: self.authority.certificate().clone(),
-            own: None,
         }
     }
 

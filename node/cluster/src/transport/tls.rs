@@ -4,7 +4,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, ring};
@@ -14,21 +13,18 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
-use tokio::time::sleep;
 use tollgate_runtime::certificates::Verifier;
 
 use super::verify::{PeerClientVerifier, PeerServerVerifier};
-use crate::identity::NodeName;
-use crate::identity::files::{CertificateFiles, Leaf, OperatorCertificates};
 use crate::identity::node_identity::NodeIdentity;
+use crate::identity::{Leaf, NodeName};
 
 /// The ALPN protocol of cluster members.
 pub(crate) const PEER_ALPN: &[u8] = b"tollgate/1";
 /// The ALPN protocol of joining nodes.
 pub(crate) const JOIN_ALPN: &[u8] = b"tollgate-join/1";
 
-/// A node's certificates and trust roots.
+/// A node's certificate and the CA that it trusts.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     /// The node id and cluster id.
@@ -37,9 +33,6 @@ pub struct Credentials {
     pub issued: Leaf,
     /// The cluster's CA certificate.
     pub authority: CertificateDer<'static>,
-    /// An operator-provided certificate that is presented instead of `issued`, and roots that are trusted in addition
-    /// to the cluster's CA.
-    pub own: Option<Arc<OperatorCertificates>>,
 }
 
 /// The current TLS configurations. Clones share them.
@@ -57,7 +50,7 @@ pub(crate) struct Tls {
 impl Credentials {
     /// Returns the credentials stored in the node's data folder.
     pub fn from_identity(identity: &NodeIdentity) -> Self {
-        Self { name: identity.name(), issued: identity.leaf(), authority: identity.authority(), own: None }
+        Self { name: identity.name(), issued: identity.leaf(), authority: identity.authority() }
     }
 }
 
@@ -80,14 +73,11 @@ impl Keys {
 
 impl Tls {
     fn build(credentials: &Credentials) -> Result<Self, UnusableKeys> {
-        let Credentials { name, issued, authority, own } = credentials;
-        let leaf = own.as_ref().map_or(issued, |own| &own.leaf);
+        let Credentials { name, issued, authority } = credentials;
         let mut roots = RootCertStore::empty();
-        for root in own.iter().flat_map(|own| &own.roots).chain([authority]) {
-            roots
-                .add(root.clone())
-                .map_err(|error| UnusableKeys(format!("invalid root certificate: {error}")))?;
-        }
+        roots
+            .add(authority.clone())
+            .map_err(|error| UnusableKeys(format!("invalid root certificate: {error}")))?;
         let roots = Arc::new(roots);
         let chain = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider())
             .build()
@@ -95,9 +85,9 @@ impl Tls {
         let verifier = Verifier::new(PeerClientVerifier { cluster: name.cluster, chain }, provider());
         Ok(Self {
             name: *name,
-            peers: Arc::new(server_config(leaf, verifier, PEER_ALPN)?),
+            peers: Arc::new(server_config(issued, verifier, PEER_ALPN)?),
             joiners: Arc::new(server_config(issued, WebPkiClientVerifier::no_client_auth(), JOIN_ALPN)?),
-            client: Arc::new(client_config(*name, leaf, roots)?),
+            client: Arc::new(client_config(*name, issued, roots)?),
         })
     }
 }
@@ -143,36 +133,6 @@ fn client_config(
     Ok(config)
 }
 
-/// Reloads the operator's certificate files whenever they change. Never returns. Polls the files, because file
-/// notifications miss Kubernetes updates, which replace a symlink. Invalid files are logged once, and the previous
-/// credentials stay in use.
-pub async fn reload_certificates(
-    files: CertificateFiles,
-    credentials: Credentials,
-    keys: Keys,
-    poll_interval: Duration,
-) {
-    let mut previous = None;
-    loop {
-        let (reading, name) = (files.clone(), credentials.name);
-        let read = spawn_blocking(move || reading.read(name)).await;
-        let found = read.unwrap_or_else(|panicked| Err(files.unreadable(&panicked)));
-        if previous.as_ref() != Some(&found) {
-            match found.clone().map(|own| Credentials { own: Some(Arc::new(own)), ..credentials.clone() }) {
-                Ok(changed) => match keys.replace(&changed) {
-                    Ok(()) => {
-                        tracing::info!(certificate = %files.certificate.display(), "loaded the certificates");
-                    }
-                    Err(error) => tracing::error!("{error}"),
-                },
-                Err(error) => tracing::error!("{error}"),
-            }
-            previous = Some(found);
-        }
-        sleep(poll_interval).await;
-    }
-}
-
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
@@ -187,7 +147,3 @@ impl fmt::Debug for Tls {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot use the node's certificate or key: {0}")]
 pub struct UnusableKeys(String);
-
-#[cfg(test)]
-#[path = "tls_test.rs"]
-mod tests;
