@@ -34,20 +34,6 @@ pub enum OpenedFolder {
 pub struct NodeIdentity {
     folder: Folder,
     stored: StoredIdentity,
-    restart: RestartKind,
-}
-
-/// What kind of restart happened since the previous run in this folder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RestartKind {
-    /// This is the first run.
-    FirstRun,
-    /// Only the process restarted, so everything that it wrote is intact.
-    Process,
-    /// The machine rebooted, so unsynced writes may be lost.
-    Reboot,
-    /// The system provides no boot ID. Treat this as a reboot.
-    Unknown,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -76,17 +62,11 @@ impl NodeIdentity {
         let Some(mut stored) = FILE.read::<StoredIdentity>(&folder)? else {
             return Ok(OpenedFolder::Empty(folder));
         };
-        let boot = read_boot_id();
-        let restart = match (stored.boot.as_str(), boot.as_str()) {
-            ("", _) | (_, "") => RestartKind::Unknown,
-            (before, now) if before == now => RestartKind::Process,
-            _ => RestartKind::Reboot,
-        };
-        stored.boot = boot;
+        stored.boot = read_boot_id();
         stored.incarnation += 1;
         FILE.replace(&folder, &stored)?;
         JoiningNode::remove_file(&folder)?;
-        Ok(OpenedFolder::Existing(Box::new(Self { folder, stored, restart })))
+        Ok(OpenedFolder::Existing(Box::new(Self { folder, stored })))
     }
 
     /// Creates a new cluster's first node, with the ID `node`, and writes the join token to the folder.
@@ -132,7 +112,7 @@ impl NodeIdentity {
             issued_s,
         };
         FILE.replace(&folder, &stored)?;
-        Ok(Self { folder, stored, restart: RestartKind::FirstRun })
+        Ok(Self { folder, stored })
     }
 
     /// The node's ID and cluster.
@@ -156,11 +136,6 @@ impl NodeIdentity {
     /// The number of this run, which is greater than all earlier ones.
     pub fn incarnation(&self) -> u64 {
         self.stored.incarnation
-    }
-
-    /// What kind of restart preceded this run.
-    pub fn restart_kind(&self) -> RestartKind {
-        self.restart
     }
 
     /// The cluster secret.

@@ -31,25 +31,23 @@ fn restart_keeps_the_identity_and_increments_the_incarnation() {
     let data = tempfile::tempdir().unwrap();
     let first = bootstrapped(data.path());
     let (name, leaf, secret) = (first.name(), first.leaf(), first.secret().clone());
-    assert_eq!((first.incarnation(), first.restart_kind()), (1, RestartKind::FirstRun));
+    assert_eq!(first.incarnation(), 1);
     drop(first);
     for incarnation in 2..5 {
         let again = reopened(data.path());
         assert_eq!((again.name(), again.incarnation(), again.secret()), (name, incarnation, &secret));
         assert_eq!(again.leaf().chain, leaf.chain);
-        assert_ne!(again.restart_kind(), RestartKind::FirstRun);
     }
 }
 
 #[test]
-fn reboot_is_detected() {
+fn reboot_updates_the_boot_id() {
     let data = tempfile::tempdir().unwrap();
     let mut identity = bootstrapped(data.path());
     identity.stored.boot = "another".to_owned();
     FILE.replace(&identity.folder, &identity.stored).unwrap();
     drop(identity);
-    let expected = if read_boot_id().is_empty() { RestartKind::Unknown } else { RestartKind::Reboot };
-    assert_eq!(reopened(data.path()).restart_kind(), expected);
+    assert_eq!(reopened(data.path()).stored.boot, read_boot_id());
 }
 
 #[test]
