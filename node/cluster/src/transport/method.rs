@@ -76,17 +76,20 @@ impl Method {
 
     /// Returns the gRPC path, which is also the method's name in logs and metrics.
     pub fn path(self) -> &'static str {
-        self.spec().0
+        let (path, _, _) = self.spec();
+        path
     }
 
     /// Maximum size of a request message.
     pub(crate) fn max_request_bytes(self) -> usize {
-        self.spec().1
+        let (_, max_bytes, _) = self.spec();
+        max_bytes
     }
 
     /// The server-side timeout for one response. The caller's own timeout is often shorter.
     pub(crate) fn deadline(self) -> Duration {
-        Duration::from_secs(self.spec().2)
+        let (_, _, deadline_s) = self.spec();
+        Duration::from_secs(deadline_s)
     }
 
     /// Maximum time between two messages of a stream. `None` for streams that may be idle; HTTP/2 pings detect a
