@@ -60,7 +60,7 @@ pub struct Line {
     pub unpriced_requests: u64,
     /// Operators' corrections.
     pub change: Change,
-    /// The period of the newest row or correction in this line.
+    /// The period of the newest row in this line. Corrections do not count.
     pub last: Option<TimePeriod>,
     /// The line includes rolled-up rows that are coarser than the query, so it covers more hours than requested: all of
     /// `term`, if set.
@@ -104,7 +104,9 @@ impl Query {
             if entry.row.is_unpriced() {
                 line.unpriced_requests = line.unpriced_requests.saturating_add(entry.row.requests);
             }
-            line.last = line.last.max(Some(entry.term));
+            if !entry.row.is_empty() {
+                line.last = line.last.max(Some(entry.term));
+            }
             line.coarse |= granularity.is_some_and(|granularity| entry.term.granularity > granularity)
                 || entry.term.first_hour < self.since_hour
                 || self.until_hour.is_some_and(|until_hour| until_hour < entry.term.end_hour());
