@@ -48,6 +48,10 @@ impl Gateway {
         if !settings.arguments.contains(&"--access-log") {
             arguments.extend(["--access-log", log.to_str().unwrap()]);
         }
+        // The default wait for a lease is too short for a busy machine. The wait for other requests stays as it is.
+        if !settings.arguments.contains(&"--admission-wait") {
+            arguments.extend(["--admission-wait", "5000"]);
+        }
         if !settings.manifest.is_empty() {
             fs::write(&file, settings.manifest).unwrap();
             arguments.extend(["-f", file.to_str().unwrap()]);

@@ -151,6 +151,9 @@ impl Kubernetes {
             .args(["--advertise-address", "127.0.0.1", "--endpoint-reconciler-type", "none"])
             // There is no controller manager to create the service accounts of Pods.
             .args(["--disable-admission-plugins", "ServiceAccount"])
+            // These save much of the server's CPU time.
+            .args(["--enable-priority-and-fairness=false", "--profiling=false"])
+            .env("GOGC", "400")
             .current_dir(self.folder.path())
             .stdout(Stdio::null())
             .stderr(log(self.folder.path(), "server.log"))
@@ -169,7 +172,7 @@ impl Kubernetes {
         fs::write(self.path("kubeconfig"), config.to_string()).unwrap();
         // Polling with kubectl would cost more CPU than the server's start.
         let client = self.client().await;
-        until("an API server", async || {
+        crate::until_within(Duration::from_mins(5), "an API server", async || {
             let exit = self.server.as_mut().unwrap().try_wait().unwrap();
             assert!(exit.is_none(), "{}", fs::read_to_string(self.path("server.log")).unwrap());
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -187,7 +190,7 @@ impl Kubernetes {
         self.kubectl(&["apply", "--server-side", "-f", "-"], THIRD_PARTY_CRDS);
         let text = self.kubectl(&["apply", "--server-side", "-f", "-"], &ours);
         assert!(!text.contains("Warning"), "{text}");
-        let established = ["wait", "--for", "condition=established", "--timeout", "30s", "crd", "--all"];
+        let established = ["wait", "--for", "condition=established", "--timeout", "5m", "crd", "--all"];
         self.kubectl(&established, "");
     }
 

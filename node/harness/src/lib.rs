@@ -68,13 +68,18 @@ pub fn binary() -> PathBuf {
 }
 
 /// Polls until `poll` returns a value. Panics after `WAIT_TIMEOUT`.
-pub async fn until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
+pub async fn until<T>(what: &str, poll: impl AsyncFnMut() -> Option<T>) -> T {
+    until_within(WAIT_TIMEOUT, what, poll).await
+}
+
+/// Like `until`, for something that needs much CPU time, which a busy machine may be slow to provide.
+pub async fn until_within<T>(timeout: Duration, what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + timeout;
     loop {
         if let Some(found) = poll().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "timed out after {WAIT_TIMEOUT:?} waiting for: {what}");
+        assert!(Instant::now() < deadline, "timed out after {timeout:?} waiting for: {what}");
         tokio::time::sleep(POLL).await;
     }
 }

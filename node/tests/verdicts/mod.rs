@@ -28,9 +28,11 @@ async fn we_take_what_an_api_server_takes_and_nothing_else() {
     };
     let client = kubernetes.client().await;
     let mut mismatches = Vec::new();
+    let definitions: Value =
+        serde_json::from_str(&kubernetes.kubectl(&["get", "crd", "-o", "json"], "")).unwrap();
     for (plural, version, bases) in objects::all() {
-        let definition = definition(&kubernetes, plural);
-        let spec = &definition["spec"];
+        let mut specs = definitions["items"].as_array().unwrap().iter().map(|one| &one["spec"]);
+        let spec = specs.find(|spec| spec["names"]["plural"] == plural).unwrap();
         let schema = (spec["versions"].as_array().unwrap().iter())
             .find(|one| one["name"] == version)
             .map(|one| &one["schema"]["openAPIV3Schema"])
@@ -42,8 +44,9 @@ async fn we_take_what_an_api_server_takes_and_nothing_else() {
             json!({"apiVersion": format!("{group}/{version}"), "kind": spec["names"]["kind"],
                 "metadata": {"name": "one", "namespace": "default"}, "spec": spec_of})
         };
+        let mut wrong_types = BTreeSet::new();
         let all: Vec<Mutant> =
-            bases.iter().flat_map(|base| mutants::mutants(&object(base), schema)).collect();
+            bases.iter().flat_map(|base| mutants::mutants(&object(base), schema, &mut wrong_types)).collect();
         let theirs: Vec<Result<(), String>> = stream::iter(&all)
             .map(|one| verdict(&client, &path, &one.object))
             .buffered(CONCURRENCY)
@@ -94,13 +97,6 @@ async fn the_command_refuses_what_a_rule_forbids() {
         let (exit_code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
         assert!(exit_code == code && output.contains(expected), "{window}: {exit_code} {output}");
     }
-}
-
-fn definition(kubernetes: &Kubernetes, plural: &str) -> Value {
-    let all = kubernetes.kubectl(&["get", "crd", "-o", "json"], "");
-    let mut all: Value = serde_json::from_str(&all).unwrap();
-    let mut found = all["items"].as_array_mut().unwrap().iter_mut();
-    found.find(|one| one["spec"]["names"]["plural"] == plural).unwrap().take()
 }
 
 /// Returns the API server's verdict. An error holds the reason for the rejection.

@@ -1,6 +1,8 @@
 //! Generates objects that differ from a valid one in a single place, guided by the schema: values at and beyond each
 //! bound, valid and invalid enum values, wrong types, duplicates, and removed or added fields.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value, json};
 
 /// Lists with a larger `maxItems` are not tested at their bound. A shorter list covers that kind of bound.
@@ -14,13 +16,27 @@ pub(crate) struct Mutant {
     pub(crate) object: Value,
 }
 
-/// Returns the unchanged object, followed by all its mutants.
-pub(crate) fn mutants(object: &Value, schema: &Value) -> Vec<Mutant> {
+/// Returns the unchanged object, followed by its mutants. A value of the wrong type is invalid in any object, so it is
+/// tried once for each field. `wrong_types` has those that were tried.
+pub(crate) fn mutants(object: &Value, schema: &Value, wrong_types: &mut BTreeSet<String>) -> Vec<Mutant> {
     let mut all = vec![Mutant { description: "nothing".to_owned(), object: object.clone() }];
     let spec = &schema["properties"]["spec"];
     walk(&object["spec"], spec, "/spec", &mut |pointer, change| {
-        let mut changed = object.clone();
         let description = format!("{pointer}: {}", brief(change.as_ref()));
+        let field: Vec<&str> = pointer
+            .split('/')
+            .skip(1)
+            .map(|name| if name.parse::<u32>().is_ok() { "[]" } else { name })
+            .collect();
+        let declared = field.iter().fold(schema, |outer, name| {
+            if *name == "[]" { &outer["items"] } else { &outer["properties"][*name] }
+        });
+        if change.as_ref().is_some_and(|value| has_wrong_type(value, declared))
+            && !wrong_types.insert(format!("{field:?} {}", brief(change.as_ref())))
+        {
+            return;
+        }
+        let mut changed = object.clone();
         match change {
             Some(value) => *changed.pointer_mut(pointer).unwrap() = value,
             None => remove(&mut changed, pointer),
@@ -28,6 +44,18 @@ pub(crate) fn mutants(object: &Value, schema: &Value) -> Vec<Mutant> {
         all.push(Mutant { description, object: changed });
     });
     all
+}
+
+fn has_wrong_type(value: &Value, schema: &Value) -> bool {
+    let allowed: &[&str] = match value {
+        Value::Null => return false,
+        Value::Bool(_) => &["boolean"],
+        Value::Number(_) => &["integer", "number"],
+        Value::String(_) => &["string"],
+        Value::Array(_) => &["array"],
+        Value::Object(_) => &["object"],
+    };
+    schema["type"].as_str().is_some_and(|declared| !allowed.contains(&declared))
 }
 
 /// Receives each mutation: a JSON pointer and the new value, or `None` to remove the field.
