@@ -35,6 +35,8 @@ pub(super) struct DenialQuery {
 struct Denial {
     /// The need that was denied. For [`Denied::TooLarge`], the whole amount, regardless of the local balance.
     need: Amount,
+    /// The whole amount of the denied request.
+    amount: Amount,
     reason: Denied,
     expires_at: NodeTime,
 }
@@ -72,6 +74,8 @@ impl Denials {
         let is_sure = match below.reason {
             // For a larger need, even everything that others hold may not be enough.
             Denied::Contended => above.is_some_and(|above| above.reason == Denied::Contended),
+            // The local balance may have been reserved or recalled since, so a smaller amount can have the same need.
+            Denied::Exhausted { .. } if query.amount < below.amount => false,
             // A larger need may exceed the bucket's capacity.
             Denied::Exhausted { .. } => query.amount <= limit || above.is_some() || too_large.is_some(),
             Denied::Unreachable | Denied::NoBucket | Denied::TooLarge { .. } => true,
@@ -90,7 +94,7 @@ impl Denials {
         self.expire_soon(need, now);
         if let Denied::TooLarge { limit } = reason {
             let of = amount.min(limit.saturating_add(1));
-            self.too_large = Some(Denial { need: of, reason, expires_at });
+            self.too_large = Some(Denial { need: of, amount, reason, expires_at });
             return;
         }
         // Drop the older denials that contradict this one.
@@ -104,7 +108,7 @@ impl Denials {
             self.needs.remove(MAX_DENIALS / 2);
         }
         let index = self.needs.partition_point(|old| old.need < need);
-        self.needs.insert(index, Denial { need, reason, expires_at });
+        self.needs.insert(index, Denial { need, amount, reason, expires_at });
     }
 
     /// Updates the cache after the ledger granted `need`.
@@ -186,6 +190,15 @@ mod tests {
         let of = |amount, need| denials.lookup(DenialQuery { amount, need }, 100, NodeTime(1));
         assert_eq!(of(50, 10), Some(SPENT));
         assert_eq!(of(50, 9), None, "the allotment has the rest");
+    }
+
+    #[test]
+    fn exhaustion_does_not_apply_to_a_smaller_amount() {
+        let mut denials = Denials::default();
+        denials.add(DenialQuery { amount: 90, need: 10 }, SPENT, NodeTime(LONG), NodeTime(0));
+        let of = |amount, need| denials.lookup(DenialQuery { amount, need }, 100, NodeTime(1));
+        assert_eq!(of(90, 90), Some(SPENT));
+        assert_eq!(of(30, 30), None, "the other 80 are only reserved");
     }
 
     #[test]
