@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::content;
 use super::error::ApiError;
 use super::generate::{Completion, FinishReason, Part, ToolCall, Usage};
+use super::hidden_work::check_conversation;
 use super::reply::{Caching, HandlerContext, Payload, Reply};
 use super::request::{
     ModelRequest, ParallelCalls, THINKING_TOKENS, Tool, ToolChoice, array_items, flag, list, optional_count,
@@ -34,7 +35,8 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
 
 /// Counts input tokens without generating output. Records no usage.
 pub(crate) fn count_tokens(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
-    let count = read(context)?.prompt.tokens();
+    check_conversation(&context.body["thread"]["previous_message_id"])?;
+    let count = context.input_tokens(&read(context)?.prompt);
     Ok(Reply::unbilled(&json!({"input_tokens": count})))
 }
 
@@ -123,7 +125,7 @@ fn message(context: &HandlerContext<'_>) -> Value {
 }
 
 fn usage_json(usage: &Usage) -> Value {
-    json!({
+    let mut reported = json!({
         "input_tokens": usage.input - usage.cached - usage.cache_written,
         "cache_creation_input_tokens": usage.cache_written,
         "cache_read_input_tokens": usage.cached,
@@ -131,7 +133,11 @@ fn usage_json(usage: &Usage) -> Value {
         "output_tokens": usage.output,
         "output_tokens_details": {"thinking_tokens": usage.reasoning},
         "service_tier": "standard",
-    })
+    });
+    if usage.searches > 0 {
+        reported["server_tool_use"] = json!({"web_search_requests": usage.searches, "web_fetch_requests": 0});
+    }
+    reported
 }
 
 fn stop_reason(finish: &FinishReason) -> (&'static str, Option<&str>) {

@@ -18,8 +18,8 @@ pub(crate) fn google(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         }
         body = request;
     }
-    let count = gemini::read(&HandlerContext { body: &body, ..*context })?.prompt.tokens();
-    Ok(Reply::unbilled(&json!({"totalTokens": count})))
+    let prompt = gemini::read(&HandlerContext { body: &body, ..*context })?.prompt;
+    Ok(Reply::unbilled(&json!({"totalTokens": context.input_tokens(&prompt)})))
 }
 
 /// `/model/{id}/count-tokens`
@@ -39,5 +39,5 @@ pub(crate) fn amazon(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     } else {
         bedrock::read(&HandlerContext { body: &input["converse"], ..*context })?.prompt
     };
-    Ok(Reply::unbilled(&json!({"inputTokens": prompt.tokens()})))
+    Ok(Reply::unbilled(&json!({"inputTokens": context.input_tokens(&prompt)})))
 }

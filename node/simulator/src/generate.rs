@@ -2,6 +2,7 @@
 
 use serde_json::{Deserializer, Map, Value};
 
+use super::hidden_work::HiddenWork;
 use super::request::{ModelRequest, ParallelCalls, Tool, ToolChoice};
 use super::schema;
 use super::text::{greeting, mix, prose};
@@ -15,6 +16,7 @@ pub(crate) struct GenerationOptions {
     pub(crate) tokens: u64,
     pub(crate) chunk_tokens: usize,
     pub(crate) persona: Persona,
+    pub(crate) hidden: HiddenWork,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub(crate) enum Persona {
 pub(crate) struct Completion {
     pub(crate) parts: Vec<Part>,
     pub(crate) finish: FinishReason,
+    /// Reasoning tokens that are billed in addition to the parts.
+    pub(crate) silent_tokens: u64,
 }
 
 /// One part of a completion. Its tokens concatenate to its text.
@@ -64,6 +68,10 @@ pub(crate) struct Usage {
     pub(crate) cache_written: u64,
     pub(crate) output: u64,
     pub(crate) reasoning: u64,
+    /// The part of `reasoning` that no dialect shows.
+    pub(crate) silent: u64,
+    /// Web searches, which are billed by the call.
+    pub(crate) searches: u64,
 }
 
 impl Completion {
@@ -133,9 +141,10 @@ pub(crate) fn generate(
     for (index, (tool, arguments)) in calls.into_iter().enumerate() {
         parts.push(Part::Call(call(tool, arguments, mix(seed, 100 + index as u64))));
     }
+    let completion = Completion { parts, finish, silent_tokens: generation.hidden.reasoning_tokens };
     match request.output_cap {
-        Some(cap) => truncate_to_cap(parts, finish, cap),
-        None => Completion { parts, finish },
+        Some(cap) => truncate_to_cap(completion, cap),
+        None => completion,
     }
 }
 
@@ -250,11 +259,12 @@ fn truncate_at_stop(text: Vec<String>, stops: &[String]) -> (Vec<String>, Option
 }
 
 /// Truncates the completion to `cap` tokens, even in the middle of a part.
-fn truncate_to_cap(parts: Vec<Part>, finish: FinishReason, cap: u64) -> Completion {
-    let mut left = cap;
+fn truncate_to_cap(completion: Completion, cap: u64) -> Completion {
+    let total = completion.silent_tokens + completion.output_tokens();
+    let silent_tokens = completion.silent_tokens.min(cap);
+    let mut left = cap - silent_tokens;
     let mut kept = Vec::new();
-    let total: u64 = parts.iter().map(Part::tokens).sum();
-    for mut part in parts {
+    for mut part in completion.parts {
         if left == 0 {
             break;
         }
@@ -268,8 +278,8 @@ fn truncate_to_cap(parts: Vec<Part>, finish: FinishReason, cap: u64) -> Completi
         left -= part.tokens();
         kept.push(part);
     }
-    let finish = if total > cap { FinishReason::Length } else { finish };
-    Completion { parts: kept, finish }
+    let finish = if total > cap { FinishReason::Length } else { completion.finish };
+    Completion { parts: kept, finish, silent_tokens }
 }
 
 fn truncate(tokens: &mut Vec<String>, length: u64) {

@@ -4,8 +4,13 @@ use serde_json::json;
 
 use super::*;
 
-const OPTIONS: GenerationOptions =
-    GenerationOptions { seed: 1, tokens: 20, chunk_tokens: 1, persona: Persona::Filler };
+const OPTIONS: GenerationOptions = GenerationOptions {
+    seed: 1,
+    tokens: 20,
+    chunk_tokens: 1,
+    persona: Persona::Filler,
+    hidden: HiddenWork::NONE,
+};
 
 fn request_with_tools(prompt: &str, choice: ToolChoice) -> ModelRequest {
     let tool = |name: &str| Tool {

@@ -26,6 +26,7 @@ mod embeddings;
 mod error;
 mod gemini;
 mod generate;
+mod hidden_work;
 mod multipart;
 mod openai;
 mod options;

@@ -7,6 +7,7 @@ use tollgate_runtime::clock::duration;
 
 use super::aws_signature::AwsKey;
 use super::generate::{GenerationOptions, Persona};
+use super::hidden_work::HiddenWork;
 use super::script::Script;
 
 /// Run a simulated LLM provider with exact token counts, a configurable streaming rate and scripted failures
@@ -53,6 +54,11 @@ pub struct Options {
     ///
     /// These options apply to every response: slow=200ms (delay per chunk), latency=1s, tokens=50, bytes=7 (send 7
     /// bytes at a time), comments, crlf and as=NAME (count the request under NAME).
+    ///
+    /// These options bill work that the response does not show: reasoning=1500 (silent reasoning tokens), media=800
+    /// (more input tokens for each image, file, audio clip or stored item), tool-uses=2 with tool-tokens=5000 (uses of
+    /// the request's web search or web fetch tool, and the input tokens of each) and ignore-disconnect (bill the whole
+    /// response even if the client disconnects).
     ///
     /// To script a single request, set the x-simulate header or use the model name MODEL+fail:SCRIPT.
     #[arg(long, value_name = "SCRIPT", default_value = "")]
@@ -141,8 +147,13 @@ impl Behaviour {
     }
 }
 
-const DEFAULT_GENERATION: GenerationOptions =
-    GenerationOptions { seed: 0, tokens: 20, chunk_tokens: 1, persona: Persona::Filler };
+const DEFAULT_GENERATION: GenerationOptions = GenerationOptions {
+    seed: 0,
+    tokens: 20,
+    chunk_tokens: 1,
+    persona: Persona::Filler,
+    hidden: HiddenWork::NONE,
+};
 
 impl Default for Behaviour {
     /// The same as running the command without arguments.

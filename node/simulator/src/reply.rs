@@ -96,13 +96,22 @@ impl HandlerContext<'_> {
             Caching::Automatic => CacheUsage { written: 0, ..lock().lookup_and_store(prompt) },
             Caching::ToBreakpoint => lock().lookup_and_store_to_breakpoint(prompt),
         };
+        let tool = self.generation.hidden.run_tool(self.body);
+        let silent: u64 = completions.iter().map(|completion| completion.silent_tokens).sum();
         Usage {
-            input: prompt.tokens(),
+            input: self.input_tokens(prompt) + tool.input_tokens,
             cached: cached.read,
             cache_written: cached.written,
-            output: completions.iter().map(Completion::output_tokens).sum(),
-            reasoning: completions.iter().map(Completion::reasoning_tokens).sum(),
+            output: silent + completions.iter().map(Completion::output_tokens).sum::<u64>(),
+            reasoning: silent + completions.iter().map(Completion::reasoning_tokens).sum::<u64>(),
+            silent,
+            searches: tool.searches,
         }
+    }
+
+    /// The tokens of a prompt and its media, as they are billed and as the counting endpoints report them.
+    pub(crate) fn input_tokens(&self, prompt: &Prompt) -> u64 {
+        prompt.tokens() + prompt.attachments() * self.generation.hidden.media_tokens
     }
 
     /// Splits a part's text, or a call's arguments, into stream chunks.

@@ -14,6 +14,7 @@ use hyper::body::Incoming;
 use super::connection::ResetFlag;
 use super::error::{ApiError, html};
 use super::generate::GenerationOptions;
+use super::hidden_work::insert_silence;
 use super::playback::{Playback, PlaybackConfig};
 use super::prepare::{AcceptedRequest, Prepared, ReplySource, prepare};
 use super::reply::{HandlerContext, Payload, Reply, ResponseMeta};
@@ -108,6 +109,9 @@ impl Exchange<'_> {
             }
         };
         tracker.record_input(&reply.usage);
+        if options.ignores_disconnect {
+            tracker.bill_in_advance(&reply.usage);
+        }
         let config = PlaybackConfig {
             tracker,
             reset_flag: self.reset_flag.clone(),
@@ -125,6 +129,7 @@ impl Exchange<'_> {
         };
         let generation = GenerationOptions {
             tokens: options.tokens.unwrap_or(self.server.behaviour.generation.tokens),
+            hidden: options.hidden,
             ..self.server.behaviour.generation
         };
         let context = HandlerContext {
@@ -174,7 +179,8 @@ impl Exchange<'_> {
 
     async fn send(&self, reply: Reply, mut config: PlaybackConfig) -> Response<ResponseBody> {
         let (bytes, content_type) = match reply.payload {
-            Payload::Events(events) => {
+            Payload::Events(mut events) => {
+                insert_silence(&mut events, reply.usage.silent);
                 self.delay(&config.options, Duration::ZERO).await;
                 let content_type = events.content_type;
                 let body = ResponseBody::Playback(Box::new(Playback::events(events, config)));

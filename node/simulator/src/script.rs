@@ -20,6 +20,11 @@
 //!         | "garbage"                       send one malformed event, then continue
 //! option  = "slow=" DURATION | "latency=" DURATION | "tokens=" N | "bytes=" N | "comments" | "crlf"
 //!         | "as=" NAME                      count the request under this name instead of the model's
+//!         | "reasoning=" N                  reason silently for N output tokens before the output
+//!         | "media=" N                      bill N more input tokens for each image, file, audio clip or stored item
+//!         | "tool-uses=" N                  use the request's web search or web fetch tool up to N times
+//!         | "tool-tokens=" N                bill N input tokens for each use
+//!         | "ignore-disconnect"             bill the whole response, even if the client disconnects
 //! ```
 //!
 //! A step without a count applies to one request or, if it is the last step, to all remaining requests. If the last
@@ -31,6 +36,7 @@ mod parse;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::hidden_work::HiddenWork;
 use super::text::{SplitMix64, mix};
 
 /// A parsed failure script.
@@ -107,6 +113,9 @@ pub(crate) struct ResponseOptions {
     pub(crate) crlf: bool,
     /// The stats key to use instead of the model name.
     pub(crate) counted_as: Option<String>,
+    pub(crate) hidden: HiddenWork,
+    /// Bills the whole response, even if the client disconnects.
+    pub(crate) ignores_disconnect: bool,
 }
 
 /// A script and the current position in it.

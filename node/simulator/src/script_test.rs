@@ -55,6 +55,7 @@ fn parses_response_and_refusal_options() {
         comments: true,
         crlf: true,
         counted_as: Some("alice".to_owned()),
+        ..ResponseOptions::default()
     };
     assert_eq!(script.options, expected);
     let Action::Refuse(refusal) = script.step(0) else {

@@ -52,6 +52,7 @@ struct Counts {
     cache_written: AtomicU64,
     output: AtomicU64,
     reasoning: AtomicU64,
+    searches: AtomicU64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +68,7 @@ impl Stats {
     pub(crate) fn track(&self, model: &str) -> RequestTracker {
         let counts = self.counts(model);
         counts.requests.fetch_add(1, Relaxed);
-        RequestTracker { counts, state: State::Open }
+        RequestTracker { counts, state: State::Open, is_output_billed: false }
     }
 
     pub(crate) fn record(&self, request: Arc<RecordedRequest>) {
@@ -121,6 +122,8 @@ impl Stats {
 pub(crate) struct RequestTracker {
     counts: Arc<Counts>,
     state: State,
+    /// The whole output was billed in advance.
+    is_output_billed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,11 +134,18 @@ enum State {
 }
 
 impl RequestTracker {
-    /// Records the input tokens, which are charged regardless of the outcome.
+    /// Records the input tokens and searches, which are charged regardless of the outcome.
     pub(crate) fn record_input(&self, usage: &Usage) {
         self.counts.input.fetch_add(usage.input, Relaxed);
         self.counts.cached.fetch_add(usage.cached, Relaxed);
         self.counts.cache_written.fetch_add(usage.cache_written, Relaxed);
+        self.counts.searches.fetch_add(usage.searches, Relaxed);
+    }
+
+    /// Records the whole output now, so that it is charged regardless of the outcome.
+    pub(crate) fn bill_in_advance(&mut self, usage: &Usage) {
+        self.record_output(usage);
+        self.is_output_billed = true;
     }
 
     pub(crate) fn begin_stream(&mut self) {
@@ -146,13 +156,15 @@ impl RequestTracker {
     }
 
     pub(crate) fn record_frame(&self, token_count: TokenCount) {
-        self.counts.output.fetch_add(token_count.total(), Relaxed);
-        self.counts.reasoning.fetch_add(token_count.reasoning(), Relaxed);
+        let (output, reasoning) = (token_count.total(), token_count.reasoning());
+        self.record_output(&Usage { output, reasoning, ..Usage::default() });
     }
 
     pub(crate) fn record_output(&self, usage: &Usage) {
-        self.counts.output.fetch_add(usage.output, Relaxed);
-        self.counts.reasoning.fetch_add(usage.reasoning, Relaxed);
+        if !self.is_output_billed {
+            self.counts.output.fetch_add(usage.output, Relaxed);
+            self.counts.reasoning.fetch_add(usage.reasoning, Relaxed);
+        }
     }
 
     /// Records the outcome. Later calls have no effect.
@@ -179,7 +191,7 @@ impl Drop for RequestTracker {
 }
 
 impl Counts {
-    fn list(&self) -> [(&'static str, u64); 10] {
+    fn list(&self) -> [(&'static str, u64); 11] {
         [
             ("requests", self.requests.load(Relaxed)),
             ("answered", self.completed.load(Relaxed)),
@@ -191,6 +203,7 @@ impl Counts {
             ("cache_written_tokens", self.cache_written.load(Relaxed)),
             ("output_tokens", self.output.load(Relaxed)),
             ("reasoning_tokens", self.reasoning.load(Relaxed)),
+            ("searches", self.searches.load(Relaxed)),
         ]
     }
 }

@@ -44,6 +44,8 @@ pub(crate) fn split(text: &str) -> Vec<String> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Prompt {
     tokens: u64,
+    /// The number of images, files, audio clips and stored items.
+    attachments: u64,
     rolling_hash: u64,
     blocks: Vec<u64>,
     /// The token count at the last cache breakpoint (Anthropic's `cache_control`).
@@ -69,6 +71,7 @@ impl Prompt {
     pub(crate) fn add_image(&mut self, source: &str) {
         self.add_token(fingerprint(source.as_bytes()));
         self.add_fixed(IMAGE_TOKENS - 1);
+        self.attachments += 1;
     }
 
     pub(crate) fn set_breakpoint(&mut self) {
@@ -77,6 +80,10 @@ impl Prompt {
 
     pub(crate) fn tokens(&self) -> u64 {
         self.tokens
+    }
+
+    pub(crate) fn attachments(&self) -> u64 {
+        self.attachments
     }
 
     fn add_token(&mut self, token: u64) {

@@ -9,7 +9,7 @@ use super::{call_id, message, signature, stop_reason, usage_json};
 pub(super) fn events(context: &HandlerContext<'_>, completion: &Completion, usage: &Usage) -> Events {
     let mut frames = Frames::default();
     let mut initial = message(context);
-    initial["usage"] = usage_json(&Usage { output: 1, reasoning: 0, ..*usage });
+    initial["usage"] = usage_json(&Usage { output: 1, reasoning: 0, searches: 0, ..*usage });
     let start = json!({"type": "message_start", "message": initial}).to_string();
     frames.event("message_start", &start, TokenCount::Zero);
     for (index, part) in completion.parts.iter().enumerate() {

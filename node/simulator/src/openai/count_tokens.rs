@@ -4,12 +4,14 @@ use serde_json::json;
 
 use super::super::content;
 use super::super::error::ApiError;
+use super::super::hidden_work::check_conversation;
 use super::super::reply::{HandlerContext, Reply};
 use super::super::tokens::Prompt;
 use super::responses;
 
 pub(crate) fn input_tokens(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
-    let count = responses::read(context)?.prompt.tokens();
+    check_conversation(&context.body["previous_response_id"])?;
+    let count = context.input_tokens(&responses::read(context)?.prompt);
     Ok(Reply::unbilled(&json!({"object": "response.input_tokens", "input_tokens": count})))
 }
 

@@ -36,6 +36,9 @@ pub(super) fn response(context: &HandlerContext<'_>, completion: &Completion, us
         "output_tokens_details": {"reasoning_tokens": usage.reasoning},
         "total_tokens": usage.input + usage.output,
     });
+    if usage.searches > 0 {
+        response["tool_usage"] = json!({"web_search": {"num_requests": usage.searches}});
+    }
     response
 }
 
@@ -160,6 +163,7 @@ fn read_item(request: &mut ModelRequest, item: &Value) -> Result<(), ApiError> {
         }
         // Reasoning from earlier turns is not billed again.
         Some("reasoning") => {}
+        Some("item_reference" | "computer_call_output") => request.prompt.add_image(&item.to_string()),
         Some(_) => request.prompt.add_text(&item.to_string()),
     }
     Ok(())

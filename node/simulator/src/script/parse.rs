@@ -56,12 +56,14 @@ fn read_option(item: &str, options: &mut ResponseOptions) -> Result<bool, &'stat
     match item.split_once('=') {
         None if item == "comments" => options.comments = true,
         None if item == "crlf" => options.crlf = true,
+        None if item == "ignore-disconnect" => options.ignores_disconnect = true,
         Some(("slow", value)) => options.slow = duration(value)?,
         Some(("latency", value)) => options.latency = Some(duration(value)?),
-        Some(("tokens", value)) => match number(value)? {
-            tokens if tokens <= MAX_TOKENS => options.tokens = Some(tokens),
-            _ => return Err("at most 1,000,000 tokens"),
-        },
+        Some(("tokens", value)) => options.tokens = Some(tokens(value)?),
+        Some(("reasoning", value)) => options.hidden.reasoning_tokens = tokens(value)?,
+        Some(("media", value)) => options.hidden.media_tokens = tokens(value)?,
+        Some(("tool-uses", value)) => options.hidden.tool_uses = number(value)?,
+        Some(("tool-tokens", value)) => options.hidden.tool_tokens = tokens(value)?,
         Some(("bytes", value)) => {
             let bytes = usize::try_from(number(value)?).map_err(|_| "a smaller number")?;
             options.chunk_bytes = Some(bytes.max(1));
@@ -128,7 +130,8 @@ fn refusal(name: &str, options: &str) -> Result<Refusal, &'static str> {
 
 fn status(text: &str) -> Result<http::StatusCode, &'static str> {
     const EXPECTED: &str = "ok, a status from 400 to 599, html502, drop, hang, reset@N, cut@N, error@N, \
-                            stall@N, garbage@N, slow=, latency=, tokens=, bytes=, as=, comments or crlf";
+                            stall@N, garbage@N, slow=, latency=, tokens=, bytes=, as=, reasoning=, media=, \
+                            tool-uses=, tool-tokens=, ignore-disconnect, comments or crlf";
     match http::StatusCode::from_bytes(text.as_bytes()) {
         Ok(status) if (400..600).contains(&status.as_u16()) => Ok(status),
         Ok(_) | Err(_) => Err(EXPECTED),
@@ -139,6 +142,13 @@ fn number(text: &str) -> Result<u64, &'static str> {
     match text.parse() {
         Ok(number) if number <= MAX_NUMBER => Ok(number),
         Ok(_) | Err(_) => Err("a whole number of at most 1,000,000,000"),
+    }
+}
+
+fn tokens(text: &str) -> Result<u64, &'static str> {
+    match number(text)? {
+        tokens if tokens <= MAX_TOKENS => Ok(tokens),
+        _ => Err("at most 1,000,000 tokens"),
     }
 }
 
