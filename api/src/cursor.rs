@@ -56,6 +56,50 @@ impl<'a> JsonCursor<'a> {
         self.for_each_item(b']', each);
     }
 
+    /// Whether the next value is `null`.
+    pub(crate) fn is_null(&self) -> bool {
+        self.peek_byte() == Some(b'n')
+    }
+
+    /// Finds a member that is not null, if the next value is an object. Of duplicates the last wins, as in most parsers.
+    pub(crate) fn member(mut self, wanted: &str) -> Option<Self> {
+        let mut found = None;
+        if self.peek_byte() == Some(b'{') {
+            self.members(|name, value| {
+                if name == wanted {
+                    found = Some(*value);
+                }
+                value.take_raw();
+            });
+        }
+        found.filter(|value| !value.is_null())
+    }
+
+    /// Like `member`, for a string.
+    pub(crate) fn member_text(self, name: &str) -> Option<Cow<'a, str>> {
+        string(self.member(name)?.take_raw())
+    }
+
+    /// Visits the elements of an array, or the next value itself if it is not an array.
+    pub(crate) fn for_each_item_or_self(mut self, mut each: impl FnMut(Self)) {
+        if self.peek_byte() != Some(b'[') {
+            return each(self);
+        }
+        self.elements(|element| {
+            each(*element);
+            element.take_raw();
+        });
+    }
+
+    /// Like `for_each_item_or_self`, but visits only objects.
+    pub(crate) fn for_each_object(self, mut each: impl FnMut(Self)) {
+        self.for_each_item_or_self(|item| {
+            if item.peek_byte() == Some(b'{') {
+                each(item);
+            }
+        });
+    }
+
     fn for_each_item(&mut self, close: u8, mut each: impl FnMut(&mut Self)) {
         self.at = skip_space(self.text.as_bytes(), self.at + 1);
         while self.peek_byte().is_some_and(|byte| byte != close) {

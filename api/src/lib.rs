@@ -17,7 +17,6 @@ pub mod edit;
 pub mod endpoint;
 pub mod error;
 pub mod exchange;
-pub mod limits;
 pub mod mcp;
 pub mod modalities;
 pub mod models;
@@ -25,6 +24,7 @@ pub mod peek;
 pub mod providers;
 pub mod searches;
 pub mod terms;
+pub mod usage_details;
 
 mod borrowed;
 mod cursor;

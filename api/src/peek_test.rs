@@ -178,3 +178,20 @@ fn reads_the_billing_terms_of_each_dialect() {
         assert_eq!((terms.tier.as_str(), terms.geo.as_str()), (tier, geo), "{why}");
     }
 }
+
+#[test]
+fn reads_geminis_service_tier() {
+    #[rustfmt::skip]
+    let rows = [
+        (r#"{"serviceTier":"flex"}"#,                 "flex",     "as the SDK sends it"),
+        (r#"{"service_tier":"PRIORITY"}"#,            "priority", "in snake case, with an upper-case value"),
+        (r#"{"serviceTier":"standard"}"#,             "",         "the default"),
+        (r#"{"serviceTier":"unspecified"}"#,          "",         "also the default"),
+        (r#"{"serviceTier":null}"#,                   "",         "not set"),
+        (r#"{"labels":{"serviceTier":"priority"}}"#,  "",         "not at the top level"),
+    ];
+    let params = PathParams { model: "m".to_owned(), stream: false };
+    for (body, tier, why) in rows {
+        assert_eq!(peek_gemini(&params, body.as_bytes()).unwrap().terms.tier.as_str(), tier, "{why}");
+    }
+}

@@ -6,6 +6,7 @@ use crate::error::ApiError;
 use crate::modalities::Modalities;
 use crate::searches::{self, SearchStats};
 use crate::terms::{BillingTerms, TermValue};
+use crate::usage_details::UsageDetails;
 
 /// The usage and progress of a response so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub struct ResponseStats {
     pub estimate: Option<MediaEstimate>,
     /// The provider's searches, which are billed separately from tokens.
     pub searches: SearchStats,
+    /// Other model calls that the provider bills, and usage fields that the gateway does not know.
+    pub details: UsageDetails,
     /// The model that the provider reported.
     pub response_model: Option<String>,
     /// The billing terms that the provider reported. If `None`, the requested terms apply.
@@ -73,6 +76,13 @@ impl ResponseStats {
     pub(crate) fn record_tier(&mut self, tier: Option<TermValue>) {
         if let Some(tier) = tier {
             self.terms = Some(BillingTerms { tier, ..BillingTerms::default() });
+        }
+    }
+
+    /// Records the ID of an Anthropic message, which a thread may continue from.
+    pub(crate) fn record_message_id(&mut self, id: &str) {
+        if self.response_id.is_none() && !id.is_empty() {
+            self.response_id = Some(id.to_owned());
         }
     }
 

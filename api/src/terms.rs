@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | OpenAI | `service_tier` | `service_tier`, also in each chunk |
 //! | Anthropic | `speed`, `inference_geo` | `usage.speed`, `usage.service_tier`, `usage.inference_geo` |
+//! | Gemini | `serviceTier` | `usageMetadata.serviceTier`, or `usageMetadata.trafficType` on Vertex AI |
 //!
 //! Default values such as `default`, `standard` and `global` are normalized to the empty string.
 
@@ -47,6 +48,16 @@ impl TermValue {
             value.length = u8::try_from(text.len()).unwrap_or_default();
         }
         value
+    }
+
+    /// Parses Gemini's `serviceTier` or Vertex AI's `trafficType`.
+    pub(crate) fn from_gemini(text: &str) -> Self {
+        let text = text.to_ascii_lowercase();
+        if text.ends_with("unspecified") {
+            Self::default()
+        } else {
+            Self::new(text.trim_start_matches("on_demand_"))
+        }
     }
 
     /// The provider's spelling of the value, or an empty string for the default.

@@ -12,7 +12,9 @@
 //!
 //! Read in this order: `resources/` (one file per kind), `schema/` (validation, derived from the same types), `load/`
 //! (text to resources), `compile/` (resources to snapshot), `snapshot/` (what the gateway reads).
+//! `catalog/` has the built-in model data.
 
+pub mod catalog;
 mod compile;
 mod load;
 mod problem;
@@ -40,8 +42,8 @@ pub use snapshot::{
     HeaderChanges, HeaderEdits, HostPattern, HttpChanges, HttpMatchInput, HttpRule, HttpTable, InboundPort,
     Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, Listener, ListenerId,
     ListenerTable, LoadBalancing, Locality, MODEL_HEADER, MatchedHttpRule, McpCaller, McpEndpoint, McpKey,
-    McpKeyLocation, McpOperation, McpRoute, McpServer, ModelOverride, NameFilter, OidcClient, PathChange,
-    Permissions, Picker, PickerFailureMode, Price, PriceTable, Protocol, Proxy, ProxyCredentials, Quota,
-    Redirect, ReferenceSet, ReservationMode, ResourceName, RetryPolicy, Roots, RouteTable, Rule, Sensitive,
-    ServiceAccount, Snapshot, Tags, TokenExchange, UpstreamTls, Verdict,
+    McpKeyLocation, McpOperation, McpRoute, McpServer, ModelFacts, ModelOverride, NameFilter, OidcClient,
+    PathChange, Permissions, Picker, PickerFailureMode, Price, PriceTable, Protocol, Proxy, ProxyCredentials,
+    Quota, Redirect, ReferenceSet, ReservationMode, ResourceName, RetryPolicy, Roots, RouteTable, Rule,
+    Sensitive, ServiceAccount, Snapshot, Tags, TokenExchange, UpstreamTls, Verdict,
 };

@@ -39,6 +39,7 @@ fn main() -> ExitCode {
         Command::Top(settings) => commands::top::top(&settings),
         Command::Budget(command) => commands::budget::run(&command),
         Command::Key(command) => commands::keys::run(&command),
+        Command::Prices(command) => commands::prices::run(&command),
         Command::Ledger(args) => commands::ledger::run(&args),
         Command::Volume(command) => commands::ledger::volumes(&command),
         Command::Explain(args) => commands::explain::run(&args),

@@ -2,6 +2,7 @@
 
 mod keys;
 mod ledger;
+mod prices;
 mod run;
 mod values;
 
@@ -14,6 +15,7 @@ use tollgate_runtime::clock;
 
 pub(crate) use keys::{CreateKeyArgs, KeyCommand};
 pub(crate) use ledger::{AuditArgs, Explain, HistoryArgs, LedgerArgs, TimeRange, VolumeCommand};
+pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand};
 use values::{nonzero_seconds, secret};
 
 /// Ports 1975 and 1064 match Envoy AI Gateway's standalone mode, so that its clients work unchanged.
@@ -72,6 +74,9 @@ pub(crate) enum Command {
     /// Manage consumers' API keys.
     #[command(subcommand)]
     Key(KeyCommand),
+    /// Import model prices, or set a price for unlisted models.
+    #[command(subcommand)]
+    Prices(PricesCommand),
     /// Report usage and cost.
     Ledger(Box<LedgerArgs>),
     /// Manage ledger volumes, the Parquet files that hold older usage.

@@ -33,6 +33,7 @@ use crate::listen::{self, Address, ListenerContext};
 use crate::member::Member;
 use crate::peer::PeerRequest;
 use crate::request::accept::body_memory::BodyMemory;
+use crate::request::admit::LargeReservations;
 use crate::request::gateway::{Gateway, Limits};
 use crate::request::mcp::McpState;
 use crate::request::mcp::stdio;
@@ -339,6 +340,7 @@ fn limits(settings: &Run) -> Result<Limits, String> {
         client_timeout: settings.client_timeout,
         admission_wait: settings.admission_wait,
         contention_wait: settings.reserved_budget_wait(),
+        large_reservations: LargeReservations::default(),
         long_waiters: Semaphore::new(long_wait_slots.min(Semaphore::MAX_PERMITS)),
     })
 }

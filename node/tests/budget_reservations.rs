@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule, stoppable};
 use tollgate_harness::strict_upstream::StrictUpstream;
 use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
@@ -41,9 +41,8 @@ async fn spent(gateway: &Gateway) -> u64 {
 #[tokio::test]
 async fn requests_with_large_caps_share_a_budget() {
     let simulator = Simulator::start(&["--latency", "500ms", "--tokens", "2000"]).await;
-    let gateway =
-        setup(&simulator.address(), &budget("all", "unit: totalTokens, limit: 1M, match: {models: [agent]}"))
-            .await;
+    let shared = budget("all", "unit: totalTokens, limit: 1M, match: {models: [agent]}");
+    let gateway = setup(&simulator.address(), &(shared + &stoppable("agent"))).await;
     for streamed in [false, true] {
         let mut tasks = JoinSet::new();
         for _ in 0..30 {
@@ -175,11 +174,8 @@ async fn a_stored_conversation_counts_towards_the_reservation() {
 #[tokio::test]
 async fn a_truncated_response_names_the_budget() {
     let simulator = Simulator::start(&["--tokens", "2000"]).await;
-    let gateway = setup(
-        &simulator.address(),
-        &budget("small", "unit: outputTokens, limit: 1000, match: {models: [gpt]}"),
-    )
-    .await;
+    let small = budget("small", "unit: outputTokens, limit: 1000, match: {models: [gpt]}");
+    let gateway = setup(&simulator.address(), &(small + &stoppable("gpt"))).await;
     let is_truncated = |response: &TestResponse| {
         response.text().contains("\"length\"")
             && number(&response.json()["usage"]["completion_tokens"]) <= 1_000

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
+use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule, stoppable};
 use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 const WAIT: &str = "3000";
@@ -264,6 +264,7 @@ async fn a_response_that_exceeds_its_cap_is_truncated() {
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &canned.address)
         + &route("all", "", &rule("gpt", "{name: openai}", ""))
+        + &stoppable("gpt")
         + &budget("all", "unit: outputTokens, limit: 100, window: {lifetime: true}");
     let gateway = Gateway::start(&manifest).await;
     let response =

@@ -16,6 +16,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use tollgate_harness::child::{Server, gateway};
+use tollgate_harness::manifest::stoppable;
 use tollgate_harness::manifest_builder::{Backend, Key, Manifest};
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, report_skip, skip};
@@ -110,7 +111,8 @@ fn drive_with(test: &str, venv: &str, script: &str, variables: &[(&str, &str)]) 
     let simulator = Server::start(&mut simulate, &["listening on "]);
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("clients.yaml");
-    fs::write(&file, manifest(simulator.url(0)).text()).expect("the folder is writable");
+    fs::write(&file, manifest(simulator.url(0)).text() + &stoppable("*-sim"))
+        .expect("the folder is writable");
     let gateway = gateway(&file);
 
     let cases = std::env::var("TEST_CASES").unwrap_or_default();

@@ -7,7 +7,8 @@ use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
-const MODEL: &str = "gpt-5.1";
+/// It has no hidden reasoning and stops on disconnect, so its reservations grow.
+const MODEL: &str = "gpt-4.1";
 
 fn manifest(simulator: &Simulator, unit: &str, limit: u64) -> String {
     GATEWAY.to_owned()

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use tollgate_harness::child::{Server, gateway};
+use tollgate_harness::manifest::stoppable;
 use tollgate_harness::manifest_builder::{Backend, Key, Manifest};
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
@@ -41,7 +42,7 @@ fn the_ledger_agrees_with_the_servers_own_counters() {
         .rule("llama-openai", &["openai"], "")
         .rule("llama-anthropic", &["anthropic"], "")
         .rule("llama-embeddings", &["embeddings"], "");
-    fs::write(&file, manifest.text()).expect("the folder is writable");
+    fs::write(&file, manifest.text() + &stoppable("llama-*")).expect("the folder is writable");
     let gateway = gateway(&file);
 
     let environment = [

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::client::Event;
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule, stoppable};
 use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
 /// Routes `gpt-…` to an OpenAI backend and `claude-…` to an Anthropic backend.
@@ -19,6 +19,7 @@ async fn setup() -> (Gateway, Simulator) {
     let manifest = GATEWAY.to_owned()
         + &openai("openai", &simulator.address())
         + &anthropic("anthropic", &simulator.address())
+        + &stoppable("*-left*")
         + &route("all", "", &rules.concat());
     (Gateway::start(&manifest).await, simulator)
 }
@@ -77,7 +78,7 @@ async fn unpriced_requests_are_distinguished_from_free_ones() {
     assert!(metrics.contains("tollgate_requests_unpriced_total 1"), "{metrics}");
     let csv = gateway.admin.send(&TestRequest::get("/v1/ledger?group_by=model&format=csv")).await;
     let line = csv.text().lines().find(|line| line.contains("gpt-nobody-knows")).unwrap().to_owned();
-    assert!(line.ends_with(",0.00,1,,0,0,0"), "{line}");
+    assert!(line.ends_with(",0.00,1,,0,0,0,0"), "{line}");
 }
 
 /// In OpenAI's Responses API, a stored prompt selects the model, and a background response reports no usage.

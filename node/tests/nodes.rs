@@ -6,13 +6,15 @@ use tokio::time::sleep;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::gateway::Settings;
-use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule};
 use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
 fn manifest(simulator: &Simulator) -> String {
     GATEWAY.to_owned()
         + &openai("provider", &simulator.address())
         + &route("all", "", &rule("sim", "{name: provider}", ""))
+        // Otherwise one request reserves the whole budget, and a node that is killed keeps the lease.
+        + &price_list("short", "{models: [sim], maxOutputTokens: 100}")
         + "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: all}\nspec: {unit: totalTokens, limit: 10k, \
            window: {lifetime: true}, enforcement: strict}\n"
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::manifest::{GATEWAY, openai, route};
+use tollgate_harness::manifest::{GATEWAY, openai, route, stoppable};
 use tollgate_harness::{Simulator, TestRequest, until};
 
 /// Input plus output tokens of one `TestRequest::chat` at the simulator.
@@ -41,7 +41,11 @@ fn manifest(simulator: &Simulator) -> String {
         )
     };
     let budgets: String = CASES.iter().map(budget).collect();
-    GATEWAY.to_owned() + &openai("openai", &simulator.address()) + &route("all", "", rule) + &budgets
+    GATEWAY.to_owned()
+        + &openai("openai", &simulator.address())
+        + &route("all", "", rule)
+        + &budgets
+        + &stoppable("*")
 }
 
 #[tokio::test]

@@ -1,15 +1,10 @@
-//! Compares the built-in prices with the package they are generated from, and ledger costs with the package's own
-//! calculation, for response bodies from every provider.
+//! Compares the built-in catalog with the genai-prices package that it is generated from: every model has a price, and
+//! ledger costs equal the package's own calculation, for response bodies from every provider.
 //!
-//! To update the prices, raise the pinned version in `python/requirements/prices.txt` and run:
-//!
-//! ```sh
-//! UPDATE_GOLDEN=1 cargo test -p tollgate --test integration prices::
-//! ```
+//! `crds/renew-catalog` updates the catalog and the pinned version in `python/requirements/prices.txt`.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::path::Path;
 use std::time::Duration;
 
 use http::{Request, Response};
@@ -47,23 +42,28 @@ fn run_script(test: &str, script: &str, arguments: &[(&str, &str)]) -> Option<St
 }
 
 #[test]
-fn the_built_in_prices_are_those_of_the_package() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crds/src/compile/quota/built_in.txt");
-    let committed = std::fs::read_to_string(&file).unwrap();
-    let updating = std::env::var("UPDATE_GOLDEN").is_ok();
-    let day = committed.lines().find_map(|line| line.strip_prefix("source ")?.rsplit_once(' ')).unwrap().1;
-    let day = if updating { "" } else { day };
-    let Some(generated) = run_script("the_built_in_prices", "price_table.py", &[("PRICES_OF", day)]) else {
-        return;
+fn the_tests_use_the_version_that_the_catalog_was_made_from() {
+    let pinned = include_str!("python/requirements/prices.txt").trim().replace("==", " ");
+    let catalog = include_str!("../../crds/src/catalog/models.txt");
+    assert!(catalog.contains(&format!("source {pinned},")), "not made from {pinned}: run crds/renew-catalog");
+}
+
+#[tokio::test]
+async fn every_token_priced_model_of_the_package_has_a_price() {
+    let arguments = [("PRICE_CASES", "names")];
+    let Some(names) = run_script("every_token_priced_model", "price_cases.py", &arguments) else { return };
+    assert!(names.lines().count() > 2_000, "{names}");
+    let manifest = manifest("127.0.0.1:1", &TokenEndpoint::start(3_600).await);
+    let (snapshot, _) = tollgate_crds::compile(&tollgate_crds::parse("prices.yaml", &manifest, &|_| None).0);
+    let today = u32::try_from(jiff::Timestamp::now().as_second() / 86_400).unwrap();
+    let is_missing = |line: &&str| {
+        let case: Value = serde_json::from_str(line).unwrap();
+        let (backend, model) = (case["backend"].as_str().unwrap(), case["model"].as_str().unwrap());
+        let backend = snapshot.backends.iter().find(|one| one.name.name == backend).unwrap();
+        snapshot.quota.prices.find(backend, model, today).is_none()
     };
-    if updating {
-        std::fs::write(&file, generated).unwrap();
-    } else {
-        assert!(
-            generated == committed,
-            "built_in.txt is not what the pinned package says: see the top of this file"
-        );
-    }
+    let missing: Vec<&str> = names.lines().filter(is_missing).collect();
+    assert!(missing.is_empty(), "the catalog has no price for:\n{}", missing.join("\n"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -158,10 +158,22 @@ async fn respond(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, In
 /// One backend of every kind, selected by the `x-wanted` header.
 fn manifest(address: &str, google: &TokenEndpoint) -> String {
     let amazon = ["bedrock", "amazon-claude", "amazon-openai"];
-    let others =
-        ["openai", "openai-responses", "openai-images", "azure", "anthropic", "gemini", "google-claude"];
-    let rules = amazon.iter().chain(&others).map(|name| {
-        format!("  - {{matches: [{{headers: [{{name: x-wanted, value: {name}}}]}}], backendRefs: [{{name: {name}}}]}}\n")
+    let others = [
+        "openai",
+        "openai-responses",
+        "openai-images",
+        "azure",
+        "anthropic",
+        "gemini",
+        "google-claude",
+        "cohere",
+        "typesafe",
+    ];
+    // These vendors are recognized by the backend's name.
+    let compatible = ["xai", "deepseek", "mistral", "groq", "together", "openrouter"];
+    let routes = amazon.iter().chain(&others).chain(&compatible).map(|name| {
+        let rule = format!("  - {{matches: [{{headers: [{{name: x-wanted, value: {name}}}]}}], backendRefs: [{{name: {name}}}]}}\n");
+        route(name, "", &rule)
     });
     let targets = amazon
         .map(|name| format!("{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: {name}}}"));
@@ -169,7 +181,10 @@ fn manifest(address: &str, google: &TokenEndpoint) -> String {
         + &openai("openai", address)
         + &openai("openai-responses", address)
         + &openai("openai-images", address)
+        + &compatible.map(|name| openai(name, address)).concat()
         + &anthropic("anthropic", address)
+        + &backend("cohere", "{name: Cohere}", address)
+        + &backend("typesafe", "{name: TypeSafe}", address)
         + &backend("azure", "{name: AzureOpenAI, version: 2025-01-01-preview}", address)
         + &key("azure", KeyKind::Azure, "key")
         + &backend("gemini", "{name: GCPVertexAI, prefix: v1beta}", address)
@@ -187,5 +202,5 @@ fn manifest(address: &str, google: &TokenEndpoint) -> String {
              targetRefs: [{}]\n",
             targets.join(", ")
         )
-        + &route("all", "", &rules.collect::<String>())
+        + &routes.collect::<String>()
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule, stoppable};
 use tollgate_harness::{Client, Simulator, TestRequest, TestResponse, until};
 
 const LIMIT: u64 = 100_000;
@@ -29,6 +29,7 @@ fn manifest(simulator: &Simulator) -> String {
     GATEWAY.to_owned()
         + &openai("provider", &simulator.address())
         + &route("all", "", &rule("sim", "{name: provider}", ""))
+        + &stoppable("sim")
         + &budget
 }
 

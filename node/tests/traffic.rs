@@ -7,7 +7,8 @@
 //! ```
 //!
 //! To vary the run, set `TOLLGATE_TRAFFIC_KIND` (chat, coding, agents), `…_SEED`, `…_REQUESTS`, `…_SECONDS` (the
-//! arrival period) or `…_SPEED` (output tokens per second).
+//! arrival period) or `…_SPEED` (output tokens per second). `…_SEEDS` is the number of consecutive seeds for the test
+//! with mixed traffic.
 
 mod accountant;
 mod draw;
@@ -15,21 +16,27 @@ mod draw;
 use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::str::FromStr;
+use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use accountant::{Limits, Spending};
-use draw::{KINDS, Plan, Request};
+use draw::{Extra, IMAGE_TOKENS, KINDS, Model, Plan, Request, SEARCH_TOKENS};
 use tollgate_harness::client::Client;
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
 
-const MODEL: &str = "gpt-5.1";
 /// Tokens that the simulator adds to the text of a chat request.
 const OVERHEAD_TOKENS: u64 = 7;
+/// Tokens that the simulator bills for any image.
+const BASE_IMAGE_TOKENS: u64 = 85;
+/// How often a client retries a 429, as the official SDKs do.
+const RETRIES: u32 = 2;
+/// A 503 means that the cluster was too slow on this machine, so clients retry it up to this total.
+const MAX_ATTEMPTS: u32 = 20;
 
 /// How a request ended for its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +45,8 @@ enum Outcome {
     /// Truncated after this many output tokens.
     Cut(u64),
     Refused(u16),
+    /// The client disconnected.
+    Abandoned,
 }
 
 #[derive(Debug)]
@@ -62,13 +71,18 @@ fn plan() -> Plan {
         kind,
         speed: env_or("SPEED", 1_000),
         users: 20,
+        is_mixed: false,
     }
 }
 
 fn manifest(simulator: &Simulator, users: usize, limits: Limits) -> String {
     let mut all = GATEWAY.to_owned()
         + &openai("openai", &simulator.address())
-        + &route("all", "", &rule(MODEL, "{name: openai}", ""));
+        + &price_list(
+            "proxy",
+            &format!("{{models: [{}], onDisconnect: Continues}}", Model::Continuing.name()),
+        )
+        + &route("all", "", &Model::ALL.map(|model| rule(model.name(), "{name: openai}", "")).concat());
     for user in 0..users {
         let _ = write!(
             all,
@@ -90,6 +104,7 @@ fn manifest(simulator: &Simulator, users: usize, limits: Limits) -> String {
 /// The result of running a plan.
 struct Trial {
     cluster: Cluster,
+    simulator: Simulator,
     ended: Vec<RequestResult>,
     /// Spending as counted by the provider.
     truth: Spending,
@@ -98,7 +113,7 @@ struct Trial {
 
 #[tokio::test]
 async fn serves_nearly_as_much_as_an_ideal_accountant() {
-    let trial = Trial::run().await;
+    let trial = Trial::run(&plan()).await;
     trial.check_ledger().await;
     let Trial { truth, ideal, .. } = &trial;
     let (used, limits) = truth.used_of_exhausted(ideal);
@@ -106,20 +121,27 @@ async fn serves_nearly_as_much_as_an_ideal_accountant() {
     assert!(100 * used >= 98 * limits, "{used} of {limits} used: {truth:?}");
 }
 
+/// The provider's bill never exceeds a limit, although some of its work cannot be seen or stopped.
 #[tokio::test]
-#[ignore = "if leases lag behind a fast provider, responses are truncated and a limit is exceeded by a few tokens"]
 async fn no_answer_is_cut_in_vain_and_nothing_is_overspent() {
-    let trial = Trial::run().await;
-    let (cut, refused) = (trial.avoidable(Outcome::is_cut), trial.avoidable(Outcome::is_refused));
-    assert!(trial.truth.is_within_limits(), "overspent: {:?}", trial.truth);
-    assert!(cut.is_empty(), "truncated despite available budget: {cut:#?}");
-    assert!(100 * refused.len() <= trial.ended.len(), "refused despite available budget: {refused:#?}");
+    let first = plan().seed;
+    for seed in first..first + env_or::<u64>("SEEDS", 1) {
+        let trial = Trial::run(&Plan { seed, is_mixed: true, ..plan() }).await;
+        let (cut, refused) = (trial.avoidable(Outcome::is_cut), trial.avoidable(Outcome::is_refused));
+        assert!(trial.truth.is_within_limits(), "seed {seed}: overspent: {:?}", trial.truth);
+        assert!(cut.is_empty(), "seed {seed}: truncated despite available budget: {cut:?}");
+        assert!(
+            100 * refused.len() <= trial.ended.len(),
+            "seed {seed}: refused despite available budget: {refused:?}"
+        );
+        trial.check_ledger_of(Model::Reasoning).await;
+        trial.check_ledger_of(Model::Continuing).await;
+    }
 }
 
 impl Trial {
-    async fn run() -> Self {
-        let plan = plan();
-        let requests = draw::draw(&plan);
+    async fn run(plan: &Plan) -> Self {
+        let requests = draw::draw(plan);
         let limits = Limits::below_demand(&requests, plan.users);
         println!("{}: {plan:?} {limits:?}", KINDS[plan.kind].name);
         let ideal = Spending::ideal(&requests, limits, plan.users);
@@ -127,14 +149,20 @@ impl Trial {
         let simulator = Simulator::start(&["--rate", &speed, "--chunk-tokens", "4"]).await;
         let cluster = Cluster::start(3, &manifest(&simulator, plan.users, limits)).await;
         let ended = send(&cluster, requests).await;
+        until("the provider's streams to end", async || {
+            (simulator.total().await["open_streams"] == 0).then_some(())
+        })
+        .await;
 
         let mut truth = Spending::new(limits, plan.users);
         for (user, spent) in truth.spent.iter_mut().enumerate() {
-            let produced = simulator.model(&format!("u{user}")).await;
-            *spent = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
+            for model in Model::ALL {
+                *spent += bill(&simulator, user, model).await;
+            }
         }
-        truth.served = ended.iter().filter(|one| one.end == Outcome::Complete).count();
-        let trial = Self { cluster, ended, truth, ideal };
+        truth.served =
+            ended.iter().filter(|one| matches!(one.end, Outcome::Complete | Outcome::Abandoned)).count();
+        let trial = Self { cluster, simulator, ended, truth, ideal };
         println!("{}", trial.summary());
         trial
     }
@@ -163,6 +191,24 @@ impl Trial {
         all.sort_by_key(|one| one.missing());
         all.retain(|one| spending.serve(one.request.user, one.missing()));
         all
+    }
+
+    /// Checks that the ledger has the provider's exact bill for a model that the gateway never stops.
+    async fn check_ledger_of(&self, model: Model) {
+        let mut billed = 0;
+        for user in 0..self.truth.spent.len() {
+            billed += bill(&self.simulator, user, model).await;
+        }
+        let served =
+            self.ended.iter().filter(|one| one.request.model == model && !one.end.is_refused()).count();
+        let node = self.cluster.running().next().unwrap();
+        let row = until("all responses to be recorded", async || {
+            let ledger = node.admin_json("/v1/ledger?group_by=model").await;
+            let row = ledger["rows"].as_array()?.iter().find(|row| row["model"] == model.name())?;
+            (number(&row["requests"]) >= served as u64).then(|| row.clone())
+        })
+        .await;
+        assert_eq!(row["usage"]["total"], billed, "{row}");
     }
 
     /// Checks that each user's ledger total matches the usage that the provider reported.
@@ -195,6 +241,16 @@ impl Trial {
     }
 }
 
+/// The name under which the simulator counts a user's requests for a model.
+fn stats_key(user: usize, model: Model) -> String {
+    format!("u{user}-{}", model.name())
+}
+
+async fn bill(simulator: &Simulator, user: usize, model: Model) -> u64 {
+    let produced = simulator.model(&stats_key(user, model)).await;
+    number(&produced["input_tokens"]) + number(&produced["output_tokens"])
+}
+
 /// Sends each request at its arrival time, round-robin across the nodes.
 async fn send(cluster: &Cluster, requests: Vec<Request>) -> Vec<RequestResult> {
     let clients: Vec<Client> = cluster.running().map(|node| node.client).collect();
@@ -211,27 +267,59 @@ async fn send(cluster: &Cluster, requests: Vec<Request>) -> Vec<RequestResult> {
         let client = clients[number % clients.len()];
         sent.spawn(async move {
             tokio::time::sleep_until(begin + request.at).await;
-            let response = client.send_with_retries(&build_request(&request)).await;
-            let id = response.header("x-tollgate-request-id").unwrap_or_default().to_owned();
-            RequestResult { end: end(&request, &response), request, id }
+            exchange(client, request).await
         });
     }
     sent.join_all().await
 }
 
+/// Sends a request, and retries it after a temporary refusal.
+async fn exchange(client: Client, request: Request) -> RequestResult {
+    let (built, mut retries) = (build_request(&request), 0);
+    for _ in 0..MAX_ATTEMPTS {
+        let stream = client.open(&built).await;
+        if stream.head.status == 200 && request.is_abandoned {
+            return RequestResult { request, end: Outcome::Abandoned, id: String::new() };
+        }
+        let response = stream.rest().await;
+        retries += u32::from(response.status != 503);
+        if response.status == 200 || response.header("x-should-retry") == Some("false") || retries > RETRIES {
+            let id = response.header("x-tollgate-request-id").unwrap_or_default().to_owned();
+            return RequestResult { end: end(&request, &response), request, id };
+        }
+        let after = response.header("retry-after").and_then(|after| after.parse().ok());
+        tokio::time::sleep(Duration::from_secs(after.unwrap_or(1))).await;
+    }
+    panic!("the cluster did not decide on {request:?}")
+}
+
 fn build_request(request: &Request) -> TestRequest {
-    let Request { user, input, output, cap, is_streamed, .. } = request;
+    let Request { user, model, input, output, reasoning, cap, is_streamed, .. } = request;
     let words = usize::try_from(input.saturating_sub(OVERHEAD_TOKENS)).unwrap().max(1);
-    let messages = serde_json::json!([{"role": "user", "content": "word ".repeat(words)}]);
-    let mut chat = TestRequest::chat(MODEL).with("messages", messages);
+    let mut content = json!("word ".repeat(words));
+    if request.extra == Some(Extra::Image) {
+        let image = json!({"type": "image_url", "image_url": {"url": "https://images.invalid/a.png"}});
+        content = json!([{"type": "text", "text": content}, image]);
+    }
+    let mut chat =
+        TestRequest::chat(model.name()).with("messages", json!([{"role": "user", "content": content}]));
+    if request.extra == Some(Extra::Search) {
+        chat = chat.with("web_search_options", json!({}));
+    }
     if let Some(cap) = cap {
         chat = chat.with("max_completion_tokens", *cap);
     }
     if *is_streamed {
         chat = chat.streamed().include_usage();
     }
-    chat.header("authorization", &format!("Bearer sk-u{user}"))
-        .simulate(&format!("tokens={output},as=u{user}"))
+    let script = format!(
+        "tokens={},reasoning={reasoning},media={},tool-uses=1,tool-tokens={SEARCH_TOKENS},as={}{}",
+        output - reasoning,
+        IMAGE_TOKENS - BASE_IMAGE_TOKENS,
+        stats_key(*user, *model),
+        if *model == Model::Continuing { ",ignore-disconnect" } else { "" },
+    );
+    chat.header("authorization", &format!("Bearer sk-u{user}")).simulate(&script)
 }
 
 fn end(request: &Request, response: &TestResponse) -> Outcome {
@@ -258,12 +346,13 @@ fn end(request: &Request, response: &TestResponse) -> Outcome {
     }
 }
 
-/// Counts the tokens in a chunk. The simulator writes one token per word or full stop.
+/// Counts the tokens in a chunk, with the reasoning that it reports. The simulator writes one token per word or full stop.
 fn count_tokens(chunk: &Value) -> u64 {
     let choice = &chunk["choices"][0];
     let text = ["message", "delta"].iter().find_map(|of| choice[of]["content"].as_str()).unwrap_or_default();
     let words = text.split_whitespace().filter(|word| *word != ".").count();
-    (words + text.matches('.').count()) as u64
+    let reasoning = number(&chunk["usage"]["completion_tokens_details"]["reasoning_tokens"]);
+    reasoning + (words + text.matches('.').count()) as u64
 }
 
 impl Outcome {
@@ -280,7 +369,7 @@ impl RequestResult {
     /// The additional tokens needed to serve the request in full.
     fn missing(&self) -> u64 {
         match self.end {
-            Outcome::Complete => 0,
+            Outcome::Complete | Outcome::Abandoned => 0,
             Outcome::Cut(at) => self.request.capped_output() - at,
             Outcome::Refused(_) => self.request.total(),
         }

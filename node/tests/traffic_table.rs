@@ -10,7 +10,7 @@ use hyper::body::Bytes;
 use memchr::memmem;
 use tollgate_harness::Gateway;
 use tollgate_harness::formats::{Format, INPUT_TOKENS, MAX_TOKENS, OUTPUT_TOKENS};
-use tollgate_harness::manifest::{GATEWAY, KeyKind, key, route, rule};
+use tollgate_harness::manifest::{GATEWAY, KeyKind, key, price_list, route, rule, stoppable};
 use tollgate_harness::mock::{Mock, Script};
 
 use cases::{Budget, Case};
@@ -35,7 +35,10 @@ async fn under_a_scarce_budget() {
 
 /// Returns how many responses the gateway assembled from a stream.
 async fn run(budget: Budget) -> usize {
-    let (mut text, mut cases) = (GATEWAY.to_owned(), Vec::new());
+    let limits =
+        format!("{{models: [\"gpt-4o-*\"], contextWindow: {CONTEXT_TOKENS}, maxOutputTokens: 16384}}");
+    let mut text = GATEWAY.to_owned() + &stoppable("gpt-4o-*") + &price_list("limits", &limits);
+    let mut cases = Vec::new();
     for case in cases::pairwise().into_iter().filter(|case| case.budget == budget) {
         let (name, backend) =
             (format!("case-{}", cases.len()), Mock::start(move |request| script(&case, request)).await);

@@ -1,8 +1,6 @@
 //! Measures text in bytes, or in tokens when the slower exact count is requested.
 
-use memchr::memmem;
-
-use super::length;
+use super::{Bound, ImageRule, MESSAGE_TOKENS, REQUEST_TOKENS, length};
 use crate::cursor::JsonCursor;
 use crate::slice;
 use crate::tokenizer;
@@ -15,18 +13,33 @@ pub(super) enum Measure<'a> {
     Tokens(&'a str),
 }
 
-/// Measures the text of a request and tracks references to content outside the request.
+/// The tokens that a chat template adds.
+#[derive(Clone, Copy)]
+pub(super) struct Template {
+    pub(super) request: u64,
+    pub(super) message: u64,
+}
+
+impl Template {
+    const ANY: Self = Self { request: REQUEST_TOKENS, message: MESSAGE_TOKENS };
+    /// Three tokens and the role for each message, and three that start the response.
+    /// <https://developers.openai.com/cookbook/examples/how_to_count_tokens_with_tiktoken>
+    pub(super) const OPENAI_CHAT: Self = Self { request: 3, message: 4 };
+}
+
+/// Measures the text of a request, and collects everything else that it costs.
 pub(super) struct TextCounter<'a> {
-    measure: Measure<'a>,
-    /// The request references stored content of unknown length.
-    pub(super) has_references: bool,
-    /// The request continues an earlier response.
-    pub(super) is_continuation: bool,
+    pub(super) measure: Measure<'a>,
+    pub(super) images: ImageRule,
+    /// The chat template of the model.
+    pub(super) template: Template,
+    /// The bound so far, without the text tokens.
+    pub(super) found: Bound,
 }
 
 impl<'a> TextCounter<'a> {
-    pub(super) const fn new(measure: Measure<'a>) -> Self {
-        Self { measure, has_references: false, is_continuation: false }
+    pub(super) fn new(measure: Measure<'a>, images: ImageRule) -> Self {
+        Self { measure, images, template: Template::ANY, found: Bound::default() }
     }
 
     /// Measures plain text or raw JSON.
@@ -54,18 +67,5 @@ impl<'a> TextCounter<'a> {
                 slice::string(json).map_or_else(|| self.text(json), |text| self.text(&text))
             }
         }
-    }
-
-    /// Detects a reference to a file that the provider stores or downloads. `value` is the value of member `name`.
-    pub(super) fn detect_references(&mut self, name: &str, mut value: JsonCursor<'_>) {
-        self.has_references |= match name {
-            "file_id" | "file_url" => value.peek_byte() == Some(b'"'),
-            "source" | "file" | "fileData" | "file_data" if value.peek_byte() == Some(b'{') => {
-                let json = value.take_raw().as_bytes();
-                let names = ["\"file_id\"", "\"url\"", "\"fileUri\"", "\"file_uri\""];
-                names.iter().any(|name| memmem::find(json, name.as_bytes()).is_some())
-            }
-            _ => false,
-        };
     }
 }

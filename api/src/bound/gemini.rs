@@ -1,9 +1,9 @@
 //! Token bounds for Gemini request bodies, where the name of a part's member determines its kind.
 
+use super::classes::{self, ContentClass, is_named};
 use super::counter::TextCounter;
-use super::{IMAGE_TOKENS, MESSAGE_TOKENS};
+use super::{MESSAGE_TOKENS, skip};
 use crate::cursor::JsonCursor;
-use crate::slice;
 
 /// Bounds an array of contents or a single content.
 pub(super) fn contents(value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>) -> u64 {
@@ -26,43 +26,42 @@ pub(super) fn candidate_count(mut config: JsonCursor<'_>) -> u64 {
 
 fn content(value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>) -> u64 {
     sum_members(value, counter, |name, value, counter| match name {
-        "role" => {
-            value.take_raw();
-            0
-        }
-        "parts" => sum_elements(value, |element| 2 + part(element, counter)),
+        "role" => skip(value),
+        "parts" => sum_elements(value, |element| 2 + sum_members(element, counter, part_member)),
         _ => counter.raw_json(value),
     })
 }
 
-fn part(value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>) -> u64 {
-    sum_members(value, counter, |name, value, counter| match name {
-        "text" if value.peek_byte() == Some(b'"') => counter.decoded_string(value),
-        "inlineData" | "inline_data" => file(value, counter),
-        "fileData" | "file_data" => {
-            let (had_references, lookahead) = (counter.has_references, *value);
-            let cost = file(value, counter);
-            counter.detect_references(name, lookahead);
-            counter.has_references = had_references || (counter.has_references && cost != IMAGE_TOKENS);
-            cost
-        }
-        _ => counter.raw_json(value),
-    })
+fn part_member(name: &str, value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>) -> u64 {
+    if name == "text" && value.peek_byte() == Some(b'"') {
+        counter.decoded_string(value)
+    } else if is_named(name, "thought_signature") {
+        counter.add_encrypted(value.take_raw());
+        0
+    } else if is_named(name, "function_response") {
+        // A function can return files.
+        sum_members(value, counter, |name, value, counter| match name {
+            "parts" => sum_elements(value, |element| sum_members(element, counter, file_or_text)),
+            _ => counter.raw_json(value),
+        })
+    } else {
+        file_or_text(name, value, counter)
+    }
 }
 
-fn file(value: &mut JsonCursor<'_>, counter: &TextCounter<'_>) -> u64 {
-    let (mut is_image, mut lookahead) = (false, *value);
-    if lookahead.peek_byte() == Some(b'{') {
-        lookahead.members(|name, value| {
-            let (json, is_mime_type) = (value.take_raw(), matches!(name, "mimeType" | "mime_type"));
-            is_image |= is_mime_type && slice::string(json).is_some_and(|kind| kind.starts_with("image/"));
-        });
+fn file_or_text(name: &str, value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>) -> u64 {
+    let class = classes::gemini_part(name);
+    if class == Some(ContentClass::Text) || value.is_null() {
+        return counter.raw_json(value);
     }
-    if is_image {
-        value.take_raw();
-        return IMAGE_TOKENS;
+    let media_type =
+        value.member_text("mimeType").or_else(|| value.member_text("mime_type")).unwrap_or_default();
+    match value.member_text("data") {
+        Some(data) if class.is_some() => counter.add_file(&data, &media_type),
+        None if class.is_some() && media_type.starts_with("image/") => counter.add_image(None, None),
+        Some(_) | None => counter.found.has_references = true,
     }
-    counter.raw_json(value)
+    skip(value)
 }
 
 /// Sums `cost` over the members of an object. Other values are counted as raw JSON.

@@ -7,7 +7,7 @@
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::{Bound, GENERATED_IMAGE_TOKENS, REQUEST_TOKENS, length};
+use super::{Bound, GENERATED_IMAGE_TOKENS, REQUEST_TOKENS, TYPICAL_BYTES_PER_TOKEN, length};
 use crate::borrowed::{Count, Present, TextBytes};
 use crate::endpoint::Endpoint;
 use crate::form::{Form, PartKind};
@@ -42,15 +42,14 @@ const AUDIO_TOKENS_PER_SECOND: u64 = 10;
 const MAX_AUDIO_INPUT_TOKENS: u64 = 16_000;
 const MAX_TRANSCRIPT_TOKENS: u64 = 2_000;
 /// The lowest expected audio bitrate: speech at 8 kbit/s.
-const MIN_AUDIO_BYTES_PER_SECOND: u64 = 1_000;
+pub(super) const MIN_AUDIO_BYTES_PER_SECOND: u64 = 1_000;
 /// The typical bitrate of recorded speech: 32 kbit/s.
-const TYPICAL_AUDIO_BYTES_PER_SECOND: u64 = 4_000;
+pub(super) const TYPICAL_AUDIO_BYTES_PER_SECOND: u64 = 4_000;
 /// Typical tokens of an input image, and of a generated one (square, medium quality).
 const TYPICAL_IMAGE_TOKENS: u64 = 300;
 const TYPICAL_GENERATED_IMAGE_TOKENS: u64 = 1_056;
 /// Speech output is about 1.5 tokens per byte of text, and more for slow voices.
 const MAX_SPEECH_TOKENS_PER_BYTE: u64 = 3;
-const TYPICAL_BYTES_PER_TOKEN: u64 = 4;
 
 /// Tokens for `seconds` of audio, plus one second for the truncated fraction.
 pub(crate) fn audio_tokens(seconds: u64) -> u64 {

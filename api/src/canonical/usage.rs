@@ -9,7 +9,7 @@ pub struct Usage {
     pub cached_input: u64,
     /// The part of `input` that was written to a cache.
     pub cache_creation_input: u64,
-    /// The part of `cache_creation_input` that is cached for an hour instead of minutes, at a higher price.
+    /// The part of `cache_creation_input` that is cached for an hour or more instead of minutes, at a higher price.
     pub hour_cache_input: u64,
     /// All tokens produced, reasoning included.
     pub output: u64,

@@ -68,7 +68,8 @@ impl Additions {
     /// The fields of this set that an upstream's error response mentions.
     #[must_use]
     pub fn named_in(self, status: StatusCode, body: &[u8]) -> Self {
-        if !matches!(status.as_u16(), 400 | 422) {
+        // A backend that rejects the value of a cap does support its field.
+        if !matches!(status.as_u16(), 400 | 422) || super::is_cap_too_large(status, body) {
             return Self::default();
         }
         let mentions = |field: &str| memchr::memmem::find(body, field.as_bytes()).is_some();
@@ -122,6 +123,7 @@ mod tests {
         let rows = [
             (422, r#"{"message":{"detail":[{"type":"extra_forbidden","loc":["body","stream_options"]}]}}"#, (true, false, false), "in Mistral's words"),
             (400, "Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead.", (false, false, true), "only added fields are matched"),
+            (400, "max_tokens is too large: 25000. This model supports at most 16384 completion tokens", (false, false, false), "only the value is wrong"),
             (400, "Invalid value for 'temperature'", (false, false, false), "the client's fault"),
             (500, "stream_options", (false, false, false), "no refusal"),
         ];

@@ -26,7 +26,7 @@ pub use prepare::{
     ApiSupport, Target, UpstreamRequest, belongs_to, can_be_gathered, enforced_client_cap, prepare,
     without_betas,
 };
-pub use refusal::{effective_status, exceeds_context};
+pub use refusal::{effective_status, exceeds_context, is_cap_too_large};
 pub use reply::{Mode, ResponseContext, ResponseProcessor};
 
 #[cfg(test)]

@@ -58,6 +58,33 @@ pub fn exceeds_context(error: &[u8]) -> bool {
         .any(|phrase| memmem::find(error, phrase.as_bytes()).is_some())
 }
 
+/// Whether an error says that the request's output cap is above what the model allows. The phrases are those of OpenAI,
+/// Anthropic, Google, Bedrock, DeepSeek, Groq and vLLM.
+pub fn is_cap_too_large(status: StatusCode, error: &[u8]) -> bool {
+    let error = error[..error.len().min(4_096)].to_ascii_lowercase();
+    let mentions =
+        |phrases: &[&str]| phrases.iter().any(|phrase| memmem::find(&error, phrase.as_bytes()).is_some());
+    matches!(status.as_u16(), 400 | 422)
+        && mentions(&[
+            "max_tokens",
+            "max_completion_tokens",
+            "output_tokens",
+            "outputtokens",
+            "output tokens",
+            "maximum tokens",
+            "in the completion",
+        ])
+        && mentions(&[
+            "too large",
+            "less than or equal",
+            "valid range",
+            "supported range",
+            "maximum context length",
+            "maximum allowed",
+            "exceed",
+        ])
+}
+
 /// The dialects of the upstream and the client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DialectPair {

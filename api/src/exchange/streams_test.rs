@@ -190,7 +190,8 @@ fn responses_and_messages_pass_whole() {
         total: 13,
     };
     let passed = pass_at_every_split(|| begin(Wire::Messages, false), &stream);
-    assert_eq!(passed, (stream, complete_stats(Some(usage), (6, 2)), Ok(())));
+    let stats = ResponseStats { response_id: Some("a1".to_owned()), ..complete_stats(Some(usage), (6, 2)) };
+    assert_eq!(passed, (stream, stats, Ok(())));
 
     let stream = [MESSAGES, MESSAGES_END].concat();
     let (out, seen, ended) = pass_at_every_split(|| begin(Wire::Messages, false), &stream);

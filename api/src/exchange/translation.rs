@@ -11,6 +11,7 @@ use crate::framing::sse::Splitter;
 use crate::modalities;
 use crate::searches;
 use crate::stats::ResponseStats;
+use crate::usage_details;
 use crate::wire::Wire;
 
 /// The translation state of one stream.
@@ -124,6 +125,7 @@ impl TranslatedStream {
             }
             searches::record(self.upstream, &event.data, stats);
             modalities::record(self.upstream, &event.data, stats);
+            usage_details::record_if_present(self.upstream, &event.data, stats);
             self.decoder.decode(event.name, &event.data, &mut self.events)?;
             let before = stats.output_bytes;
             for mut event in self.events.drain(..) {

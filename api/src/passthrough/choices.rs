@@ -17,6 +17,7 @@ use crate::framing::sse::Event;
 use crate::modalities;
 use crate::stats::ResponseStats;
 use crate::terms::TermValue;
+use crate::usage_details;
 use crate::wire::Wire;
 
 /// The data of the terminal event.
@@ -107,6 +108,7 @@ impl StreamObserver for ChoicesObserver {
         chunk.record(stats);
         if has_usage {
             modalities::record(Wire::ChatCompletions, &event.data, stats);
+            usage_details::record(Wire::ChatCompletions, &event.data, stats);
         }
         if chunk.error.0 {
             stats.fail(|| ApiError::from_event(&event.data));

@@ -15,6 +15,7 @@ use crate::framing::sse::Event;
 use crate::modalities;
 use crate::searches;
 use crate::stats::ResponseStats;
+use crate::usage_details;
 use crate::wire::Wire;
 
 /// Observes a Gemini stream.
@@ -57,6 +58,9 @@ impl StreamObserver for GeminiObserver {
         chunk.record(stats);
         searches::record(Wire::GenerateContent, &event.data, stats);
         modalities::record(Wire::GenerateContent, &event.data, stats);
+        if chunk.usage_metadata.is_some() {
+            usage_details::record(Wire::GenerateContent, &event.data, stats);
+        }
         EventAction::Pass
     }
 

@@ -13,6 +13,7 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use super::choices::Chunk;
 use crate::borrowed::Text;
 use crate::stats::ResponseStats;
+use crate::usage_details;
 use crate::wire::Wire;
 
 /// Shorter bodies are parsed in full, because there is little to skip.
@@ -31,6 +32,7 @@ pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> bool {
     };
     let Some(model) = model(body) else { return false };
     chunk.record(stats);
+    usage_details::record(Wire::ChatCompletions, &tail, stats);
     stats.record_model(&model);
     true
 }

@@ -13,6 +13,7 @@ use crate::error::ApiError;
 use crate::framing::sse::Event;
 use crate::searches;
 use crate::stats::ResponseStats;
+use crate::usage_details;
 use crate::wire::Wire;
 
 /// Observes a Messages stream. Accepts streams without `message_start`, which some servers omit.
@@ -31,6 +32,7 @@ impl StreamObserver for MessagesObserver {
         };
         if parsed.usage.is_some() || parsed.message.is_some() {
             searches::record(Wire::Messages, &event.data, stats);
+            usage_details::record(Wire::Messages, &event.data, stats);
         }
         match &*parsed.r#type {
             "content_block_delta" => stats.record_output(parsed.delta.unwrap_or_default().output_bytes()),
@@ -43,6 +45,7 @@ impl StreamObserver for MessagesObserver {
             "message_start" => {
                 let message = parsed.message.unwrap_or_default();
                 stats.record_model(&message.model);
+                stats.record_message_id(&message.id);
                 self.record_usage(message.usage, stats);
             }
             "message_delta" => {
@@ -124,6 +127,8 @@ impl Delta {
 
 #[derive(Default, Deserialize)]
 struct Message<'a> {
+    #[serde(borrow, default)]
+    id: Text<'a>,
     #[serde(borrow, default)]
     model: Text<'a>,
     usage: Option<AnthropicTokens>,

@@ -35,7 +35,7 @@ pub(crate) use generated::GeminiObserver;
 pub(crate) use media::MediaObserver;
 pub(crate) use messages::MessagesObserver;
 pub(crate) use responses::ResponsesObserver;
-pub(crate) use tokens::{GroqMetadata, OpenAiTokens};
+pub(crate) use tokens::{AnthropicTokens, GroqMetadata, OpenAiTokens};
 
 /// Whether an event is forwarded to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

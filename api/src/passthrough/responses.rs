@@ -17,6 +17,7 @@ use crate::framing::sse::Event;
 use crate::searches;
 use crate::stats::ResponseStats;
 use crate::terms::TermValue;
+use crate::usage_details;
 use crate::wire::Wire;
 
 /// The response object repeats the request's instructions and tools. A larger one is not retained.
@@ -52,6 +53,9 @@ impl StreamObserver for ResponsesObserver {
             }
             if let Ok(response) = serde_json::from_str::<Response<'_>>(response.get()) {
                 response.record(stats);
+                if response.usage.is_some() {
+                    usage_details::record(Wire::Responses, &event.data, stats);
+                }
             }
         }
         match (&*parsed.r#type, parsed.delta, parsed.item) {

@@ -39,6 +39,14 @@ pub(crate) struct GroqMetadata {
 struct InputDetails {
     cached_tokens: Count,
     cache_write_tokens: Count,
+    cache_write_tokens_details: Option<CacheWrites>,
+}
+
+/// Cache writes by cache lifetime.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default)]
+struct CacheWrites {
+    ttl_12h_tokens: Count,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
@@ -53,25 +61,26 @@ impl OpenAiTokens {
         let output_details =
             self.completion_tokens_details.or(self.output_tokens_details).unwrap_or_default();
         let input = first([self.prompt_tokens, self.input_tokens]);
-        let reported = first([self.completion_tokens, self.output_tokens]);
+        let reported = self.completion_tokens.0.or(self.output_tokens.0);
+        let cached_input =
+            first([input_details.cached_tokens, self.prompt_cache_hit_tokens, self.cached_tokens]);
+        let sum = input.saturating_add(reported.unwrap_or(0));
+        let total = self.total_tokens.0.unwrap_or(sum);
+        // Some servers include reasoning, or else cached input, only in the total.
+        let unlisted = if input > 0 && reported.is_some() { total.saturating_sub(sum) } else { 0 };
         let reasoning = first([output_details.reasoning_tokens]);
-        let total = self.total_tokens.0;
-        // Some servers exclude reasoning from the completion tokens. The total reveals this.
-        let excludes_reasoning =
-            reasoning > 0 && total == Some(input.saturating_add(reported).saturating_add(reasoning));
-        let output = if excludes_reasoning { reported.saturating_add(reasoning) } else { reported };
+        let unlisted_input = if unlisted == cached_input && unlisted != reasoning { unlisted } else { 0 };
         Usage {
-            input,
-            cached_input: first([
-                input_details.cached_tokens,
-                self.prompt_cache_hit_tokens,
-                self.cached_tokens,
-            ]),
+            input: input + unlisted_input,
+            cached_input,
             cache_creation_input: first([input_details.cache_write_tokens]),
-            hour_cache_input: 0,
-            output,
-            reasoning,
-            total: total.unwrap_or(input.saturating_add(output)),
+            hour_cache_input: first([input_details
+                .cache_write_tokens_details
+                .unwrap_or_default()
+                .ttl_12h_tokens]),
+            output: reported.unwrap_or(0) + (unlisted - unlisted_input),
+            reasoning: reasoning.max(unlisted - unlisted_input),
+            total,
         }
     }
 }
@@ -80,7 +89,7 @@ impl OpenAiTokens {
 /// each value replaces the earlier one, and omitted values are unchanged.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct AnthropicTokens {
+pub(crate) struct AnthropicTokens {
     input_tokens: Count,
     output_tokens: Count,
     cache_read_input_tokens: Count,
@@ -130,7 +139,7 @@ impl AnthropicTokens {
         is_reported.then_some(BillingTerms { tier, geo: inference_geo.unwrap_or_default() })
     }
 
-    pub(super) fn usage(&self) -> Usage {
+    pub(crate) fn usage(&self) -> Usage {
         let cached_input = first([self.cache_read_input_tokens]);
         let cache_creation_input = first([self.cache_creation_input_tokens]);
         let input =
@@ -215,6 +224,10 @@ mod tests {
             (r#"{"input_tokens":9,"output_tokens":4,"total_tokens":13,"input_tokens_details":{"cached_tokens":5},"output_tokens_details":{"reasoning_tokens":3}}"#, [9, 5, 0, 4, 3, 13]),
             (r#"{"prompt_tokens":9,"completion_tokens":4,"total_tokens":16,"completion_tokens_details":{"reasoning_tokens":3}}"#, [9, 0, 0, 7, 3, 16]), // reasoning is reported separately
             (r#"{"prompt_tokens":9,"completion_tokens":4,"prompt_cache_hit_tokens":6,"prompt_tokens_details":null}"#, [9, 6, 0, 4, 0, 13]),
+            (r#"{"prompt_tokens":9,"completion_tokens":4,"total_tokens":113}"#,                             [9, 0, 0, 104, 100, 113]), // reasoning only in the total
+            (r#"{"prompt_tokens":9,"completion_tokens":4,"total_tokens":19,"cached_tokens":6}"#,            [15, 6, 0, 4, 0, 19]), // cached input only in the total
+            (r#"{"prompt_tokens":9,"completion_tokens":4,"total_tokens":10}"#,                              [9, 0, 0, 4, 0, 10]),  // a low total takes nothing away
+            (r#"{"total_tokens":9}"#,                                                                       [0, 0, 0, 0, 0, 9]),   // a total alone is not output
             (r#"{"prompt_tokens":9,"completion_tokens":4,"cached_tokens":6}"#,                              [9, 6, 0, 4, 0, 13]),
             ("{}",                                                                                          [0, 0, 0, 0, 0, 0]),
         ];
@@ -224,6 +237,22 @@ mod tests {
                 usage(expected),
                 "{json}"
             );
+        }
+    }
+
+    #[test]
+    fn long_cache_writes_are_part_of_all_cache_writes() {
+        #[rustfmt::skip]
+        let rows = [
+            (r#"{"ttl_12h_tokens":5,"ttl_30m_tokens":2}"#, 5, "only 12 hours cost more"),
+            (r#"{"ttl_30m_tokens":7}"#,                    0, "the default lifetime"),
+            ("null",                                       0, "no breakdown"),
+        ];
+        for (lifetimes, long, why) in rows {
+            let details = format!(r#"{{"cache_write_tokens":7,"cache_write_tokens_details":{lifetimes}}}"#);
+            let json = format!(r#"{{"input_tokens":9,"output_tokens":4,"input_tokens_details":{details}}}"#);
+            let found = serde_json::from_str::<OpenAiTokens>(&json).unwrap().usage();
+            assert_eq!(found, Usage { hour_cache_input: long, ..usage([9, 0, 7, 4, 0, 13]) }, "{why}");
         }
     }
 

@@ -13,6 +13,7 @@ use crate::error::Malformed;
 use crate::modalities;
 use crate::searches;
 use crate::stats::ResponseStats;
+use crate::usage_details;
 use crate::wire::Wire;
 
 /// Records the stats of a complete response in format `wire`. A body in an unexpected format is accepted, but a
@@ -20,10 +21,14 @@ use crate::wire::Wire;
 pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Result<(), Malformed> {
     searches::record(wire, body, stats);
     modalities::record(wire, body, stats);
+    if matches!(wire, Wire::ChatCompletions | Wire::Completions | Wire::Embeddings)
+        && head_tail::record(body, stats)
+    {
+        stats.complete = true;
+        return Ok(());
+    }
+    usage_details::record_if_present(wire, body, stats);
     let parsed = match wire {
-        Wire::ChatCompletions | Wire::Completions | Wire::Embeddings if head_tail::record(body, stats) => {
-            Ok(())
-        }
         Wire::ChatCompletions | Wire::Completions | Wire::Embeddings => {
             serde_json::from_slice::<Chunk<'_>>(body).map(|response| response.record(stats))
         }
@@ -118,6 +123,8 @@ impl Part {
 #[derive(Deserialize)]
 struct Message<'a> {
     #[serde(borrow, default)]
+    id: Text<'a>,
+    #[serde(borrow, default)]
     model: Text<'a>,
     content: Option<Vec<Part>>,
     usage: Option<AnthropicTokens>,
@@ -126,6 +133,7 @@ struct Message<'a> {
 impl Message<'_> {
     fn record(&self, stats: &mut ResponseStats) {
         stats.record_model(&self.model);
+        stats.record_message_id(&self.id);
         stats.record_output(self.content.iter().flatten().map(Part::output_bytes).sum());
         if let Some(usage) = &self.usage {
             stats.usage = Some(usage.usage());

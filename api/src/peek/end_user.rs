@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 
 use super::{Fields, Peek};
 use crate::borrowed::Text;
+use crate::cursor::JsonCursor;
 use crate::endpoint::Endpoint;
 
 /// The relevant part of Anthropic's `metadata`.
@@ -24,12 +25,28 @@ impl Peek {
     pub fn end_user<'b>(&self, body: &'b [u8]) -> Option<Cow<'b, str>> {
         let json = body.get(self.end_user.clone()?)?;
         let name = if json.first() == Some(&b'{') {
-            serde_json::from_slice::<Metadata<'_>>(json).ok()?.user_id
+            Text(without_session(serde_json::from_slice::<Metadata<'_>>(json).ok()?.user_id.0))
         } else {
             serde_json::from_slice::<Text<'_>>(json).ok()?
         };
         Some(name.0).filter(|name| !name.is_empty())
     }
+}
+
+/// Claude Code's user ID includes a session that is new at each start: as JSON with a `session_id`, and in older
+/// versions as `user_…_account_…_session_…`. Returns the part that identifies the person.
+fn without_session(id: Cow<'_, str>) -> Cow<'_, str> {
+    let object = JsonCursor::new(&id);
+    let stable = if object.member("session_id").is_some() {
+        ["account_uuid", "device_id"]
+            .into_iter()
+            .filter_map(|name| object.member_text(name))
+            .find(|id| !id.is_empty())
+    } else {
+        let user = id.split_once("_session_").map(|(user, _)| user);
+        user.filter(|user| user.starts_with("user_") && user.contains("_account_")).map(Cow::Borrowed)
+    };
+    stable.map(Cow::into_owned).map_or(id, Cow::Owned)
 }
 
 impl Fields<'_> {
@@ -52,13 +69,19 @@ mod tests {
     #[test]
     fn reads_the_end_user_field_of_each_dialect() {
         #[rustfmt::skip]
-        let rows: [(Endpoint, &str, Option<&str>, &str); 10] = [
+        let rows: [(Endpoint, &str, Option<&str>, &str); 16] = [
             (ChatCompletions, r#""user":"u-1""#,                                 Some("u-1"),  "OpenAI's older field"),
             (Responses,       r#""user":"u-1","safety_identifier":"s-1""#,       Some("s-1"),  "the newer one counts"),
             (Embeddings,      r#""safety_identifier":null,"user":"u-1""#,        Some("u-1"),  "null is ignored"),
             (ChatCompletions, r#""user":"a\u0062c""#,                            Some("abc"),  "with an escape"),
             (ChatCompletions, r#""metadata":{"user_id":"u-1"}"#,                 None,         "OpenAI's metadata is the client's own"),
             (Messages,        r#""metadata": {"x":1,"user_id":"u-1"}"#,          Some("u-1"),  "Anthropic's"),
+            (Messages,        r#""metadata":{"user_id":"{\"device_id\":\"d\",\"account_uuid\":\"\",\"session_id\":\"1\"}"}"#,  Some("d"), "Claude Code with an API key"),
+            (Messages,        r#""metadata":{"user_id":"{\"device_id\":\"d\",\"account_uuid\":\"a\",\"session_id\":\"1\"}"}"#, Some("a"), "one account on any device"),
+            (Messages,        r#""metadata":{"user_id":"user_d_account__session_1"}"#, Some("user_d_account_"), "older versions"),
+            (Messages,        r#""metadata":{"user_id":"my_session_1"}"#,        Some("my_session_1"), "other clients' IDs are kept"),
+            (Messages,        r#""metadata":{"user_id":"{\"device_id\":\"d\"}"}"#,  Some(r#"{"device_id":"d"}"#), "JSON without a session is kept"),
+            (Messages,        r#""metadata":{"user_id":"{\"session_id\":\"1\"}"}"#, Some(r#"{"session_id":"1"}"#), "so is JSON without a stable part"),
             (Messages,        r#""metadata":{},"user":"u-1""#,                   None,         "Messages has no `user` field"),
             (ChatCompletions, r#""user":"""#,                                    None,         "no name"),
             (ChatCompletions, r#""user":7"#,                                     None,         "no text"),

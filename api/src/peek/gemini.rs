@@ -7,7 +7,9 @@ use serde_json::value::RawValue;
 
 use super::{PathParams, Peek, excerpt};
 use crate::borrowed::Text;
+use crate::cursor::JsonCursor;
 use crate::error::Malformed;
+use crate::terms::{BillingTerms, TermValue};
 
 /// The camel case and snake case names of a member.
 pub(crate) type Spellings = [&'static str; 2];
@@ -41,7 +43,13 @@ pub(super) fn peek(PathParams { model, stream }: &PathParams, text: &str) -> Res
         })?),
         None => None,
     };
-    Ok(Peek { model: model.clone(), stream: *stream, output_cap, ..Peek::default() })
+    let has_tier = ["serviceTier", "service_tier"].into_iter().filter(|name| text.contains(name));
+    let tier = has_tier.filter_map(|name| JsonCursor::new(text).member_text(name)).next_back();
+    let terms = BillingTerms {
+        tier: tier.map(|tier| TermValue::from_gemini(&tier)).unwrap_or_default(),
+        ..BillingTerms::default()
+    };
+    Ok(Peek { model: model.clone(), stream: *stream, output_cap, terms, ..Peek::default() })
 }
 
 /// Finds the member of `object` with either spelling, and refuses duplicates. `path` locates `object` in error

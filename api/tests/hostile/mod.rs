@@ -22,7 +22,7 @@ use bytes::Bytes;
 use cap::Cap;
 use http::{HeaderMap, StatusCode};
 use serde::de::IgnoredAny;
-use tollgate_api::bound::bound;
+use tollgate_api::bound::{ImageRule, bound};
 use tollgate_api::edit::BodyEdits;
 use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::error::{ApiError, ErrorKind};
@@ -82,7 +82,7 @@ fn requests() {
             let peeked = peek(endpoint, &body);
             // `peek` must reject invalid JSON.
             assert!(peeked.is_err() || serde_json::from_slice::<IgnoredAny>(&body).is_ok(), "{endpoint:?}");
-            let _bounded = bound(endpoint, &body);
+            let _bounded = bound(endpoint, &body, ImageRule::UNKNOWN);
             let schema = *rng.pick(&Schema::ALL);
             let (edits, cap) = if rng.below(2) == 0 { (&edits, Some(7)) } else { (&none, None) };
             let target = corpus::target(schema, edits, cap);

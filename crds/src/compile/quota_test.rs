@@ -126,3 +126,15 @@ fn keys_are_found_and_protected_rules_need_an_explicit_lookup() {
     assert!(Arc::ptr_eq(alice, &access.quota.consumers.all()[0]), "the first who has the subject");
     assert_eq!(access.quota.issuers.find("https://id.example.com").len(), 1);
 }
+
+#[test]
+fn only_a_budget_that_asks_for_it_reserves_in_full() {
+    for (field, is_full) in [("", false), ("reservation: Adaptive", false), ("reservation: Full", true)] {
+        let spec = format!("{{unit: requests, limit: 1, window: {{lifetime: true}}, {field}}}");
+        let text =
+            format!("apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: b}}\nspec: {spec}\n");
+        let (snapshot, _) = compile(&crate::load::parse("in.yaml", &text, &variables).0);
+        let found: Vec<bool> = snapshot.quota.budgets.all().iter().map(|one| one.reserves_in_full).collect();
+        assert_eq!(found, [is_full], "{field}");
+    }
+}

@@ -1,6 +1,7 @@
 //! Reads a route's tags from its annotations. The route schemas belong to other projects and have no field for tags.
 
 use http::HeaderName;
+use tollgate_ratelimit::ledger::rows::PROVISIONAL_TAG;
 
 use crate::problem::report_once;
 use crate::snapshot::tags::{MAX_VALUE_BYTES, Tags};
@@ -37,6 +38,9 @@ fn add(tags: &mut Tags, annotation: &str, pair: &str) -> Result<(), &'static str
     if name.is_empty() || name.len() > MAX_NAME_BYTES || !is_plain {
         return Err("tag names of 1 to 32 letters, digits, `-`, `_` and `.`");
     }
+    if name == PROVISIONAL_TAG.0 {
+        return Err("a tag name other than `tollgate.price`, which is reserved");
+    }
     if value.is_empty() || value.len() > MAX_VALUE_BYTES {
         return Err("tag values of 1 to 64 bytes");
     }
@@ -64,7 +68,8 @@ mod tests {
     #[test]
     fn tags_are_checked_and_clients_cannot_forge_others() {
         let mut tags = Tags::default();
-        for wrong in ["a", "=b", "a=", "a b=c", "a=x y", "a=Authorization", "a=x-api-key"] {
+        for wrong in ["a", "=b", "a=", "a b=c", "a=x y", "a=Authorization", "a=x-api-key", "tollgate.price=x"]
+        {
             assert!(add(&mut tags, TAG_HEADERS_ANNOTATION, wrong).is_err(), "{wrong}");
         }
         assert_eq!(tags.to_json(&HeaderMap::new()), "");

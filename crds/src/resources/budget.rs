@@ -40,6 +40,10 @@ pub struct BudgetSpec {
     /// {perNode: amount}}` lets each node exceed the limit by that amount. `shadow` only counts.
     #[serde(default)]
     pub(crate) enforcement: Option<Untyped>,
+    /// How much a request reserves. Adaptive, the default, estimates closely when little budget remains. Full always
+    /// reserves the worst case, so that the provider's bill cannot exceed the reservation.
+    #[serde(default)]
+    pub(crate) reservation: ReservationSpec,
     /// The action for a request that exceeds the budget. Refuse, the default, refuses it. NextPriority sends it to the
     /// backends of the next priority.
     #[serde(default)]
@@ -173,6 +177,16 @@ pub(crate) enum OnExhaustedSpec {
     Refuse,
     /// Sends the request to the backends of the next priority.
     NextPriority,
+}
+
+/// How much of a budget a request reserves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
+pub(crate) enum ReservationSpec {
+    /// A close estimate when little budget remains.
+    #[default]
+    Adaptive,
+    /// Always the worst case.
+    Full,
 }
 
 /// A dimension that splits a budget into buckets.

@@ -94,7 +94,7 @@ pub(crate) use backend_traffic_policy::{
     SUPPORTED_FIELDS as TRAFFIC_FIELDS,
 };
 pub(crate) use budget::{
-    BudgetMatch, BudgetWindow, DimensionSpec, HeaderPattern, OnExhaustedSpec, PeriodSpec,
+    BudgetMatch, BudgetWindow, DimensionSpec, HeaderPattern, OnExhaustedSpec, PeriodSpec, ReservationSpec,
 };
 pub(crate) use client_selector::{
     ClientSelector, HeaderSelector, HeaderSelectorType, MethodSelector, PathSelector, PathSelectorType,
@@ -127,7 +127,8 @@ pub(crate) use mcp_route::{
 pub(crate) use metadata::Metadata;
 pub(crate) use mutation::{BodyMutation, HeaderMutation};
 pub(crate) use price_list::{
-    BuiltInPrices, CallPrices, Currency, PriceEntry, PriceTier, ServiceTier, TokenPrices,
+    BuiltInPrices, CallPrices, Currency, ImageTokens, PriceEntry, PriceLayer, PriceTier, ServiceTier,
+    TokenPrices,
 };
 pub(crate) use quota_policy::{
     BucketRule, ModelQuota, PerModelQuota, QuotaDuration, QuotaMode, QuotaValue, ServiceQuota,

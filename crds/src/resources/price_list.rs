@@ -1,4 +1,4 @@
-//! PriceList: model prices.
+//! PriceList: model prices, limits and capabilities.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -7,10 +7,11 @@ use super::ai_service_backend::SchemaName;
 use super::definition::{Crd, Definition, definition_of_spec};
 use super::text::{DateText, Pattern, PriceText};
 use super::{Resource, TOLLGATE_GROUP};
+use crate::catalog::{OnDisconnect, Vendor};
 
-/// Model prices. The most specific entry in effect applies: an entry for a backend, then one for a provider, then a
-/// general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one. Any entry
-/// beats the built-in prices.
+/// Model prices, limits and capabilities. The most specific entry in effect applies: an entry for a backend, then one for
+/// a vendor, then one for a provider, then a general one. Within each, an exact model name beats a pattern, and a longer pattern beats
+/// a shorter one.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PriceListSpec {
@@ -21,6 +22,11 @@ pub struct PriceListSpec {
     /// everywhere. Defaults to Keep.
     #[serde(default)]
     pub(crate) built_in: BuiltInPrices,
+    /// The list's precedence. Override, the default, beats the model catalog. Catalog extends the built-in catalog, and is
+    /// what `tollgate prices import` writes. Fallback prices the models that have no other price, and marks their ledger
+    /// rows as provisional.
+    #[serde(default)]
+    pub(crate) layer: PriceLayer,
     /// The price entries, from 1 to 1024. Each price is a decimal string, such as `"1.25"`.
     #[schemars(length(min = 1, max = 1024))]
     pub(crate) prices: Vec<PriceEntry>,
@@ -45,12 +51,29 @@ pub(crate) enum BuiltInPrices {
     Drop,
 }
 
-/// The prices of one or more models.
+/// The precedence of a PriceList.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
+pub(crate) enum PriceLayer {
+    /// Beats the model catalog.
+    #[default]
+    Override,
+    /// Extends the built-in catalog.
+    Catalog,
+    /// Applies to models that have no other price.
+    Fallback,
+}
+
+/// The prices, limits and capabilities of one or more models. A limit or capability that is not set comes from the next
+/// matching entry.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!(has(self.backends) && has(self.provider))", "message": "backends and provider are mutually exclusive"},
-    {"rule": "has(self.perMillionTokens) || has(self.perRequest)", "message": "perMillionTokens or perRequest is required"},
+    {"rule": "!has(self.vendor) || !(has(self.backends) || has(self.provider))", "message": "vendor excludes backends and provider"},
+    {
+        "rule": "has(self.perMillionTokens) || has(self.perRequest) || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens))",
+        "message": "perMillionTokens or perRequest is required",
+    },
 ]))]
 pub(crate) struct PriceEntry {
     /// The model names, as sent to the upstream. `*` matches any sequence of characters. From 1 to 64.
@@ -62,11 +85,13 @@ pub(crate) struct PriceEntry {
     pub(crate) backends: Option<Vec<Pattern>>,
     /// Restricts the entry to backends with this API schema. Defaults to all schemas.
     pub(crate) provider: Option<SchemaName>,
+    /// Restricts the entry to backends of this vendor, which is recognized by the backend's host, name or schema.
+    pub(crate) vendor: Option<Vendor>,
     /// The first day on which the prices apply (YYYY-MM-DD, UTC).
     pub(crate) not_before: Option<DateText>,
     /// The last day on which the prices apply (YYYY-MM-DD, UTC).
     pub(crate) not_after: Option<DateText>,
-    /// Prices per million tokens. If not set, tokens are free, as for MCP tools.
+    /// Prices per million tokens. If only `perRequest` is set, tokens are free, as for MCP tools.
     pub(crate) per_million_tokens: Option<TokenPrices>,
     /// The price per request or MCP tool call, in addition to token prices.
     pub(crate) per_request: Option<PriceText>,
@@ -83,6 +108,37 @@ pub(crate) struct PriceEntry {
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub(crate) service_tiers: Vec<ServiceTier>,
+    /// The max input tokens. Budgets reserve this for input of unknown size. Defaults to 1,048,576.
+    #[schemars(range(min = 1))]
+    pub(crate) context_window: Option<u32>,
+    /// The max output tokens. Budgets reserve this for a request without an output cap. Defaults to 131,072.
+    #[schemars(range(min = 1))]
+    pub(crate) max_output_tokens: Option<u32>,
+    /// Whether the model can bill reasoning that it does not stream. Defaults to true.
+    pub(crate) hidden_reasoning: Option<bool>,
+    /// What the provider does after a disconnect. With Stops and no hidden reasoning, a reservation can start small and
+    /// grow. With Continues, Tollgate reads the rest of an abandoned response to record its usage. If not set, it does so
+    /// when a budget limits the output.
+    pub(crate) on_disconnect: Option<OnDisconnect>,
+    /// How many tokens an input image costs.
+    pub(crate) image_tokens: Option<ImageTokens>,
+}
+
+/// The tokens of an input image: a base amount plus an amount for each square tile, up to a max.
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct ImageTokens {
+    /// Tokens for any image.
+    pub(crate) base: u32,
+    /// The side of a tile, in pixels. Defaults to 1.
+    #[schemars(range(min = 1))]
+    pub(crate) tile_pixels: Option<u32>,
+    /// Tokens per hundred tiles. Defaults to 0.
+    pub(crate) per_hundred_tiles: Option<u32>,
+    /// Tokens of the largest image, which are reserved for an image of unknown size.
+    pub(crate) max: u32,
+    /// Tokens of an image with `detail: low`, if that is a fixed amount.
+    pub(crate) low_detail: Option<u32>,
 }
 
 /// The prices of a provider's service tier.
@@ -121,7 +177,7 @@ pub(crate) struct TokenPrices {
     pub(crate) cached_input: Option<PriceText>,
     /// The price of input tokens written to the provider's cache. Defaults to `input`.
     pub(crate) cache_creation_input: Option<PriceText>,
-    /// The price of input tokens that are cached for an hour instead of a few minutes. Defaults to
+    /// The price of input tokens that are cached for an hour or more instead of minutes. Defaults to
     /// `cacheCreationInput`.
     pub(crate) hour_cache_input: Option<PriceText>,
     /// The price of reasoning tokens. Defaults to `output`.

@@ -76,6 +76,8 @@ fn budgets() {
         (with("per", times(9, |n| json!(format!("label:l{n}")))),      "at most 8 entries", "one too many"),
         (with("match", header("x y")),                                 "a string matching", "no header's name"),
         (with("match", json!({"models": times(257, |n| json!(n.to_string()))})), "at most 256 entries", "too many models"),
+        (with("reservation", json!("Full")),                           "", "the worst case up front"),
+        (with("reservation", json!("None")),                           "one of Adaptive, Full", "every request reserves"),
         (with("onExhausted", json!("Queue")),                          "one of Refuse, NextPriority", "what is not served"),
         (json!({"unit": "requests", "limit": 1}),                      "spec.window: a value", "a window is required"),
     ]);
@@ -100,6 +102,12 @@ fn price_lists() {
         (with("tiers", times(17, |n| json!({"overInputTokens": n + 1, "perMillionTokens": {"input": "1"}}))), "at most 16 entries", "too many tiers"),
         (with("tiers", json!([{"overInputTokens": 0, "perMillionTokens": {"input": "1"}}])), "from 1 to", "which is no tier"),
         (json!({"prices": [{"models": ["m"], "backends": ["b"], "provider": "OpenAI", "perMillionTokens": {"input": "1"}}]}), "backends and provider are mutually exclusive", "not both"),
+        (with("vendor", json!("groq")),                                "", "a known vendor"),
+        (with("vendor", json!("acme")),                                "vendor: one of", "an unknown one"),
+        (with("maxOutputTokens", json!(0)),                            "from 1 to", "it would reserve nothing"),
+        (json!({"prices": [{"models": ["m"], "vendor": "groq", "provider": "OpenAI", "perRequest": "1"}]}), "vendor excludes backends and provider", "one scope"),
+        (json!({"prices": [{"models": ["m"], "contextWindow": 8192}]}), "", "facts without a price"),
+        (json!({"prices": [{"models": ["m"]}]}),                       "perMillionTokens or perRequest is required", "neither"),
         (json!({"prices": []}),                                        "from 1 to 1024 entries", "no prices"),
     ]);
 }

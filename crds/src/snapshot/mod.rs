@@ -53,7 +53,7 @@ pub use model_override::ModelOverride;
 pub use quota::{
     Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, ClaimHeader, CompiledBudget, Consumer,
     ConsumerTable, Cors, Forbidden, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource,
-    Price, PriceTable, Quota, ReservationMode,
+    ModelFacts, Price, PriceTable, Quota, ReservationMode,
 };
 pub use references::ReferenceSet;
 pub use table::RouteTable;
@@ -65,7 +65,7 @@ pub(crate) use matching::{HeaderMatch, ValueMatch};
 pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, NameList};
 pub(crate) use quota::{
     BudgetBuilder, Condition, ConsumerBuilder, Digest, DuplicateCredential, MissingDimension, Network,
-    PathMatch, PriceOverride, PriceRow, PriceScope,
+    PathMatch, PriceOverride, PriceRow, PriceRows, PriceScope,
 };
 pub(crate) use references::labels_match;
 pub(crate) use specificity::MatchSyntax;

@@ -5767,6 +5767,13 @@ spec:
                 maxItems: 8
                 type: array
                 x-kubernetes-list-type: set
+              reservation:
+                default: Adaptive
+                description: "How much a request reserves. Adaptive, the default, estimates closely when little budget remains. Full always reserves the worst case, so that the provider's bill cannot exceed the reservation."
+                enum:
+                - Adaptive
+                - Full
+                type: string
               reserved:
                 additionalProperties:
                   x-kubernetes-int-or-string: true
@@ -5928,7 +5935,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "Model prices. The most specific entry in effect applies: an entry for a backend, then one for a provider, then a general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one. Any entry beats the built-in prices."
+        description: "Model prices, limits and capabilities. The most specific entry in effect applies: an entry for a backend, then one for a vendor, then one for a provider, then a general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one."
         properties:
           apiVersion:
             description: API group and version of this object.
@@ -5939,7 +5946,7 @@ spec:
           metadata:
             type: object
           spec:
-            description: "Model prices. The most specific entry in effect applies: an entry for a backend, then one for a provider, then a general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one. Any entry beats the built-in prices."
+            description: "Model prices, limits and capabilities. The most specific entry in effect applies: an entry for a backend, then one for a vendor, then one for a provider, then a general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one."
             properties:
               builtIn:
                 default: Keep
@@ -5954,10 +5961,18 @@ spec:
                 enum:
                 - USD
                 type: string
+              layer:
+                default: Override
+                description: "The list's precedence. Override, the default, beats the model catalog. Catalog extends the built-in catalog, and is what `tollgate prices import` writes. Fallback prices the models that have no other price, and marks their ledger rows as provisional."
+                enum:
+                - Override
+                - Catalog
+                - Fallback
+                type: string
               prices:
                 description: "The price entries, from 1 to 1024. Each price is a decimal string, such as `\"1.25\"`."
                 items:
-                  description: The prices of one or more models.
+                  description: "The prices, limits and capabilities of one or more models. A limit or capability that is not set comes from the next matching entry."
                   properties:
                     backends:
                       description: "The AIServiceBackends, as `namespace/name` or as names in the PriceList's namespace. Mutually exclusive with `provider`. Defaults to all backends. From 1 to 64."
@@ -5968,6 +5983,58 @@ spec:
                       maxItems: 64
                       minItems: 1
                       type: array
+                    contextWindow:
+                      description: "The max input tokens. Budgets reserve this for input of unknown size. Defaults to 1,048,576."
+                      format: int64
+                      maximum: 4294967295
+                      minimum: 1
+                      type: integer
+                    hiddenReasoning:
+                      description: Whether the model can bill reasoning that it does not stream. Defaults to true.
+                      type: boolean
+                    imageTokens:
+                      description: How many tokens an input image costs.
+                      properties:
+                        base:
+                          description: Tokens for any image.
+                          format: int64
+                          maximum: 4294967295
+                          minimum: 0
+                          type: integer
+                        lowDetail:
+                          description: "Tokens of an image with `detail: low`, if that is a fixed amount."
+                          format: int64
+                          maximum: 4294967295
+                          minimum: 0
+                          type: integer
+                        max:
+                          description: "Tokens of the largest image, which are reserved for an image of unknown size."
+                          format: int64
+                          maximum: 4294967295
+                          minimum: 0
+                          type: integer
+                        perHundredTiles:
+                          description: Tokens per hundred tiles. Defaults to 0.
+                          format: int64
+                          maximum: 4294967295
+                          minimum: 0
+                          type: integer
+                        tilePixels:
+                          description: "The side of a tile, in pixels. Defaults to 1."
+                          format: int64
+                          maximum: 4294967295
+                          minimum: 1
+                          type: integer
+                      required:
+                      - base
+                      - max
+                      type: object
+                    maxOutputTokens:
+                      description: "The max output tokens. Budgets reserve this for a request without an output cap. Defaults to 131,072."
+                      format: int64
+                      maximum: 4294967295
+                      minimum: 1
+                      type: integer
                     models:
                       description: "The model names, as sent to the upstream. `*` matches any sequence of characters. From 1 to 64."
                       items:
@@ -5985,8 +6052,14 @@ spec:
                       description: "The first day on which the prices apply (YYYY-MM-DD, UTC)."
                       pattern: "^[0-9]{4}-[0-9]{2}-[0-9]{2}$"
                       type: string
+                    onDisconnect:
+                      description: "What the provider does after a disconnect. With Stops and no hidden reasoning, a reservation can start small and grow. With Continues, Tollgate reads the rest of an abandoned response to record its usage. If not set, it does so when a budget limits the output."
+                      enum:
+                      - Stops
+                      - Continues
+                      type: string
                     perMillionTokens:
-                      description: "Prices per million tokens. If not set, tokens are free, as for MCP tools."
+                      description: "Prices per million tokens. If only `perRequest` is set, tokens are free, as for MCP tools."
                       properties:
                         audioInput:
                           description: "The price of audio input tokens. Defaults to `input`."
@@ -6025,7 +6098,7 @@ spec:
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         hourCacheInput:
-                          description: "The price of input tokens that are cached for an hour instead of a few minutes. Defaults to `cacheCreationInput`."
+                          description: "The price of input tokens that are cached for an hour or more instead of minutes. Defaults to `cacheCreationInput`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -6156,7 +6229,7 @@ spec:
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               hourCacheInput:
-                                description: "The price of input tokens that are cached for an hour instead of a few minutes. Defaults to `cacheCreationInput`."
+                                description: "The price of input tokens that are cached for an hour or more instead of minutes. Defaults to `cacheCreationInput`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -6245,7 +6318,7 @@ spec:
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     hourCacheInput:
-                                      description: "The price of input tokens that are cached for an hour instead of a few minutes. Defaults to `cacheCreationInput`."
+                                      description: "The price of input tokens that are cached for an hour or more instead of minutes. Defaults to `cacheCreationInput`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -6353,7 +6426,7 @@ spec:
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               hourCacheInput:
-                                description: "The price of input tokens that are cached for an hour instead of a few minutes. Defaults to `cacheCreationInput`."
+                                description: "The price of input tokens that are cached for an hour or more instead of minutes. Defaults to `cacheCreationInput`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -6397,14 +6470,34 @@ spec:
                         type: object
                       maxItems: 16
                       type: array
+                    vendor:
+                      description: "Restricts the entry to backends of this vendor, which is recognized by the backend's host, name or schema."
+                      enum:
+                      - openai
+                      - azure
+                      - anthropic
+                      - google
+                      - vertex
+                      - aws
+                      - cohere
+                      - typesafe
+                      - xai
+                      - deepseek
+                      - mistral
+                      - groq
+                      - together
+                      - openrouter
+                      type: string
                   required:
                   - models
                   type: object
                   x-kubernetes-validations:
                   - message: backends and provider are mutually exclusive
                     rule: "!(has(self.backends) && has(self.provider))"
+                  - message: vendor excludes backends and provider
+                    rule: "!has(self.vendor) || !(has(self.backends) || has(self.provider))"
                   - message: perMillionTokens or perRequest is required
-                    rule: "has(self.perMillionTokens) || has(self.perRequest)"
+                    rule: "has(self.perMillionTokens) || has(self.perRequest) || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens))"
                 maxItems: 1024
                 minItems: 1
                 type: array

@@ -104,3 +104,19 @@ pub fn rule(model: &str, backends: &str, fields: &str) -> String {
         "  - {{matches: [{{headers: [{{name: x-ai-eg-model, value: \"{model}\"}}]}}], backendRefs: [{backends}]{comma}{fields}}}\n"
     )
 }
+
+/// A PriceList. `entries` holds the items of a YAML list, such as `{models: [a], maxOutputTokens: 100}`.
+pub fn price_list(name: &str, entries: &str) -> String {
+    format!(
+        "---\napiVersion: tollgate.dev/v1alpha1\nkind: PriceList\nmetadata: {{name: {name}}}\nspec: {{prices: [{entries}]}}\n"
+    )
+}
+
+/// Declares that the models matching `pattern` stream all that they bill and stop on disconnect, so that their
+/// reservations can grow.
+pub fn stoppable(pattern: &str) -> String {
+    price_list(
+        "stoppable",
+        &format!("{{models: [\"{pattern}\"], hiddenReasoning: false, onDisconnect: Stops}}"),
+    )
+}

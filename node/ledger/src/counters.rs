@@ -1,4 +1,5 @@
-//! A row's counters as a flat array. They are the numeric columns of a volume, which queries sum.
+//! A row's counters as a flat array. They are the numeric columns of a volume and one derived counter, which queries
+//! sum.
 
 use tollgate_ratelimit::ledger::rows::Change;
 use tollgate_ratelimit::{Row, Usage};
@@ -38,16 +39,21 @@ pub(crate) const COUNTER_NAMES: [&str; 28] = [
 const USAGE_OFFSETS: [usize; 3] = [5, 11, 17];
 /// The first correction column.
 const CORRECTIONS_OFFSET: usize = 23;
+/// The index of `provisional_requests`. It has no column: readers derive it from a row's tags, which summaries and
+/// rollups also keep.
+pub(crate) const PROVISIONAL: usize = COUNTER_NAMES.len();
+/// The index of `requests`.
+pub(crate) const REQUESTS: usize = 0;
 
-/// One value per numeric column. Sums saturate.
+/// One value per numeric column, followed by the derived counter. Sums saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters(pub(crate) [i64; COUNTER_NAMES.len()]);
+pub struct Counters(pub(crate) [i64; PROVISIONAL + 1]);
 
 impl Counters {
     pub(crate) fn from_row(row: &Row, change: &Change) -> Self {
         let signed = |number| i64::try_from(number).unwrap_or(i64::MAX);
         let unpriced = if row.is_unpriced() { row.requests } else { 0 };
-        let mut values = [0; COUNTER_NAMES.len()];
+        let mut values = [0; PROVISIONAL + 1];
         let first = [row.requests, row.estimated_requests, row.unknown_requests, unpriced, row.cost_nano_usd];
         values[..first.len()].copy_from_slice(&first.map(signed));
         for (offset, usage) in
@@ -58,7 +64,13 @@ impl Counters {
             values[offset..offset + tokens.len()].copy_from_slice(&tokens.map(signed));
         }
         let Change { requests, input, output, total, cost_nano_usd } = *change;
-        values[CORRECTIONS_OFFSET..].copy_from_slice(&[requests, input, output, total, cost_nano_usd]);
+        values[CORRECTIONS_OFFSET..PROVISIONAL].copy_from_slice(&[
+            requests,
+            input,
+            output,
+            total,
+            cost_nano_usd,
+        ]);
         Self(values)
     }
 
@@ -89,9 +101,14 @@ impl Counters {
         unpriced.unsigned_abs()
     }
 
+    /// The number of requests that were charged a fallback price.
+    pub const fn provisional_requests(&self) -> u64 {
+        self.0[PROVISIONAL].unsigned_abs()
+    }
+
     /// The corrections made by operators.
     pub const fn change(&self) -> Change {
-        let [.., requests, input, output, total, cost_nano_usd] = self.0;
+        let [.., requests, input, output, total, cost_nano_usd, _] = self.0;
         Change { requests, input, output, total, cost_nano_usd }
     }
 }

@@ -161,9 +161,12 @@ pub(super) fn align(headings: &[&str], rows: impl Iterator<Item = Value>) -> Str
     text
 }
 
-/// Formats the cost of a ledger row. Unpriced requests are shown as `unknown`, not as zero.
+/// Formats the cost of a ledger row. Unpriced requests are shown as `unknown`, not as zero. A cost that includes
+/// fallback prices is marked.
 pub(super) fn usd(row: &Value) -> Value {
-    let (cost, unpriced) = (format_value(&row["cost_usd"]), row["unpriced_requests"].as_u64().unwrap_or(0));
+    let count = |field: &str| row[field].as_u64().unwrap_or(0);
+    let mark = if count("provisional_requests") > 0 { " (provisional)" } else { "" };
+    let (cost, unpriced) = (format_value(&row["cost_usd"]) + mark, count("unpriced_requests"));
     match (unpriced, row["requests"].as_u64()) {
         (0, _) => Value::from(cost),
         (all, Some(requests)) if all >= requests => Value::from("unknown"),
@@ -225,6 +228,7 @@ mod tests {
             (json!({"requests": 2, "cost_usd": "0.00", "unpriced_requests": 2}), "unknown",        "no price"),
             (json!({"requests": 2, "cost_usd": "0.10", "unpriced_requests": 1}), "0.10 + unknown", "for some of them"),
             (json!({"requests": 2, "cost_usd": "0.10"}),                         "0.10",           "an older node does not say"),
+            (json!({"cost_usd": "0.10", "provisional_requests": 1}),             "0.10 (provisional)", "a fallback price"),
         ];
         for (row, want, message) in rows {
             assert_eq!(usd(&row), want, "{message}");

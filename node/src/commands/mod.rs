@@ -10,6 +10,7 @@ pub(crate) mod init;
 pub(crate) mod inspect;
 pub(crate) mod keys;
 pub(crate) mod ledger;
+pub(crate) mod prices;
 pub(crate) mod refusals;
 pub(crate) mod regions;
 pub(crate) mod resources;

@@ -121,7 +121,7 @@ fn send(target: &AdminArgs, method: Method, query: &str, files: &[PathBuf]) -> R
 }
 
 /// Prints the warnings and the action taken for each resource.
-fn print_changes(response: Result<String, String>) -> ExitCode {
+pub(super) fn print_changes(response: Result<String, String>) -> ExitCode {
     print_result(response.and_then(|text| parse_response(&text)).map(|response| {
         for warning in items(&response["warnings"]) {
             eprintln!("{}", format_value(warning));

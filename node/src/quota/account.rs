@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use tollgate_crds::{BudgetRequest, Price, PriceTable};
+use tollgate_crds::{BudgetRequest, ModelFacts, Price, PriceTable};
 use tollgate_ratelimit::RowKey;
-use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::ledger::rows::{Column, PROVISIONAL_TAG};
 use tollgate_ratelimit::price::UsageBounds;
 use tollgate_ratelimit::searches::Searches;
 
@@ -15,39 +15,68 @@ use crate::usage_stats::{UsageStats, UsageStatsRegistry};
 /// A token and search count that is large enough to have a non-zero cost at any non-zero price.
 const LARGE_COUNT: u64 = 1 << 40;
 
-/// The hour and region under which a request is recorded in the ledger.
+/// How a request is recorded in the ledger.
 #[derive(Clone, Copy)]
 pub(crate) struct RowContext<'a> {
     pub(crate) hour: u32,
     /// This node's region. `None` while the cluster's data format lacks the detailed ledger columns.
     pub(crate) region: Option<&'a str>,
+    /// Fallback prices do not apply to MCP tools and HTTPRoutes.
+    pub(crate) is_model_call: bool,
 }
 
 /// How a request is charged. Shared by requests with the same consumer, key, model and backend.
 #[derive(Clone)]
 pub(crate) struct Account {
     pub(crate) shares: Arc<Shares>,
+    /// Like `shares`, but includes the cost budgets even if the model is free.
+    pub(crate) covering: Arc<Shares>,
     /// `None` if the model has no known price.
     pub(crate) price: Option<Arc<Price>>,
+    pub(crate) facts: ModelFacts,
     /// Shared by the account's requests, so that the row is found without comparing strings.
     pub(crate) key: Arc<RowKey>,
+    /// If `key` marks the price as provisional, the same key without that mark.
+    unmarked_key: Option<Arc<RowKey>>,
     pub(crate) usage_stats: UsageStats,
 }
 
 impl Account {
     pub(super) fn new(
-        shares: Arc<Shares>,
+        covering: Arc<Shares>,
         (prices, usage_stats): (&PriceTable, &UsageStatsRegistry),
         request: &BudgetRequest<'_>,
         row: RowContext<'_>,
     ) -> Self {
-        let backend = &request.candidate.backend;
-        let price = prices.find(backend, &request.upstream_model(), row.hour / 24).cloned();
-        let shares = if price.as_deref().is_some_and(is_free) { shares.without_cost() } else { shares };
+        let (backend, model, day) = (&request.candidate.backend, request.upstream_model(), row.hour / 24);
+        let price = prices
+            .find(backend, &model, day)
+            .filter(|price| row.is_model_call || !price.is_provisional)
+            .cloned();
+        let shares = Arc::clone(&covering);
         let consumer = request.consumer.map_or(ANONYMOUS, |consumer| &consumer.full_name);
-        let key = row_key(consumer, request, row);
-        let usage_stats = usage_stats.get(consumer, &request.upstream_model());
-        Self { shares, price, key: Arc::new(key), usage_stats }
+        let key = |is_provisional| Arc::new(row_key(consumer, request, row, is_provisional));
+        let is_provisional = price.as_ref().is_some_and(|price| price.is_provisional);
+        Self {
+            shares: if price.as_deref().is_some_and(is_free) { shares.without_cost() } else { shares },
+            covering,
+            price,
+            facts: prices.facts(backend, &model, day),
+            key: key(is_provisional),
+            unmarked_key: is_provisional.then(|| key(false)),
+            usage_stats: usage_stats.get(consumer, &model),
+        }
+    }
+
+    /// Returns a copy with a price that is not provisional.
+    pub(crate) fn with_price(&self, price: Arc<Price>) -> Self {
+        let key = Arc::clone(self.unmarked_key.as_ref().unwrap_or(&self.key));
+        Self { price: Some(price), key, ..self.clone() }
+    }
+
+    /// Returns a copy with the cost budgets that a free model does not need.
+    pub(crate) fn with_cost_budgets(&self) -> Self {
+        Self { shares: Arc::clone(&self.covering), ..self.clone() }
     }
 
     /// Returns a copy without the budget at `index`.
@@ -66,13 +95,19 @@ pub(crate) fn is_free(price: &Price) -> bool {
 fn row_key(
     consumer: &str,
     request: &BudgetRequest<'_>,
-    RowContext { hour, region }: RowContext<'_>,
+    RowContext { hour, region, .. }: RowContext<'_>,
+    is_provisional: bool,
 ) -> RowKey {
     let (key, backend) = (key_name(consumer, request.api_key), String::from(&request.candidate.backend.name));
     if region.is_none() {
         return RowKey { consumer: consumer.to_owned(), model: request.model.to_owned(), backend, hour };
     }
-    let (route, tags) = (String::from(&request.rule.route), request.rule.tags.to_json(request.headers));
+    let (route, mut tags) = (String::from(&request.rule.route), request.rule.tags.to_json(request.headers));
+    if is_provisional {
+        let (name, value) = PROVISIONAL_TAG;
+        let start = tags.strip_suffix('}').map_or_else(|| "{".to_owned(), |others| format!("{others},"));
+        tags = format!(r#"{start}"{name}":"{value}"}}"#);
+    }
     let served_model = request.upstream_model();
     let value = |column| match column {
         Column::Consumer => Some(consumer),

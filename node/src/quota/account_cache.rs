@@ -43,7 +43,7 @@ impl AccountCache {
             (hash_of(&self.hasher, request.consumer, request.model), candidate_index(request)?);
         let account = &mut self.table.find_mut(hash, |entry| entry.matches(request, candidate))?.account;
         if account.key.hour != row.hour {
-            *account = Arc::new(Account::new(Arc::clone(&account.shares), tables, request, row));
+            *account = Arc::new(Account::new(Arc::clone(&account.covering), tables, request, row));
         }
         Some(Arc::clone(account))
     }
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     const fn at(hour: u32) -> RowContext<'static> {
-        RowContext { hour, region: None }
+        RowContext { hour, region: None, is_model_call: true }
     }
 
     const ROUTES: &str = "

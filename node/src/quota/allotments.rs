@@ -125,17 +125,24 @@ pub(super) fn remaining(member: &Member, share: &Share, now: NodeTime) -> Remain
     Remaining { amount: free.amount.saturating_add(share.allotment.avail(now)), ..free }
 }
 
-/// Returns the amount that a new request can expect: the balance minus what other requests are waiting for, divided by
-/// the number of nodes.
-pub(crate) fn available(member: &Member, share: &Share) -> Amount {
-    available_excluding(member, share, 0)
+/// Returns the balance minus what other requests are waiting for. The caller itself is waiting for `requested`.
+pub(crate) fn available(member: &Member, share: &Share, requested: Amount) -> Amount {
+    let wanted = share.allotment.wanted().saturating_sub(requested);
+    remaining(member, share, member.wallet.now()).amount.saturating_sub(wanted)
 }
 
-/// Like `available`, for a request that is already waiting for `requested`.
-pub(crate) fn available_excluding(member: &Member, share: &Share, requested: Amount) -> Amount {
-    let wanted = share.allotment.wanted().saturating_sub(requested);
-    let balance = remaining(member, share, member.wallet.now()).amount.saturating_sub(wanted);
-    balance / member.node_count()
+/// Returns what the whole cluster has not spent, including what nodes have leased and requests have reserved. Usage
+/// that nodes have not reported yet makes it too high.
+pub(crate) fn unspent(member: &Member, share: &Share) -> Amount {
+    let outstanding = member.node.replica().with_state(|state| {
+        let (ledger, now) = (state.quota(), stamp().max(state.quota().now()));
+        let span = ledger.budget(&share.budget.budget.name)?.1.window.span_at(now)?;
+        Some(ledger.bucket_at(share.allotment.name(), span.start, now)?.outstanding)
+    });
+    let is_only_user = member.node_count() == 1 && !share.allotment.is_held();
+    let own = share.allotment.avail(member.wallet.now());
+    let others = if is_only_user { 0 } else { outstanding.unwrap_or(0).saturating_sub(own) };
+    remaining_uncached(member, share).amount.saturating_add(others)
 }
 
 /// Like `remaining`, but bypasses the cache. Use it for final decisions.

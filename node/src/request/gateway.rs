@@ -8,6 +8,7 @@ use tollgate_ratelimit::Slots;
 use tollgate_upstream::retry::RetryBudget;
 
 use super::accept::body_memory::BodyMemory;
+use super::admit::LargeReservations;
 use super::mcp::McpState;
 use crate::config::Config;
 use crate::history::History;
@@ -30,6 +31,8 @@ pub(crate) struct Limits {
     pub(crate) contention_wait: Duration,
     /// Limits how many requests wait longer than `admission_wait`, so that slots remain for other requests.
     pub(crate) long_waiters: Semaphore,
+    /// The budgets on which a reservation must not start small.
+    pub(crate) large_reservations: LargeReservations,
 }
 
 impl Limits {

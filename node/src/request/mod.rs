@@ -10,7 +10,7 @@
 //! The response body owns every permit, and the reservation if it is still open, until its last byte.
 
 pub(crate) mod accept;
-mod admit;
+pub(crate) mod admit;
 pub(crate) mod forward;
 pub(crate) mod gateway;
 mod identify;
@@ -29,7 +29,6 @@ use http::Response;
 use crate::telemetry::context::RequestContext;
 use accept::classify::{self, Classified, Target, UpstreamTarget};
 use accept::{Incoming, Ingress};
-use forward::Failover;
 use gateway::Gateway;
 use refusal::Refusal;
 use route::{Destination, Routed};
@@ -80,15 +79,9 @@ async fn serve(
     let mut admission = admit::reserve(routed, context).await?;
 
     let unmetered = match destination {
-        Destination::Model(endpoint) if accepted.peek.stream && endpoint.has_output() => {
-            // The same steps as below, with keep-alives until the first output.
+        Destination::Model(endpoint) => {
             let admitted = Admitted { plan, accepted, endpoint, admission };
             return stream::waiting::forward(Arc::clone(gateway), admitted, context).await;
-        }
-        Destination::Model(endpoint) => {
-            let failover = Failover::new(routed, endpoint, &admission);
-            let response = forward::first_output(failover, &mut admission, context).await?;
-            return Ok(settle::when_done(gateway, meter::observe(response, plan), admission, context));
         }
         // Boxed, so that model calls do not pay for the size of these futures.
         Destination::Http(route) => {

@@ -112,6 +112,8 @@ pub(crate) struct RequestContext {
     /// The message that the client received, if this node refused the request or truncated the response.
     pub(crate) client_message: String,
     pub(crate) request_bytes: usize,
+    /// The client has disconnected, and the response is read only for its usage.
+    pub(crate) is_abandoned: bool,
     pub(crate) reply_bytes: u64,
     pub(crate) usage: Option<(Usage, Certainty)>,
     pub(crate) timing: OutputTiming,
@@ -254,6 +256,7 @@ impl RequestContext {
             end: EndReason::ClientGone,
             client_message: String::new(),
             request_bytes: 0,
+            is_abandoned: false,
             reply_bytes: 0,
             usage: None,
             timing: OutputTiming::default(),

@@ -25,6 +25,8 @@ const TIME_PER_OUTPUT_TOKEN: &str = "gen_ai.server.time_per_output_token";
 const ADMISSION_DURATION: &str = "tollgate.admission.duration";
 const REFUSALS: &str = "tollgate.refusals";
 pub(super) const UNPRICED: &str = "tollgate.requests.unpriced";
+pub(super) const UNKNOWN_USAGE: &str = "tollgate.usage.unknown";
+pub(super) const OVERRUN: &str = "tollgate.budget.overrun";
 const IN_FLIGHT: &str = "tollgate.requests.in_flight";
 const CONFIG_PROBLEMS: &str = "tollgate.config.problems";
 const CONFIG_REVISION: &str = "tollgate.config.revision";
@@ -224,6 +226,8 @@ impl Metrics {
             (COST, "Cost of requests, in billionths of a US dollar."),
             (SPANS_DROPPED, "Spans dropped because the queue was full or the export failed."),
             (UNPRICED, "Requests to models that have no price."),
+            (UNKNOWN_USAGE, "Responses with a usage field or service tier that has no known price."),
+            (OVERRUN, "Usage charged beyond its reservation, in tokens or billionths of a US dollar."),
             (IN_FLIGHT, "Requests in flight."),
             (CONFIG_PROBLEMS, "Errors in the current configuration."),
             (CONFIG_REVISION, "Increases each time a new configuration takes effect."),

@@ -1,6 +1,7 @@
 //! Request telemetry: access log, metrics, incidents and traces, recorded when a request ends.
 
 mod access_log;
+pub(crate) mod billing;
 pub(crate) mod context;
 mod incidents;
 pub(crate) mod kubernetes;
@@ -9,7 +10,6 @@ pub(crate) mod mcp;
 pub(crate) mod metrics;
 pub(crate) mod timing;
 mod traces;
-pub(crate) mod unpriced;
 
 use std::sync::Arc;
 

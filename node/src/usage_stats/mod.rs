@@ -17,8 +17,8 @@ const MAX_PAIRS: usize = 10_000;
 #[derive(Clone)]
 pub(crate) struct UsageStats {
     consumer: Arc<ModelProfile>,
-    /// Number of searches per response, for requests that allowed searches.
-    searches: Arc<ModelProfile>,
+    /// Uses of hosted tools per response, for requests that offered any.
+    tool_uses: Arc<ModelProfile>,
     conversations: Arc<Conversations>,
     by_request_size: Arc<LengthCache>,
     /// Hash of the model name, which identifies the model in `by_request_size`.
@@ -34,7 +34,7 @@ type Profiles = HashMap<(String, String), Arc<ModelProfile>>;
 #[derive(Default)]
 pub(crate) struct UsageStatsRegistry {
     lengths: Mutex<Profiles>,
-    searches: Mutex<Profiles>,
+    tool_uses: Mutex<Profiles>,
     conversations: Arc<Conversations>,
     by_request_size: Arc<LengthCache>,
 }
@@ -51,7 +51,7 @@ impl UsageStatsRegistry {
         };
         UsageStats {
             consumer: find(&self.lengths, consumer),
-            searches: find(&self.searches, consumer),
+            tool_uses: find(&self.tool_uses, consumer),
             model: find(&self.lengths, ""),
             conversations: Arc::clone(&self.conversations),
             by_request_size: Arc::clone(&self.by_request_size),
@@ -66,19 +66,24 @@ impl UsageStats {
         self.consumer.length_quantile(thousandths).or_else(|| self.model.length_quantile(thousandths))
     }
 
+    /// Whether the consumer's responses, or all of the model's, have had about the same length.
+    pub(crate) fn has_uniform_lengths(&self) -> bool {
+        self.consumer.has_uniform_lengths() || self.model.has_uniform_lengths()
+    }
+
     /// Returns the longest response to requests of a similar size, if enough were seen.
     pub(crate) fn length_by_request_size(&self, request_bytes: usize) -> Option<u64> {
         self.by_request_size.max_tokens(self.model_hash, request_bytes as u64)
     }
 
-    /// Returns a quantile of the number of searches per response, for requests that allow searches.
-    pub(crate) fn searches(&self, thousandths: u64) -> Option<u64> {
-        self.searches.length_quantile(thousandths)
+    /// Returns a quantile of the uses of hosted tools per response, for requests that offer any.
+    pub(crate) fn tool_uses(&self, thousandths: u64) -> Option<u64> {
+        self.tool_uses.length_quantile(thousandths)
     }
 
-    /// Records the number of searches of a response to a request that allowed them.
-    pub(crate) fn record_searches(&self, searches: u64) {
-        self.searches.record_length(searches, false);
+    /// Records the uses of hosted tools in a response to a request that offered any.
+    pub(crate) fn record_tool_uses(&self, uses: u64) {
+        self.tool_uses.record_length(uses, false);
     }
 
     /// Returns the length in tokens of the conversation that ends with response `id`.

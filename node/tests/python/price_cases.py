@@ -2,18 +2,19 @@
 
 Prints a JSON line for each answer of a provider: which backend gives it, how it is asked for, its body, and what it costs in
 nano-dollars, rounded once. Every name of every model in the table is asked for, one of them with a long input too, and every shape
-in which providers report usage is in it.
+in which providers report usage is in it. Of OpenRouter's many models, only a sample is asked for.
+
+With PRICE_CASES=names, prints only the backend and the name, for every model that has token prices.
 """
 
 import json
+import os
 import re
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from decimal import ROUND_HALF_EVEN, Decimal
 
 from genai_prices.data import providers
 from genai_prices.types import ClauseContains, ClauseEndsWith, ClauseEquals, ClauseOr, ClauseStartsWith
-
-import price_table
 
 NOW = datetime.now(UTC)
 # The parts of these that are sound and images, where a model has prices for them: input, of that read from a cache, output.
@@ -23,6 +24,13 @@ SHORT = (9_001, 4_000, 2_000, 500, 801, 333)
 LONG = (300_007, 100_000, 50_000, 7, 1_003, 0)
 # The gateway sends chat requests for these models to the Responses API.
 RESPONSES_ONLY = re.compile(r"^(codex-|computer-use|gpt-daybreak)|^(gpt|o\d).*-(pro|codex|cyber|rosalind|deep|law|healthcare)\b")
+# Models that are left out of the catalog: live sessions, and open weights that others serve behind OpenAI's API.
+SESSIONS, OPEN_WEIGHTS = re.compile(r"realtime|(^|-)live($|-)"), re.compile(r"^gpt-oss")
+# The package omits the search that these models run for each response. In nano-dollars: 10 USD per thousand.
+# https://developers.openai.com/api/docs/pricing
+ALWAYS_SEARCH = {"gpt-5-search-api": 10_000_000}
+# One in this many of a provider's models is asked for.
+SAMPLING = {"openrouter": 5}
 
 
 def chat(model, counts):
@@ -139,7 +147,15 @@ WAYS = [
     ("bedrock", "aws", "chat", converse, "default", None),
     ("amazon-claude", "aws", "messages", messages, "anthropic", "anthropic.claude"),
     ("amazon-openai", "aws", "chat", chat, "chat", "openai"),
+    ("xai", "x-ai", "chat", chat, "chat", None),
+    ("deepseek", "deepseek", "chat", chat, "chat", None),
+    ("mistral", "mistral", "chat", chat, "chat", None),
+    ("groq", "groq", "chat", chat, "chat", None),
+    ("together", "together", "chat", chat, "chat", None),
+    ("openrouter", "openrouter", "chat", chat, "chat", None),
 ]
+# Backends whose models must have a price, but whose responses are not simulated.
+NAMES_ONLY = [("cohere", "cohere", None), ("typesafe", "typesafe", None)]
 
 
 def names(clause):
@@ -154,16 +170,41 @@ def names(clause):
     return []
 
 
+def priced_names(provider, model, only):
+    """The names of a model that contain `only`, if token prices cover its whole bill."""
+    prices = {key for key, price in vars(model.get_prices(NOW)).items() if price is not None}
+    lacks_audio_price = "-audio" in model.id and "input_audio_mtok" not in prices
+    if "input_mtok" not in prices or "output_video_mtok" in prices or lacks_audio_price:
+        return []
+    if SESSIONS.search(model.id) or (provider.id == "openai" and OPEN_WEIGHTS.search(model.id)):
+        return []
+    return [name for name in names(model.match) if provider.find_model(name) is model and (only or "") in name]
+
+
+def highest_price(model, usage, provider):
+    """The price today. Where it depends on the time of day, the gateway bills the highest all day."""
+    midnight = NOW.replace(hour=0, minute=0, second=0, microsecond=0)
+    is_daily = isinstance(model.prices, list) and any(hasattr(one.constraint, "start_time") for one in model.prices)
+    times = [midnight + timedelta(hours=hour) for hour in range(24)] if is_daily else [NOW]
+    return max(model.calc_price(usage, provider, genai_request_timestamp=time).total_price for time in times)
+
+
+def print_names():
+    """Prints every name that must have a price."""
+    for backend, provider_id, only in [(way[0], way[1], way[-1]) for way in WAYS] + NAMES_ONLY:
+        provider = next(provider for provider in providers if provider.id == provider_id)
+        for model in provider.models:
+            for name in priced_names(provider, model, only):
+                print(json.dumps({"backend": backend, "model": name}))
+
+
 def main():
     """Prints all cases."""
     for backend, provider_id, ask, body, flavor, only in WAYS:
         provider = next(provider for provider in providers if provider.id == provider_id)
         extracts = next(one for one in providers if one.id == ("openai" if flavor == "chat" else provider_id))
-        for model in provider.models:
-            # Priced by more than tokens, or not at all.
-            untold = not list(price_table.lines(provider_id, model, NOW.date()))
-            found = [name for name in names(model.match) if provider.find_model(name) is model and (only or "") in name]
-            for at, name in enumerate([] if untold else found):
+        for model in provider.models[:: SAMPLING.get(provider_id, 1)]:
+            for at, name in enumerate(priced_names(provider, model, only)):
                 for counts in (SHORT, LONG)[: 1 if at else 2]:
                     answer = body(name, counts)
                     _, usage = extracts.extract_usage(answer, api_flavor=flavor)
@@ -172,13 +213,15 @@ def main():
                         _, usage = extracts.extract_usage(answer, api_flavor="responses")
                     if provider_id == "openai" and "-search-" in name:
                         usage.web_searches = 1  # They search for each answer, and never say so.
-                    price = model.calc_price(usage, provider, genai_request_timestamp=NOW)
-                    nano = (price.total_price * 10**9).quantize(Decimal(1), rounding=ROUND_HALF_EVEN)
-                    if search := price_table.ALWAYS_SEARCH.get(model.id):
-                        nano += int(search.removeprefix("web=")) * 10**6  # Dollars for a thousand.
+                    price = highest_price(model, usage, provider)
+                    nano = (price * 10**9).quantize(Decimal(1), rounding=ROUND_HALF_EVEN)
+                    nano += ALWAYS_SEARCH.get(model.id, 0)
                     case = {"backend": backend, "ask": ask, "model": name, "answer": answer, "nano_usd": int(nano)}
                     print(json.dumps(case, separators=(",", ":")))
 
 
 if __name__ == "__main__":
-    main()
+    if os.environ.get("PRICE_CASES") == "names":
+        print_names()
+    else:
+        main()

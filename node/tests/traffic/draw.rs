@@ -1,6 +1,7 @@
 //! Generates realistic requests from a seed: lengths, users, arrival times and output caps.
 //!
-//! Lengths are log-normal, and one in fifty comes from a heavy tail.
+//! Lengths are log-normal, and one in fifty comes from a heavy tail. Mixed traffic adds work that the provider bills
+//! but the gateway cannot see or stop.
 
 #![expect(
     clippy::cast_precision_loss,
@@ -42,6 +43,39 @@ const MAX_RESPONSE_SECS: u64 = 20;
 const TAIL_PROBABILITY: f64 = 0.02;
 const CAPS: [Option<u64>; 4] = [None, Some(4_096), Some(32_000), Some(64_000)];
 const STREAMED: f64 = 0.6;
+/// The input tokens of an image of 1024 by 1024 pixels, and of the results of one search.
+pub(crate) const IMAGE_TOKENS: u64 = 765;
+pub(crate) const SEARCH_TOKENS: u64 = 3_000;
+
+/// How a model and its provider behave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Model {
+    /// It streams all that it bills, and stops on disconnect.
+    Stoppable,
+    /// It reasons silently before its output.
+    Reasoning,
+    /// It bills the whole response after a disconnect.
+    Continuing,
+}
+
+/// Input that is not text in the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extra {
+    Image,
+    Search,
+}
+
+impl Model {
+    pub(crate) const ALL: [Self; 3] = [Self::Stoppable, Self::Reasoning, Self::Continuing];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Stoppable => "gpt-4.1",
+            Self::Reasoning => "gpt-5.1",
+            Self::Continuing => "gpt-4.1-proxied",
+        }
+    }
+}
 
 /// Parameters of the generated traffic.
 #[derive(Debug)]
@@ -53,6 +87,8 @@ pub(crate) struct Plan {
     /// Output tokens a second.
     pub(crate) speed: u64,
     pub(crate) users: usize,
+    /// If false, all requests are text for a stoppable model, and no client disconnects.
+    pub(crate) is_mixed: bool,
 }
 
 /// One request and the length of its response.
@@ -60,12 +96,18 @@ pub(crate) struct Plan {
 pub(crate) struct Request {
     pub(crate) at: Duration,
     pub(crate) user: usize,
-    /// Tokens, by the simulator's count.
+    pub(crate) model: Model,
+    /// Tokens of text, by the simulator's count.
     pub(crate) input: u64,
+    pub(crate) extra: Option<Extra>,
     /// Output tokens if no cap applies.
     pub(crate) output: u64,
+    /// The part of `output` that is silent reasoning.
+    pub(crate) reasoning: u64,
     pub(crate) cap: Option<u64>,
     pub(crate) is_streamed: bool,
+    /// The client disconnects when the stream starts.
+    pub(crate) is_abandoned: bool,
 }
 
 impl Request {
@@ -75,7 +117,12 @@ impl Request {
     }
 
     pub(crate) fn total(&self) -> u64 {
-        self.input + self.capped_output()
+        let extra = match self.extra {
+            None => 0,
+            Some(Extra::Image) => IMAGE_TOKENS,
+            Some(Extra::Search) => SEARCH_TOKENS,
+        };
+        self.input + extra + self.capped_output()
     }
 }
 
@@ -92,8 +139,26 @@ pub(crate) fn draw(plan: &Plan) -> Vec<Request> {
             output: output.draw(&mut rng, max_output),
             cap: CAPS[rng.random_range(0..CAPS.len())],
             is_streamed: rng.random::<f64>() < STREAMED,
+            model: Model::Stoppable,
+            extra: None,
+            reasoning: 0,
+            is_abandoned: false,
         })
         .collect();
+    for request in all.iter_mut().filter(|_| plan.is_mixed) {
+        request.model = Model::ALL[rng.random_range(0..Model::ALL.len())];
+        request.extra = match rng.random_range(0..20_u8) {
+            0 => Some(Extra::Search),
+            1 | 2 => Some(Extra::Image),
+            _ => None,
+        };
+        match request.model {
+            Model::Stoppable => {}
+            Model::Reasoning => request.reasoning = output.draw(&mut rng, max_output / 4.0),
+            Model::Continuing => request.is_abandoned = request.is_streamed && rng.random::<bool>(),
+        }
+        request.output += request.reasoning;
+    }
     all.sort_by_key(|request| request.at);
     all
 }

@@ -238,7 +238,7 @@ fn budgets() -> Vec<Value> {
         "routes": ["r"], "backends": ["b"], "headers": [{"name": "x-a", "value": "1"}]});
     let with = |window: Value| {
         json!({"match": matches, "per": ["user", "header:x-a"], "unit": "cost", "limit": "250.00 USD", "window": window,
-            "enforcement": "strict", "onExhausted": "Refuse"})
+            "enforcement": "strict", "reservation": "Full", "onExhausted": "Refuse"})
     };
     vec![
         with(json!({"every": "month", "timeZone": "Europe/Berlin"})),
@@ -268,5 +268,9 @@ fn prices() -> Vec<Value> {
         json!({"prices": [both]}),
         json!({"prices": [{"models": ["tool"], "perRequest": "0.01"}]}),
         json!({"prices": [{"models": ["tool"]}]}),
+        json!({"layer": "Catalog", "prices": [{"models": ["m"], "vendor": "xai", "contextWindow": 9, "maxOutputTokens": 9,
+            "hiddenReasoning": false, "onDisconnect": "Stops",
+            "imageTokens": {"base": 1, "tilePixels": 1, "perHundredTiles": 1, "max": 9, "lowDetail": 1}}]}),
+        json!({"prices": [{"models": ["m"], "vendor": "xai", "provider": "OpenAI", "contextWindow": 9}]}),
     ]
 }

@@ -1,11 +1,11 @@
-//! One-off HTTP requests to credential endpoints. They use the backend's proxy, or else the proxy from the environment.
-//! Local metadata endpoints are reached directly.
+//! One-off HTTP requests: calls to credential endpoints, and downloads. They use the backend's proxy, or else the proxy
+//! from the environment. Local metadata endpoints are reached directly.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
+use http::{Method, Request, Response, Uri, header};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Body;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -17,6 +17,7 @@ use super::connect::{Connector, TransportConfig};
 const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 /// Max characters of a server's error message to report.
 const MAX_ERROR_CHARS: usize = 300;
+const MAX_REDIRECTS: usize = 5;
 
 /// A request whose body is complete in memory.
 pub(super) type FetchRequest = Request<Full<Bytes>>;
@@ -35,6 +36,40 @@ impl From<FetchError> for String {
     }
 }
 
+/// Downloads an `http` or `https` URL, following redirects. The caller sets the timeout.
+pub async fn download(url: &str, max_bytes: usize) -> Result<Bytes, String> {
+    let mut uri: Uri = url.parse().map_err(|error| format!("invalid URL: {error}"))?;
+    for _ in 0..=MAX_REDIRECTS {
+        let request = get_request(&uri.to_string(), &[("user-agent", "tollgate")])?;
+        let (head, body) = send(request, &Egress::Environment, max_bytes).await?.into_parts();
+        if head.status.is_success() {
+            return Ok(body);
+        }
+        let location = head.headers.get(header::LOCATION).filter(|_| head.status.is_redirection());
+        let Some(location) = location.and_then(|location| location.to_str().ok()) else {
+            return Err(format!("the server returned {}", head.status));
+        };
+        uri = redirect_target(&uri, location)
+            .ok_or_else(|| format!("refusing an invalid or insecure redirect to `{location}`"))?;
+    }
+    Err(format!("more than {MAX_REDIRECTS} redirects"))
+}
+
+/// Resolves a `Location` header. Returns `None` if it is invalid or leads from HTTPS to plain HTTP.
+fn redirect_target(from: &Uri, location: &str) -> Option<Uri> {
+    let (scheme, host) = (from.scheme_str()?, from.authority()?);
+    let target = if location.starts_with("http://") || location.starts_with("https://") {
+        location.to_owned()
+    } else if location.starts_with("//") {
+        format!("{scheme}:{location}")
+    } else if location.starts_with('/') {
+        format!("{scheme}://{host}{location}")
+    } else {
+        format!("{scheme}://{host}{}/{location}", from.path().rsplit_once('/')?.0)
+    };
+    target.parse::<Uri>().ok().filter(|target| scheme == "http" || target.scheme_str() == Some("https"))
+}
+
 /// Sends a request and returns the response body. Any status other than 2xx is an error.
 pub(super) async fn fetch_text(
     request: FetchRequest,
@@ -44,10 +79,11 @@ pub(super) async fn fetch_text(
     let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
     let failed = |message| FetchError { is_client_error: false, message };
     let has_no_body = request.body().is_end_stream();
-    let result = tokio::time::timeout(timeout, send(request, egress)).await;
-    let (status, body) = result
+    let result = tokio::time::timeout(timeout, send(request, egress, MAX_RESPONSE_BYTES)).await;
+    let response = result
         .map_err(|_| failed(format!("{server} did not respond within {} s", timeout.as_secs())))?
         .map_err(|error| failed(format!("{server}: {error}")))?;
+    let (status, body) = (response.status(), String::from_utf8_lossy(response.body()).into_owned());
     if status.is_success() {
         return Ok(body);
     }
@@ -83,7 +119,7 @@ pub(super) fn build_request(
     request.map_err(|error| format!("cannot build a request for {uri}: {error}"))
 }
 
-async fn send(request: FetchRequest, egress: &Egress) -> Result<(StatusCode, String), String> {
+async fn send(request: FetchRequest, egress: &Egress, max_bytes: usize) -> Result<Response<Bytes>, String> {
     let connector = Connector::new(&TransportConfig::for_uri(request.uri(), egress.clone()))?;
     // No connection pooling: requests are minutes apart and may run on different workers.
     let client: Client<_, Full<Bytes>> =
@@ -92,10 +128,14 @@ async fn send(request: FetchRequest, egress: &Egress) -> Result<(StatusCode, Str
         let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
         format!("{error}{}", cause.unwrap_or_default())
     })?;
-    let status = response.status();
-    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
-    let body = body.map_err(|error| format!("cannot read the response body: {error}"))?.to_bytes();
-    Ok((status, String::from_utf8_lossy(&body).into_owned()))
+    let (head, body) = response.into_parts();
+    match Limited::new(body, max_bytes).collect().await {
+        Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
+        Err(error) if error.is::<LengthLimitError>() => {
+            Err(format!("the response is too large: the limit is {max_bytes} bytes"))
+        }
+        Err(error) => Err(format!("cannot read the response body: {error}")),
+    }
 }
 
 /// Extracts the message from an OAuth (RFC 6749, section 5.2), Google or AWS error response. A body in any other format
@@ -128,7 +168,23 @@ pub(super) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use super::error_detail;
+    use super::{error_detail, redirect_target};
+
+    #[test]
+    fn redirects_are_resolved_and_keep_tls() {
+        #[rustfmt::skip]
+        let cases = [
+            ("https://b/z", Some("https://b/z")),
+            ("//b/z",       Some("https://b/z")),
+            ("/z?q=1",      Some("https://a/z?q=1")),
+            ("z",           Some("https://a/x/z")),
+            ("http://a/z",  None),
+        ];
+        for (location, expected) in cases {
+            let target = redirect_target(&"https://a/x/y".parse().unwrap(), location);
+            assert_eq!(target.map(|target| target.to_string()).as_deref(), expected, "{location}");
+        }
+    }
 
     #[test]
     fn only_error_fields_are_reported() {

@@ -49,6 +49,7 @@ pub use capabilities::StreamingSupport;
 use choice::Readiness;
 use connect::{Connector, TransportConfig};
 pub use exchange::exchange_token;
+pub use fetch::download;
 use pool::{PoolHandle, Pools};
 use sharded_client::ShardedClient;
 pub use sharded_client::StreamPermit;

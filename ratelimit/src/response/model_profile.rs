@@ -15,6 +15,7 @@ const BINS: usize = 96;
 const MAX_SAMPLES: u64 = 1_024;
 /// Samples needed before a quantile is reported.
 const MIN_SAMPLES: u64 = 3;
+const MIN_UNIFORM_SAMPLES: u64 = 8;
 /// Tokens per second assumed before the first sample: the rate of fast models.
 const DEFAULT_RATE: u64 = 100;
 /// A shorter response gives only a lower bound of the rate.
@@ -88,6 +89,14 @@ impl ModelProfile {
             }
         }
         None
+    }
+
+    /// Whether enough responses were seen, and all had about the same length. Short responses finish first, so the first
+    /// few look alike by chance.
+    pub fn has_uniform_lengths(&self) -> bool {
+        let extremes = self.length_quantile(1).zip(self.length_quantile(1_000));
+        self.samples.load(Ordering::Relaxed) >= MIN_UNIFORM_SAMPLES
+            && extremes.is_some_and(|(shortest, longest)| longest <= shortest.saturating_mul(3) / 2)
     }
 
     /// Records that `tokens` arrived in `ms` milliseconds.

@@ -30,6 +30,13 @@ impl UsageRead {
         let reported_input =
             self.prompt_token_count.0.map(|prompt| prompt.saturating_add(tool_input)).or_else(from_total);
         let input = reported_input.or((output > 0).then_some(0))?;
+        // Some models include their thinking only in the total.
+        let unlisted = if input > 0 {
+            count(self.total_token_count).saturating_sub(input.saturating_add(output))
+        } else {
+            0
+        };
+        let (output, reasoning) = (output + unlisted, reasoning + unlisted);
         Some(Usage {
             input,
             cached_input: count(self.cached_content_token_count),
@@ -70,6 +77,28 @@ impl From<Usage> for UsageWritten {
             candidates_token_count: output.saturating_sub(reasoning),
             thoughts_token_count: reasoning,
             total_token_count: total,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::UsageRead;
+
+    #[test]
+    fn thinking_is_output_even_if_only_the_total_has_it() {
+        #[rustfmt::skip]
+        let rows = [
+            // reported                                                                                          input output reasoning
+            (r#"{"promptTokenCount":9,"candidatesTokenCount":4,"thoughtsTokenCount":3,"totalTokenCount":16}"#,      [9, 7, 3],     "listed"),
+            (r#"{"promptTokenCount":9,"candidatesTokenCount":4,"totalTokenCount":113}"#,                            [9, 104, 100], "only in the total"),
+            (r#"{"promptTokenCount":9,"toolUsePromptTokenCount":5,"candidatesTokenCount":4,"totalTokenCount":18}"#, [14, 4, 0],    "tool results are input"),
+            (r#"{"candidatesTokenCount":4,"totalTokenCount":13}"#,                                                  [9, 4, 0],     "without a prompt count, the rest is input"),
+            (r#"{"promptTokenCount":9,"candidatesTokenCount":4,"totalTokenCount":9}"#,                              [9, 4, 0],     "a low total takes nothing away"),
+        ];
+        for (json, expected, why) in rows {
+            let usage = serde_json::from_str::<UsageRead>(json).unwrap().usage().unwrap();
+            assert_eq!([usage.input, usage.output, usage.reasoning], expected, "{why}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::signature;
 use super::wire::{ItemRead, ItemWritten, ResponseRead, ResponseWritten, Status, item_id};
-use crate::canonical::{Block, ChosenToken, Echo, Reply, Stop, ToolsCalled, Usage};
+use crate::canonical::{Block, ChosenToken, Echo, Reply, Stop, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::openai_chat::effective_stop_reason;
 use crate::dialects::signature_envelope::SignatureData;
@@ -32,7 +32,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         created_s,
         blocks,
         stop: Stop { reason, sequence: None },
-        usage: response.usage.map(Usage::from),
+        usage: response.usage.map(|tokens| tokens.usage()),
         logprobs: chosen,
     })
 }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::signature;
 use super::wire::{ItemRead, ResponseRead};
 use crate::borrowed::{Count, Text};
-use crate::canonical::{ChosenToken, Event, Stop, ToolsCalled, Usage};
+use crate::canonical::{ChosenToken, Event, Stop, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::logprobs::TokenRead;
 use crate::dialects::openai_chat::effective_stop_reason;
@@ -165,7 +165,7 @@ impl Decoder {
         let tool_use = if self.calls.is_empty() { ToolsCalled::None } else { ToolsCalled::Some };
         let reason = response.as_ref().map(ResponseRead::stop_reason).unwrap_or_default();
         let reason = effective_stop_reason(reason, self.refused, tool_use);
-        out.extend(response.and_then(|response| response.usage).map(Usage::from).map(Event::Usage));
+        out.extend(response.and_then(|response| response.usage).map(|tokens| Event::Usage(tokens.usage())));
         out.push(Event::Stopped(Stop { reason, sequence: None }));
         out.push(Event::Ended);
     }

@@ -12,6 +12,7 @@ use crate::canonical::{Block, ChosenToken, Echo, Image, Json, StopReason, ToolKi
 use crate::dialects::logprobs::{TokenRead, TokenWritten};
 use crate::dialects::openai_chat::{InputDetailsWritten, OutputDetailsWritten};
 use crate::dialects::{non_empty, signature_envelope};
+use crate::passthrough::OpenAiTokens;
 
 /// The response object, as a body or inside a stream event.
 #[derive(Deserialize)]
@@ -26,7 +27,7 @@ pub(super) struct ResponseRead<'a> {
     pub(super) error: Present,
     pub(super) incomplete_details: Option<Incomplete<'a>>,
     pub(super) output: Option<Vec<ItemRead<'a>>>,
-    pub(super) usage: Option<UsageRead>,
+    pub(super) usage: Option<OpenAiTokens>,
 }
 
 #[derive(Deserialize)]
@@ -86,51 +87,6 @@ impl ItemRead<'_> {
         };
         let summary = joined(&self.summary);
         if summary.is_empty() { joined(&self.content) } else { summary }
-    }
-}
-
-/// `input_tokens` includes cache reads and cache writes. `output_tokens` includes reasoning.
-#[derive(Deserialize)]
-pub(super) struct UsageRead {
-    #[serde(default)]
-    input_tokens: Count,
-    #[serde(default)]
-    output_tokens: Count,
-    #[serde(default)]
-    total_tokens: Count,
-    input_tokens_details: Option<InputDetails>,
-    output_tokens_details: Option<OutputDetails>,
-}
-
-#[derive(Default, Deserialize)]
-struct InputDetails {
-    #[serde(default)]
-    cached_tokens: Count,
-    #[serde(default)]
-    cache_write_tokens: Count,
-}
-
-#[derive(Default, Deserialize)]
-struct OutputDetails {
-    #[serde(default)]
-    reasoning_tokens: Count,
-}
-
-impl From<UsageRead> for Usage {
-    fn from(read: UsageRead) -> Self {
-        let input_details = read.input_tokens_details.unwrap_or_default();
-        let output_details = read.output_tokens_details.unwrap_or_default();
-        let input = read.input_tokens.0.unwrap_or(0);
-        let output = read.output_tokens.0.unwrap_or(0);
-        Self {
-            input,
-            cached_input: input_details.cached_tokens.0.unwrap_or(0),
-            cache_creation_input: input_details.cache_write_tokens.0.unwrap_or(0),
-            hour_cache_input: 0,
-            output,
-            reasoning: output_details.reasoning_tokens.0.unwrap_or(0),
-            total: read.total_tokens.0.unwrap_or(input.saturating_add(output)),
-        }
     }
 }
 

@@ -20,7 +20,8 @@ use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt, report_once};
 use crate::resources::{
-    AmountText, BudgetMatch, BudgetSpec, BudgetWindow, DayText, OnExhaustedSpec, PeriodSpec, Untyped,
+    AmountText, BudgetMatch, BudgetSpec, BudgetWindow, DayText, OnExhaustedSpec, PeriodSpec, ReservationSpec,
+    Untyped,
 };
 use crate::schema::summarize;
 use crate::snapshot::{
@@ -95,6 +96,7 @@ pub(super) fn with_defaults(loaded: &Loaded, budget: Budget, expression: Option<
         rules: None,
         missing_dimension: MissingDimension::SharedBucket,
         reservation_mode: ReservationMode::MaxCost,
+        reserves_in_full: false,
         reserved: RegionReserves::new(),
     }
 }
@@ -131,7 +133,8 @@ fn read(
     problems: &mut Vec<Problem>,
 ) -> Result<CompiledBudget, BudgetError> {
     let Entry { loaded, spec } = entry;
-    let BudgetSpec { covers, per, unit, limit, window, reserved, enforcement, on_exhausted } = spec;
+    let BudgetSpec { covers, per, unit, limit, window, reserved, enforcement, reservation, on_exhausted } =
+        spec;
     let (unit, expression) = read_unit(unit)?;
     let limit = read_amount("limit", limit, &unit)?;
     let covers = covers::cover(context, loaded, covers, problems);
@@ -151,6 +154,7 @@ fn read(
     };
     Ok(CompiledBudget {
         reserved: read_reserved(reserved, &budget)?,
+        reserves_in_full: *reservation == ReservationSpec::Full,
         ..with_defaults(loaded, budget, expression)
     })
 }
@@ -308,7 +312,7 @@ fn report_unpriced(
         for model in reach::models(reached, compiled) {
             if !context.prices.has_price(backend, &model) {
                 let expected = format!(
-                    "a price for every matched model ({model} at {} has none, so its requests are refused)",
+                    "a price for every matched model ({model} at {} has none, so its requests are refused; see `tollgate prices --help`)",
                     backend.name
                 );
                 report_once(problems, loaded.problem("spec.unit", "cost", expected));

@@ -1,8 +1,9 @@
-//! Compiles PriceLists into the price table. Built-in prices are the fallback, unless a PriceList disables them.
+//! Compiles PriceLists, and the entries of the built-in catalog, into the price table.
 
 use std::sync::Arc;
 
 use ring::digest::{SHA256, digest};
+use tollgate_api::bound::ImageRule;
 use tollgate_api::terms::TermValue;
 use tollgate_ratelimit::modalities::{ModalityRates, TokenRates};
 use tollgate_ratelimit::money::parse_usd;
@@ -15,41 +16,50 @@ use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
-    BuiltInPrices, CallPrices, Currency, DateText, Pattern, PriceEntry, PriceListSpec, PriceText, PriceTier,
-    ServiceTier, TokenPrices,
+    BuiltInPrices, CallPrices, Currency, DateText, ImageTokens, Pattern, PriceEntry, PriceLayer,
+    PriceListSpec, PriceText, PriceTier, ServiceTier, TokenPrices,
 };
 use crate::schema::parse_unix_day;
-use crate::snapshot::{Price, PriceOverride, PriceRow, PriceScope, PriceTable};
+use crate::snapshot::{ModelFacts, Price, PriceOverride, PriceRow, PriceRows, PriceScope, PriceTable};
 
 /// Compiles every PriceList.
 pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> PriceTable {
-    let mut rows = Vec::new();
-    let mut keep = true;
+    let mut layers: [Vec<PriceRow>; 3] = Default::default();
+    let mut drops_built_in_prices = false;
     for Entry { loaded, spec } in index.price_lists.iter() {
-        let PriceListSpec { currency: Currency::Usd, built_in, prices } = spec;
-        keep &= *built_in == BuiltInPrices::Keep;
+        let PriceListSpec { currency: Currency::Usd, built_in, layer, prices } = spec;
+        drops_built_in_prices |= *built_in == BuiltInPrices::Drop;
         for (i, entry) in prices.iter().enumerate() {
-            match read(index, loaded, (i, entry), problems) {
-                Ok(read) => rows.extend(read),
+            let backends = entry
+                .backends
+                .as_ref()
+                .map(|backends| backend_patterns(index, loaded, (i, backends), problems));
+            let version =
+                |content: &dyn Fn() -> String| format!("{}#{i}@{}", loaded.name, fingerprint(&content()));
+            match read(entry, backends, *layer, version) {
+                Ok(rows) => layers[*layer as usize].extend(rows),
                 Err((field, value, expected)) => {
                     problems.push(loaded.problem(&format!("spec.prices[{i}]{field}"), value, expected));
                 }
             }
         }
     }
-    PriceTable::new(rows, keep.then(built_in::table))
+    let [overrides, imported, fallback] = layers.map(PriceRows::new);
+    PriceTable { overrides, imported, built_in: Some(built_in::rows), drops_built_in_prices, fallback }
 }
 
-fn read(
-    index: &Index<'_>,
-    loaded: &Loaded,
-    (i, entry): (usize, &PriceEntry),
-    problems: &mut Vec<Problem>,
+/// Compiles one entry. `backends` are its resolved backend patterns, and `version` names its prices, given their content.
+pub(super) fn read(
+    entry: &PriceEntry,
+    backends: Option<Vec<(String, String)>>,
+    layer: PriceLayer,
+    version: impl FnOnce(&dyn Fn() -> String) -> String,
 ) -> Result<Vec<PriceRow>, FieldError> {
     let PriceEntry {
         models,
-        backends,
+        backends: _,
         provider,
+        vendor,
         not_before,
         not_after,
         per_million_tokens,
@@ -57,19 +67,19 @@ fn read(
         per_thousand_calls,
         tiers,
         service_tiers,
+        context_window: _,
+        max_output_tokens: _,
+        hidden_reasoning: _,
+        on_disconnect: _,
+        image_tokens: _,
     } = entry;
-    let from_day = date(".notBefore", not_before.as_ref())?;
-    let until_day = date(".notAfter", not_after.as_ref())?;
-    if let (Some(from), Some(until), Some(text)) = (from_day, until_day, not_after)
-        && until < from
-    {
-        return Err((".notAfter".to_owned(), excerpt(text), "a date on or after notBefore".to_owned()));
-    }
-    let of = match (backends, provider) {
-        (Some(backends), _) => PriceScope::Backends(backend_patterns(index, loaded, (i, backends), problems)),
-        (None, Some(schema)) => PriceScope::Providers(vec![api_schema(*schema)]),
-        (None, None) => PriceScope::Any,
-    };
+    let (from_day, until_day) = days(not_before.as_ref(), not_after.as_ref())?;
+    let providers = provider.map(|schema| PriceScope::Providers(vec![api_schema(schema)]));
+    let scope = backends
+        .map(PriceScope::Backends)
+        .or(providers)
+        .or(vendor.map(PriceScope::Vendor))
+        .unwrap_or(PriceScope::Any);
     let prices = Prices {
         rates: per_million_tokens
             .as_ref()
@@ -79,29 +89,58 @@ fn read(
         tiers: long_input_tiers("", tiers)?,
     };
     prices.check().map_err(|invalid| (String::new(), String::new(), invalid.to_string()))?;
-    let others = service_tiers.iter().enumerate().map(|tier| service_tier(&prices, tier));
-    let others = others.collect::<Result<Vec<_>, _>>()?;
+    let overrides = service_tiers.iter().enumerate().map(|tier| service_tier(&prices, tier));
+    let overrides = overrides.collect::<Result<Vec<_>, _>>()?;
     // The version hashes `Debug` output, so renaming a type, field or variant in it changes recorded price versions.
-    // Omit unused service tiers from the hash, so that the versions of existing price lists do not change.
-    let terms = if others.is_empty() { String::new() } else { format!("{others:?}") };
-    let content = format!("{prices:?}{of:?}{models:?}{from_day:?}{until_day:?}{terms}");
-    // Likewise omit unused search, audio and image prices.
-    let content = content
-        .replace(&format!("searches: {:?}, ", SearchPrices::default()), "")
-        .replace(&format!(", modalities: {:?}", ModalityRates::default()), "");
-    let version = format!("{}#{i}@{}", loaded.name, fingerprint(&content));
+    // Unused service tiers and search, audio and image prices are omitted, so that older versions stay the same.
+    let version = version(&|| {
+        let terms = if overrides.is_empty() { String::new() } else { format!("{overrides:?}") };
+        format!("{prices:?}{scope:?}{models:?}{from_day:?}{until_day:?}{terms}")
+            .replace(&format!("searches: {:?}, ", SearchPrices::default()), "")
+            .replace(&format!(", modalities: {:?}", ModalityRates::default()), "")
+    });
+    let has_price = per_million_tokens.is_some() || per_request.is_some();
+    if !has_price && (!tiers.is_empty() || !service_tiers.is_empty()) {
+        return Err((String::new(), String::new(), "perMillionTokens in an entry that has tiers".to_owned()));
+    }
+    let price = Price { version, is_provisional: layer == PriceLayer::Fallback, prices, overrides };
+    let (price, facts) = (has_price.then(|| Arc::new(price)), facts(entry, layer));
     let row = |model: &Pattern| PriceRow {
-        model: model.to_string(),
-        scope: of.clone(),
+        model: if layer == PriceLayer::Catalog { model.to_ascii_lowercase() } else { model.to_string() },
+        scope: scope.clone(),
         from_day,
         until_day,
-        price: Arc::new(Price {
-            version: version.clone(),
-            prices: prices.clone(),
-            overrides: others.clone(),
-        }),
+        price: price.clone(),
+        facts,
     };
     Ok(models.iter().map(row).collect())
+}
+
+fn facts(entry: &PriceEntry, layer: PriceLayer) -> ModelFacts {
+    let images = |ImageTokens { base, tile_pixels, per_hundred_tiles, max, low_detail }| ImageRule {
+        base: u64::from(base),
+        tile_pixels: tile_pixels.map_or(1, u64::from),
+        per_hundred_tiles: per_hundred_tiles.map_or(0, u64::from),
+        max: u64::from(max),
+        low_detail: low_detail.map(u64::from),
+    };
+    ModelFacts {
+        context_window: entry.context_window.map(u64::from),
+        max_prompt: entry.context_window.filter(|_| layer == PriceLayer::Override).map(u64::from),
+        max_output: entry.max_output_tokens.map(u64::from),
+        hidden_reasoning: entry.hidden_reasoning,
+        on_disconnect: entry.on_disconnect,
+        images: entry.image_tokens.map(images),
+    }
+}
+
+fn days(first: Option<&DateText>, last: Option<&DateText>) -> Result<(Option<u32>, Option<u32>), FieldError> {
+    match (date(".notBefore", first)?, date(".notAfter", last)?, last) {
+        (Some(from), Some(until), Some(text)) if until < from => {
+            Err((".notAfter".to_owned(), excerpt(text), "a date on or after notBefore".to_owned()))
+        }
+        (from, until, _) => Ok((from, until)),
+    }
 }
 
 /// The first eight hex digits of the SHA-256 of `content`.

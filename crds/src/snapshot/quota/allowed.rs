@@ -30,6 +30,11 @@ impl Allowlist {
         is_allowed(&self.models, model)
     }
 
+    /// Whether some models are not allowed.
+    pub const fn limits_models(&self) -> bool {
+        !self.models.is_empty()
+    }
+
     /// Checks the rule's Gateway and route, and `model`.
     pub fn check(&self, rule: &Rule, model: &str) -> Result<(), Forbidden> {
         let allows =

@@ -37,6 +37,8 @@ pub struct CompiledBudget {
     pub(crate) missing_dimension: MissingDimension,
     /// How much an in-flight request reserves.
     pub reservation_mode: ReservationMode,
+    /// Whether requests always reserve their worst case.
+    pub reserves_in_full: bool,
     /// The part of each bucket that only one region may spend.
     pub reserved: RegionReserves,
 }

@@ -74,6 +74,7 @@ fn compiled_budget(name: &str, of: &[(Dimension, &[&str])], per: &[Dimension]) -
         rules: None,
         missing_dimension: MissingDimension::SharedBucket,
         reservation_mode: ReservationMode::MaxCost,
+        reserves_in_full: false,
         reserved: RegionReserves::new(),
     }
 }

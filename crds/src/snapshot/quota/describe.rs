@@ -13,7 +13,7 @@ use tollgate_ratelimit::window::{Fixed, Rolling, Window};
 
 use super::{
     Access, Allowlist, ApiKeyAccess, CompiledBudget, Consumer, Issuer, Jwks, JwtAccess, MissingDimension,
-    PriceOverride, PriceRow, PriceScope, Quota,
+    ModelFacts, PriceOverride, PriceRow, PriceScope, Quota,
 };
 
 impl Display for Quota {
@@ -27,7 +27,7 @@ impl Display for Quota {
         for budget in self.budgets.all() {
             writeln!(f, "{budget}")?;
         }
-        self.prices.rows().iter().try_for_each(|row| writeln!(f, "{row}"))
+        self.prices.rows().try_for_each(|row| writeln!(f, "{row}"))
     }
 }
 
@@ -126,6 +126,9 @@ impl Display for CompiledBudget {
             Enforcement::Bounded { per_node } => write!(f, ", bounded by {} per node", amount(per_node))?,
             Enforcement::Shadow => f.write_str(", shadow")?,
         }
+        if self.reserves_in_full {
+            f.write_str(", reserved in full")?;
+        }
         match budget.on_exhausted {
             OnExhausted::Refuse => {}
             OnExhausted::NextPriority => f.write_str(", then the next priority")?,
@@ -169,7 +172,7 @@ fn format_amount(amount: Amount, unit: &Unit) -> String {
 
 impl Display for PriceRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { model, scope, from_day, until_day, price } = self;
+        let Self { model, scope, from_day, until_day, price, facts } = self;
         write!(f, "price {model}")?;
         match scope {
             PriceScope::Backends(names) => {
@@ -178,7 +181,7 @@ impl Display for PriceRow {
             PriceScope::Providers(schemas) => {
                 schemas.iter().try_for_each(|schema| write!(f, " at any {schema:?}"))?;
             }
-            PriceScope::Vertex => f.write_str(" at Vertex AI")?,
+            PriceScope::Vendor(vendor) => write!(f, " at {}", vendor.name())?,
             PriceScope::Any => {}
         }
         if let Some(day) = from_day {
@@ -187,6 +190,10 @@ impl Display for PriceRow {
         if let Some(day) = until_day {
             write!(f, " until day {day}")?;
         }
+        if *facts != ModelFacts::default() {
+            write!(f, " with {facts:?}")?;
+        }
+        let Some(price) = price else { return Ok(()) };
         write_prices(f, &price.prices)?;
         for (term, other) in &price.overrides {
             write!(f, "; {}", term.as_str())?;

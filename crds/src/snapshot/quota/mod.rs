@@ -15,16 +15,19 @@ mod condition;
 mod consumers;
 mod cors;
 mod describe;
+mod model;
 mod patterns;
 mod price;
 mod prices;
 mod request;
+mod vendors;
 
 pub use access::{Access, ApiKeyAccess, ClaimHeader, Issuer, IssuerTable, Jwks, JwtAccess, KeySource};
 pub use allowed::{Allowlist, Forbidden};
 pub use budgets::{BudgetTable, CompiledBudget, ReservationMode};
 pub use consumers::{Consumer, ConsumerTable, KeyRecord, KeyRejection};
 pub use cors::Cors;
+pub use model::ModelFacts;
 pub use price::Price;
 pub use prices::PriceTable;
 pub use request::BudgetRequest;
@@ -33,7 +36,7 @@ pub(crate) use budgets::{BudgetBuilder, MissingDimension};
 pub(crate) use condition::{Condition, Network, PathMatch};
 pub(crate) use consumers::{ConsumerBuilder, Digest, DuplicateCredential};
 pub(crate) use price::PriceOverride;
-pub(crate) use prices::{PriceRow, PriceScope};
+pub(crate) use prices::{PriceRow, PriceRows, PriceScope};
 
 /// The tables for authentication, admission and pricing.
 #[derive(Debug, Default)]

@@ -11,6 +11,8 @@ pub struct Price {
     /// Identifies the source entry: the list, the entry, and a prefix of the SHA-256 hash of its content. The version
     /// changes only when the entry does.
     pub version: String,
+    /// The price comes from a fallback list, so it is only the operator's guess.
+    pub is_provisional: bool,
     /// The standard prices.
     pub prices: Prices,
     /// Overrides for responses that report one of these billing terms. Other terms use the standard prices.
@@ -27,6 +29,16 @@ pub(crate) enum PriceOverride {
 }
 
 impl Price {
+    /// Whether the price of this service tier or location is known.
+    pub fn has_term(&self, term: TermValue) -> bool {
+        term.is_empty() || self.overrides.iter().any(|(known, _)| *known == term)
+    }
+
+    /// The service tiers that have their own price, and the default.
+    pub fn terms(&self) -> impl Iterator<Item = TermValue> + Clone {
+        self.overrides.iter().map(|(term, _)| *term).chain([TermValue::default()])
+    }
+
     /// Returns the prices for a request that is billed under `terms`.
     pub fn for_terms(&self, terms: BillingTerms) -> Cow<'_, Prices> {
         let mut prices = Cow::Borrowed(&self.prices);

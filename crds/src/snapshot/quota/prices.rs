@@ -1,34 +1,66 @@
-//! Finds prices by model, backend and day. The most specific price in effect applies.
+//! Finds the price, limits and capabilities of a model at a backend. There are three layers:
+//!
+//! 1. The operator's entries. The most specific one in effect applies.
+//! 2. The catalog: imported entries and built-in ones. The most specific name applies, and ties go to the import.
+//! 3. The operator's fallback prices.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use tollgate_api::endpoint::Schema;
 use tollgate_ratelimit::selector;
 
+use super::model::ModelFacts;
 use super::patterns::PatternIndex;
 use super::price::Price;
+use super::vendors;
+use crate::catalog::Vendor;
 use crate::snapshot::{Backend, ResourceName};
 
-/// All prices.
+/// The vendors whose limits also hold for their models at other backends.
+const MAKERS: [Vendor; 3] = [Vendor::OpenAi, Vendor::Anthropic, Vendor::Google];
+
+/// All prices, limits and capabilities.
 #[derive(Debug, Default)]
 pub struct PriceTable {
+    pub(crate) overrides: PriceRows,
+    pub(crate) imported: PriceRows,
+    /// Returns the built-in rows of a vendor, or those for all vendors. They are parsed on first use.
+    pub(crate) built_in: Option<fn(Option<Vendor>) -> &'static PriceRows>,
+    /// Whether built-in rows provide only limits and capabilities.
+    pub(crate) drops_built_in_prices: bool,
+    pub(crate) fallback: PriceRows,
+}
+
+/// Rows, indexed by model.
+#[derive(Debug, Default)]
+pub(crate) struct PriceRows {
     /// Sorted with the most specific row first.
     rows: Vec<PriceRow>,
     by_model: PatternIndex<usize>,
-    /// The table to use if no row matches.
-    fallback: Option<Arc<PriceTable>>,
 }
 
-/// The price for one model pattern.
+/// The price and facts for one model pattern.
 #[derive(Clone, Debug)]
 pub(crate) struct PriceRow {
     pub(crate) model: String,
     pub(crate) scope: PriceScope,
-    /// The first day on which the price applies, in days since 1970-01-01 (UTC).
+    /// The first day on which the row applies, in days since 1970-01-01 (UTC).
     pub(crate) from_day: Option<u32>,
-    /// The last day on which the price applies.
+    /// The last day on which the row applies.
     pub(crate) until_day: Option<u32>,
-    pub(crate) price: Arc<Price>,
+    pub(crate) price: Option<Arc<Price>>,
+    pub(crate) facts: ModelFacts,
+}
+
+/// What to look up.
+#[derive(Clone, Copy)]
+struct Query<'a> {
+    backend: &'a Backend,
+    vendors: &'a [Vendor],
+    model: &'a str,
+    /// `None` matches any day.
+    day: Option<u32>,
 }
 
 /// The backends that a price applies to.
@@ -36,8 +68,7 @@ pub(crate) struct PriceRow {
 pub(crate) enum PriceScope {
     /// Pairs of namespace pattern and name pattern.
     Backends(Vec<(String, String)>),
-    /// Vertex AI only, excluding the Gemini API, which has the same schema.
-    Vertex,
+    Vendor(Vendor),
     Providers(Vec<Schema>),
     Any,
 }
@@ -46,7 +77,7 @@ impl PriceTable {
     /// Returns the price of the upstream model name `model` at `backend` on `day` (days since 1970-01-01, UTC). `None`
     /// means that the price is unknown, and a cost budget must refuse the request.
     pub fn find(&self, backend: &Backend, model: &str, day: u32) -> Option<&Arc<Price>> {
-        self.find_in_rows(backend, model, day).or_else(|| self.find_in_fallback(backend, model, day))
+        self.find_any(backend, &[model], &[model], Some(day))
     }
 
     /// Like `find`, but also tries the model name from the response. A deployment name or an unknown alias does not
@@ -57,61 +88,123 @@ impl PriceTable {
         (model, response_model): (&str, &str),
         day: u32,
     ) -> Option<&Arc<Price>> {
-        let in_rows = |name| self.find_in_rows(backend, name, day);
-        let fallback = |name| self.find_in_fallback(backend, name, day);
         // An Azure deployment may be named after a different model, so prefer the name from the response.
-        let [first, second] = if backend.schema == Schema::AzureOpenAi {
+        let in_catalog = if backend.schema == Schema::AzureOpenAi {
             [response_model, model]
         } else {
             [model, response_model]
         };
-        in_rows(model)
-            .or_else(|| in_rows(response_model))
-            .or_else(|| fallback(first))
-            .or_else(|| fallback(second))
-    }
-
-    fn find_in_fallback(&self, backend: &Backend, model: &str, day: u32) -> Option<&Arc<Price>> {
-        let fallback = self.fallback.as_ref()?;
-        lookup_names(backend, model).find_map(|name| fallback.find_in_rows(backend, name, day))
-    }
-
-    fn find_in_rows(&self, backend: &Backend, model: &str, day: u32) -> Option<&Arc<Price>> {
-        let mut best: Option<usize> = None;
-        self.by_model.for_each_match(model, |index| {
-            let row = &self.rows[index];
-            let better = best.is_none_or(|best| index < best);
-            if better && row.applies_on(day) && row.scope.applies_to(backend) {
-                best = Some(index);
-            }
-        });
-        best.map(|index| &self.rows[index].price)
+        self.find_any(backend, &[model, response_model], &in_catalog, Some(day))
     }
 
     /// Whether the model has a price at `backend` on any day.
     pub(crate) fn has_price(&self, backend: &Backend, model: &str) -> bool {
-        let fallback = self.fallback.as_ref();
-        let mut known = false;
-        self.by_model.for_each_match(model, |index| known |= self.rows[index].scope.applies_to(backend));
-        known
-            || fallback.is_some_and(|fallback| {
-                lookup_names(backend, model).any(|name| fallback.has_price(backend, name))
-            })
+        self.find_any(backend, &[model], &[model], None).is_some()
     }
 
-    /// Builds a table. `fallback` is used if no row matches.
-    pub(crate) fn new(mut rows: Vec<PriceRow>, fallback: Option<Arc<Self>>) -> Self {
-        rows.sort_by_key(PriceRow::sort_key);
+    /// Returns the limits and capabilities of a model. Each comes from the most specific row that has it.
+    pub fn facts(&self, backend: &Backend, model: &str, day: u32) -> ModelFacts {
+        let query = Query { backend, vendors: vendors::of(backend), model, day: Some(day) };
+        let merge = |facts: ModelFacts, row: &PriceRow| facts.or(row.facts);
+        let own =
+            self.overrides.matching(query.own_vendor()).chain(self.in_catalog(query).map(|(row, _)| row));
+        let facts = own.chain(self.fallback.matching(query.own_vendor())).fold(ModelFacts::default(), merge);
+        let name = vendors::makers_name(model);
+        // Every maker's model name starts like this, and other names should not load the makers' rows.
+        let makers = if ["gpt-", "claude-", "gemini-", "o"].iter().any(|start| name.starts_with(start)) {
+            &MAKERS[..]
+        } else {
+            &[]
+        };
+        let at_maker = self.in_catalog(Query { vendors: makers, model: name, ..query }).map(|(row, _)| row);
+        facts.or(ModelFacts { on_disconnect: None, ..at_maker.fold(ModelFacts::default(), merge) })
+    }
+
+    /// Tries each name in each layer.
+    fn find_any(
+        &self,
+        backend: &Backend,
+        names: &[&str],
+        catalog_names: &[&str],
+        day: Option<u32>,
+    ) -> Option<&Arc<Price>> {
+        let query = Query { backend, vendors: vendors::of(backend), model: "", day };
+        let in_catalog = |model: &&str| {
+            let mut rows = self.in_catalog(Query { model, ..query });
+            rows.find_map(|(row, is_built_in)| {
+                row.price.as_ref().filter(|_| !(is_built_in && self.drops_built_in_prices))
+            })
+        };
+        let own = query.own_vendor();
+        (names.iter().find_map(|model| self.overrides.price(Query { model, ..own })))
+            .or_else(|| catalog_names.iter().find_map(in_catalog))
+            .or_else(|| names.iter().find_map(|model| self.fallback.price(Query { model, ..own })))
+    }
+
+    /// The matching catalog rows, most specific first, and whether each is built in. Names are not case-sensitive.
+    fn in_catalog<'t>(&'t self, query: Query<'_>) -> impl Iterator<Item = (&'t PriceRow, bool)> + use<'t> {
+        let (lower_case, mut found) = (query.model.to_ascii_lowercase(), Vec::new());
+        for model in vendors::names(query.vendors, &lower_case) {
+            let (query, start) = (Query { model, ..query }, found.len());
+            found.extend(self.imported.matching(query).map(|row| (row, false)));
+            for vendor in query.vendors.iter().copied().map(Some).chain([None]) {
+                found.extend(
+                    self.built_in
+                        .into_iter()
+                        .flat_map(|rows| rows(vendor).matching(query))
+                        .map(|row| (row, true)),
+                );
+            }
+            let position = |row: &PriceRow| {
+                query.vendors.iter().position(|vendor| row.scope == PriceScope::Vendor(*vendor))
+            };
+            found[start..].sort_by_key(|(row, _)| {
+                let (is_pattern, length) = row.name_rank();
+                (length, position(row), is_pattern)
+            });
+        }
+        found.into_iter()
+    }
+
+    /// Returns the rows of all PriceLists.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &PriceRow> {
+        [&self.overrides, &self.imported, &self.fallback].into_iter().flat_map(|rows| &rows.rows)
+    }
+}
+
+impl Query<'_> {
+    /// An operator's entry for a vendor does not apply to those that resell its models.
+    fn own_vendor(self) -> Self {
+        Self { vendors: &self.vendors[..1], ..self }
+    }
+}
+
+impl PriceRows {
+    pub(crate) fn new(mut rows: Vec<PriceRow>) -> Self {
+        // Ties go to the row with the later start date, then to the first row.
+        rows.sort_by_cached_key(|row| (row.scope.rank(), row.name_rank(), Reverse(row.from_day)));
         let mut by_model = PatternIndex::default();
         for (index, row) in rows.iter().enumerate() {
             by_model.insert(&row.model, index);
         }
-        Self { rows, by_model, fallback }
+        Self { rows, by_model }
     }
 
-    /// Returns the rows, excluding those of the fallback table.
-    pub(crate) fn rows(&self) -> &[PriceRow] {
-        &self.rows
+    /// The rows that apply, most specific first.
+    fn matching<'t>(&'t self, query: Query<'_>) -> impl Iterator<Item = &'t PriceRow> + use<'t> {
+        let mut indexes = Vec::new();
+        self.by_model.for_each_match(query.model, |index| {
+            let row = &self.rows[index];
+            if query.day.is_none_or(|day| row.applies_on(day)) && row.scope.applies_to(query) {
+                indexes.push(index);
+            }
+        });
+        indexes.sort_unstable();
+        indexes.into_iter().map(|index| &self.rows[index])
+    }
+
+    fn price(&self, query: Query<'_>) -> Option<&Arc<Price>> {
+        self.matching(query).find_map(|row| row.price.as_ref())
     }
 }
 
@@ -120,28 +213,24 @@ impl PriceRow {
         self.from_day.is_none_or(|from| from <= day) && self.until_day.is_none_or(|until| day <= until)
     }
 
-    /// The sort key, where smaller is more specific. Ties go to the row with the later start date, then to the first
-    /// row.
-    fn sort_key(&self) -> impl Ord + use<> {
-        let scope_rank = match &self.scope {
-            PriceScope::Backends(_) => 0,
-            PriceScope::Vertex | PriceScope::Providers(_) => 1,
-            PriceScope::Any => 2,
-        };
-        let literals = self.model.bytes().filter(|byte| *byte != b'*').count();
-        let is_shared = self.scope != PriceScope::Vertex;
-        (
-            scope_rank,
-            self.model.contains('*'),
-            std::cmp::Reverse(literals),
-            is_shared,
-            std::cmp::Reverse(self.from_day),
-        )
+    /// Smaller is more specific: an exact name, then the pattern with the most literal characters.
+    fn name_rank(&self) -> (bool, Reverse<usize>) {
+        (self.model.contains('*'), Reverse(self.model.bytes().filter(|byte| *byte != b'*').count()))
     }
 }
 
 impl PriceScope {
-    fn applies_to(&self, backend: &Backend) -> bool {
+    /// Smaller is more specific.
+    const fn rank(&self) -> u8 {
+        match self {
+            Self::Backends(_) => 0,
+            Self::Vendor(_) => 1,
+            Self::Providers(_) => 2,
+            Self::Any => 3,
+        }
+    }
+
+    fn applies_to(&self, Query { backend, vendors, .. }: Query<'_>) -> bool {
         match self {
             Self::Backends(patterns) => {
                 let ResourceName { namespace, name } = &backend.name;
@@ -150,29 +239,11 @@ impl PriceScope {
                 };
                 patterns.iter().any(is_match)
             }
-            Self::Vertex => backend.is_vertex(),
+            Self::Vendor(vendor) => vendors.contains(vendor),
             Self::Providers(schemas) => schemas.contains(&backend.schema),
             Self::Any => true,
         }
     }
-}
-
-/// Returns the names to look up for a model, longest first. On AWS, an ARN ends with the inference profile, and the
-/// profile is the model ID with a region prefix.
-fn lookup_names<'a>(backend: &Backend, model: &'a str) -> impl Iterator<Item = &'a str> {
-    let shorter = match backend.schema {
-        Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi => {
-            |name: &'a str| name.rsplit_once('/').or_else(|| name.split_once('.')).map(|(_, rest)| rest)
-        }
-        Schema::OpenAi
-        | Schema::AzureOpenAi
-        | Schema::Anthropic
-        | Schema::GcpVertexAi
-        | Schema::GcpAnthropic
-        | Schema::Cohere
-        | Schema::TypeSafe => |_: &'a str| None,
-    };
-    std::iter::successors(Some(model), move |name| shorter(name))
 }
 
 #[cfg(test)]

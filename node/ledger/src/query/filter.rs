@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::ledger::rows::{Column, PROVISIONAL_TAG};
 use tollgate_ratelimit::selector::matches;
 
 /// A column, or one tag.
@@ -31,6 +31,18 @@ pub fn matches_name(pattern: &str, full_name: &str) -> bool {
     }
 }
 
+/// Whether a row with these tags was charged a fallback price.
+pub(crate) fn is_provisional(tags: &str) -> bool {
+    tag_value(tags, PROVISIONAL_TAG.0) == PROVISIONAL_TAG.1
+}
+
+fn tag_value<'a>(tags: &'a str, name: &str) -> &'a str {
+    // Tag names and values never contain quotes.
+    let mut quoted = tags.split('"').skip(1).step_by(2);
+    let mut pairs = std::iter::from_fn(|| quoted.next().zip(quoted.next()));
+    pairs.find(|(known, _)| *known == name).map_or("", |(_, value)| value)
+}
+
 impl Field {
     /// Parses a field name such as `team`, `served-model` or `tag:project`.
     pub fn parse(name: &str) -> Option<Self> {
@@ -54,12 +66,7 @@ impl Field {
         match self {
             Self::Column(Column::Tags) if text == "{}" => "",
             Self::Column(_) => text,
-            Self::Tag(name) => {
-                // Tag names and values never contain quotes.
-                let mut quoted = text.split('"').skip(1).step_by(2);
-                let mut pairs = std::iter::from_fn(|| quoted.next().zip(quoted.next()));
-                pairs.find(|(known, _)| known == name).map_or("", |(_, value)| value)
-            }
+            Self::Tag(name) => tag_value(text, name),
         }
     }
 }

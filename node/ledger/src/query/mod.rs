@@ -11,6 +11,7 @@ use tollgate_cluster::state::State;
 use tollgate_cluster::state::archive::{Archive, Volume};
 use tollgate_ratelimit::ledger::rows::Cursor;
 
+pub(crate) use self::filter::is_provisional;
 pub use self::filter::{Field, Filter, matches_name};
 pub use self::sums::Line;
 use self::sums::Sums;

@@ -7,6 +7,7 @@ use super::*;
 use crate::counters::Counters;
 
 const ROWS: u32 = 18_000;
+const PROVISIONAL_TAGS: &str = r#"{"app":"mail","tollgate.price":"provisional"}"#;
 
 fn filter(name: &str, pattern: &str) -> Filter {
     Filter { field: Field::parse(name).unwrap(), pattern: pattern.to_owned() }
@@ -45,7 +46,12 @@ fn table() -> Rows {
     for at in 0..ROWS {
         let (user, team) = (format!("u{at}"), format!("t{}", at % 3));
         let consumer = format!("{}/{user}", if at < 17_000 { "a" } else { "b" });
-        let tags = if at % 2 == 0 { r#"{"app":"env","env":"prod"}"# } else { "" };
+        let tags = match at % 6 {
+            0 | 2 | 4 => r#"{"app":"env","env":"prod"}"#,
+            1 => PROVISIONAL_TAGS,
+            3 => r#"{"app":"tollgate.price","provisional":"provisional"}"#,
+            _ => "",
+        };
         let texts = [&consumer, "k", &user, "", "o", &team, "m", "a/b", "s", "a/r", "eu", tags];
         rows.add(&RowKey::detailed(&texts, 720 + at % 48), &row);
     }
@@ -94,6 +100,8 @@ fn volume_queries_match_table_queries() {
         query.add_volume(&folder, &volume, &mut of_volume).unwrap();
         let lines: Vec<Line> = of_volume.lines().collect();
         assert_eq!(lines, of_table.lines().collect::<Vec<_>>(), "{name}={pattern}");
+        let provisional: u64 = lines.iter().map(|line| line.counters.provisional_requests()).sum();
+        assert!(requests <= ROWS || provisional == u64::from(ROWS / 6), "{name}={pattern}: {provisional}");
         assert_eq!(
             lines.iter().map(|line| line.counters.row().requests).sum::<u64>(),
             u64::from(requests),
@@ -113,7 +121,8 @@ fn rollup_queries_match_volume_queries() {
         for at in hour..hour + 4_000 {
             let (user, model) = (format!("u{}", at / 4), format!("m{}", at % 3));
             let (consumer, end_user) = if at % 2 == 0 { (&*user, "") } else { ("u5", &*user) };
-            let texts = [consumer, "k", "", end_user, "o", "t", &model, "a/b", "s", "a/r", "eu", ""];
+            let tags = if at % 7 == 0 { PROVISIONAL_TAGS } else { "" };
+            let texts = [consumer, "k", "", end_user, "o", "t", &model, "a/b", "s", "a/r", "eu", tags];
             rows.add(&RowKey::detailed(&texts, hour + at % 5), &sample_counters().0);
         }
         let (volume, bytes) = volume::write(&rows, 0, &Consumers::default()).unwrap();

@@ -9,7 +9,7 @@ use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use tollgate_ratelimit::ledger::rows::{ColumnValues, Entry};
 
 use super::Query;
-use crate::counters::{COUNTER_NAMES, Counters};
+use crate::counters::{Counters, PROVISIONAL};
 use crate::volume::{Consumers, FlatRow};
 
 /// Terminates each group value of a line. This byte never occurs in UTF-8.
@@ -33,7 +33,7 @@ pub(crate) struct Sums<'q> {
     /// The group values of all lines, concatenated.
     values: Vec<u8>,
     /// One vector per counter, indexed by line. Most counters are 0 in all rows and allocate nothing.
-    counters: [Vec<i64>; COUNTER_NAMES.len()],
+    counters: [Vec<i64>; PROVISIONAL + 1],
     line_index: HashTable<usize>,
     hasher: DefaultHashBuilder,
     /// Caches the period that contains each hour.

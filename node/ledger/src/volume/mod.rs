@@ -16,7 +16,8 @@ use tollgate_ratelimit::ledger::rows::{Column, ColumnValues, Entry};
 pub(crate) use self::read::scan;
 pub use self::write::write;
 pub(crate) use self::write::{rollup, summary};
-use crate::counters::Counters;
+use crate::counters::{Counters, PROVISIONAL, REQUESTS};
+use crate::query::is_provisional;
 
 /// Column order: the text columns, `start`, `until`, `prices`, then the counters.
 const START_COLUMN: usize = Column::ALL.len();
@@ -57,10 +58,10 @@ impl Consumers {
                 texts[column as usize] = value.as_deref().unwrap_or_default();
             }
         }
-        FlatRow {
-            texts,
-            hours: (entry.term.first_hour, entry.term.end_hour()),
-            counters: Counters::from_row(&entry.row, &entry.change),
+        let mut counters = Counters::from_row(&entry.row, &entry.change);
+        if is_provisional(texts[Column::Tags as usize]) {
+            counters.0[PROVISIONAL] = counters.0[REQUESTS];
         }
+        FlatRow { texts, hours: (entry.term.first_hour, entry.term.end_hour()), counters }
     }
 }

@@ -11,9 +11,9 @@ use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 use tollgate_ratelimit::ledger::rows::{Column, ColumnValues};
 
 use super::{FIRST_COUNTER_COLUMN, HOUR_MS, START_COLUMN, UNTIL_COLUMN};
-use crate::counters::COUNTER_NAMES;
+use crate::counters::{COUNTER_NAMES, PROVISIONAL, REQUESTS};
 use crate::query::sums::Sums;
-use crate::query::{Filter, MAX_LINES, Query};
+use crate::query::{Filter, MAX_LINES, Query, is_provisional};
 
 /// The batch size for line lookups. The lines of one batch fit in the CPU cache.
 const STAGED_ROWS: usize = 512;
@@ -133,6 +133,27 @@ fn add_row_group(
     for index in counters {
         let values = read_column::<Int64Type>(group, FIRST_COUNTER_COLUMN + index)?;
         sums.add_counter(index, lines.iter().map(|(row, line)| (*line, values[*row])));
+    }
+    add_provisional(group, lines, sums)
+}
+
+/// Counts the requests of provisional rows. `lines` has pairs of a row and its line.
+fn add_provisional(
+    group: &dyn RowGroupReader,
+    mut lines: Vec<(usize, usize)>,
+    sums: &mut Sums<'_>,
+) -> Result<()> {
+    let untagged = &b"{}"[..];
+    if lines.is_empty()
+        || bounds(group.metadata().column(Column::Tags as usize)) == Some((untagged, untagged))
+    {
+        return Ok(());
+    }
+    let tags = read_column::<ByteArrayType>(group, Column::Tags as usize)?;
+    lines.retain(|(row, _)| is_provisional(text(&tags[*row])));
+    if !lines.is_empty() {
+        let requests = read_column::<Int64Type>(group, FIRST_COUNTER_COLUMN + REQUESTS)?;
+        sums.add_counter(PROVISIONAL, lines.into_iter().map(|(row, line)| (line, requests[row])));
     }
     Ok(())
 }

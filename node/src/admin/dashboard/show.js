@@ -40,7 +40,8 @@ const range = () => {
 const MEASURES = { cost: row => row.cost_nano_usd, tokens: row => row.usage.total, requests: row => row.requests };
 const sum = (rows, of) => rows.reduce((all, row) => all + of(row), 0);
 const cost = rows => {
-  const known = dollars(sum(rows, MEASURES.cost)), unpriced = sum(rows, row => row.unpriced_requests);
+  const mark = rows.some(row => row.provisional_requests) ? " (provisional)" : "";
+  const known = dollars(sum(rows, MEASURES.cost)) + mark, unpriced = sum(rows, row => row.unpriced_requests);
   return !unpriced ? known : unpriced >= sum(rows, MEASURES.requests) ? "unknown" : known + " + unknown";
 };
 const spend = async () => {

@@ -13,7 +13,8 @@ use tollgate_ratelimit::money::format_usd;
 
 use crate::admin::schemas;
 
-/// The leading CSV columns, whose positions are stable. Other group-by fields follow them.
+/// The leading CSV columns, whose positions are stable. Other group-by fields follow them, and then
+/// `provisional_requests`.
 const CSV_COLUMNS: [&str; 19] = [
     "organization",
     "team",
@@ -43,6 +44,8 @@ pub(super) struct LedgerRow {
     estimated_requests: u64,
     unknown_requests: u64,
     unpriced_requests: u64,
+    /// Requests that were charged a fallback price.
+    provisional_requests: u64,
     #[serde(with = "schemas::Usage")]
     usage: Usage,
     #[serde(with = "schemas::Usage")]
@@ -64,6 +67,7 @@ pub(super) fn to_json(query: &Query, line: &Line) -> Value {
         estimated_requests: row.estimated_requests,
         unknown_requests: row.unknown_requests,
         unpriced_requests: line.counters.unpriced_requests(),
+        provisional_requests: line.counters.provisional_requests(),
         usage: row.usage,
         estimated_usage: row.estimated_usage,
         unknown_usage: row.unknown_usage,
@@ -98,7 +102,12 @@ fn group(query: &Query, line: &Line) -> BTreeMap<String, String> {
 pub(super) fn csv_columns(query: &Query) -> Vec<String> {
     let extra =
         query.group_by.iter().map(ToString::to_string).filter(|name| !CSV_COLUMNS.contains(&name.as_str()));
-    CSV_COLUMNS.into_iter().map(str::to_owned).chain(extra).collect()
+    CSV_COLUMNS
+        .into_iter()
+        .map(str::to_owned)
+        .chain(extra)
+        .chain(["provisional_requests".to_owned()])
+        .collect()
 }
 
 pub(super) fn csv_header(columns: &[String]) -> String {

@@ -132,6 +132,26 @@ pub(crate) async fn read(
     })
 }
 
+impl Accepted {
+    /// Returns a request from the same client to another endpoint, or `None` if it is invalid or there is no memory for it.
+    pub(crate) fn with_body(&self, endpoint: Endpoint, body: Bytes, gateway: &Gateway) -> Option<Self> {
+        let mut permit = gateway.limits.body_memory.empty_permit();
+        permit.grow(body.len()).ok()?;
+        Some(Self {
+            kind: Kind::Model(endpoint),
+            method: self.method.clone(),
+            headers: self.headers.clone(),
+            uri: self.uri.clone(),
+            host: self.host.clone(),
+            peek: tollgate_api::peek::peek(endpoint, &body).ok()?,
+            body,
+            unread_body: None,
+            _permit: permit,
+            ..*self
+        })
+    }
+}
+
 impl UnreadBody {
     /// Reads the body of an authenticated request, up to the listener's limit.
     pub(crate) async fn read(

@@ -3,33 +3,30 @@
 
 use std::sync::Arc;
 
-use tollgate_api::bound::Bound;
+use tollgate_api::bound::DEFAULT_FALLBACK;
 use tollgate_api::terms::BillingTerms;
-use tollgate_crds::{Candidate, CompiledBudget, Cost, CostInputs, Price, ReservationMode, Rule};
+use tollgate_api::usage_details::UsageDetails;
+use tollgate_crds::{Candidate, CompiledBudget, Cost, CostInputs, Price, PriceTable, ReservationMode, Rule};
 use tollgate_ratelimit::budget::Enforcement;
-use tollgate_ratelimit::price::{Prices, UsageBounds};
-use tollgate_ratelimit::searches::Searches;
-use tollgate_ratelimit::unit::{Amount, Measured, Unit};
+use tollgate_ratelimit::price::{ExtraUsage, UsageBounds};
+use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Measured, Unit};
 use tollgate_ratelimit::{Certainty, Row, Usage};
 
+use super::usage_bound::{OtherModels, UsageBound};
+use crate::quota::Account;
 use crate::request::meter::{self, MeteredUsage};
-use crate::telemetry::unpriced;
+use crate::telemetry::billing;
 
 /// The inputs for pricing a request at one candidate.
 #[derive(Clone, Copy)]
-pub(crate) struct Bill<'a> {
-    /// The model that the client requested.
-    pub(crate) model: &'a str,
-    pub(crate) rule: &'a Rule,
-    pub(crate) candidate: &'a Candidate,
-    /// The price in effect at admission. None if the model has no known price.
-    pub(crate) price: Option<&'a Arc<Price>>,
-    /// Other options that affect the price, such as the service tier.
+pub(super) struct Bill<'a> {
+    rule: &'a Rule,
+    pub(super) candidate: &'a Candidate,
+    /// Has the price in effect at admission.
+    account: &'a Account,
+    prices: &'a PriceTable,
+    /// The options that affect the price: those that the client requested, until the response reports different ones.
     terms: BillingTerms,
-    /// The number of provider searches to reserve for.
-    searches: Searches,
-    /// Whether the input may contain audio or images.
-    has_media: bool,
 }
 
 /// Why an amount cannot be computed.
@@ -41,56 +38,57 @@ pub(crate) enum AmountError {
     ExpressionFailed(String),
 }
 
-/// The max usage of a request: its input bound, `output` tokens, and any output that a cap does not apply to.
-pub(crate) fn max_usage(bound: Bound, output: u64) -> Usage {
-    let (input, output) = (bound.input, output.saturating_add(bound.uncapped_output));
-    Usage { input, output, total: input.saturating_add(output), ..Usage::default() }
-}
-
 impl<'a> Bill<'a> {
-    /// Creates a bill for a candidate of `rule`, with that candidate's price.
-    pub(crate) fn new(
-        rule: &'a Rule,
-        model: &'a str,
-        (candidate, price): (usize, Option<&'a Arc<Price>>),
+    /// Creates a bill for a candidate of `rule`.
+    pub(super) fn new(
+        (rule, candidate): (&'a Rule, usize),
+        account: &'a Account,
+        prices: &'a PriceTable,
+        terms: BillingTerms,
     ) -> Self {
-        Self {
-            model,
-            rule,
-            candidate: &rule.candidates[candidate],
-            price,
-            terms: BillingTerms::default(),
-            searches: Searches::default(),
-            has_media: false,
+        let candidate = &rule.candidates[candidate];
+        let terms = BillingTerms { geo: terms.geo.or(candidate.backend.pricing_location()), ..terms };
+        Self { rule, candidate, account, prices, terms }
+    }
+
+    /// The price of the main model, or of another model at the same backend.
+    pub(super) fn price(&self, model: Option<&str>) -> Option<&'a Arc<Price>> {
+        match model.filter(|model| *model != DEFAULT_FALLBACK) {
+            Some(model) => self.prices.find(&self.candidate.backend, model, self.account.key.hour / 24),
+            None => self.account.price.as_ref(),
         }
     }
 
-    /// Sets the billing terms: those that the client requested, until the response reports different ones.
-    pub(crate) fn with_terms(self, terms: BillingTerms) -> Self {
-        let geo = terms.geo.or(self.candidate.backend.pricing_location());
-        Self { terms: BillingTerms { geo, ..terms }, ..self }
+    /// The max cost with `output` tokens under the cap, in nano-dollars. None if no price is known.
+    pub(super) fn max_cost(&self, bound: &UsageBound, output: u64) -> Option<Amount> {
+        let Usage { input, output, .. } = bound.main_usage(output);
+        let searches = meter::to_priced_searches(bound.searches);
+        let bounds = UsageBounds { input, output, searches, has_media: bound.has_media };
+        Some(
+            self.highest_cost(self.price(None)?, &bounds).saturating_add(bound.other_calls.1).min(MAX_AMOUNT),
+        )
     }
 
-    /// Sets the number of provider searches and whether the input may contain media.
-    pub(crate) fn with_extras(self, searches: Searches, has_media: bool) -> Self {
-        Self { searches, has_media, ..self }
+    /// A request for a cheaper tier may be served at the default tier. The provider's account settings can select any
+    /// tier, which only a full reservation covers.
+    fn highest_cost(&self, price: &Price, bounds: &UsageBounds) -> Amount {
+        let cost = |terms| price.for_terms(terms).max_cost(bounds);
+        let expected =
+            cost(self.terms).max(cost(BillingTerms { geo: self.terms.geo, ..BillingTerms::default() }));
+        if !self.account.shares.iter().any(|share| reserves_in_full(&share.budget)) {
+            return expected;
+        }
+        price.terms().map(|tier| cost(BillingTerms { tier, ..self.terms })).fold(expected, Amount::max)
     }
 
-    /// The max cost of the request, in nano-dollars. None if no price is known.
-    pub(crate) fn max_cost(&self, bounds: &Usage) -> Option<Amount> {
-        let Self { searches, has_media, .. } = *self;
-        let bounds = UsageBounds { input: bounds.input, output: bounds.output, searches, has_media };
-        let bound = |prices: &Prices| prices.max_cost(&bounds);
-        // A request for a cheaper tier may still be served, and billed, at the default tier.
-        self.price.map(|price| bound(&price.for_terms(self.terms)).max(bound(&price.prices)))
-    }
-
-    /// The max amount that `budget` can be charged for a request with at most `max_usage`.
-    pub(crate) fn max_charge(
+    /// The max amount that `budget` can be charged with `output` tokens under the cap.
+    pub(super) fn max_charge(
         &self,
         budget: &CompiledBudget,
-        max_usage: &Usage,
+        bound: &UsageBound,
+        output: u64,
     ) -> Result<Amount, AmountError> {
+        let max_usage = &bound.total_usage(output);
         if budget.reservation_mode != ReservationMode::MaxCost {
             return Ok(1);
         }
@@ -99,7 +97,7 @@ impl<'a> Bill<'a> {
             Unit::InputTokens | Unit::CachedInputTokens => max_usage.input,
             Unit::OutputTokens | Unit::ReasoningTokens => max_usage.output,
             Unit::TotalTokens => max_usage.total,
-            Unit::Cost => match self.max_cost(max_usage) {
+            Unit::Cost => match self.max_cost(bound, output) {
                 Some(cost) => cost,
                 // A request without tokens is free, so it needs no price.
                 None if is_enforced(budget) && max_usage.total > 0 => return Err(AmountError::NoPrice),
@@ -114,15 +112,15 @@ impl<'a> Bill<'a> {
                 values.into_iter().try_fold(0, |highest: Amount, value| Ok(highest.max(value?)))?
             }
         };
-        Ok(amount)
+        Ok(amount.min(MAX_AMOUNT))
     }
 
     /// The amount to charge `budget`. None if it cannot be computed, in which case the reserved amount is charged.
-    pub(crate) fn actual_charge(&self, budget: &CompiledBudget, counted: &MeteredUsage) -> Option<Amount> {
+    pub(super) fn actual_charge(&self, budget: &CompiledBudget, row: &Row) -> Option<Amount> {
         if budget.reservation_mode == ReservationMode::Concurrency {
             return Some(0);
         }
-        let usage = &counted.usage;
+        let usage = &row.usage;
         match &budget.budget.unit {
             Unit::Expression(_) => self.evaluate(budget, usage).ok(),
             unit @ (Unit::Requests
@@ -132,29 +130,47 @@ impl<'a> Bill<'a> {
             | Unit::CachedInputTokens
             | Unit::ReasoningTokens
             | Unit::Cost) => {
-                unit.of(&Measured { usage: *usage, cost_nano_usd: self.cost(counted), expressions: &[] })
+                unit.of(&Measured { usage: *usage, cost_nano_usd: row.cost_nano_usd, expressions: &[] })
             }
         }
     }
 
-    /// The cost in nano-dollars, or 0 if no price is known.
-    fn cost(&self, counted: &MeteredUsage) -> Amount {
-        self.price.map_or(0, |price| price.for_terms(self.terms).cost(&counted.usage, &counted.extra))
+    /// The cost of one model call in nano-dollars. A model without a price costs as much as the main one, or else 0.
+    fn cost(&self, model: Option<&str>, counted: &MeteredUsage) -> Amount {
+        let price = self.price(model);
+        if price.is_none() && counted.usage.total > 0 {
+            let main = self.candidate.model(&self.account.key.model);
+            billing::record_unpriced(&self.candidate.backend.name, model.unwrap_or(&main));
+        }
+        price
+            .or(self.price(None))
+            .map_or(0, |price| price.for_terms(self.terms).cost(&counted.usage, &counted.extra))
     }
 
-    /// Builds the request's ledger row.
-    pub(crate) fn row(&self, counted: &MeteredUsage) -> Row {
-        let MeteredUsage { usage, certainty, .. } = *counted;
-        if self.price.is_none() && usage.total > 0 {
-            unpriced::record(&self.candidate.backend.name, &self.candidate.model(self.model));
+    /// Reports the parts of a response's usage that no price covers.
+    pub(super) fn report_unknown(&self, details: &UsageDetails) {
+        let is_unpriced = self.price(None).is_some_and(|price| !price.has_term(self.terms.tier));
+        let tier = is_unpriced.then(|| format!("service_tier={}", self.terms.tier.as_str()));
+        for field in details.unknown_fields.iter().chain(&tier) {
+            billing::record_unknown_usage(&self.candidate.backend.name, field);
         }
-        let row = Row {
-            requests: 1,
-            usage,
-            cost_nano_usd: self.cost(counted),
-            prices: self.price_version_hash(),
-            ..Row::default()
-        };
+    }
+
+    /// Builds the request's ledger row from the main call and any others.
+    pub(super) fn row(&self, mut main: MeteredUsage, details: &UsageDetails) -> Row {
+        if details.includes_main_call {
+            (main.usage, main.extra) =
+                (Usage::default(), ExtraUsage { searches: main.extra.searches, ..ExtraUsage::default() });
+        }
+        let (mut usage, mut cost_nano_usd, certainty) = (main.usage, self.cost(None, &main), main.certainty);
+        for call in &details.calls {
+            let counted = meter::count_call(call);
+            usage = usage.plus(counted.usage);
+            cost_nano_usd =
+                cost_nano_usd.saturating_add(self.cost(call.model.as_deref(), &counted)).min(MAX_AMOUNT);
+        }
+        let row =
+            Row { requests: 1, usage, cost_nano_usd, prices: self.price_version_hash(), ..Row::default() };
         match certainty {
             Certainty::Reported => row,
             Certainty::Estimated => Row { estimated_requests: 1, estimated_usage: usage, ..row },
@@ -163,10 +179,10 @@ impl<'a> Bill<'a> {
     }
 
     /// A hash of the price version, or 0 if there is no price.
-    pub(crate) fn price_version_hash(&self) -> u32 {
+    pub(super) fn price_version_hash(&self) -> u32 {
         // FNV-1a: the ledger stores a number, which must be the same on every node.
         let hash = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-        self.price.map_or(0, |price| price.version.bytes().fold(0x811c_9dc5, hash) | 1)
+        self.price(None).map_or(0, |price| price.version.bytes().fold(0x811c_9dc5, hash) | 1)
     }
 
     fn evaluate(&self, budget: &CompiledBudget, usage: &Usage) -> Result<Amount, AmountError> {
@@ -176,13 +192,30 @@ impl<'a> Bill<'a> {
             .ok_or_else(|| AmountError::ExpressionFailed("the expression is missing".to_owned()))?;
         let backend = &self.candidate.backend.name;
         let facts = CostInputs {
-            model: self.model,
+            model: &self.account.key.model,
             backend: &format!("{}.{}", backend.name, backend.namespace),
             route_name: &self.rule.route.name,
             usage: meter::to_api_usage(*usage),
         };
         expression.evaluate(&facts).map_err(AmountError::ExpressionFailed)
     }
+}
+
+impl OtherModels for Bill<'_> {
+    fn max_output(&self, model: Option<&str>) -> u64 {
+        let facts = |model| self.prices.facts(&self.candidate.backend, model, self.account.key.hour / 24);
+        model.map_or(self.account.facts, facts).max_output()
+    }
+
+    fn max_cost(&self, model: Option<&str>, Usage { input, output, .. }: Usage) -> Amount {
+        let bounds = UsageBounds { input, output, ..UsageBounds::default() };
+        self.price(model).map_or(0, |price| self.highest_cost(price, &bounds))
+    }
+}
+
+/// Whether the budget requires the worst case to be reserved.
+pub(super) fn reserves_in_full(budget: &CompiledBudget) -> bool {
+    budget.reserves_in_full && is_enforced(budget) && counts_usage(budget)
 }
 
 /// Whether the budget can refuse requests. A shadow budget cannot.

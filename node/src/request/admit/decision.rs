@@ -4,10 +4,11 @@
 //! | --- | --- | --- | --- |
 //! | ample | any | the max length | |
 //! | scarce | can be stopped | the p90 length, extended while it streams | the median; finally all that is left, as a cap |
-//! | scarce | cannot be stopped | a share of what is left, as a cap | the p90 length, then the median |
+//! | scarce, with large reservations | can be stopped | a safe length, extended while it streams | all that is left, as a cap |
+//! | scarce | cannot be stopped | a share of what is left, as a cap | a safe length, or all that is left if that is less |
 //!
-//! The caller tries a shorter length only if the longer one is unavailable for the rest of the window. If other
-//! requests have only reserved the quota, the caller waits instead, because a short reservation truncates the response.
+//! If other requests have only reserved the quota, the caller waits instead of trying a length that may be too short,
+//! because a short reservation truncates the response.
 
 use std::ops::RangeInclusive;
 
@@ -24,8 +25,14 @@ const MIN_CAP: u64 = 16;
 const SHARE: u64 = 8;
 /// Replaces `SHARE` when no other request is using the budget.
 const SHARE_ALONE: u64 = 2;
-/// While response lengths are unknown, no cap is lower than 1/N of the remaining budget.
-const MIN_SHARE: u64 = 16;
+/// A request keeps its own max length if that costs at most 1/N of the remaining budget.
+const UNCHANGED_SHARE: u64 = 4;
+/// The safe length while response lengths are unknown. OpenAI advises to leave this much for reasoning and output.
+/// <https://developers.openai.com/api/docs/guides/reasoning>
+const DEFAULT_SAFE_LENGTH: u64 = 25_000;
+/// If lengths vary, the safe length is N times the longest response so far, and at least the min.
+const SAFETY_FACTOR: u64 = 4;
+const MIN_SAFE_LENGTH: u64 = 8_192;
 
 /// One amount for each budget that covers the request.
 pub(super) type Amounts = SmallVec<[Amount; 8]>;
@@ -38,6 +45,8 @@ pub(super) struct ReservationSize {
     /// Output tokens of one response.
     pub(super) length: u64,
     pub(super) control: OutputControl,
+    /// The next size is enough too, so this one is not worth waiting for.
+    pub(super) is_generous: bool,
 }
 
 /// How a response is kept within its reservation.
@@ -71,13 +80,24 @@ pub(super) enum Limited {
 
 /// What is known from earlier and concurrent requests.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct History {
     /// The p90 and median response lengths, once enough responses were seen.
     pub(super) typical_lengths: [Option<u64>; 2],
+    /// The longest recent response.
+    pub(super) longest: Option<u64>,
+    pub(super) has_uniform_lengths: bool,
+    /// The longest cap that the cluster has not refused.
+    pub(super) ceiling: u64,
     /// Tokens that the provider generates before it reacts to a disconnect.
     pub(super) tokens_in_flight: u64,
-    /// Whether the upstream streams, so that the gateway can stop the response.
+    /// Whether the gateway sees all billed output and can stop it.
     pub(super) is_stoppable: bool,
+    /// Whether recent requests have reserved far more of these budgets than they used. Such a request can take the quota
+    /// that a small reservation needs to grow.
+    pub(super) has_large_reservations: bool,
+    /// Whether the input is likely to be far below its bound.
+    pub(super) has_loose_input: bool,
     /// Whether no other request has reserved or is waiting for the same budgets.
     pub(super) is_alone: bool,
 }
@@ -98,9 +118,15 @@ pub(super) enum Balance {
     /// Unspent in this node's leases.
     Leased,
     /// This node's share of what remains after the waiting requests.
-    Spare,
-    /// All that this node could get.
+    NodeShare,
+    /// What remains after the waiting requests.
+    Available,
+    /// All that this node could get now.
     Remaining,
+    /// Like `Remaining`, but includes what other nodes have leased and other requests have reserved.
+    Unspent,
+    /// The whole limit.
+    Limit,
 }
 
 /// Decides what to reserve. An empty result means: count the input and decide again.
@@ -108,10 +134,16 @@ pub(super) fn decide(demand: &Demand, budgets: &Budgets<'_>) -> ReservationSizes
     let max_length = demand.max_length;
     match (demand.limits, demand.history) {
         (Limited::Input | Limited::Output, None) if !budgets.are_ample(demand) => ReservationSizes::new(),
-        (Limited::Output, Some(history)) if history.is_stoppable => growing(max_length, &history, budgets),
+        (Limited::Output, Some(history)) if history.is_stoppable && !history.has_large_reservations => {
+            growing(max_length, &history, budgets)
+        }
         (Limited::Output, Some(history)) => capped(max_length, &history, budgets),
         (Limited::Requests | Limited::Input | Limited::Output, _) => {
-            smallvec![ReservationSize { length: max_length, control: OutputControl::Full }]
+            smallvec![ReservationSize {
+                length: max_length,
+                control: OutputControl::Full,
+                is_generous: false
+            }]
         }
     }
 }
@@ -124,35 +156,59 @@ fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reserva
     // The last choice takes all that is left, but no less than the median. It is tried even if it seems unaffordable:
     // other nodes' leases are not visible here, so only the leader's refusal is final.
     let min = history.typical_lengths[1].unwrap_or(0).max(MIN_CAP);
-    let affordable = longest_affordable(min..=median, |length| budgets.can_afford(length));
+    let affordable =
+        longest_affordable(min..=median, |length| budgets.can_afford(length, Balance::Remaining));
     if sizes.iter().all(|longer| longer.length > affordable) {
-        sizes.push(ReservationSize { length: affordable, control: OutputControl::Capped });
+        sizes.push(ReservationSize {
+            length: affordable,
+            control: OutputControl::Capped,
+            is_generous: false,
+        });
     }
     sizes
 }
 
 fn capped(max_length: u64, history: &History, budgets: &Budgets<'_>) -> ReservationSizes {
-    let share = if history.is_alone { SHARE_ALONE } else { SHARE };
-    let mut fair = max_length;
-    let takes_all = history.is_alone && budgets.fits_share(fair, 1);
-    while !takes_all && fair > MIN_CAP && !budgets.fits_share(fair, share) {
-        fair = (fair / 2).max(MIN_CAP);
-    }
-    if let [Some(p90), Some(median)] = history.typical_lengths {
+    let (min, safe) = min_and_safe_length(history, budgets);
+    // The min is tried even if it seems unaffordable, because only the leader's refusal is final.
+    let min = min.max(MIN_CAP).min(max_length);
+    let longest = |fits: &dyn Fn(u64) -> bool| {
+        longest_affordable(min..=max_length.min(history.ceiling).saturating_add(1), fits)
+    };
+    let all = longest(&|length| budgets.can_afford(length, Balance::Unspent));
+    let safe = safe.max(min).min(all);
+    if history.is_stoppable {
         return descending(
-            [fair.max(p90), p90.max(MIN_CAP), median.max(MIN_CAP)],
+            [safe],
             max_length,
-            OutputControl::Capped,
+            if safe < all { OutputControl::Growing } else { OutputControl::Capped },
         );
     }
-    // Response lengths are unknown. Waiting until the first responses reveal them is better than a very low cap.
-    let can_afford = |length| budgets.can_afford(length);
-    let min = if history.is_alone {
-        longest_affordable(MIN_CAP..=DEFAULT_LENGTHS[0] + 1, can_afford)
-    } else {
-        DEFAULT_LENGTHS[0].max(longest_affordable(MIN_CAP..=max_length, can_afford) / MIN_SHARE)
-    };
-    descending([fair.max(min)], max_length, OutputControl::Capped)
+    let is_unchanged =
+        all == max_length && (history.is_alone || budgets.fits_share(max_length, UNCHANGED_SHARE));
+    let share = if history.is_alone { SHARE_ALONE } else { SHARE };
+    let fair = if is_unchanged { max_length } else { longest(&|length| budgets.fits_share(length, share)) };
+    let mut sizes = descending([fair.max(safe), safe], max_length, OutputControl::Capped);
+    sizes[0].is_generous = sizes.len() > 1;
+    sizes
+}
+
+/// The length below which a response is not started, and the length that hardly any response exceeds.
+fn min_and_safe_length(history: &History, budgets: &Budgets<'_>) -> (u64, u64) {
+    let [p90, usual] = history.typical_lengths.map(|length| length.unwrap_or(0));
+    let Some(longest) = history.longest else { return (usual, DEFAULT_SAFE_LENGTH) };
+    if history.has_uniform_lengths {
+        return (usual, longest.saturating_mul(2));
+    }
+    let safe = longest.saturating_mul(SAFETY_FACTOR).max(MIN_SAFE_LENGTH);
+    if longest <= usual.saturating_mul(3) / 2 {
+        return (usual, safe);
+    }
+    // A truncated response should have used up the budget. It has not if too much was reserved for its input.
+    let mins = [if history.has_loose_input { safe } else { p90 }, p90];
+    // A small budget would hardly be used with such a min.
+    let is_small = |min: &u64| budgets.can_afford(min.saturating_mul(SHARE), Balance::Limit);
+    (mins.into_iter().find(is_small).unwrap_or(usual), safe)
 }
 
 fn descending<const N: usize>(
@@ -165,6 +221,7 @@ fn descending<const N: usize>(
     let to_size = |length| ReservationSize {
         length,
         control: if length == max_length { OutputControl::Full } else { control },
+        is_generous: false,
     };
     let mut sizes: ReservationSizes = lengths.into_iter().map(to_size).collect();
     sizes.dedup();
@@ -180,22 +237,22 @@ impl Budgets<'_> {
             let is_ample = |balance| {
                 (self.balance)(index, balance).is_none_or(|left| has_headroom(cost, left, delivery))
             };
-            !(self.counts_usage)(index) || is_ample(Balance::Leased) || is_ample(Balance::Spare)
+            !(self.counts_usage)(index) || is_ample(Balance::Leased) || is_ample(Balance::NodeShare)
         })
     }
 
-    /// Whether the output costs at most `1 / share` of what is spare after paying for the input.
+    /// Whether the output costs at most `1 / share` of what is available after paying for the input.
     fn fits_share(&self, length: u64, share: u64) -> bool {
         let costs = (self.cost)(0).into_iter().zip((self.cost)(length));
         costs.enumerate().all(|(index, (input, total))| {
             let fits = |spare: Amount| total.saturating_sub(input) <= spare.saturating_sub(input) / share;
-            (self.balance)(index, Balance::Spare).is_none_or(fits)
+            (self.balance)(index, Balance::Available).is_none_or(fits)
         })
     }
 
-    fn can_afford(&self, length: u64) -> bool {
+    fn can_afford(&self, length: u64, balance: Balance) -> bool {
         let mut costs = (self.cost)(length).into_iter().enumerate();
-        costs.all(|(index, cost)| (self.balance)(index, Balance::Remaining).is_none_or(|left| cost <= left))
+        costs.all(|(index, cost)| (self.balance)(index, balance).is_none_or(|left| cost <= left))
     }
 }
 
@@ -219,7 +276,13 @@ mod tests {
     fn decided(demand: &Demand, input: u64, left: Option<u64>) -> Vec<(u64, OutputControl)> {
         let budgets = Budgets {
             cost: &|length| smallvec![input + length],
-            balance: &|_, balance| left.map(|left| if matches!(balance, Balance::Leased) { 0 } else { left }),
+            balance: &|_, balance| {
+                left.map(|left| match balance {
+                    Balance::Leased => 0,
+                    Balance::Limit => 1_000_000,
+                    Balance::NodeShare | Balance::Available | Balance::Remaining | Balance::Unspent => left,
+                })
+            },
             counts_usage: &|_| true,
         };
         decide(demand, &budgets).iter().map(|one| (one.length, one.control)).collect()
@@ -244,42 +307,95 @@ mod tests {
         }
     }
 
-    /// Max length, usual lengths, remaining budget, whether others compete; the sizes if the response can be stopped, and
-    /// if it cannot.
-    type Case<'a> =
-        (u64, [Option<u64>; 2], u64, bool, &'a [(u64, OutputControl)], &'a [(u64, OutputControl)], &'a str);
+    type Sizes<'a> = &'a [(u64, OutputControl)];
+    /// Max length, whether lengths are known, remaining budget, whether others compete; the sizes if the response can
+    /// be stopped, and if it cannot.
+    type Case<'a> = (u64, bool, u64, bool, Sizes<'a>, Sizes<'a>, &'a str);
+
+    /// The median length is 100, the p90 400, and the longest 500.
+    fn history(is_known: bool) -> History {
+        History {
+            typical_lengths: [400, 100].map(|length| is_known.then_some(length)),
+            longest: is_known.then_some(500),
+            has_uniform_lengths: false,
+            ceiling: u64::MAX,
+            tokens_in_flight: 10,
+            is_stoppable: false,
+            has_large_reservations: false,
+            has_loose_input: false,
+            is_alone: false,
+        }
+    }
 
     #[test]
     fn a_scarce_budget_gets_descending_sizes() {
-        let typical_lengths = [Some(400), Some(100)];
+        let (usual, unknown) = (
+            &[(410, Growing), (110, Growing), (109, Capped)][..],
+            &[(74, Growing), (42, Growing), (41, Capped)][..],
+        );
         #[rustfmt::skip]
-        let rows: [Case<'_>; 12] = [
-            (64_000, typical_lengths,        50_000,  false, &[(410, Growing), (110, Growing), (109, Capped)], &[(16_000, Capped), (400, Capped), (100, Capped)], "alone it gets up to half"),
-            (64_000, typical_lengths,        100_000, true,  &[(410, Growing), (110, Growing), (109, Capped)], &[(8_000, Capped), (400, Capped), (100, Capped)],  "others compete"),
-            (64_000, [None, None], 100_000, true,  &[(74, Growing), (42, Growing), (41, Capped)],    &[(8_000, Capped)],                                "unknown lengths"),
-            (200,    typical_lengths,        100_000, true,  &[(200, Full), (110, Growing), (109, Capped)],   &[(200, Full), (100, Capped)],                    "never above the client's cap"),
-            (64_000, typical_lengths,        800,     true,  &[(410, Growing), (110, Growing), (109, Capped)], &[(400, Capped), (100, Capped)],                   "little is left"),
-            (64_000, typical_lengths,        105,     true,  &[(410, Growing), (110, Growing), (105, Capped)], &[(400, Capped), (100, Capped)],                   "the last of the budget"),
-            (64_000, typical_lengths,        50,      true,  &[(410, Growing), (110, Growing), (100, Capped)], &[(400, Capped), (100, Capped)],                   "other nodes may have enough"),
-            (64_000, [None, None], 30,      true,  &[(74, Growing), (42, Growing), (30, Capped)],    &[(64, Capped)],                                   "it may be enough"),
-            (64_000, [None, None], 50,      false, &[(74, Growing), (42, Growing), (41, Capped)],    &[(50, Capped)],                                   "no other response will show the lengths"),
-            (64_000, [None, None], 400,     true,  &[(74, Growing), (42, Growing), (41, Capped)],    &[(64, Capped)],                                   "a small budget for many"),
-            (500,    typical_lengths,        800,     false, &[(410, Growing), (110, Growing), (109, Capped)], &[(500, Full), (400, Capped), (100, Capped)],     "alone it gets its full cap"),
-            (5,      typical_lengths,        800,     true,  &[(5, Full)],                                    &[(5, Full)],                                     "a short response is reserved in full"),
+        let rows: [Case<'_>; 13] = [
+            (64_000, true,  50_000,  false, usual,   &[(25_000, Capped), (8_192, Capped)], "alone it gets half"),
+            (64_000, true,  100_000, true,  usual,   &[(12_500, Capped), (8_192, Capped)], "others compete"),
+            (20_000, true,  100_000, true,  usual,   &[(20_000, Full), (8_192, Capped)],   "a cap that fits is not changed"),
+            (20_000, false, 30_000,  false, unknown, &[(20_000, Full)],                    "alone it keeps its cap"),
+            (64_000, false, 100_000, true,  unknown, &[(25_000, Capped)],                  "unknown lengths"),
+            (64_000, false, 400,     true,  unknown, &[(400, Capped)],                     "others wait for the first response"),
+            (64_000, true,  800,     true,  usual,   &[(800, Capped)],                     "less than the safe length is left"),
+            (200,    true,  100_000, true,  &[(200, Full), (110, Growing), (109, Capped)],    &[(200, Full)],   "never above the client's cap"),
+            (64_000, true,  105,     true,  &[(410, Growing), (110, Growing), (105, Capped)], &[(400, Capped)], "the last of the budget"),
+            (64_000, true,  50,      true,  &[(410, Growing), (110, Growing), (100, Capped)], &[(400, Capped)], "other nodes may have enough"),
+            (64_000, false, 30,      true,  &[(74, Growing), (42, Growing), (30, Capped)],    &[(30, Capped)],  "it may be enough"),
+            (500,    true,  800,     false, usual,        &[(500, Full)], "the client's cap is below the safe length"),
+            (5,      true,  800,     true,  &[(5, Full)], &[(5, Full)],   "a short response is reserved in full"),
         ];
-        for (max_length, typical_lengths, left, has_others, if_stoppable, otherwise, why) in rows {
+        for (max_length, is_known, left, has_others, if_stoppable, otherwise, why) in rows {
             for (is_stoppable, expected) in [(true, if_stoppable), (false, otherwise)] {
-                let history = Some(History {
-                    typical_lengths,
-                    tokens_in_flight: 10,
-                    is_stoppable,
-                    is_alone: !has_others,
-                });
+                let history = Some(History { is_stoppable, is_alone: !has_others, ..history(is_known) });
                 let demand =
                     Demand { max_length, is_streamed: is_stoppable, limits: Limited::Output, history };
                 assert_eq!(decided(&demand, 0, Some(left)), expected, "{why}");
                 assert_eq!(decided(&demand, 7_000, Some(left + 7_000)), expected, "after the input: {why}");
             }
+        }
+    }
+
+    #[test]
+    fn a_stream_starts_with_a_safe_length_beside_large_reservations() {
+        for (left, expected) in [(50_000, (8_192, Growing)), (800, (800, Capped))] {
+            let history = Some(History { is_stoppable: true, has_large_reservations: true, ..history(true) });
+            let demand = Demand { max_length: 64_000, is_streamed: true, limits: Limited::Output, history };
+            assert_eq!(decided(&demand, 0, Some(left)), [expected]);
+        }
+    }
+
+    #[test]
+    fn responses_of_one_length_use_the_whole_budget() {
+        let lengths = History {
+            typical_lengths: [Some(111), Some(100)],
+            longest: Some(111),
+            has_uniform_lengths: true,
+            ..history(true)
+        };
+        let demand =
+            Demand { max_length: 64_000, is_streamed: true, limits: Limited::Output, history: Some(lengths) };
+        assert_eq!(decided(&demand, 0, Some(100)), [(100, Capped)]);
+        assert_eq!(decided(&demand, 0, Some(1_000)), [(222, Capped)]);
+    }
+
+    #[test]
+    fn a_request_with_a_loose_input_bound_needs_the_safe_length() {
+        let history = Some(History { has_loose_input: true, ..history(true) });
+        let demand = Demand { max_length: 64_000, is_streamed: true, limits: Limited::Output, history };
+        assert_eq!(decided(&demand, 0, Some(800)), [(8_192, Capped)]);
+    }
+
+    #[test]
+    fn a_refused_length_is_not_tried_again() {
+        for (ceiling, expected) in [(700, 700), (10, 400)] {
+            let history = Some(History { ceiling, ..history(true) });
+            let demand = Demand { max_length: 64_000, is_streamed: true, limits: Limited::Output, history };
+            assert_eq!(decided(&demand, 0, Some(800)), [(expected, Capped)]);
         }
     }
 }

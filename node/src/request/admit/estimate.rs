@@ -3,88 +3,46 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use tollgate_api::bound::{self, Bound};
+use tollgate_api::bound;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::{self, Target};
-use tollgate_api::limits;
-use tollgate_api::searches::Searches;
 use tollgate_cluster::wallet::Reservation;
-use tollgate_crds::{BudgetRequest, CompiledBudget, Price};
-use tollgate_ratelimit::Usage;
+use tollgate_crds::{CompiledBudget, Price};
+use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::response::tokens_in_flight;
-use tollgate_runtime::clock;
+use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_upstream::StreamingSupport;
 
-use super::active::ActiveReservation;
+use super::account::account;
+use super::active::{ActiveReservation, Features};
 use super::bill::{self, AmountError, Bill};
 use super::decision::{
     self, Amounts, Balance, Budgets, Demand, History, Limited, OutputControl, ReservationSize,
     ReservationSizes, longest_affordable,
 };
 use super::grow::ReservationGrowth;
-use crate::quota::{self, Account, AllotmentError, Share};
-use crate::request::accept::{Accepted, Kind};
-use crate::request::gateway::Gateway;
-use crate::request::meter;
+use super::prompt::Prompt;
+use super::usage_bound::{ToolUses, UsageBound};
+use crate::quota::{self, Account, Share};
+use crate::request::accept::Kind;
+use crate::request::forward;
 use crate::request::refusal::Refusal;
 use crate::request::refusal::budget::BudgetRefusal;
-use crate::request::route::{Plan, Routed};
+use crate::request::route::Routed;
 use crate::request::translate::{self, RequestOptions};
 
-/// Larger bodies are tokenized on a blocking thread, so that other requests are not delayed.
-const MAX_INLINE_COUNT_BYTES: usize = 16 * 1024;
-static TOKENIZER_LOADED: AtomicBool = AtomicBool::new(false);
-/// The assumed number of provider tokens per 1,000 tokens counted here, until the provider has reported a count. The
-/// newest Claude models produce up to 50% more tokens than OpenAI's for the same text.
-const DEFAULT_TOKENS_PER_1000: u64 = 1_500;
 /// The p90 and the median, in thousandths: the quantiles of response length that size a reservation.
 pub(super) const QUANTILES: [u64; 2] = [900, 500];
-
-/// The assumed number of searches per response, until a request that allows searching has completed.
-const DEFAULT_SEARCHES: u64 = 1;
-/// The assumed input tokens per search. OpenAI bills this fixed amount for models where it does not count them.
-/// <https://developers.openai.com/api/docs/pricing>
-const TOKENS_PER_SEARCH: u64 = 8_000;
-
-/// Looks up the budgets and the price that currently apply to the request at `candidate`.
-pub(super) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Account>, Refusal> {
-    let Routed { gateway, plan, accepted } = routed;
-    let facts = BudgetRequest {
-        consumer: plan.caller.consumer.authenticated(),
-        api_key: plan.caller.api_key.as_deref(),
-        model: &accepted.peek.model,
-        rule: &plan.rule,
-        candidate: &plan.rule.candidates[candidate],
-        headers: &accepted.headers,
-        method: &accepted.method,
-        path: accepted.uri.path(),
-        source: Some(accepted.source),
-    };
-    let hour = clock::unix_hour(clock::unix_ms());
-    let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);
-    quota::account(&gateway.member, &plan.config, &facts, quota::RowContext { hour, region }).map_err(
-        |error| {
-            Refusal::Budget(match error {
-                AllotmentError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },
-                AllotmentError::NotInLedger { budget } => BudgetRefusal::NoQuorum {
-                    budget: Some(budget),
-                    reason: "the budget is not registered in the cluster yet",
-                },
-                AllotmentError::InvalidBudget { budget } => BudgetRefusal::InvalidBudget { budget },
-                AllotmentError::TooManyBuckets { .. } => {
-                    BudgetRefusal::NoQuorum { budget: None, reason: "this node has reached its bucket limit" }
-                }
-            })
-        },
-    )
-}
-
-/// The input tokens that search results add to the request.
-fn search_result_tokens(searches: Searches) -> u64 {
-    searches.web.saturating_add(searches.files).saturating_mul(TOKENS_PER_SEARCH)
-}
+/// The assumed uses of a hosted tool without a limit while budgets are ample. Providers document no limit, but models
+/// rarely exceed this one.
+const MAX_TOOL_USES: u64 = 10;
+/// The assumed uses under a scarce budget, until some of the consumer's responses have shown the usual number.
+const DEFAULT_TOOL_USES: u64 = 1;
+/// The default `max_tokens` of legacy completions, according to OpenAI's API description.
+const COMPLETION_DEFAULT: u64 = 16;
+/// The provider is asked to count a prompt of uncertain size if its bound takes more than 1/N of a balance.
+const UNCERTAIN_SHARE: u64 = 8;
 
 /// How well the size of the input is known.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,101 +50,115 @@ pub(super) enum Stage {
     /// Bounded by the size of the body, which is cheap.
     UpperBound,
     /// Counted with a tokenizer, where that is possible.
-    Counted,
+    Counted {
+        /// A longer response was refused, because the balance is lower than this node believed.
+        max_length: u64,
+    },
 }
 
 /// The most that a request can cost at one backend.
 pub(super) struct CostEstimate<'a> {
-    gateway: &'a Gateway,
-    plan: &'a Plan,
-    accepted: &'a Accepted,
+    routed: Routed<'a>,
     candidate: usize,
+    /// The model name that is sent to the upstream.
     model: Cow<'a, str>,
     pub(super) account: Arc<Account>,
-    pub(super) bound: Bound,
-    /// The upper bound on input tokens, before counting.
-    max_input: u64,
-    /// Input tokens that the request references and the provider stores, such as files or an earlier response.
-    referenced_tokens: u64,
-    /// The max number of searches that the request allows.
-    searches: Searches,
-    /// Whether the input may contain audio or images that are priced separately.
-    has_media: bool,
+    prompt: Prompt,
+    bound: UsageBound,
     /// The max length of one response, in tokens.
-    pub(super) max_length: u64,
-    /// The input tokens, as counted by the local tokenizer.
-    counted_input: Option<u64>,
+    max_length: u64,
+    /// Whether a budget requires the worst case to be reserved.
+    is_full: bool,
+    is_refined: bool,
 }
 
 impl<'a> CostEstimate<'a> {
     pub(super) fn new(routed: Routed<'a>, candidate: usize) -> Result<Self, Refusal> {
-        let Routed { gateway, plan, accepted } = routed;
         let account = account(routed, candidate)?;
-        let bound = match accepted.kind {
-            // An upload is always inspected, because a file's size does not indicate its token count.
-            Kind::Model(endpoint) if !account.shares.is_empty() || accepted.peek.form.is_some() => {
-                bound::bound_peeked(endpoint, &accepted.peek, &accepted.body)
-            }
-            Kind::Model(_) => Bound::from_input(u64::try_from(accepted.body.len()).unwrap_or(u64::MAX)),
-            Kind::Http | Kind::Mcp => Bound::from_input(0),
-        };
+        let prompt = Prompt::new(routed.accepted, &account);
+        let account = with_needed_budgets(account, &prompt);
         let mut estimate = Self {
-            gateway,
-            plan,
-            accepted,
+            routed,
             candidate,
-            model: plan.rule.candidates[candidate].model(&accepted.peek.model),
+            model: routed.plan.rule.candidates[candidate].model(&routed.accepted.peek.model),
+            is_full: account.shares.iter().any(|share| bill::reserves_in_full(&share.budget)),
             account,
-            bound,
-            max_input: 0,
-            referenced_tokens: 0,
-            searches: Searches::default(),
-            has_media: false,
+            prompt,
+            bound: UsageBound::default(),
             max_length: 0,
-            counted_input: None,
+            is_refined: false,
         };
-        estimate.searches = bound.searches.billed_by(estimate.model());
-        estimate.bound.searches = estimate.searches;
-        if estimate.counts_usage() {
-            let has_prices = |price: &Arc<Price>| price.prices.rates.modalities.has_input();
-            estimate.has_media = estimate.account.price.as_ref().is_some_and(has_prices)
-                && (bound.has_references || bound.is_continuation || bound::may_have_media(&accepted.body));
-            let context_window = limits::context_window(estimate.model());
-            estimate.referenced_tokens = estimate.referenced_input().min(context_window);
-            let external_tokens =
-                estimate.referenced_tokens.saturating_add(search_result_tokens(estimate.searches));
-            estimate.bound.input = bound.input.saturating_add(external_tokens).min(context_window);
-        }
-        estimate.max_input = estimate.bound.input;
+        estimate.check_tools()?;
+        estimate.update_bound();
         estimate.max_length = estimate.max_response_length();
         Ok(estimate)
     }
 
-    /// The model name that is sent to the upstream.
-    fn model(&self) -> &str {
-        &self.model
+    /// Looks up the account again, after its budgets or their ledger have changed.
+    pub(super) fn reload_account(&mut self) -> Result<(), Refusal> {
+        self.account = with_needed_budgets(account(self.routed, self.candidate)?, &self.prompt);
+        Ok(())
     }
 
-    /// The size of a previous response's conversation is known if this node served it. The size of a referenced file is
-    /// never known. Returns `u64::MAX` for an unknown size.
-    fn referenced_input(&self) -> u64 {
-        let previous = || bound::previous_response(&self.accepted.body);
-        let known = || self.account.usage_stats.conversation(&previous()?);
-        match (self.bound.has_references, self.bound.is_continuation) {
-            (true, _) => u64::MAX,
-            (false, true) => known().unwrap_or(u64::MAX),
-            (false, false) => 0,
+    /// Refuses hosted tools whose cost has no bound.
+    fn check_tools(&self) -> Result<(), BudgetRefusal> {
+        let request = &self.prompt.request;
+        if request.hosted.iter().any(|tool| tool.max_uses.is_none())
+            && let Some(budget) = self.enforced().find(|budget| bill::reserves_in_full(budget))
+        {
+            return Err(BudgetRefusal::UnboundedTool { budget: budget.resource.clone() });
         }
+        if let Some(model) = request.other_models().find(|model| self.bill().price(Some(model)).is_none())
+            && let Some(budget) = self.enforced().find(|budget| budget.budget.unit == Unit::Cost)
+        {
+            return Err(self.no_price(budget, model));
+        }
+        Ok(())
+    }
+
+    /// Recomputes the bound from what is now known about the prompt, the model and the consumer.
+    pub(super) fn update_bound(&mut self) {
+        let Self { prompt, account, model, .. } = &*self;
+        let request = &prompt.request;
+        // Agents always offer hosted tools, but rarely use them.
+        let usual_uses = || account.usage_stats.tool_uses(QUANTILES[0]).unwrap_or(DEFAULT_TOOL_USES);
+        // The context window applies to each of the several inputs that these endpoints take.
+        let is_one_prompt = !matches!(
+            self.routed.accepted.kind,
+            Kind::Model(Endpoint::Completions | Endpoint::Embeddings | Endpoint::Rerank)
+        );
+        let max_tokens = || {
+            prompt.max_tokens(model, account).min(if is_one_prompt {
+                account.facts.max_prompt()
+            } else {
+                u64::MAX
+            })
+        };
+        let (tokens, uses) = if self.is_full {
+            (max_tokens(), ToolUses::WorstCase)
+        } else if self.counts_usage() {
+            (max_tokens(), ToolUses::Assumed(if self.is_refined { usual_uses() } else { MAX_TOOL_USES }))
+        } else {
+            (request.input.saturating_add(request.attachments.tokens), ToolUses::Assumed(0))
+        };
+        let bound = UsageBound::new(request, [tokens, account.facts.context_window()], uses, &self.bill());
+        let has_media_prices = |price: &Arc<Price>| price.prices.rates.modalities.has_input();
+        let has_media = self.counts_usage()
+            && account.price.as_ref().is_some_and(has_media_prices)
+            && (request.has_references
+                || request.is_continuation
+                || bound::may_have_media(&self.routed.accepted.body));
+        self.bound = UsageBound { searches: bound.searches.billed_by(model), has_media, ..bound };
     }
 
     fn target(&self) -> Target<'_> {
-        let candidate = &self.plan.rule.candidates[self.candidate];
-        translate::target(candidate, self.model(), RequestOptions::default())
+        let candidate = &self.routed.plan.rule.candidates[self.candidate];
+        translate::target(candidate, &self.model, RequestOptions::default())
     }
 
     /// The endpoint of a model call that produces output tokens.
     fn generating_endpoint(&self) -> Option<Endpoint> {
-        match self.accepted.kind {
+        match self.routed.accepted.kind {
             Kind::Model(endpoint) => endpoint.has_output().then_some(endpoint),
             Kind::Http | Kind::Mcp => None,
         }
@@ -194,21 +166,30 @@ impl<'a> CostEstimate<'a> {
 
     fn max_response_length(&self) -> u64 {
         let Some(endpoint) = self.generating_endpoint() else { return 0 };
-        let peek = &self.accepted.peek;
+        let (peek, facts) = (&self.routed.accepted.peek, self.account.facts);
         if !self.limits_output() {
             let typical = || self.account.usage_stats.length(QUANTILES[0]).unwrap_or(0);
             return peek.output_cap.unwrap_or_else(typical);
         }
+        let known_max = facts.known_max_output().filter(|_| !self.is_full).unwrap_or(u64::MAX);
         match exchange::enforced_client_cap(endpoint, peek, &self.target()) {
-            Some(client_cap) => client_cap.min(limits::max_output(self.model())),
-            None => limits::default_max_output(endpoint, self.model()),
+            Some(client_cap) => client_cap.min(known_max),
+            None if endpoint == Endpoint::Completions => COMPLETION_DEFAULT,
+            None => facts.max_output(),
         }
     }
 
-    pub(super) fn bill(&self) -> Bill<'_> {
-        let priced = (self.candidate, self.account.price.as_ref());
-        let bill = Bill::new(&self.plan.rule, &self.accepted.peek.model, priced).with_terms(self.plan.terms);
-        bill.with_extras(meter::to_priced_searches(self.bound.searches), self.has_media)
+    /// Whether only a cap makes `max_length` certain, as a full reservation requires.
+    fn needs_cap(&self) -> bool {
+        let has_client_cap = |endpoint| {
+            exchange::enforced_client_cap(endpoint, &self.routed.accepted.peek, &self.target()).is_some()
+        };
+        self.is_full && self.limits_output() && !self.generating_endpoint().is_some_and(has_client_cap)
+    }
+
+    fn bill(&self) -> Bill<'_> {
+        let plan = self.routed.plan;
+        Bill::new((&plan.rule, self.candidate), &self.account, &plan.config.snapshot.quota.prices, plan.terms)
     }
 
     fn enforced(&self) -> impl Iterator<Item = &CompiledBudget> {
@@ -225,70 +206,70 @@ impl<'a> CostEstimate<'a> {
         self.generating_endpoint().is_some() && self.enforced().any(bill::counts_output)
     }
 
-    /// Whether counting the input tokens could lower the estimate.
+    /// Whether a closer look could lower the estimate.
     pub(super) fn can_refine(&self) -> bool {
-        self.counts_usage() && self.counted_input.is_none()
+        self.counts_usage() && !self.is_refined
     }
 
-    /// Counts the input tokens, which are far fewer than the input bytes.
-    pub(super) async fn count_input(&mut self) -> Result<(), Refusal> {
-        let Kind::Model(endpoint) = self.accepted.kind else { return Ok(()) };
-        if !self.counts_usage() || self.accepted.peek.form.is_some() {
+    /// Replaces the cheap bounds of the input with counts.
+    pub(super) async fn refine(&mut self) -> Result<(), Refusal> {
+        self.is_refined = true;
+        let Kind::Model(endpoint) = self.routed.accepted.kind else { return Ok(()) };
+        if self.is_full || !self.counts_usage() || self.routed.accepted.peek.form.is_some() {
             return Ok(());
         }
-        let (body, model) = (self.accepted.body.clone(), self.model());
-        // The first count loads the vocabularies, so it also runs on a blocking thread.
-        let counted = if body.len() <= MAX_INLINE_COUNT_BYTES && TOKENIZER_LOADED.load(Ordering::Relaxed) {
-            bound::count(endpoint, &body, model)
-        } else {
-            let model = model.to_owned();
-            let counting = tokio::task::spawn_blocking(move || bound::count(endpoint, &body, &model));
-            let reason = "counting the input tokens failed";
-            counting.await.map_err(|_| BudgetRefusal::NoQuorum { budget: None, reason })?
+        self.prompt.count((endpoint, self.routed.accepted), &self.model, &self.account).await?;
+        self.update_bound();
+        let text = UsageBound {
+            input: self.prompt.text_tokens(&self.model, &self.account),
+            ..UsageBound::default()
         };
-        TOKENIZER_LOADED.store(true, Ordering::Relaxed);
-        self.counted_input = Some(counted.input);
+        if self.prompt.is_uncertain() && !self.fits(&self.bound, UNCERTAIN_SHARE) && self.fits(&text, 1) {
+            self.prompt.reported =
+                Box::pin(forward::count_input(self.routed, endpoint, self.candidate)).await;
+        }
         Ok(())
     }
 
-    /// Recomputes the input bound from the token count. Usage that the provider reported for other requests may have
-    /// changed the ratio between its tokens and ours.
-    pub(super) fn update_input_bound(&mut self) {
-        if let Some(counted) = self.counted_input {
-            let default_ratio = if bound::is_exact(self.model()) { 1_000 } else { DEFAULT_TOKENS_PER_1000 };
-            let tokens = self.account.usage_stats.model.calibrate_input(counted, default_ratio);
-            self.bound.searches = self.typical_searches();
-            let external_tokens =
-                self.referenced_tokens.saturating_add(search_result_tokens(self.bound.searches));
-            self.bound.input = self.max_input.min(tokens.saturating_add(external_tokens));
-        }
-    }
-
-    /// The p90 number of searches per response. Agents always allow searching but rarely use it.
-    fn typical_searches(&self) -> Searches {
-        let typical = self.account.usage_stats.searches(QUANTILES[0]).unwrap_or(DEFAULT_SEARCHES);
-        Searches { web: self.searches.web.min(typical), files: self.searches.files.min(typical) }
+    /// Whether the input of `bound` costs at most `1 / divisor` of what each budget has left.
+    fn fits(&self, bound: &UsageBound, divisor: u64) -> bool {
+        let mut enforced = self
+            .account
+            .shares
+            .iter()
+            .filter(|share| bill::counts_usage(&share.budget) && bill::is_enforced(&share.budget));
+        enforced.all(|share| {
+            self.bill().max_charge(&share.budget, bound, 0).unwrap_or(0)
+                <= quota::unspent(&self.routed.gateway.member, share) / divisor
+        })
     }
 
     /// Returns the reservation sizes to try, in order, by collecting the inputs of [`decision::decide`].
     pub(super) fn decide(&self, stage: Stage) -> ReservationSizes {
-        let (member, shares) = (&self.gateway.member, &self.account.shares);
+        let (member, shares) = (&self.routed.gateway.member, &self.account.shares);
         let demand = Demand {
             max_length: self.max_length,
-            is_streamed: self.accepted.peek.stream,
+            is_streamed: self.routed.accepted.peek.stream,
             limits: match (self.counts_usage(), self.limits_output()) {
                 (false, _) => Limited::Requests,
                 (true, false) => Limited::Input,
                 (true, true) => Limited::Output,
             },
-            history: (stage == Stage::Counted).then(|| self.history()),
+            history: if let Stage::Counted { max_length } = stage {
+                Some(self.history(max_length))
+            } else {
+                None
+            },
         };
         let balance = |index: usize, balance| {
             let share = &shares[index];
             bill::is_enforced(&share.budget).then(|| match balance {
                 Balance::Leased => share.allotment.avail(member.wallet.now()),
-                Balance::Spare => quota::available(member, share),
+                Balance::NodeShare => quota::available(member, share, 0) / member.node_count(),
+                Balance::Available => quota::available(member, share, 0),
                 Balance::Remaining => quota::remaining_uncached(member, share).amount,
+                Balance::Limit => share.budget.budget.limit,
+                Balance::Unspent => quota::unspent(member, share),
             })
         };
         let budgets = Budgets {
@@ -300,59 +281,86 @@ impl<'a> CostEstimate<'a> {
         decision::decide(&demand, &budgets)
     }
 
-    fn history(&self) -> History {
-        let Account { usage_stats, shares, .. } = &*self.account;
+    fn history(&self, ceiling: u64) -> History {
+        let usage_stats = &self.account.usage_stats;
         let [p90, median] = QUANTILES.map(|thousandths| usage_stats.length(thousandths));
+        let is_stoppable = self.is_stoppable();
+        let request = &self.prompt.request;
+        let has_loose_input = self.prompt.is_uncertain()
+            || !request.hosted.is_empty()
+            || request.attachments.tokens > request.attachments.typical_tokens;
+        let is_large = !is_stoppable || self.prompt.is_uncertain() || !request.hosted.is_empty();
+        // A consumer's first few responses may all be short.
+        let longest = usage_stats.length(1_000).max(usage_stats.model.length_quantile(QUANTILES[0]));
+        let similar = usage_stats.length_by_request_size(self.routed.accepted.body.len());
         History {
-            typical_lengths: [p90, usage_stats.length_by_request_size(self.accepted.body.len()).or(median)],
+            typical_lengths: [p90, similar.or(median)],
+            longest,
+            has_uniform_lengths: usage_stats.has_uniform_lengths(),
+            has_loose_input,
+            ceiling,
             // Some chunks are longer than the average one.
             tokens_in_flight: tokens_in_flight(
                 usage_stats.model.rate(),
                 usage_stats.model.chunk_tokens() + 1,
             ),
-            is_stoppable: self.is_stoppable(),
-            is_alone: !shares.iter().any(|share| share.allotment.is_held() || share.allotment.wanted() > 0),
+            is_stoppable,
+            has_large_reservations: self
+                .routed
+                .gateway
+                .limits
+                .large_reservations
+                .update(self.enforced().filter(|budget| bill::counts_usage(budget)), is_large),
+            is_alone: self.is_alone(),
         }
     }
 
-    /// Whether the upstream will stream its response, even if the client did not request a stream.
+    /// Whether no other request on this node has reserved or is waiting for the same budgets.
+    fn is_alone(&self) -> bool {
+        !self.account.shares.iter().any(|share| share.allotment.is_held() || share.allotment.wanted() > 0)
+    }
+
+    /// Whether the gateway will see all billed output as it is generated, and can stop it.
     fn is_stoppable(&self) -> bool {
-        let peek = &self.accepted.peek;
-        !peek.background && (peek.stream || self.can_force_stream())
+        let peek = &self.routed.accepted.peek;
+        let is_visible = self.account.facts.is_stoppable() && !self.prompt.request.has_hidden_output;
+        is_visible && !self.is_full && !peek.background && (peek.stream || self.can_force_stream())
     }
 
     fn can_force_stream(&self) -> bool {
-        let upstream = self.plan.config.upstream(&self.plan.rule.candidates[self.candidate]);
+        let upstream = self.routed.plan.config.upstream(&self.routed.plan.rule.candidates[self.candidate]);
         self.generating_endpoint().is_some_and(|endpoint| exchange::can_be_gathered(endpoint, &self.target()))
             && upstream
                 .is_some_and(|upstream| upstream.capabilities.streaming_support() == StreamingSupport::Yes)
     }
 
-    pub(super) fn max_usage(&self, length: u64) -> Usage {
-        bill::max_usage(self.bound, length.saturating_mul(self.bound.choices))
+    /// What the journal records for a request with a response of `length`, in case this node crashes.
+    pub(super) fn intent(&self, length: u64) -> Intent {
+        let (bill, output) = (self.bill(), length.saturating_mul(self.bound.outputs));
+        Intent {
+            key: Arc::clone(&self.account.key),
+            usage: self.bound.total_usage(output),
+            cost_nano_usd: bill.max_cost(&self.bound, output).unwrap_or(0),
+            prices: bill.price_version_hash(),
+        }
     }
 
     pub(super) fn amounts(&self, length: u64) -> Result<Amounts, Refusal> {
-        let (bill, max_usage) = (self.bill(), self.max_usage(length));
-        let amount = |share: &Share| {
-            bill.max_charge(&share.budget, &max_usage)
-                .map_err(|error| self.amount_refusal(&share.budget, error))
+        let (bill, output) = (self.bill(), length.saturating_mul(self.bound.outputs));
+        let amount = |Share { budget, .. }: &Share| match bill.max_charge(budget, &self.bound, output) {
+            Ok(amount) => Ok(amount),
+            Err(AmountError::NoPrice) => Err(self.no_price(budget, &self.model).into()),
+            Err(AmountError::ExpressionFailed(reason)) => {
+                tracing::warn!(budget = %budget.resource, %reason, "failed to evaluate a budget's cost expression");
+                Err(BudgetRefusal::ExpressionFailed { budget: budget.resource.clone() }.into())
+            }
         };
         self.account.shares.iter().map(amount).collect()
     }
 
-    fn amount_refusal(&self, budget: &CompiledBudget, error: AmountError) -> Refusal {
-        let budget = budget.resource.clone();
-        match error {
-            AmountError::NoPrice => {
-                let backend = self.bill().candidate.backend.name.to_string();
-                BudgetRefusal::NoPrice { budget, model: self.model().to_owned(), backend }.into()
-            }
-            AmountError::ExpressionFailed(reason) => {
-                tracing::warn!(%budget, %reason, "failed to evaluate a budget's cost expression");
-                BudgetRefusal::ExpressionFailed { budget }.into()
-            }
-        }
+    fn no_price(&self, budget: &CompiledBudget, model: &str) -> BudgetRefusal {
+        let backend = self.bill().candidate.backend.name.to_string();
+        BudgetRefusal::NoPrice { budget: budget.resource.clone(), model: model.to_owned(), backend }
     }
 
     /// The index of the budget with the smallest balance relative to the cost of a max-length response.
@@ -361,7 +369,7 @@ impl<'a> CostEstimate<'a> {
         let costs = self.account.shares.iter().zip(amounts).enumerate();
         let enforced = costs.filter(|(_, (share, _))| bill::is_enforced(&share.budget)).map(
             |(index, (share, amount))| {
-                let remaining = quota::remaining_uncached(&self.gateway.member, share).amount;
+                let remaining = quota::remaining_uncached(&self.routed.gateway.member, share).amount;
                 (index, u128::from(amount), u128::from(remaining))
             },
         );
@@ -371,20 +379,25 @@ impl<'a> CostEstimate<'a> {
     }
 
     /// Until a model's output rate is known, it might send its whole response at once, too fast to be stopped. So its
-    /// output is capped at what the reservation and the remaining balance cover together.
+    /// output is capped at what the cluster has not spent.
     fn cap_if_rate_unknown(&self, reserved: u64) -> Option<u64> {
         if self.account.usage_stats.model.has_rate() {
             return None;
         }
-        let before = self.amounts(reserved).ok()?;
-        let can_afford = |length: u64| {
-            let amounts = self.amounts(length).unwrap_or_default();
-            let mut shares = self.account.shares.iter().zip(before.iter().zip(amounts));
-            shares.all(|(share, (before, amount))| {
-                let extra = amount.saturating_sub(*before);
-                !bill::is_enforced(&share.budget)
-                    || extra <= quota::remaining_uncached(&self.gateway.member, share).amount
-            })
+        let unspent = |share: &Share| {
+            if bill::is_enforced(&share.budget) {
+                quota::unspent(&self.routed.gateway.member, share)
+            } else {
+                Amount::MAX
+            }
+        };
+        let balances: Amounts = self.account.shares.iter().map(unspent).collect();
+        let can_afford = |length| {
+            self.amounts(length)
+                .unwrap_or_default()
+                .iter()
+                .zip(&balances)
+                .all(|(amount, balance)| amount <= balance)
         };
         (!can_afford(self.max_length)).then(|| longest_affordable(reserved..=self.max_length, can_afford))
     }
@@ -393,24 +406,21 @@ impl<'a> CostEstimate<'a> {
     pub(super) fn activate(
         &self,
         reservation: Reservation,
-        ReservationSize { length, control }: ReservationSize,
+        ReservationSize { length, control, .. }: ReservationSize,
     ) -> ActiveReservation {
         let (account, bound) = (Arc::clone(&self.account), self.bound);
         let cap = match control {
             OutputControl::Capped => Some(length),
             OutputControl::Growing => self.cap_if_rate_unknown(length),
-            OutputControl::Full => None,
+            OutputControl::Full => self.needs_cap().then_some(length),
         };
         let max_length = cap.unwrap_or(self.max_length);
-        let [reserved, max_length] = [length, max_length].map(|tokens| tokens.saturating_mul(bound.choices));
-        let member = &self.gateway.member;
+        let [reserved, max_length] = [length, max_length].map(|tokens| tokens.saturating_mul(bound.outputs));
+        let member = &self.routed.gateway.member;
         let growing = match control {
             OutputControl::Growing => {
-                let mut growing = ReservationGrowth::new(
-                    member,
-                    (reserved, max_length),
-                    (&account.usage_stats, self.model()),
-                );
+                let mut growing =
+                    ReservationGrowth::new(member, (reserved, max_length), &account.usage_stats);
                 growing.exhausted_budget = cap.and_then(|_| self.scarcest());
                 Some(growing)
             }
@@ -422,15 +432,36 @@ impl<'a> CostEstimate<'a> {
             }
             OutputControl::Capped | OutputControl::Full => None,
         };
+        let (request, facts) = (&self.prompt.request, account.facts);
+        let unlimited = self.routed.accepted.peek.output_cap.unwrap_or(facts.max_output());
+        let may_reason = facts.may_hide_reasoning() && self.generating_endpoint().is_some();
         ActiveReservation {
             reservation,
-            account,
             bound,
+            choices: request.choices,
             length: reserved,
+            max_hidden_output: may_reason.then(|| if self.limits_output() { reserved } else { unlimited }),
             cap,
             growing,
-            counted_input: self.counted_input.filter(|_| self.referenced_tokens == 0),
-            may_search: self.searches != Searches::default(),
+            typical_input: self.prompt.typical_tokens(),
+            counted_input: self.prompt.counted_tokens(),
+            features: Features {
+                is_full: self.is_full,
+                has_unknown_input: self.counts_usage() && self.prompt.is_unknown(),
+                is_thread: request.is_thread,
+                has_hosted_tools: !request.hosted.is_empty(),
+                has_other_models: request.other_models().next().is_some(),
+            },
+            account,
         }
+    }
+}
+
+/// Cost budgets do not apply to a free model, but they do to the other models that the request uses.
+fn with_needed_budgets(account: Arc<Account>, prompt: &Prompt) -> Arc<Account> {
+    if prompt.request.other_models().next().is_some() {
+        Arc::new(account.with_cost_budgets())
+    } else {
+        account
     }
 }

@@ -1,7 +1,5 @@
 //! Grows a reservation while its response streams: counts the output so far and reserves more before it is needed.
 
-mod reasoning;
-
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -9,7 +7,6 @@ use std::time::Duration;
 
 use tokio::time::{Sleep, sleep};
 use tollgate_api::exchange::ResponseStats;
-use tollgate_api::limits;
 use tollgate_ratelimit::Usage;
 use tollgate_ratelimit::response::{Growth, GrowthAction, StreamProgress};
 use tollgate_ratelimit::time::NodeTime;
@@ -20,7 +17,6 @@ use super::bill::{self, Bill};
 use crate::member::Member;
 use crate::quota::{self, Account};
 use crate::usage_stats::UsageStats;
-use reasoning::ReasoningEstimate;
 
 /// How long buffered output is still read after the budget runs out. This is far shorter than a provider's reaction to
 /// a disconnect.
@@ -46,8 +42,6 @@ pub(super) struct ReservationGrowth {
     /// The arrival times of the first and the latest output event.
     output_times: Option<(NodeTime, NodeTime)>,
     is_capped: bool,
-    /// Set for a model that reasons without streaming any output.
-    reasoning: Option<ReasoningEstimate>,
     pending: Option<PendingExtension>,
     /// Set once the reservation cannot grow any more. The response is truncated when it expires.
     grace: Option<Pin<Box<Sleep>>>,
@@ -68,11 +62,9 @@ impl ReservationGrowth {
     pub(super) fn new(
         member: &Arc<Member>,
         (reserved, max_length): (u64, u64),
-        (usage_stats, model): (&UsageStats, &str),
+        usage_stats: &UsageStats,
     ) -> Self {
-        let rate = usage_stats.model.rate();
-        let reasoning = limits::has_hidden_reasoning(model).then(|| ReasoningEstimate::start(rate));
-        Self { reasoning, ..Self::with_growth(member, Growth::new(reserved, max_length, rate)) }
+        Self::with_growth(member, Growth::new(reserved, max_length, usage_stats.model.rate()))
     }
 
     /// For a response whose upstream received `reserved` as its output cap.
@@ -92,7 +84,6 @@ impl ReservationGrowth {
             finished_at_event: None,
             output_times: None,
             is_capped: false,
-            reasoning: None,
             pending: None,
             grace: None,
             member,
@@ -126,7 +117,7 @@ impl ReservationGrowth {
         let mut shares = account.shares.iter().zip(needed.iter().zip(amounts));
         shares.all(|(share, (needed, requested))| {
             !bill::is_enforced(&share.budget)
-                || *needed <= quota::available_excluding(&self.member, share, *requested)
+                || *needed <= quota::available(&self.member, share, *requested) / self.member.node_count()
         })
     }
 
@@ -141,9 +132,7 @@ impl ReservationGrowth {
         // Each output event is at least one token. A capped response is never truncated on an estimate, only on this
         // lower bound.
         let lower_bound = stats.output_events.max(reported);
-        let reasoning =
-            self.reasoning.as_mut().map_or(0, |reasoning| reasoning.tokens(stats.output_events > 0));
-        let estimated = usage_stats.model.tokens(stats.output_bytes).saturating_add(reasoning);
+        let estimated = usage_stats.model.tokens(stats.output_bytes);
         let tokens = if self.is_capped {
             lower_bound
         } else {
@@ -173,10 +162,9 @@ impl ActiveReservation {
             return Poll::Ready(Funds::Available);
         };
         let cost_between = |reserved: u64, tokens: u64| -> Vec<Amount> {
-            let (before, wanted) = (bill::max_usage(*bound, reserved), bill::max_usage(*bound, tokens));
             let amounts = account.shares.iter().map(|share| {
-                let amount = |usage: &Usage| bill.max_charge(&share.budget, usage).unwrap_or_default();
-                amount(&wanted).saturating_sub(amount(&before))
+                let amount = |output| bill.max_charge(&share.budget, bound, output).unwrap_or_default();
+                amount(tokens).saturating_sub(amount(reserved))
             });
             amounts.collect()
         };
@@ -204,13 +192,7 @@ impl ActiveReservation {
                 }
             }
             match growing.growth.poll(growing.progress, now) {
-                GrowthAction::Continue => {
-                    let silent = growing.reasoning.as_mut().filter(|_| stats.output_events == 0);
-                    match silent.map(|reasoning| reasoning.poll_tick(cx)) {
-                        Some(Poll::Ready(())) => growing.record_progress(stats, &account.usage_stats, now),
-                        Some(Poll::Pending) | None => return Poll::Ready(Funds::Available),
-                    }
-                }
+                GrowthAction::Continue => return Poll::Ready(Funds::Available),
                 // The provider generates faster than the cluster grants extensions.
                 GrowthAction::Wait
                     if growing.is_extension_delayed(

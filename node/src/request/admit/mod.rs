@@ -7,15 +7,20 @@
 //!     └─ next one, if the budget allows it ─┘
 //! ```
 
+mod account;
 mod active;
 mod bill;
 mod decision;
 mod estimate;
 mod grow;
+mod large_reservations;
 mod post_charge;
+mod prompt;
 mod reserve;
+mod usage_bound;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -24,7 +29,9 @@ use smallvec::SmallVec;
 use tollgate_api::endpoint::{Dialect, Schema};
 use tollgate_api::exchange::ResponseStats;
 use tollgate_api::terms::BillingTerms;
-use tollgate_crds::{CompiledBudget, PriceTable, ReservationMode, Rule};
+use tollgate_api::usage_details::UsageDetails;
+use tollgate_crds::catalog::OnDisconnect;
+use tollgate_crds::{CompiledBudget, Price, ReservationMode, Rule};
 use tollgate_ratelimit::budget::{Budget, OnExhausted};
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
@@ -40,13 +47,16 @@ use super::refusal::Refusal;
 use super::refusal::budget_state;
 use super::route::Routed;
 use super::translate::RequestOptions;
+use crate::config::ActiveConfig;
 use crate::member::Member;
 use crate::quota;
-use crate::quota::Account;
+use crate::telemetry::billing;
 use crate::telemetry::context::{ExhaustedBudget, RequestContext};
+use crate::telemetry::timing::OutputTiming;
 use active::ActiveReservation;
 use bill::Bill;
 pub(crate) use grow::Funds;
+pub(crate) use large_reservations::LargeReservations;
 use post_charge::Charges;
 use reserve::{Denial, OtherCandidates, covers, reserve_for};
 
@@ -61,9 +71,12 @@ pub(crate) struct Admission {
     /// Candidates to skip: those that a budget refused, and context window fallbacks.
     pub(crate) skipped: Tried,
     attempt: AttemptState,
+    /// Set when the current attempt's request body starts to go out.
+    pub(crate) was_sent: Arc<AtomicBool>,
     /// The usage that the current attempt reported before any output.
     early_usage: Option<Box<MeteredUsage>>,
     kind: Kind,
+    config: Arc<ActiveConfig>,
     rule: Arc<Rule>,
     /// The billing terms that the client requested.
     terms: BillingTerms,
@@ -98,7 +111,9 @@ pub(crate) async fn reserve(routed: Routed<'_>, context: &mut RequestContext) ->
         candidate,
         skipped,
         attempt: AttemptState::NotStarted,
+        was_sent: Arc::default(),
         early_usage: None,
+        config: Arc::clone(&plan.config),
         kind: accepted.kind,
         rule: Arc::clone(&plan.rule),
         terms: plan.terms,
@@ -200,18 +215,37 @@ impl Admission {
     pub(crate) fn start_attempt(&mut self) {
         self.attempt = AttemptState::Started { at: Instant::now(), ended: None };
         self.early_usage = None;
+        // Only model calls track their request body.
+        self.was_sent.store(!matches!(self.kind, Kind::Model(_)), Ordering::Relaxed);
+    }
+
+    /// The usage of the response so far.
+    pub(crate) fn count(&self, stats: &ResponseStats) -> MeteredUsage {
+        meter::count(stats, self.active.as_ref().map_or(0, |active| active.typical_input))
+    }
+
+    /// Whether the response must be read to its end even if the client disconnects, to learn what it costs.
+    pub(crate) fn needs_final_usage(&self) -> bool {
+        let Some(ActiveReservation { features, account, growing, .. }) = &self.active else { return false };
+        let may_continue = match account.facts.on_disconnect() {
+            Some(OnDisconnect::Stops) => false,
+            Some(OnDisconnect::Continues) => true,
+            None => growing.is_some(), // A budget limits the output.
+        };
+        may_continue || features.is_full || (features.has_unknown_input && self.early_usage.is_none())
     }
 
     /// Keeps the usage from a stream's opening events, in case the attempt fails or the client disconnects before any
     /// output.
     pub(crate) fn record_early_usage(&mut self, stats: &ResponseStats) {
-        self.early_usage = stats.usage.map(|_| Box::new(meter::count(stats, self.request_bytes)));
+        self.early_usage = stats.usage.map(|_| Box::new(self.count(stats)));
     }
 
     /// Records that the attempt ended without a response.
     pub(crate) fn fail_attempt(&mut self, state: AttemptState) {
         self.attempt = match (state, self.attempt) {
             (AttemptState::Started { .. }, AttemptState::Started { at, .. }) => {
+                self.was_sent.store(true, Ordering::Relaxed);
                 AttemptState::Started { at, ended: Some(Instant::now()) }
             }
             (state, _) => state,
@@ -235,7 +269,9 @@ impl Admission {
             return Poll::Ready(Funds::Available);
         };
         let account = Arc::clone(&active.account);
-        active.poll_funds(cx, &bill(&self.rule, self.candidate, &account).with_terms(self.terms), stats)
+        let bill =
+            Bill::new((&self.rule, self.candidate), &account, &self.config.snapshot.quota.prices, self.terms);
+        active.poll_funds(cx, &bill, stats)
     }
 
     /// The budget that ran out during the response.
@@ -269,76 +305,118 @@ impl Admission {
         }
     }
 
-    /// Updates the price for the model that the response names, if the requested model has no price or is an Azure
-    /// deployment name.
-    pub(crate) fn set_response_model(&mut self, model: &str, prices: &PriceTable) {
-        let Some(active) = &mut self.active else { return };
-        let candidate = &self.rule.candidates[self.candidate];
-        let requested = candidate.model(&active.account.key.model);
-        let is_known = active.account.price.is_some() && candidate.backend.schema != Schema::AzureOpenAi;
-        if requested == model || is_known {
-            return;
-        }
-        let price =
-            prices.find_for_response(&candidate.backend, (&requested, model), active.account.key.hour / 24);
-        if price.map(|price| &price.version) != active.account.price.as_ref().map(|price| &price.version) {
-            let price = price.cloned();
-            active.account = Arc::new(Account { price, ..(*active.account).clone() });
+    /// Updates the price for the model that the response names, if the requested model has no listed price, is an Azure
+    /// deployment name, or has fallback models.
+    fn set_response_model(&mut self, model: &str) {
+        let Some(ActiveReservation { account, features, .. }) = &mut self.active else { return };
+        let (candidate, prices) = (&self.rule.candidates[self.candidate], &self.config.snapshot.quota.prices);
+        let (backend, requested, day) =
+            (&candidate.backend, candidate.model(&account.key.model), account.key.hour / 24);
+        let is_listed = |price: &&Arc<Price>| !price.is_provisional;
+        let price = if requested == model {
+            None
+        } else if features.has_other_models {
+            prices.find(backend, model, day)
+        } else if account.price.as_ref().is_none_or(|price| price.is_provisional)
+            || backend.schema == Schema::AzureOpenAi
+        {
+            prices.find_for_response(backend, (&requested, model), day)
+        } else {
+            None
+        };
+        if let Some(price) = price.filter(is_listed).filter(|price| account.price.as_ref() != Some(price)) {
+            *account = Arc::new(account.with_price(Arc::clone(price)));
         }
     }
 
-    /// Settles the request with its final usage. Returns the cost in nano-dollars, if a price is known.
-    pub(crate) fn settle(&mut self, mut counted: MeteredUsage, stats: &ResponseStats) -> Option<Amount> {
+    /// Settles the request, and updates `counted` to what was charged. Returns the cost in nano-dollars, if a price is
+    /// known.
+    pub(crate) fn settle(
+        &mut self,
+        counted: &mut MeteredUsage,
+        stats: &ResponseStats,
+        timing: OutputTiming,
+    ) -> Option<Amount> {
+        if let Some(model) = &stats.response_model {
+            self.set_response_model(model);
+        }
         let attempt = std::mem::replace(&mut self.attempt, AttemptState::NotStarted);
         let active = self.active.as_ref()?;
-        if counted.certainty == Certainty::Estimated {
-            active.refine_estimate(&mut counted, stats);
-        }
+        let mut silence = Duration::ZERO;
         if let AttemptState::Started { at, .. } = attempt {
             active.account.usage_stats.model.record_duration(at.elapsed());
+            silence = timing.time_to_first(at).unwrap_or_else(|| at.elapsed());
         }
-        active.record_stats(&counted, stats, self.request_bytes);
+        if counted.certainty == Certainty::Estimated {
+            active.refine_estimate(counted, stats, silence);
+        }
+        active.record_stats(counted, stats, self.request_bytes);
         let is_priced = active.account.price.is_some();
         self.terms = stats.terms.unwrap_or(self.terms);
-        self.charge(&counted, FinalAttempt::Yes).filter(|_| is_priced)
+        let row = self.charge(*counted, &stats.details, FinalAttempt::Yes)?;
+        counted.usage = row.usage;
+        is_priced.then_some(row.cost_nano_usd)
+    }
+
+    /// Settles a request whose usage does not come from a response.
+    pub(crate) fn settle_with(&mut self, mut counted: MeteredUsage) -> Option<Amount> {
+        self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())
     }
 
     /// Charges the usage to all budgets and records it in the ledger.
-    fn charge(&mut self, counted: &MeteredUsage, final_attempt: FinalAttempt) -> Option<Amount> {
-        let ActiveReservation { reservation, account, .. } = self.active.take()?;
-        let bill = bill(&self.rule, self.candidate, &account).with_terms(self.terms);
-        let actual = account.shares.iter().enumerate().map(|(index, share)| {
-            if share.budget.budget.unit == Unit::Requests && final_attempt == FinalAttempt::No {
+    fn charge(
+        &mut self,
+        counted: MeteredUsage,
+        details: &UsageDetails,
+        final_attempt: FinalAttempt,
+    ) -> Option<Row> {
+        let ActiveReservation { reservation, account, features, .. } = self.active.take()?;
+        let bill =
+            Bill::new((&self.rule, self.candidate), &account, &self.config.snapshot.quota.prices, self.terms);
+        bill.report_unknown(details);
+        let mut row = bill.row(counted, details);
+        let is_worst_case = features.is_full && counted.certainty == Certainty::Unknown;
+        let actual = account.shares.iter().enumerate().map(|(index, quota::Share { budget, .. })| {
+            let reserved = reservation.amount(index);
+            if budget.budget.unit == Unit::Requests && final_attempt == FinalAttempt::No {
                 return 0;
+            } else if is_worst_case && bill::reserves_in_full(budget) {
+                return reserved;
             }
-            bill.actual_charge(&share.budget, counted).unwrap_or_else(|| reservation.amount(index))
+            let actual = bill.actual_charge(budget, &row).unwrap_or(reserved);
+            if actual > reserved && bill::is_enforced(budget) && bill::counts_usage(budget) {
+                billing::record_overrun(&budget.budget.name, actual - reserved);
+            }
+            actual
         });
         let actual: Charges = actual.collect();
-        let mut row = bill.row(counted);
         if final_attempt == FinalAttempt::No {
             row = Row { requests: 0, estimated_requests: 0, unknown_requests: 0, ..row };
         }
-        let cost = row.cost_nano_usd;
         post_charge::settle(&self.member, reservation, actual, &account, row);
-        Some(cost)
+        Some(row)
     }
 
     /// Ends an attempt that has no final usage. If the provider started on it, an estimate is charged.
     fn end_attempt(&mut self, final_attempt: FinalAttempt) {
-        match std::mem::replace(&mut self.attempt, AttemptState::NotStarted) {
-            AttemptState::Rejected if final_attempt == FinalAttempt::Yes => self.count_request(),
-            AttemptState::NotStarted | AttemptState::Rejected => self.active = None,
-            AttemptState::Started { .. } if !matches!(self.kind, Kind::Model(_)) => {
-                self.charge(&MeteredUsage::no_tokens(), final_attempt);
+        let attempt = match std::mem::replace(&mut self.attempt, AttemptState::NotStarted) {
+            AttemptState::Started { .. } if !self.was_sent.load(Ordering::Relaxed) => AttemptState::Rejected,
+            attempt @ (AttemptState::NotStarted | AttemptState::Rejected | AttemptState::Started { .. }) => {
+                attempt
             }
-            AttemptState::Started { at, ended } => {
-                let Some(active) = &self.active else { return };
+        };
+        let counted = match (attempt, &self.active) {
+            (AttemptState::Rejected, _) if final_attempt == FinalAttempt::Yes => return self.count_request(),
+            (AttemptState::NotStarted | AttemptState::Rejected, _) | (_, None) => return self.active = None,
+            (AttemptState::Started { .. }, _) if !matches!(self.kind, Kind::Model(_)) => {
+                MeteredUsage::no_tokens()
+            }
+            (AttemptState::Started { at, ended }, Some(active)) => {
                 let elapsed = ended.unwrap_or_else(Instant::now).saturating_duration_since(at);
-                let estimate = || active.estimate_from_duration(elapsed, self.request_bytes);
-                let counted = self.early_usage.take().map_or_else(estimate, |reported| *reported);
-                self.charge(&counted, final_attempt);
+                active.estimate_from_duration(elapsed, self.early_usage.take().map(|early| *early))
             }
-        }
+        };
+        self.charge(counted, &UsageDetails::default(), final_attempt);
     }
 
     /// Settles a request that the provider rejected. It costs nothing, but counts toward request limits.
@@ -354,10 +432,6 @@ impl Admission {
             reservation.settle(&actual, Arc::clone(&account.key), Row::default());
         }
     }
-}
-
-fn bill<'a>(rule: &'a Rule, candidate: usize, account: &'a Account) -> Bill<'a> {
-    Bill::new(rule, &account.key.model, (candidate, account.price.as_ref()))
 }
 
 impl Drop for Admission {

@@ -13,14 +13,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tollgate_ratelimit::budget::OnExhausted;
-use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{RefusalReason, Refused};
 
+use super::account::account;
 use super::active::ActiveReservation;
-use super::decision::{OutputControl, ReservationSize};
-use super::estimate::{CostEstimate, QUANTILES, Stage, account};
-use crate::quota::{self, Account, Remaining, Share};
+use super::decision::{ReservationSize, ReservationSizes};
+use super::estimate::{CostEstimate, QUANTILES, Stage};
+use crate::quota::{self, Remaining, Share};
 use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
 use crate::request::refusal::budget::BudgetRefusal;
@@ -32,6 +32,8 @@ use crate::request::route::Routed;
 const BACKOFF_DIVISOR: u32 = 8;
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
+/// How often a request reads the balance again after the cluster refused what it seemed to cover.
+const MAX_OUTDATED_READS: u32 = 6;
 /// A request waits at least this long for the cluster to register a new budget.
 const MIN_NEW_BUDGET_WAIT: Duration = Duration::from_secs(1);
 
@@ -76,6 +78,11 @@ impl Denial {
         self
     }
 
+    /// Whether the budget cannot pay this amount in the current window.
+    fn is_final(&self) -> bool {
+        matches!(self.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_) | BudgetRefusal::OverBudget(_)))
+    }
+
     fn is_inconclusive(&self) -> bool {
         matches!(self.refusal, Refusal::Budget(BudgetRefusal::NoQuorum { .. }))
     }
@@ -108,7 +115,7 @@ pub(super) async fn reserve_for(
             estimate => break estimate?,
         }
     };
-    let mut pending = PendingReservation { routed, candidate, estimate };
+    let mut pending = PendingReservation { routed, estimate };
     let mut deadline = Instant::now() + wait;
     let mut contention = None;
     if let Some(&full) = pending.estimate.decide(Stage::UpperBound).first() {
@@ -122,7 +129,7 @@ pub(super) async fn reserve_for(
         contention = Some(last_denial).filter(Denial::is_temporary);
     }
     let count_started = Instant::now();
-    pending.estimate.count_input().await?;
+    pending.estimate.refine().await?;
     deadline += count_started.elapsed(); // Counting tokens is not part of the wait.
     match pending.try_all(others, deadline).await? {
         Ok(active) => Ok(active),
@@ -144,38 +151,42 @@ pub(super) fn covers(share: &Share, routed: Routed<'_>, candidate: usize) -> boo
 /// A reservation in progress for one candidate.
 struct PendingReservation<'a> {
     routed: Routed<'a>,
-    candidate: usize,
     estimate: CostEstimate<'a>,
 }
 
 impl PendingReservation<'_> {
-    /// Tries each reservation size in turn. The inner error means that none is available now, and the outer error is
-    /// final.
+    /// Tries each reservation size in turn. The inner error means that none is available
+    /// now, and the outer error is final.
     async fn try_all(
         &mut self,
         others: OtherCandidates,
-        deadline: Instant,
+        mut deadline: Instant,
     ) -> Result<Result<ActiveReservation, Denial>, Denial> {
-        self.estimate.update_input_bound();
-        let sizes = self.estimate.decide(Stage::Counted);
-        let mut last_denial: Option<Denial> = None;
-        for (index, size) in sizes.iter().enumerate() {
-            let now = Instant::now();
-            // A capped request can use a smaller size, so keep half of the time for trying that.
-            let is_last = index + 1 == sizes.len() || size.control != OutputControl::Capped;
-            let until = if is_last { deadline } else { now + deadline.saturating_duration_since(now) / 2 };
-            let denial = match self.reserve(*size, until).await? {
+        self.estimate.update_bound();
+        let mut sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
+        let (mut last_denial, mut outdated_reads): (Option<Denial>, _) = (None, 0..MAX_OUTDATED_READS);
+        while !sizes.is_empty() {
+            let (size, now) = (sizes.remove(0), Instant::now());
+            // Keep half of the time for the next size.
+            let until =
+                if size.is_generous { now + deadline.saturating_duration_since(now) / 2 } else { deadline };
+            let denial = match self.reserve(size, until).await? {
                 Ok(active) => return Ok(Ok(active)),
                 Err(denial) => denial,
             };
             let should_fail_over =
                 denial.on_exhausted == OnExhausted::NextPriority && others == OtherCandidates::Available;
+            if sizes.is_empty() && denial.is_final() {
+                sizes = self.shorter_sizes(size, outdated_reads.next()).await;
+                deadline = deadline.max(Instant::now() + self.routed.gateway.admission_wait());
+            }
             // A timeout is less informative than an earlier refusal.
             if last_denial.is_none() || !denial.is_inconclusive() {
                 last_denial = Some(denial);
             }
-            let is_temporary = last_denial.as_ref().is_some_and(Denial::is_temporary);
-            if should_fail_over || (is_temporary && size.control != OutputControl::Capped) {
+            if !size.is_generous
+                && (should_fail_over || last_denial.as_ref().is_some_and(Denial::is_temporary))
+            {
                 break;
             }
         }
@@ -187,6 +198,22 @@ impl PendingReservation<'_> {
         } else {
             last_denial
         }))
+    }
+
+    /// Decides again after the cluster refused `size`, which means that this node's balance was outdated. The balance is
+    /// read again a few times, and after that the length is halved.
+    async fn shorter_sizes(&self, size: ReservationSize, outdated_reads: Option<u32>) -> ReservationSizes {
+        let max_length =
+            if outdated_reads.is_some() { size.length.saturating_sub(1) } else { size.length / 2 };
+        let decide = || {
+            let mut sizes = self.estimate.decide(Stage::Counted { max_length });
+            sizes.retain(|next| next.length < size.length);
+            sizes
+        };
+        if let Some(reads) = outdated_reads.filter(|_| !decide().is_empty()) {
+            tokio::time::sleep(MIN_BACKOFF * reads).await;
+        }
+        decide()
     }
 
     /// Whether a refusal is based on default response lengths, while in-flight requests will soon provide real ones.
@@ -240,15 +267,8 @@ impl PendingReservation<'_> {
     ) -> Result<Result<ActiveReservation, Denial>, Denial> {
         let mut refreshed = false;
         loop {
-            let (amounts, max_usage) =
-                (self.estimate.amounts(size.length)?, self.estimate.max_usage(size.length));
-            let Account { shares, key, .. } = &*self.estimate.account;
-            let intent = Intent {
-                key: Arc::clone(key),
-                usage: max_usage,
-                cost_nano_usd: self.estimate.bill().max_cost(&max_usage).unwrap_or(0),
-                prices: self.estimate.bill().price_version_hash(),
-            };
+            let (amounts, intent) = (self.estimate.amounts(size.length)?, self.estimate.intent(size.length));
+            let shares = &self.estimate.account.shares;
             let timeout = until.saturating_duration_since(Instant::now());
             let requested = (shares.allotments(), &amounts[..]);
             let Refused { part: index, reason } =
@@ -259,11 +279,11 @@ impl PendingReservation<'_> {
             if matches!(reason, RefusalReason::NoBucket { .. }) && !refreshed {
                 // The budget was recreated with a new ID.
                 quota::invalidate(&shares[index].budget);
-                self.estimate.account = account(self.routed, self.candidate)?;
+                self.estimate.reload_account()?;
                 refreshed = true;
             } else if !refreshed && !shares.wallet().ptr_eq(&self.routed.gateway.member.wallet.current()) {
                 // The node has switched to another ledger.
-                self.estimate.account = account(self.routed, self.candidate)?;
+                self.estimate.reload_account()?;
                 (refreshed, until) = (true, Instant::now() + self.routed.gateway.admission_wait());
             } else if self.has_alternative(index) {
                 self.estimate.account = Arc::new(self.estimate.account.without(index));

@@ -88,7 +88,7 @@ impl Attempt<'_> {
             return Ok(Credential::Token(token));
         }
         let now_ms = self.gateway.elapsed_ms();
-        let Some(key) = upstream.auth.keys.as_ref().and_then(|keys| keys.choose(self.model, now_ms)) else {
+        let Some(key) = upstream.auth.keys.as_ref().and_then(|keys| keys.choose(&self.model, now_ms)) else {
             return Ok(Credential::ClientOrNone);
         };
         credentials::set_key_header(backend, key.expose(), &mut outgoing.headers)
@@ -156,7 +156,7 @@ impl Attempt<'_> {
                 tracing::warn!(%backend, key = number, %status, "the backend rejected an API key");
                 let now_ms = self.gateway.elapsed_ms();
                 key.record_rejection(now_ms, milliseconds(retry_after.unwrap_or(REJECTED_KEY_PAUSE)));
-                Some(if keys.all_paused(self.model, now_ms) {
+                Some(if keys.all_paused(&self.model, now_ms) {
                     RetryDecision::OtherBackend
                 } else {
                     RetryDecision::WithAnotherKey

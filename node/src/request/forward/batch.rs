@@ -6,6 +6,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use http::{HeaderValue, header};
 use http_body_util::{BodyExt, Limited};
+use tollgate_api::bound::Bound;
 use tollgate_api::exchange;
 use tollgate_ratelimit::Usage;
 
@@ -51,9 +52,10 @@ impl Attempt<'_> {
         }
         responses.sort_by_key(|(index, _)| *index);
         if let Some(error) = failure {
+            let typical_input = |index: usize| Bound::default().typical_input(parts[index].len());
             let spent = responses
                 .iter()
-                .map(|(index, (processor, _))| meter::count(processor.stats(), parts[*index].len()).usage);
+                .map(|(index, (processor, _))| meter::count(processor.stats(), typical_input(*index)).usage);
             return Err(AttemptError { spent: spent.reduce(Usage::plus).map(Box::new), ..error });
         }
         let responses: Vec<(exchange::ResponseProcessor, Bytes)> =

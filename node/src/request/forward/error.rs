@@ -18,6 +18,8 @@ pub(super) struct AttemptError {
     pub(super) progress: AttemptProgress,
     /// The fields that the gateway added and the backend rejected.
     pub(super) rejected_fields: Additions,
+    /// The backend rejected the output cap as too high.
+    pub(super) is_cap_too_large: bool,
     pub(super) retry: RetryDecision,
     /// The status 200 response that contains this error. The client receives it unchanged if there is no retry.
     pub(super) response: Option<Box<ModelResponse>>,
@@ -68,6 +70,7 @@ impl AttemptError {
             spent: None,
             progress: AttemptProgress::NotSent,
             rejected_fields: Additions::NONE,
+            is_cap_too_large: false,
             retry,
             response: None,
         }

@@ -1,5 +1,6 @@
 //! Failover: decides which candidate backend a request tries next, and when to give up.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::HeaderMap;
@@ -11,7 +12,6 @@ use tollgate_upstream::Upstream;
 use tollgate_upstream::choice::{self, CandidateState, Readiness};
 
 use super::RetryDecision;
-use crate::request::admit::Admission;
 use crate::request::gateway::Gateway;
 use crate::request::route::{Plan, Routed};
 
@@ -25,12 +25,23 @@ const MAX_BACKOFF: Duration = Duration::from_millis(200);
 /// One flag per candidate of a rule: whether it was already tried or is excluded.
 pub(crate) type Tried = SmallVec<[bool; INLINE_CANDIDATES]>;
 
+/// The state that the forward step shares with the client's connection.
+#[derive(Default)]
+pub(crate) struct ClientLink {
+    /// The response headers of a stream that has opened but is slow to produce output. Failover can continue after the
+    /// client has received them.
+    pub(crate) early_headers: SetOnce<HeaderMap>,
+    /// The current attempt must run to its end even if the client disconnects.
+    pub(crate) needs_final_usage: AtomicBool,
+    /// The client has disconnected, so no further attempt is made.
+    pub(crate) is_gone: AtomicBool,
+}
+
 /// The failover state of one request.
 pub(crate) struct Failover<'a> {
     pub(super) routed: Routed<'a>,
     pub(super) endpoint: Endpoint,
-    /// Receives the response headers of a stream that has opened but is slow to produce output.
-    pub(super) early_headers: Option<&'a SetOnce<HeaderMap>>,
+    pub(super) client: &'a ClientLink,
     tried: Tried,
     attempts: u32,
     /// The prompt exceeded a context window, so only context window fallbacks are eligible.
@@ -38,15 +49,8 @@ pub(crate) struct Failover<'a> {
 }
 
 impl<'a> Failover<'a> {
-    pub(crate) fn new(routed: Routed<'a>, endpoint: Endpoint, admission: &Admission) -> Self {
-        let tried = admission.skipped.clone();
-        Self { routed, endpoint, early_headers: None, tried, attempts: 0, needs_larger_context: false }
-    }
-
-    /// Allows failover to continue after the client has received response headers. They are published through
-    /// `headers`.
-    pub(crate) fn with_early_headers(self, headers: &'a SetOnce<HeaderMap>) -> Self {
-        Self { early_headers: Some(headers), ..self }
+    pub(crate) fn new(routed: Routed<'a>, endpoint: Endpoint, tried: Tried, client: &'a ClientLink) -> Self {
+        Self { routed, endpoint, client, tried, attempts: 0, needs_larger_context: false }
     }
 
     pub(super) fn begin_attempt(&mut self, index: usize) {
@@ -95,7 +99,8 @@ impl<'a> Failover<'a> {
     }
 
     fn has_retries(&self) -> bool {
-        self.attempts <= self.routed.plan.rule.retry_policy.retries.unwrap_or(DEFAULT_RETRIES)
+        !self.client.is_gone.load(Ordering::Relaxed)
+            && self.attempts <= self.routed.plan.rule.retry_policy.retries.unwrap_or(DEFAULT_RETRIES)
     }
 }
 

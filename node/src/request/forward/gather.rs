@@ -61,7 +61,7 @@ impl Attempt<'_> {
                 let stats = processor.stats();
                 let BodyEvent::Frame(frame) = poll_fn(|cx| poll_next(cx, body, admission, stats)).await
                 else {
-                    let counted = meter::count(processor.stats(), self.accepted.body.len());
+                    let counted = admission.count(processor.stats());
                     processor.truncate(&meter::to_api_usage(counted.usage), &mut chunks);
                     *truncated_by = Some(admission.exhausted_budget());
                     return Ok(());

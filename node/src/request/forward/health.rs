@@ -20,7 +20,7 @@ const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
 impl Attempt<'_> {
     pub(super) fn record_success(&self, breaker: &Breaker) {
         breaker.record_success();
-        breaker.models.record_success(self.model, self.gateway.elapsed_ms());
+        breaker.models.record_success(&self.model, self.gateway.elapsed_ms());
     }
 
     /// Records an error status in the circuit breaker and returns the retry decision.
@@ -103,11 +103,11 @@ impl Attempt<'_> {
         let keys =
             self.plan.config.upstream(self.candidate()).and_then(|upstream| upstream.auth.keys.as_ref());
         let Some((key, keys)) = key.zip(keys.filter(|keys| keys.has_multiple())) else {
-            breaker.models.entry(self.model, now_ms).pause(now_ms, pause_ms);
+            breaker.models.entry(&self.model, now_ms).pause(now_ms, pause_ms);
             return RetryDecision::OtherBackend;
         };
-        key.record_rate_limit(self.model, now_ms, pause_ms);
-        if keys.all_paused(self.model, now_ms) {
+        key.record_rate_limit(&self.model, now_ms, pause_ms);
+        if keys.all_paused(&self.model, now_ms) {
             RetryDecision::OtherBackend
         } else {
             RetryDecision::WithAnotherKey
@@ -116,7 +116,7 @@ impl Attempt<'_> {
 
     fn record_overload(&self, breaker: &Breaker) -> RetryDecision {
         breaker.record_success();
-        self.record_failure(&breaker.models.entry(self.model, self.gateway.elapsed_ms()))
+        self.record_failure(&breaker.models.entry(&self.model, self.gateway.elapsed_ms()))
     }
 
     fn record_failure(&self, breaker: &Breaker) -> RetryDecision {

@@ -14,14 +14,15 @@ mod stream_start;
 mod tls_error;
 mod token_count;
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::borrow::Cow;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use tollgate_api::endpoint::Endpoint as ApiEndpoint;
-use tollgate_api::exchange::{self, ApiSupport, Mode, ResponseContext, ResponseStats};
+use tollgate_api::exchange::{self, ApiSupport, Mode, ResponseContext};
 use tollgate_crds::Candidate;
 use tollgate_ratelimit::Certainty;
 use tollgate_ratelimit::price::ExtraUsage;
@@ -42,13 +43,17 @@ use super::translate::{self, OutgoingRequest, PreparedRequest, RequestOptions, S
 use crate::telemetry::context::{self, ExhaustedBudget, RequestContext};
 use auth::{Credential, UpstreamCall};
 use error::{AttemptError, AttemptProgress, RetryDecision};
-pub(crate) use failover::{Failover, Tried, choose};
+pub(crate) use failover::{ClientLink, Failover, Tried, choose};
 use send::{PermitBody, SendError};
+pub(crate) use token_count::count_input;
 
 /// The max number of API keys that one attempt tries when keys are rejected or rate limited.
 const MAX_KEYS_PER_ATTEMPT: u32 = 8;
 /// The max number of retries after a backend rejects fields that the gateway added.
 const MAX_FIELD_RETRIES: u32 = 3;
+/// If a backend rejects the gateway's output cap as too high, it is halved within these limits.
+const MIN_RETRY_CAP: u64 = 1_024;
+const MAX_RETRY_CAP: u64 = 65_536;
 /// The max size of a response that must be buffered completely for translation.
 const MAX_COLLECTED_BYTES: usize = 64 * 1024 * 1024;
 
@@ -114,7 +119,7 @@ pub(crate) async fn first_output(
         if let Some(spent) = &failure.spent {
             let counted =
                 MeteredUsage { usage: **spent, extra: ExtraUsage::default(), certainty: Certainty::Reported };
-            admission.settle(counted, &ResponseStats::default());
+            admission.settle_with(counted);
         }
         failure.refusal.record_failover(index, context);
         admission.fail_attempt(failure.progress.into());
@@ -132,22 +137,13 @@ async fn run_attempt(
     admission: &mut Admission,
     context: &mut RequestContext,
 ) -> Result<ModelResponse, AttemptError> {
-    let Routed { gateway, plan, accepted } = failover.routed;
+    let Routed { plan, accepted, .. } = failover.routed;
     context.begin_attempt(&plan.rule, index, &accepted.peek.model);
-    let attempt = Attempt {
-        gateway,
-        plan,
-        accepted,
-        endpoint: failover.endpoint,
-        failover,
-        index,
-        model: &plan.rule.candidates[index].model(&accepted.peek.model),
-        deadline: plan.rule.request_timeout.map(|timeout| context.started + timeout),
-        request_id: context.request_id(),
-        upstream_request_id: OnceLock::new(),
-        key_retries: AtomicU32::new(0),
-    };
+    let deadline = plan.rule.request_timeout.map(|timeout| context.started + timeout);
+    let attempt =
+        Attempt::new(failover, index, (deadline, context.request_id()), Arc::clone(&admission.was_sent));
     admission.start_attempt();
+    failover.client.needs_final_usage.store(admission.needs_final_usage(), Ordering::Relaxed);
     let result = match attempt.run(admission.request_options()).await {
         Ok(response) if response.processor.mode() == Mode::Gather => {
             attempt.gather(response, admission).await
@@ -172,23 +168,47 @@ struct Attempt<'a> {
     failover: &'a Failover<'a>,
     index: usize,
     /// The model name that is sent to the backend.
-    model: &'a str,
+    model: Cow<'a, str>,
     deadline: Option<Instant>,
     request_id: &'a str,
     /// The request ID in the backend's first response.
     upstream_request_id: OnceLock<Box<str>>,
     /// The number of extra calls made with other API keys.
     key_retries: AtomicU32,
+    was_sent: Arc<AtomicBool>,
 }
 
-impl Attempt<'_> {
+impl<'a> Attempt<'a> {
+    fn new(
+        failover: &'a Failover<'a>,
+        index: usize,
+        (deadline, request_id): (Option<Instant>, &'a str),
+        was_sent: Arc<AtomicBool>,
+    ) -> Self {
+        let Routed { gateway, plan, accepted } = failover.routed;
+        Self {
+            gateway,
+            plan,
+            accepted,
+            endpoint: failover.endpoint,
+            failover,
+            index,
+            model: plan.rule.candidates[index].model(&accepted.peek.model),
+            deadline,
+            request_id,
+            upstream_request_id: OnceLock::new(),
+            key_retries: AtomicU32::new(0),
+            was_sent,
+        }
+    }
+
     /// Makes one upstream call, or several if a batch is too large for one.
     async fn run(&self, options: RequestOptions) -> Result<ModelResponse, AttemptError> {
         let (endpoint, body) = (self.endpoint, &self.accepted.body);
         if endpoint.only_counts() {
             return self.count_tokens().await;
         }
-        let target = translate::target(self.candidate(), self.model, options);
+        let target = translate::target(self.candidate(), &self.model, options);
         match exchange::parts(endpoint, body, &target) {
             Ok(None) => self.call_with_keys(body, options).await,
             Ok(Some(parts)) => self.call_in_parts(&parts).await,
@@ -222,20 +242,22 @@ impl Attempt<'_> {
     async fn call_with_field_retry(
         &self,
         body: &Bytes,
-        options: RequestOptions,
+        mut options: RequestOptions,
     ) -> Result<ModelResponse, AttemptError> {
         let upstream = self.plan.config.upstream(self.candidate());
         let upstream = upstream.ok_or_else(|| self.unreachable("its configuration is invalid"))?;
-        let mut result = self.call_with_chat_fallback(upstream, body, options).await;
-        for _ in 0..MAX_FIELD_RETRIES {
-            let Err(AttemptError { rejected_fields, .. }) = &result else { break };
-            if !rejected_fields.is_any() {
-                break;
+        let mut field_retries = 0..MAX_FIELD_RETRIES;
+        loop {
+            let result = self.call_with_chat_fallback(upstream, body, options).await;
+            let Err(AttemptError { rejected_fields, is_cap_too_large, .. }) = &result else { return result };
+            if let Some(cap) = options.output_cap.filter(|cap| *is_cap_too_large && *cap > MIN_RETRY_CAP) {
+                options.output_cap = Some(cap.min(MAX_RETRY_CAP * 2) / 2); // The model's limit is not in the catalog.
+            } else if rejected_fields.is_any() && field_retries.next().is_some() {
+                upstream.capabilities.record_rejected(*rejected_fields);
+            } else {
+                return result;
             }
-            upstream.capabilities.record_rejected(*rejected_fields);
-            result = self.call_with_chat_fallback(upstream, body, options).await;
         }
-        result
     }
 
     /// Falls back to Chat Completions if the backend does not serve the requested API path.
@@ -288,7 +310,7 @@ impl Attempt<'_> {
         mut prepared: PreparedRequest,
     ) -> Result<ModelResponse, AttemptError> {
         let PreparedRequest { path, headers, body, .. } = &mut prepared;
-        let request = UpstreamRequest { model: self.model, method: &Method::POST, path, headers, body };
+        let request = UpstreamRequest { model: &self.model, method: &Method::POST, path, headers, body };
         let selection = EndpointSelection::select(upstream, self.gateway.elapsed_ms(), request).await;
         let mut selection =
             selection.map_err(|error| self.selection_error(error, &prepared.response_context))?;
@@ -336,8 +358,8 @@ impl Attempt<'_> {
     ) -> Result<SendOutcome, AttemptError> {
         let uri = endpoint.uri(outgoing.path).map_err(|_| self.unreachable("its URI is invalid"))?;
         let credential = self.authenticate((upstream, endpoint), &uri, &mut outgoing).await?;
-        let was_sent = Arc::default();
-        let mut request = Request::new(UpstreamBody::with_sent_flag(outgoing.body, &was_sent));
+        let was_sent = &self.was_sent;
+        let mut request = Request::new(UpstreamBody::with_sent_flag(outgoing.body, was_sent));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
         *request.headers_mut() = outgoing.headers;
@@ -345,10 +367,10 @@ impl Attempt<'_> {
         let timeout = self.headers_timeout().or_else(|| self.read_timeout());
         match send::send(self.gateway, endpoint, request, timeout).await {
             Ok(response) => Ok(SendOutcome { response, credential }),
-            Err(SendError::Timeout(_)) => Err(self.timeout_error(timeout).started_if_sent(&was_sent)),
+            Err(SendError::Timeout(_)) => Err(self.timeout_error(timeout).started_if_sent(was_sent)),
             Err(error) => {
                 Err(AttemptError::new(error.into_refusal(self.backend_name()), RetryDecision::AnyBackend)
-                    .started_if_sent(&was_sent))
+                    .started_if_sent(was_sent))
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Reads a backend's response: the first bytes of a success response, or the body of an error response.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -203,13 +204,16 @@ impl Attempt<'_> {
         let retry = self.record_error_status(call, effective_status, retry_after);
         let is_too_long = matches!(status.as_u16(), 400 | 413 | 422) && exchange::exceeds_context(&body);
         let retry = if is_too_long { self.retry_on_overflow(retry) } else { retry };
-        let rejected_fields = added.named_in(status, &body);
+        let (rejected_fields, is_cap_too_large) =
+            (added.named_in(status, &body), exchange::is_cap_too_large(status, &body));
+        self.was_sent.store(false, Ordering::Relaxed); // A retry starts anew.
         let body = response_context.error(status, call.credential.redact(body), self.request_id);
         let refusal =
             self.client_refusal(call, (status, effective_status), (hop::error_headers(&head.headers), body));
         AttemptError {
             progress: AttemptProgress::Rejected,
             rejected_fields,
+            is_cap_too_large,
             ..AttemptError::new(refusal, retry)
         }
     }

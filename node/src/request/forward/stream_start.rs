@@ -71,12 +71,13 @@ impl Attempt<'_> {
                 Wake::GraceEnded => {
                     let has_fallback =
                         self.failover.fallback().is_some() || self.failover.has_context_fallback();
-                    let Some(early_headers) = self.failover.early_headers.filter(|_| has_fallback) else {
+                    if !has_fallback || !self.accepted.peek.stream {
                         break;
-                    };
+                    }
                     let mut headers = settle::response_headers(headers, processor.mode());
                     admission.write_budget_headers(self.gateway, self.endpoint.dialect(), &mut headers);
-                    let _an_earlier_attempt_may_have_set_them = early_headers.set(headers);
+                    let _an_earlier_attempt_may_have_set_them =
+                        self.failover.client.early_headers.set(headers);
                     grace = Timeouts::new(None, None, now);
                 }
             }

@@ -1,14 +1,44 @@
 //! Token counting requests. If the backend cannot count tokens, the gateway estimates the count and sets
-//! `x-tollgate-estimated`.
+//! `x-tollgate-estimated`. Admission also asks the backend for the size of prompts that it cannot measure.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
-use tollgate_api::exchange;
+use tollgate_api::endpoint::{Endpoint, Schema};
+use tollgate_api::{bound, exchange};
 
-use super::{Attempt, AttemptError, Content, ModelResponse};
+use super::{Attempt, AttemptError, ClientLink, Content, Failover, ModelResponse};
 use crate::request::refusal::Refusal;
+use crate::request::route::Routed;
 use crate::request::translate::RequestOptions;
 
 const ESTIMATED_HEADER: HeaderName = HeaderName::from_static("x-tollgate-estimated");
+
+/// How long admission waits for a backend's count.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Asks a backend for the input tokens of a request to `endpoint`. Returns `None` if it cannot count them.
+pub(crate) async fn count_input(routed: Routed<'_>, endpoint: Endpoint, candidate: usize) -> Option<u64> {
+    // A translation could drop the content whose size is in question.
+    let is_native = matches!(
+        (endpoint, routed.plan.rule.candidates[candidate].backend.schema),
+        (Endpoint::Responses, Schema::OpenAi | Schema::AzureOpenAi)
+            | (Endpoint::Messages, Schema::Anthropic | Schema::GcpAnthropic)
+    );
+    let (endpoint, body) = is_native.then(|| bound::counting_request(endpoint, &routed.accepted.body))??;
+    let accepted = routed.accepted.with_body(endpoint, body, routed.gateway)?;
+    let (tried, client) = (routed.plan.rule.candidates.iter().map(|_| true).collect(), ClientLink::default());
+    let failover = Failover::new(Routed { accepted: &accepted, ..routed }, endpoint, tried, &client);
+    let attempt = Attempt::new(&failover, candidate, (None, ""), Arc::default());
+    let call = attempt.call_with_keys(&accepted.body, RequestOptions::default());
+    let Content::Complete(body) = tokio::time::timeout(COUNT_TIMEOUT, call).await.ok()?.ok()?.content else {
+        return None;
+    };
+    serde_json::from_slice::<serde_json::Value>(&body.concat()).ok()?["input_tokens"]
+        .as_u64()
+        .filter(|tokens| *tokens > 0)
+}
 
 impl Attempt<'_> {
     pub(super) async fn count_tokens(&self) -> Result<ModelResponse, AttemptError> {
@@ -25,14 +55,14 @@ impl Attempt<'_> {
             return error.param.is_none(); // No specific field caused the error.
         }
         if let Refusal::Upstream { status, body, .. } = refusal {
-            return exchange::cannot_count(*status, body, self.model);
+            return exchange::cannot_count(*status, body, &self.model);
         }
         matches!(refusal, Refusal::InvalidResponse { .. })
     }
 
     async fn estimate_tokens(&self) -> Result<ModelResponse, AttemptError> {
         let (endpoint, body) = (self.endpoint, self.accepted.body.clone());
-        let model = self.model.to_owned();
+        let model = self.model.to_string();
         // The largest bodies take about a second to tokenize, which must not block other requests.
         let task = tokio::task::spawn_blocking(move || exchange::estimate(endpoint, &body, &model));
         let result = task.await.map_err(|_| self.unreachable("local token counting failed"))?;

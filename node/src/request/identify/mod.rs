@@ -43,13 +43,21 @@ pub(crate) struct Caller {
 impl Caller {
     /// Checks that the consumer and its key are both allowed to use `model` through `rule`.
     pub(super) fn authorize(&self, rule: &Rule, model: &str) -> Result<(), Refusal> {
-        let consumer_allowlist = self.consumer.authenticated().map(|consumer| &consumer.allowlist);
-        let allowlists = [consumer_allowlist, self.allowed.as_deref()];
-        let forbidden = allowlists.into_iter().flatten().find_map(|allowed| allowed.check(rule, model).err());
+        let forbidden = self.allowlists().find_map(|allowed| allowed.check(rule, model).err());
         let name = || self.api_key.as_deref().unwrap_or_else(|| self.consumer.name()).to_owned();
         forbidden.map_or(Ok(()), |reason| {
             Err(Refusal::Forbidden { caller: name(), scope: reason, model: model.to_owned() })
         })
+    }
+
+    /// Whether the consumer or its key may use only some models.
+    pub(super) fn limits_models(&self) -> bool {
+        self.allowlists().any(Allowlist::limits_models)
+    }
+
+    fn allowlists(&self) -> impl Iterator<Item = &Allowlist> {
+        let of_consumer = self.consumer.authenticated().map(|consumer| &consumer.allowlist);
+        of_consumer.into_iter().chain(self.allowed.as_deref())
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::time::Instant;
 
+use tollgate_api::bound::TYPICAL_BYTES_PER_TOKEN;
 use tollgate_api::exchange::ResponseStats;
+use tollgate_api::usage_details::CallUsage;
 use tollgate_ratelimit::modalities::{Modalities, Tokens};
 use tollgate_ratelimit::price::ExtraUsage;
 use tollgate_ratelimit::searches::Searches;
@@ -11,9 +13,6 @@ use tollgate_ratelimit::{Certainty, Usage};
 use super::forward::ModelResponse;
 use super::route::Plan;
 use crate::telemetry::timing::OutputTiming;
-
-/// Bytes per token for estimates, when the provider reports no usage. This is typical of English text.
-const BYTES_PER_TOKEN: u64 = 4;
 
 /// A response that is being metered.
 pub(crate) struct Metered {
@@ -56,10 +55,9 @@ impl MeteredUsage {
 
 /// Returns the usage that the provider reported, or an estimate where it reported none.
 ///
-/// The input is estimated from `request_bytes`, unless it contains audio or images. Each output event counts as at
-/// least one token.
-pub(crate) fn count(stats: &ResponseStats, request_bytes: usize) -> MeteredUsage {
-    let (usage, certainty) = usage(stats, request_bytes);
+/// `typical_input` is the estimate for the input of a chat request. Each output event counts as at least one token.
+pub(crate) fn count(stats: &ResponseStats, typical_input: u64) -> MeteredUsage {
+    let (usage, certainty) = usage(stats, typical_input);
     let hour_cache_input = stats.usage.map_or(0, |reported| reported.hour_cache_input);
     let extra = ExtraUsage {
         hour_cache_input,
@@ -67,6 +65,17 @@ pub(crate) fn count(stats: &ResponseStats, request_bytes: usize) -> MeteredUsage
         modalities: modalities(stats, &usage),
     };
     MeteredUsage { usage, extra, certainty }
+}
+
+/// Returns the usage of one of several model calls within a response.
+pub(crate) fn count_call(call: &CallUsage) -> MeteredUsage {
+    let stats = ResponseStats {
+        usage: Some(call.usage),
+        modalities: call.modalities,
+        complete: true,
+        ..ResponseStats::default()
+    };
+    count(&stats, 0)
 }
 
 /// Converts search counts to the type that pricing uses.
@@ -84,18 +93,19 @@ fn modalities(stats: &ResponseStats, usage: &Usage) -> Modalities {
         // Without reported usage, all output of a media response counts as media.
         output: if stats.usage.is_none() && stats.estimate.is_some() { usage.output } else { output },
     };
+    // Some image responses do not break their output down.
+    let is_all_image = stats.estimate.is_some() && images.output == 0;
+    let images = tollgate_api::modalities::Tokens {
+        output: if is_all_image { usage.output } else { images.output },
+        ..images
+    };
     Modalities { audio: tokens(audio), images: tokens(images) }
 }
 
-/// Estimates the input tokens of a text request.
-pub(crate) fn estimate_input(request_bytes: usize) -> u64 {
-    (request_bytes as u64).div_ceil(BYTES_PER_TOKEN)
-}
-
-fn usage(stats: &ResponseStats, request_bytes: usize) -> (Usage, Certainty) {
-    let observed = stats.output_events.max(stats.output_bytes.div_ceil(BYTES_PER_TOKEN));
+fn usage(stats: &ResponseStats, typical_input: u64) -> (Usage, Certainty) {
+    let observed = stats.output_events.max(stats.output_bytes.div_ceil(TYPICAL_BYTES_PER_TOKEN));
     let observed = stats.estimate.map_or(observed, |likely| likely.output.max(observed));
-    let input = stats.estimate.map_or_else(|| estimate_input(request_bytes), |likely| likely.input);
+    let input = stats.estimate.map_or(typical_input, |likely| likely.input);
     match stats.usage {
         _ if stats.free => (Usage::default(), Certainty::Reported),
         Some(reported) if stats.complete && reported.input > 0 => {
@@ -172,7 +182,7 @@ mod tests {
             (seen(None, false, 5, 5),             25,  5, Certainty::Estimated, "a chunk is at least one token"),
         ];
         for (seen, input, output, certainty, why) in cases {
-            let (usage, got) = usage(&seen, 100);
+            let (usage, got) = usage(&seen, 25);
             assert_eq!((usage.input, usage.output, got), (input, output, certainty), "{why}");
         }
     }

@@ -37,6 +37,10 @@ pub(crate) enum BudgetRefusal {
         model: String,
         backend: String,
     },
+    /// The budget reserves in full, but the request has no worst case.
+    UnboundedTool {
+        budget: String,
+    },
     /// The budget's cost expression failed for this request.
     ExpressionFailed {
         budget: String,
@@ -59,6 +63,7 @@ impl BudgetRefusal {
             Self::OverBudget(_) => "over_budget",
             Self::NoQuorum { .. } => "no_quorum",
             Self::NoPrice { .. } => "no_price",
+            Self::UnboundedTool { .. } => "unbounded_tool",
             Self::ExpressionFailed { .. } => "uncountable",
             Self::KeyTooLong { .. } => "key_too_long",
             Self::InvalidBudget { .. } => "budget_unread",
@@ -73,6 +78,7 @@ impl BudgetRefusal {
             Self::NoQuorum { .. } => Some(MIN_RETRY_AFTER),
             Self::OverBudget(_)
             | Self::NoPrice { .. }
+            | Self::UnboundedTool { .. }
             | Self::ExpressionFailed { .. }
             | Self::KeyTooLong { .. }
             | Self::InvalidBudget { .. } => None,
@@ -94,7 +100,9 @@ impl BudgetRefusal {
             Self::ExpressionFailed { .. } | Self::InvalidBudget { .. } => {
                 (StatusCode::INTERNAL_SERVER_ERROR, ErrorKind::Internal)
             }
-            Self::KeyTooLong { .. } => (StatusCode::BAD_REQUEST, ErrorKind::InvalidRequest),
+            Self::KeyTooLong { .. } | Self::UnboundedTool { .. } => {
+                (StatusCode::BAD_REQUEST, ErrorKind::InvalidRequest)
+            }
         }
     }
 
@@ -106,6 +114,7 @@ impl BudgetRefusal {
             }
             Self::NoQuorum { budget, .. } => budget.as_deref(),
             Self::NoPrice { budget, .. }
+            | Self::UnboundedTool { budget }
             | Self::ExpressionFailed { budget }
             | Self::KeyTooLong { budget }
             | Self::InvalidBudget { budget } => Some(budget),
@@ -118,6 +127,7 @@ impl BudgetRefusal {
             Self::Exhausted(state) | Self::Contended { state, .. } | Self::OverBudget(state) => Some(state),
             Self::NoQuorum { .. }
             | Self::NoPrice { .. }
+            | Self::UnboundedTool { .. }
             | Self::ExpressionFailed { .. }
             | Self::KeyTooLong { .. }
             | Self::InvalidBudget { .. } => None,
@@ -148,7 +158,12 @@ impl fmt::Display for BudgetRefusal {
             }
             Self::NoPrice { budget, model, backend } => write!(
                 f,
-                "{budget} limits cost, but no price is known for the model `{model}` at backend {backend}"
+                "{budget} limits cost, but no price is known for the model `{model}` at backend {backend}; \
+                 an operator can add one with `tollgate prices import` or `tollgate prices fallback`"
+            ),
+            Self::UnboundedTool { budget } => write!(
+                f,
+                "{budget} reserves the worst case, so each hosted tool needs a limit; set `max_uses` or `max_tool_calls`, or remove the tool"
             ),
             Self::ExpressionFailed { budget } => {
                 write!(f, "the cost expression of {budget} failed for this request; see the gateway's log")

@@ -4,6 +4,7 @@ pub(super) mod models;
 
 use std::sync::Arc;
 
+use tollgate_api::bound::{self, ImageRule};
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::terms::BillingTerms;
 use tollgate_crds::{Access, HttpMatchInput, HttpRule, MatchedHttpRule, McpEndpoint, Rule};
@@ -100,6 +101,10 @@ pub(crate) async fn plan(
     let rule = Arc::clone(matched.rule());
     context.set_rule(&rule);
     caller.authorize(&rule, &accepted.peek.model)?;
+    if let (Kind::Model(endpoint), true) = (accepted.kind, caller.limits_models()) {
+        let request = bound::bound_peeked(endpoint, &accepted.peek, &accepted.body, ImageRule::UNKNOWN);
+        request.other_models().try_for_each(|model| caller.authorize(&rule, model))?;
+    }
     let config = Arc::clone(ingress.config);
     let mut plan = Plan { config, rule, caller, terms: accepted.peek.terms, is_free: false };
     let no_backend = |plan: &Plan| Refusal::NoBackend { route: plan.rule.route.to_string() };

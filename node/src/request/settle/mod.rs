@@ -3,7 +3,7 @@
 use std::task::{Context, Poll};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
-use tollgate_api::exchange::{Mode, ResponseStats};
+use tollgate_api::exchange::Mode;
 use tollgate_crds::{Cost, CostInputs};
 use tollgate_ratelimit::Certainty;
 use tollgate_ratelimit::money::format_usd;
@@ -13,7 +13,7 @@ use super::admit::Funds;
 use super::admit::{Admission, AttemptState};
 use super::forward::Content;
 use super::gateway::Gateway;
-use super::meter::{self, Metered, MeteredUsage};
+use super::meter::{Metered, MeteredUsage};
 use super::refusal::Refusal;
 use super::stream::relay::{Relay, Unmetered};
 use super::stream::{ModelStream, ResponseBody};
@@ -90,7 +90,7 @@ pub(crate) fn unmetered(
     context.status = response.status();
     // The cost is final now. Charging it at once lets an exhausted budget refuse others without waiting for this stream.
     if !admission.limits_concurrency() {
-        context.cost_nano_usd = admission.settle(MeteredUsage::no_tokens(), &ResponseStats::default());
+        context.cost_nano_usd = admission.settle_with(MeteredUsage::no_tokens());
     }
     let mut settlement = SettlementGuard { admission: Some(admission), context: context.take() };
     Ok(response.map(|body| match body {
@@ -118,7 +118,7 @@ impl SettlementGuard {
     /// Settles a request that has no tokens. Later calls do nothing.
     pub(crate) fn finish_unmetered(&mut self) {
         if let Some(mut admission) = self.admission.take() {
-            let cost = admission.settle(MeteredUsage::no_tokens(), &ResponseStats::default());
+            let cost = admission.settle_with(MeteredUsage::no_tokens());
             self.context.cost_nano_usd = cost.or(self.context.cost_nano_usd);
         }
     }
@@ -126,6 +126,11 @@ impl SettlementGuard {
     /// The request context, for recording the rest of the response.
     pub(crate) fn context(&mut self) -> &mut RequestContext {
         &mut self.context
+    }
+
+    /// The reservation, unless the request is settled.
+    pub(crate) const fn admission(&self) -> Option<&Admission> {
+        self.admission.as_ref()
     }
 
     /// Polls whether more of the response may be read. Returns `Pending` while reading must wait for an extension.
@@ -142,16 +147,15 @@ impl SettlementGuard {
     pub(crate) fn finish(&mut self, metered: &Metered) {
         let Some(mut admission) = self.admission.take() else { return };
         let stats = metered.response.processor.stats();
-        let counted = meter::count(stats, self.context.request_bytes);
-        let rule = &metered.plan.rule;
-        if let Some(model) = &stats.response_model {
-            admission.set_response_model(model, &metered.plan.config.snapshot.quota.prices);
-        }
+        let (mut counted, rule) = (admission.count(stats), &metered.plan.rule);
         let capped_by = admission.capped_by(&counted).filter(|_| self.context.end == EndReason::Complete);
-        self.context.cost_nano_usd = admission.settle(counted, stats);
+        self.context.cost_nano_usd = admission.settle(&mut counted, stats, metered.timing);
         drop(admission);
         if let Some(exhausted) = capped_by {
             self.context.record_truncation(exhausted);
+        }
+        if self.context.is_abandoned {
+            self.context.end = EndReason::ClientGone;
         }
 
         let response_model = stats.response_model.as_ref().filter(|model| model.len() <= MAX_MODEL_BYTES);

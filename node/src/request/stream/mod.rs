@@ -1,6 +1,7 @@
 //! Stream: forwards response chunks as they arrive, with end-to-end backpressure and without collecting the body.
 //!
-//! When a client disconnects, its body is dropped. That cancels the upstream request and settles the usage so far.
+//! When a client disconnects, its body is dropped. That cancels the upstream request and settles the usage so far. If the
+//! provider would bill the whole response anyway, the rest is read in the background instead.
 
 mod coalesce;
 mod keep_alive;
@@ -16,12 +17,13 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use http::StatusCode;
+use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::exchange::{ClientStream, Mode};
 use tollgate_upstream::response::UpstreamResponse;
 
-use super::admit::Funds;
+use super::admit::{Admission, Funds};
 use super::meter::{self, Metered};
 use super::settle::SettlementGuard;
 use crate::telemetry::context::EndReason;
@@ -53,6 +55,8 @@ pub(crate) struct ModelStream {
     timeouts: Timeouts,
     keep_alive: Option<KeepAlive>,
     scratch: Vec<Bytes>,
+    /// A background task reads the response.
+    is_detached: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,6 +112,7 @@ impl ModelStream {
             state: State::Streaming,
             timeouts,
             scratch: Vec::new(),
+            is_detached: false,
         };
         if stream.has_last_byte() {
             match stream.metered.response.processor.mode() {
@@ -228,10 +233,12 @@ impl ModelStream {
     fn truncate(&mut self) {
         self.state = match self.metered.response.processor.mode() {
             Mode::Stream => {
-                let request_bytes = self.settlement.context().request_bytes;
-                let counted = meter::count(self.metered.response.processor.stats(), request_bytes);
+                let counted = self
+                    .settlement
+                    .admission()
+                    .map(|admission| admission.count(self.metered.response.processor.stats()));
                 self.write_truncation_comment();
-                let usage = meter::to_api_usage(counted.usage);
+                let usage = meter::to_api_usage(counted.map(|counted| counted.usage).unwrap_or_default());
                 self.metered.response.processor.truncate(&usage, &mut self.scratch);
                 self.buffer.extend(self.scratch.drain(..));
                 State::Ended
@@ -263,6 +270,26 @@ impl Drop for ModelStream {
     fn drop(&mut self) {
         // Settles the request if the client disconnected. Does nothing if it is already settled.
         self.settlement.finish(&self.metered);
+    }
+}
+
+impl Drop for ResponseBody {
+    fn drop(&mut self) {
+        let Self::Streaming(stream) = self else { return };
+        if stream.settlement.admission().is_some_and(Admission::needs_final_usage)
+            && !std::mem::replace(&mut stream.is_detached, true)
+        {
+            stream.settlement.context().is_abandoned = true;
+            let mut body = std::mem::replace(self, Self::from_chunks(Vec::new()));
+            detach(async move { while let Some(Ok(_)) = body.frame().await {} });
+        }
+    }
+}
+
+/// Runs the rest of an abandoned request in the background. It keeps its concurrency slot and its timeouts.
+fn detach(rest: impl Future<Output = ()> + Send + 'static) {
+    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        runtime.spawn(rest);
     }
 }
 

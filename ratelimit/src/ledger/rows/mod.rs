@@ -26,6 +26,9 @@ pub use period::{Granularity, TimePeriod};
 pub use query::{GroupBy, Line, Query};
 pub use rollup::Retention;
 
+/// The name and value of the tag that marks a row as priced by a fallback price list.
+pub const PROVISIONAL_TAG: (&str, &str) = ("tollgate.price", "provisional");
+
 /// Max named rows, and max corrections. Beyond this, new usage goes to the hour's [`Rows::OTHER`] row. Lower in tests,
 /// which reach the limit.
 const MAX_ROWS: usize = if cfg!(test) { 20_000 } else { 2_000_000 };

@@ -1,0 +1,154 @@
+//! Measures the images, audio and documents of a chat request by pixels, seconds and pages, as providers bill them.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+
+use super::counter::{Measure, TextCounter};
+use super::media::{MIN_AUDIO_BYTES_PER_SECOND, TYPICAL_AUDIO_BYTES_PER_SECOND};
+use super::{TYPICAL_BYTES_PER_TOKEN, length, pdf};
+
+/// Base64 characters to decode for a file's header. A JPEG can have large metadata before its dimensions.
+const HEADER_CHARS: [usize; 2] = [1_024, 256 * 1_024];
+/// Gemini's rate, which is above OpenAI's 10. <https://ai.google.dev/gemini-api/docs/tokens>
+const AUDIO_TOKENS_PER_SECOND: u64 = 32;
+/// A page is billed as its text, usually up to 3,000 tokens, and as an image of up to 4,784.
+/// <https://platform.claude.com/docs/en/build-with-claude/pdf-support>
+const PAGE_TOKENS: u64 = 3_000 + 4_784;
+const TYPICAL_PAGE_TOKENS: u64 = 2_300;
+/// For estimating the pages of a document that was not opened.
+const TYPICAL_PAGE_BYTES: u64 = 200_000;
+/// The estimate for an image whose dimensions are unknown.
+const TYPICAL_IMAGE_PIXELS: u64 = 1_024;
+
+/// The input of a request that is not text.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Attachments {
+    /// The max tokens. Content of unknown size is not included.
+    pub tokens: u64,
+    /// The likely tokens, for when the provider reports no usage.
+    pub typical_tokens: u64,
+    /// The bytes that it occupies in the body.
+    pub bytes: u64,
+    /// Some documents are bounded by their number of pages, which is far above their usual cost.
+    pub has_documents: bool,
+}
+
+/// How a model bills an input image: a base amount plus an amount for each square tile, up to a max.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ImageRule {
+    /// Tokens for any image.
+    pub base: u64,
+    /// The side of a tile, in pixels.
+    pub tile_pixels: u64,
+    /// Tokens per hundred tiles.
+    pub per_hundred_tiles: u64,
+    /// Tokens of the largest image.
+    pub max: u64,
+    /// Tokens of an image with `detail: low`, if that is a fixed amount.
+    pub low_detail: Option<u64>,
+}
+
+impl ImageRule {
+    /// For unknown models. It covers the published rules of OpenAI, Anthropic and Google, except gpt-4o-mini's.
+    pub const UNKNOWN: Self =
+        Self { base: 2_240, tile_pixels: 28, per_hundred_tiles: 246, max: 48_169, low_detail: None };
+
+    /// Providers only scale images down, so the original dimensions give an upper bound.
+    fn tokens(self, width: u64, height: u64) -> u64 {
+        let side = self.tile_pixels.max(1);
+        let tiles = width.div_ceil(side).saturating_mul(height.div_ceil(side));
+        self.base.saturating_add(tiles.saturating_mul(self.per_hundred_tiles).div_ceil(100)).min(self.max)
+    }
+}
+
+impl Attachments {
+    fn add(&mut self, tokens: u64, typical_tokens: u64, data: &str) {
+        self.tokens = self.tokens.saturating_add(tokens);
+        self.typical_tokens = self.typical_tokens.saturating_add(typical_tokens);
+        self.bytes += length(data.as_bytes());
+    }
+}
+
+impl TextCounter<'_> {
+    /// Records an image. If `data` is not an inline image, it counts as the largest possible one.
+    pub(super) fn add_image(&mut self, data: Option<&str>, detail: Option<&str>) {
+        let (rule, data) = (self.images, data.unwrap_or_default());
+        let known = rule.low_detail.filter(|_| detail == Some("low")).or_else(|| {
+            let mut headers = HEADER_CHARS.into_iter().filter_map(|chars| decode(split_url(data).1, chars));
+            let size = headers.find_map(|header| imagesize::blob_size(&header).ok())?;
+            Some(rule.tokens(size.width as u64, size.height as u64))
+        });
+        let typical = known.unwrap_or_else(|| rule.tokens(TYPICAL_IMAGE_PIXELS, TYPICAL_IMAGE_PIXELS));
+        self.found.attachments.add(known.unwrap_or(rule.max), typical, data);
+    }
+
+    /// Records a file, given as base64 or as a data URL. `media_type` is the type that the request declares, if any.
+    pub(super) fn add_file(&mut self, data: &str, media_type: &str) {
+        let (url_type, base64) = split_url(data);
+        let media_type = url_type.unwrap_or(media_type);
+        if media_type.starts_with("image/") {
+            return self.add_image(Some(data), None);
+        }
+        let (header, bytes) =
+            (decode(base64, HEADER_CHARS[0]).unwrap_or_default(), length(base64.as_bytes()) * 3 / 4);
+        let (max, typical) = if header.starts_with(b"%PDF") {
+            let is_counting = matches!(self.measure, Measure::Tokens(_));
+            let pages = is_counting.then(|| pdf::pages(&decode(base64, usize::MAX)?)).flatten();
+            self.found.attachments.has_documents = true;
+            let likely_pages = pages.unwrap_or(bytes.div_ceil(TYPICAL_PAGE_BYTES));
+            (
+                pages.map(|pages| pages.saturating_mul(PAGE_TOKENS)),
+                likely_pages.saturating_mul(TYPICAL_PAGE_TOKENS),
+            )
+        } else if media_type.starts_with("audio/") && !header.is_empty() {
+            let rates = wav_byte_rate(&header)
+                .map_or([MIN_AUDIO_BYTES_PER_SECOND, TYPICAL_AUDIO_BYTES_PER_SECOND], |rate| [rate; 2]);
+            let [max, typical] = rates.map(|rate| bytes.div_ceil(rate) * AUDIO_TOKENS_PER_SECOND);
+            (Some(max), typical)
+        } else if media_type.starts_with("text/") || media_type == "application/json" {
+            (Some(bytes), bytes / TYPICAL_BYTES_PER_TOKEN)
+        } else {
+            (None, bytes.div_ceil(TYPICAL_PAGE_BYTES) * TYPICAL_PAGE_TOKENS)
+        };
+        self.found.has_references |= max.is_none();
+        self.found.attachments.add(max.unwrap_or(0), typical, data);
+    }
+
+    /// Records encrypted reasoning. It is billed as the text that it hides, which has far fewer tokens than its base64.
+    pub(super) fn add_encrypted(&mut self, json: &str) {
+        let bytes = length(json.as_bytes());
+        let max = if matches!(self.measure, Measure::Bytes) { bytes } else { bytes / 2 };
+        self.found.attachments.add(max, bytes / TYPICAL_BYTES_PER_TOKEN, json);
+    }
+}
+
+/// Splits a data URL into its media type and its base64 text. Other text is returned as it is.
+fn split_url(data: &str) -> (Option<&str>, &str) {
+    let parts = data.strip_prefix("data:").and_then(|rest| rest.split_once(','));
+    parts.map_or((None, data), |(head, base64)| (head.split(';').next(), base64))
+}
+
+/// Decodes the first `max_chars` characters. Accepts line breaks, and the URL-safe alphabet that Google's SDK uses.
+fn decode(base64: &str, max_chars: usize) -> Option<Vec<u8>> {
+    let chars = base64.bytes().take(max_chars).filter(|char| !char.is_ascii_whitespace() && *char != b'=');
+    let standard = chars.map(|char| match char {
+        b'-' => b'+',
+        b'_' => b'/',
+        other => other,
+    });
+    let mut standard: Vec<u8> = standard.collect();
+    standard.truncate(standard.len() / 4 * 4);
+    STANDARD_NO_PAD.decode(standard).ok()
+}
+
+/// The bytes per second of an uncompressed WAV file, from its sample rate and frame size.
+fn wav_byte_rate(header: &[u8]) -> Option<u64> {
+    let format = header.strip_prefix(b"RIFF")?.get(4..)?.strip_prefix(b"WAVEfmt ")?;
+    let [_, _, _, _, 1 | 3, 0, _, _, a, b, c, d, _, _, _, _, low, high, ..] = *format else { return None };
+    let rate = u64::from(u32::from_le_bytes([a, b, c, d])) * u64::from(u16::from_le_bytes([low, high]));
+    (rate > 0).then_some(rate)
+}
+
+#[cfg(test)]
+#[path = "attachments_test.rs"]
+mod tests;

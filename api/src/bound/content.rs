@@ -1,0 +1,163 @@
+//! Token bounds for the messages of OpenAI, Anthropic and Cohere, where a part's `type` determines its kind.
+
+use std::borrow::Cow;
+
+use smallvec::SmallVec;
+
+use super::classes::{self, ContentClass};
+use super::counter::TextCounter;
+use super::{skip, tools};
+use crate::cursor::JsonCursor;
+use crate::slice;
+
+/// The max nesting depth to which message content is inspected.
+pub(super) const MAX_DEPTH: usize = 32;
+
+/// The position of a JSON value within the prompt.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PromptLevel {
+    /// A string, or an array of strings or messages.
+    Messages,
+    /// A message or a content part.
+    Message,
+    /// The content of a message: a string or an array of parts.
+    Content,
+}
+
+/// The members of a part whose cost depends on its type. The type may come last, so they are measured afterwards.
+#[derive(Default)]
+struct Part<'a> {
+    kind: Cow<'a, str>,
+    /// The members that may hold or reference a file.
+    files: SmallVec<[JsonCursor<'a>; 2]>,
+    detail: Option<Cow<'a, str>>,
+    has_id: bool,
+    has_content: bool,
+}
+
+impl PromptLevel {
+    /// Template tokens added around a value at this position.
+    const fn overhead(self, counter: &TextCounter<'_>) -> u64 {
+        match self {
+            Self::Messages => counter.template.message,
+            Self::Message | Self::Content => 0,
+        }
+    }
+
+    /// Consumes a value, and returns its text tokens. Values nested deeper than `depth` count as raw JSON.
+    pub(super) fn cost(self, value: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
+        match value.peek_byte() {
+            Some(b'{') if depth > 0 => self.overhead(counter) + object_cost(value, counter, depth - 1),
+            Some(b'[') if depth > 0 => self.array_cost(value, counter, depth - 1),
+            Some(b'"') => self.overhead(counter) + counter.decoded_string(value),
+            Some(b'n') => skip(value),
+            _ => self.overhead(counter) + counter.raw_json(value),
+        }
+    }
+
+    fn array_cost(self, list: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
+        let (mut sum, overhead) = match self {
+            Self::Messages => (0, counter.template.message),
+            Self::Content => (0, 2),
+            Self::Message => (1, 1), // A tokenized prompt, counted like its raw JSON.
+        };
+        list.elements(|element| sum += overhead + Self::Message.cost(element, counter, depth));
+        sum
+    }
+}
+
+fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
+    let (mut sum, mut part) = (0, Part::default());
+    object.members(|name, value| {
+        let lookahead = *value;
+        sum += match name {
+            _ if value.is_null() => skip(value),
+            "type" => {
+                part.kind = slice::string(value.take_raw()).unwrap_or_default();
+                0
+            }
+            "role" => skip(value),
+            "content" | "output" | "images" => {
+                part.has_content = true;
+                PromptLevel::Content.cost(value, counter, depth)
+            }
+            "text" => PromptLevel::Message.cost(value, counter, depth),
+            "encrypted_content" | "signature" => {
+                part.has_content = true;
+                counter.add_encrypted(value.take_raw());
+                0
+            }
+            "image_url" | "source" | "input_audio" | "file" | "file_data" | "file_id" | "file_url"
+            | "result" => {
+                part.files.push(lookahead);
+                skip(value)
+            }
+            // Tools can be added in the middle of a conversation.
+            "tools" | "tool" => tools::read(lookahead, &mut counter.found.hosted) + counter.raw_json(value),
+            _ => {
+                match name {
+                    "id" => part.has_id = true,
+                    "data" => part.has_content = true,
+                    "detail" => part.detail = slice::string({ lookahead }.take_raw()),
+                    "audio" => counter.found.has_references = true, // An earlier spoken response, stored at OpenAI.
+                    _ => {}
+                }
+                counter.raw_json(value)
+            }
+        };
+    });
+    sum + part.cost(counter, depth)
+}
+
+impl Part<'_> {
+    /// Records the files and references of the part, and returns the tokens of those members that are text.
+    fn cost(self, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
+        // OpenAI loads an item from its store if the request has only the ID.
+        let is_stored = self.has_id && !self.has_content && matches!(&*self.kind, "" | "reasoning");
+        match classes::content_type(&self.kind) {
+            Some(ContentClass::Image) => {
+                let image = self.files.first().copied();
+                let detail = self.detail.or_else(|| image?.member_text("detail"));
+                counter.add_image(image.and_then(inline_data).as_deref(), detail.as_deref());
+                0
+            }
+            Some(class @ (ContentClass::Audio | ContentClass::File)) => {
+                self.files.into_iter().map(|file| file_cost(class, file, counter, depth)).sum()
+            }
+            class @ (Some(ContentClass::Text | ContentClass::Reference) | None) => {
+                counter.found.has_references |= is_stored || class != Some(ContentClass::Text);
+                self.files.into_iter().map(|mut text| counter.raw_json(&mut text)).sum()
+            }
+        }
+    }
+}
+
+fn file_cost(
+    class: ContentClass,
+    mut file: JsonCursor<'_>,
+    counter: &mut TextCounter<'_>,
+    depth: usize,
+) -> u64 {
+    // An Anthropic document can be text, or a list of parts.
+    if matches!(file.member_text("type").as_deref(), Some("text" | "content")) {
+        return match file.member("content") {
+            Some(mut parts) => PromptLevel::Content.cost(&mut parts, counter, depth),
+            None => counter.raw_json(&mut file),
+        };
+    }
+    match inline_data(file) {
+        Some(data) => counter.add_file(&data, if class == ContentClass::Audio { "audio/" } else { "" }),
+        None => counter.found.has_references = true,
+    }
+    0
+}
+
+/// The base64 text or data URL of a file. For a file that is not inline, this is `None` or text that does not decode.
+fn inline_data(mut file: JsonCursor<'_>) -> Option<Cow<'_, str>> {
+    let mut members = ["data", "file_data", "url"].into_iter();
+    if file.peek_byte() == Some(b'{') {
+        members.find_map(|name| file.member_text(name))
+    } else {
+        slice::string(file.take_raw())
+    }
+}

@@ -1,0 +1,235 @@
+//! Reads what a response's usage reports beyond its token totals: the work of other models, the service tier, and fields
+//! that the gateway does not know. The upstream's format is parsed, regardless of the client's dialect.
+//!
+//! The field names are those of the `openai`, `anthropic` and `google-genai` SDKs. A test compares them.
+
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+use memchr::memmem::Finder;
+
+use crate::bound::DEFAULT_IMAGE_MODEL;
+use crate::canonical::Usage;
+use crate::cursor::JsonCursor;
+use crate::modalities::{Modalities, Tokens};
+use crate::passthrough::AnthropicTokens;
+use crate::slice;
+use crate::stats::ResponseStats;
+use crate::terms::TermValue;
+use crate::wire::Wire;
+
+/// Limits for one response, because the upstream chooses its usage object.
+const MAX_UNKNOWN_FIELDS: usize = 8;
+const MAX_PATH_BYTES: usize = 100;
+
+/// The details of a response so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UsageDetails {
+    /// Model calls that the provider bills separately.
+    pub calls: Vec<CallUsage>,
+    /// `calls` includes the main call, so the response's own usage must not be added to them.
+    pub includes_main_call: bool,
+    /// The paths of unknown fields with a non-zero count. They may be billed, but the ledger does not have them.
+    pub unknown_fields: Vec<String>,
+}
+
+/// The usage of one model call within a response.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CallUsage {
+    /// `None` for the requested model.
+    pub model: Option<String>,
+    /// Its tokens.
+    pub usage: Usage,
+    /// The audio and image tokens within `usage`.
+    pub modalities: Modalities,
+}
+
+/// How a usage field affects the bill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UsageClass {
+    /// The ledger uses it.
+    Priced,
+    /// It is part of a count that the ledger uses, or is not billed.
+    Free,
+}
+
+const INPUT_DETAILS: &[&str] = &["prompt_tokens_details", "input_tokens_details", "input_token_details"];
+const OUTPUT_DETAILS: &[&str] =
+    &["completion_tokens_details", "output_tokens_details", "output_token_details"];
+
+/// The known fields: their class, the objects that contain them, and their names.
+#[rustfmt::skip]
+const FIELDS: &[(UsageClass, &[&str], &[&str])] = {
+    use UsageClass::{Free, Priced};
+    &[
+        // OpenAI and Anthropic
+        (Priced, &[""], &["prompt_tokens", "completion_tokens", "total_tokens", "input_tokens", "output_tokens", "cache_read_input_tokens", "cache_creation_input_tokens", "seconds"]),
+        (Priced, INPUT_DETAILS, &["cached_tokens", "cache_write_tokens", "audio_tokens", "image_tokens", "cache_write_tokens_details.ttl_12h_tokens", "cached_tokens_details.audio_tokens", "cached_tokens_details.image_tokens"]),
+        (Free, INPUT_DETAILS, &["text_tokens", "cache_write_tokens_details.ttl_30m_tokens", "cached_tokens_details.text_tokens"]),
+        (Priced, OUTPUT_DETAILS, &["reasoning_tokens", "thinking_tokens", "audio_tokens", "image_tokens"]),
+        (Free, OUTPUT_DETAILS, &["text_tokens", "accepted_prediction_tokens", "rejected_prediction_tokens"]),
+        (Priced, &["tool_usage"], &["web_search.num_requests", "image_gen.input_tokens", "image_gen.output_tokens", "image_gen.cached_tokens"]),
+        (Priced, &["tool_usage.image_gen"], &["input_tokens_details.image_tokens", "output_tokens_details.image_tokens", "cached_tokens_details.cached_image_tokens"]),
+        (Free, &["tool_usage.image_gen"], &["total_tokens", "input_tokens_details.text_tokens", "output_tokens_details.text_tokens", "cached_tokens_details.cached_text_tokens"]),
+        (Priced, &[""], &["cache_creation.ephemeral_1h_input_tokens", "server_tool_use.web_search_requests"]),
+        (Free, &[""], &["cache_creation.ephemeral_5m_input_tokens", "server_tool_use.web_fetch_requests"]),
+        // Gemini
+        (Priced, &[""], &["promptTokenCount", "cachedContentTokenCount", "candidatesTokenCount", "thoughtsTokenCount", "toolUsePromptTokenCount", "totalTokenCount"]),
+        (Priced, &["promptTokensDetails", "cacheTokensDetails", "candidatesTokensDetails", "toolUsePromptTokensDetails"], &["tokenCount"]),
+        // Bedrock
+        (Priced, &[""], &["inputTokens", "outputTokens", "totalTokens", "cacheReadInputTokens", "cacheWriteInputTokens", "cacheDetails.inputTokens"]),
+        (Free, &[""], &["cacheReadInputTokenCount", "cacheWriteInputTokenCount"]),
+        // Cohere
+        (Priced, &["billed_units", "tokens"], &["input_tokens", "output_tokens"]),
+        // DeepSeek, Moonshot, Groq, OpenRouter and xAI
+        (Priced, &[""], &["prompt_cache_hit_tokens", "cached_tokens"]),
+        (Free, &[""], &["prompt_cache_miss_tokens", "queue_time", "prompt_time", "completion_time", "total_time", "cost", "cost_in_usd_ticks"]),
+        (Free, &["cost_details"], &["upstream_inference_cost", "upstream_inference_prompt_cost", "upstream_inference_completions_cost"]),
+    ]
+};
+
+/// Classifies a numeric usage field by its dotted path, without array indexes. Returns `None` if it is unknown.
+pub fn classify(path: &str) -> Option<UsageClass> {
+    let path = path.strip_prefix("iterations.").unwrap_or(path);
+    let within = |parent: &str| {
+        if parent.is_empty() { Some(path) } else { path.strip_prefix(parent)?.strip_prefix('.') }
+    };
+    let contains = |parents: &[&str], names: &[&str]| {
+        parents.iter().filter_map(|parent| within(parent)).any(|name| names.contains(&name))
+    };
+    FIELDS.iter().find(|(_, parents, names)| contains(parents, names)).map(|(class, ..)| *class)
+}
+
+/// Like `record`, but first checks cheaply whether the event may have usage.
+pub(crate) fn record_if_present(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
+    static USAGE: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"usage"));
+    if USAGE.find(data).is_some() {
+        record(wire, data, stats);
+    }
+}
+
+/// Records the details in an event or complete response in format `wire`.
+pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
+    let event = JsonCursor::new(std::str::from_utf8(data).unwrap_or_default());
+    // The events of these formats wrap the response.
+    let wrappers = [(Wire::Responses, "response"), (Wire::Messages, "message"), (Wire::CohereChat, "delta")];
+    let container =
+        wrappers.into_iter().find(|(wrapping, _)| *wrapping == wire).and_then(|(_, name)| event.member(name));
+    let Some(mut response) = container.or(Some(event)).filter(|response| response.peek_byte() == Some(b'{'))
+    else {
+        return;
+    };
+    let whole = response;
+    response.members(|name, value| {
+        let lookahead = *value;
+        match name {
+            "usage" | "usageMetadata" => {
+                find_unknown(value, &mut String::new(), &mut stats.details.unknown_fields);
+            }
+            "tool_usage" => find_unknown(value, &mut name.to_owned(), &mut stats.details.unknown_fields),
+            _ => _ = value.take_raw(),
+        }
+        match name {
+            "usage" if wire == Wire::Messages => record_iterations(lookahead, &mut stats.details),
+            "usageMetadata" => stats.record_tier(gemini_tier(lookahead)),
+            "tool_usage" => record_tools(lookahead, whole, stats),
+            "service_tier" => {
+                stats.record_tier(slice::string({ lookahead }.take_raw()).map(|tier| TermValue::new(&tier)));
+            }
+            _ => {}
+        }
+    });
+}
+
+/// Consumes `value`, and adds the paths of its unknown non-zero numbers to `unknown`.
+fn find_unknown(value: &mut JsonCursor<'_>, path: &mut String, unknown: &mut Vec<String>) {
+    match value.peek_byte() {
+        Some(b'{') if path.len() < MAX_PATH_BYTES => value.members(|name, value| {
+            let parent_bytes = path.len();
+            path.extend([if parent_bytes == 0 && !name.is_empty() { "" } else { "." }, name]);
+            find_unknown(value, path, unknown);
+            path.truncate(parent_bytes);
+        }),
+        Some(b'[') => value.elements(|element| match element.peek_byte() {
+            Some(b'[') => _ = element.take_raw(),
+            _ => find_unknown(element, path, unknown),
+        }),
+        _ => {
+            let is_count = value.take_raw().parse::<f64>().is_ok_and(|number| number > 0.0);
+            let path = &path[..path.floor_char_boundary(MAX_PATH_BYTES)];
+            if is_count
+                && classify(path).is_none()
+                && unknown.len() < MAX_UNKNOWN_FIELDS
+                && !unknown.iter().any(|known| known == path)
+            {
+                unknown.push(path.to_owned());
+            }
+        }
+    }
+}
+
+/// Anthropic's totals cover only the iterations of type `message`. After a fallback they cover only the model that
+/// responded, so every iteration is billed by itself.
+fn record_iterations(usage: JsonCursor<'_>, details: &mut UsageDetails) {
+    let Some(iterations) = usage.member("iterations") else { return };
+    let mut all = Vec::new();
+    iterations.for_each_object(|mut iteration| {
+        let (kind, model) =
+            (iteration.member_text("type").unwrap_or_default(), iteration.member_text("model"));
+        let usage = serde_json::from_str::<AnthropicTokens>(iteration.take_raw()).unwrap_or_default().usage();
+        all.push((kind, CallUsage { model: model.map(Cow::into_owned), usage, ..CallUsage::default() }));
+    });
+    details.includes_main_call = all.iter().any(|(kind, _)| kind == "fallback_message");
+    all.retain(|(kind, _)| details.includes_main_call || kind != "message");
+    details.calls = all.into_iter().map(|(_, call)| call).collect();
+}
+
+/// OpenAI reports the usage of hosted tools beside the response's `usage`.
+fn record_tools(tool_usage: JsonCursor<'_>, response: JsonCursor<'_>, stats: &mut ResponseStats) {
+    let count = |path: &str| {
+        let value = path.split('.').try_fold(tool_usage, JsonCursor::member);
+        value.and_then(|mut value| value.take_raw().parse::<u64>().ok())
+    };
+    let searches = &mut stats.searches.billed.web;
+    *searches = count("web_search.num_requests").unwrap_or(0).max(*searches);
+    let [input, cached_input, output, image_input, cached_images] = [
+        "image_gen.input_tokens",
+        "image_gen.cached_tokens",
+        "image_gen.output_tokens",
+        "image_gen.input_tokens_details.image_tokens",
+        "image_gen.cached_tokens_details.cached_image_tokens",
+    ]
+    .map(|path| count(path).unwrap_or(0));
+    let usage =
+        Usage { input, cached_input, output, total: input.saturating_add(output), ..Usage::default() };
+    if usage.total == 0 {
+        return;
+    }
+    let mut model = Cow::Borrowed(DEFAULT_IMAGE_MODEL);
+    if let Some(tools) = response.member("tools") {
+        tools.for_each_object(|tool| {
+            if let (Some("image_generation"), Some(named)) =
+                (tool.member_text("type").as_deref(), tool.member_text("model"))
+            {
+                model = named;
+            }
+        });
+    }
+    let image_output = count("image_gen.output_tokens_details.image_tokens").unwrap_or(output);
+    let images = Tokens { input: image_input, cached_input: cached_images, output: image_output };
+    stats.details.calls = vec![CallUsage {
+        model: Some(model.into_owned()),
+        usage,
+        modalities: Modalities { images, ..Modalities::default() },
+    }];
+}
+
+/// The Gemini API reports `serviceTier`, and Vertex AI a `trafficType` such as `ON_DEMAND_FLEX`.
+fn gemini_tier(usage: JsonCursor<'_>) -> Option<TermValue> {
+    let tier = usage.member_text("serviceTier").or_else(|| usage.member_text("trafficType"))?;
+    Some(TermValue::from_gemini(&tier))
+}
+
+#[cfg(test)]
+#[path = "usage_details_test.rs"]
+mod tests;

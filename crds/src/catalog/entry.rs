@@ -1,0 +1,212 @@
+//! A catalog entry: the prices and limits of a model from one day on. It serializes as a PriceList entry.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::vendor::{OnDisconnect, Vendor};
+
+const MAX_TIERS: usize = 16;
+
+/// Prices in US dollars as decimal text, by their field name in a PriceList.
+pub(super) type PriceMap = BTreeMap<String, String>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Entry {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) not_before: Option<String>,
+    #[serde(flatten)]
+    pub(super) tokens: TokenPrices,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) per_request: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) per_thousand_calls: PriceMap,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) service_tiers: Vec<ServiceTier>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) context_window: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) max_output_tokens: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) hidden_reasoning: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) on_disconnect: Option<OnDisconnect>,
+}
+
+/// The token prices of one service tier.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct TokenPrices {
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) per_million_tokens: PriceMap,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) tiers: Vec<LongInput>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct LongInput {
+    pub(super) over_input_tokens: u32,
+    pub(super) per_million_tokens: PriceMap,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub(super) struct ServiceTier {
+    pub(super) name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) factor: Option<String>,
+    #[serde(flatten)]
+    pub(super) tokens: TokenPrices,
+}
+
+/// Formats a price with at most nine decimal places. Returns `None` if it is negative or above a million.
+pub(super) fn decimal(price: f64) -> Option<String> {
+    let text = format!("{:.9}", price.abs());
+    (0.0..=1e6).contains(&price).then(|| text.trim_end_matches('0').trim_end_matches('.').to_owned())
+}
+
+impl TokenPrices {
+    /// Builds the prices from those that change above each input length. Length 0 has the base prices.
+    pub(super) fn from_steps(mut steps: BTreeMap<u32, PriceMap>) -> Self {
+        let per_million_tokens = steps.remove(&0).unwrap_or_default();
+        let mut current = per_million_tokens.clone();
+        let tiers = steps.into_iter().map(|(over_input_tokens, changes)| {
+            current.extend(changes);
+            LongInput { over_input_tokens, per_million_tokens: current.clone() }
+        });
+        Self { tiers: tiers.collect(), per_million_tokens }
+    }
+
+    pub(super) fn agrees_with(&self, other: &Self) -> bool {
+        ["input", "output"]
+            .into_iter()
+            .all(|kind| self.per_million_tokens.get(kind) == other.per_million_tokens.get(kind))
+    }
+
+    /// Adds the kinds of tokens that only `other` has a price for, if both have the same input and output price.
+    fn complete(&mut self, other: &Self) {
+        if !self.agrees_with(other) {
+            return;
+        }
+        fill(&mut self.per_million_tokens, &other.per_million_tokens);
+        for tier in &mut self.tiers {
+            if let Some(same) =
+                other.tiers.iter().find(|same| same.over_input_tokens == tier.over_input_tokens)
+            {
+                fill(&mut tier.per_million_tokens, &same.per_million_tokens);
+            }
+        }
+    }
+
+    /// Takes the prices for long inputs from `old` if there are none, and the base prices have not changed.
+    pub(super) fn keep_long_input_prices(&mut self, old: &Self) {
+        if self.tiers.is_empty() && self.agrees_with(old) {
+            self.tiers.clone_from(&old.tiers);
+        }
+    }
+
+    /// Keeps only the kinds of tokens for which `is_kept` is true.
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
+        let tiers = self.tiers.iter_mut().map(|tier| &mut tier.per_million_tokens);
+        for prices in tiers.chain([&mut self.per_million_tokens]) {
+            prices.retain(|kind, _| is_kept(kind));
+        }
+    }
+}
+
+fn fill(prices: &mut PriceMap, other: &PriceMap) {
+    for (kind, price) in other {
+        prices.entry(kind.clone()).or_insert_with(|| price.clone());
+    }
+}
+
+impl Entry {
+    /// Adds what holds for all models of a vendor, and is missing from both import formats.
+    pub(super) fn for_vendor(mut self, vendor: Vendor, model: &str) -> Self {
+        self.on_disconnect = vendor.on_disconnect();
+        // Inference in the US only, and at Vertex AI's regional endpoints for Claude Sonnet 4.5 and later, costs 10% more.
+        // https://platform.claude.com/docs/en/about-claude/pricing
+        let is_recent_claude =
+            model.starts_with("claude") && self.tokens.per_million_tokens.contains_key("hourCacheInput");
+        let surcharges =
+            [(vendor == Vendor::Anthropic, "us"), (vendor == Vendor::Google && is_recent_claude, "regional")];
+        for (_, name) in surcharges.into_iter().filter(|(applies, _)| *applies) {
+            self.service_tiers.push(ServiceTier {
+                name: name.to_owned(),
+                factor: Some("1.1".to_owned()),
+                ..ServiceTier::default()
+            });
+        }
+        // This model searches for every response. https://developers.openai.com/api/docs/pricing
+        if model == "gpt-5-search-api" {
+            self.per_thousand_calls.entry("webSearch".to_owned()).or_insert_with(|| "10".to_owned());
+        }
+        self.service_tiers.sort_by(|one, other| one.name.cmp(&other.name));
+        self
+    }
+
+    /// Whether a PriceList accepts this many tiers.
+    pub(super) fn is_within_limits(&self) -> bool {
+        let tiers = self.service_tiers.iter().map(|tier| tier.tokens.tiers.len());
+        tiers.chain([self.tokens.tiers.len(), self.service_tiers.len()]).all(|count| count <= MAX_TIERS)
+    }
+
+    /// Adds what only `other` knows about the same model. Of two limits, the higher one is safe for a budget.
+    pub(super) fn complete(&mut self, other: &Self) {
+        self.context_window = self.context_window.max(other.context_window);
+        self.max_output_tokens = self.max_output_tokens.max(other.max_output_tokens);
+        self.hidden_reasoning = self.hidden_reasoning.max(other.hidden_reasoning);
+        fill(&mut self.per_thousand_calls, &other.per_thousand_calls);
+        if !self.tokens.agrees_with(&other.tokens) {
+            return;
+        }
+        self.tokens.complete(&other.tokens);
+        for tier in &other.service_tiers {
+            match self.service_tiers.iter_mut().find(|own| own.name == tier.name) {
+                Some(own) => own.tokens.complete(&tier.tokens),
+                None => self.service_tiers.push(tier.clone()),
+            }
+        }
+        // OpenAI has two names for one tier.
+        let priority = other.service_tiers.iter().find(|tier| tier.name == "priority");
+        if let Some((fast, priority)) =
+            self.service_tiers.iter_mut().find(|own| own.name == "fast").zip(priority)
+        {
+            fast.tokens.complete(&priority.tokens);
+        }
+        self.service_tiers.sort_by(|one, other| one.name.cmp(&other.name));
+    }
+
+    /// Lists every value by a short path, such as `input` or `flex over 272000 output`.
+    pub(super) fn values(&self) -> BTreeMap<String, String> {
+        let mut values = BTreeMap::new();
+        let prefix = self.not_before.as_ref().map(|day| format!("from {day}: ")).unwrap_or_default();
+        flatten(&serde_json::json!(self), &prefix, &mut values);
+        values
+    }
+}
+
+fn flatten(value: &Value, prefix: &str, values: &mut BTreeMap<String, String>) {
+    for (name, value) in value.as_object().into_iter().flatten() {
+        match value {
+            Value::Object(_) => flatten(value, prefix, values),
+            Value::Array(items) => {
+                for item in items {
+                    let label = item["name"]
+                        .as_str()
+                        .map_or_else(|| format!("over {}", item["overInputTokens"]), str::to_owned);
+                    flatten(item, &format!("{prefix}{label} "), values);
+                }
+            }
+            _ if ["name", "overInputTokens", "notBefore"].contains(&name.as_str()) => {}
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
+                values.insert(
+                    format!("{prefix}{name}"),
+                    value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+                );
+            }
+        }
+    }
+}

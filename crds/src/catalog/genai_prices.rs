@@ -1,0 +1,195 @@
+//! Reads the JSON data of genai-prices: <https://github.com/pydantic/genai-prices>. The format is that of the types in
+//! its Python package, version 0.4.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use regex::Regex;
+use serde_json::{Map, Value};
+
+use super::entry::{Entry, PriceMap, ServiceTier, TokenPrices, decimal};
+use super::vendor::Vendor;
+use super::{Import, Model};
+use crate::schema::parse_unix_day;
+
+/// The price keys of genai-prices and of a PriceList.
+const TOKEN_KEYS: [(&str, &str); 12] = [
+    ("input_mtok", "input"),
+    ("output_mtok", "output"),
+    ("cache_read_mtok", "cachedInput"),
+    ("cache_write_mtok", "cacheCreationInput"),
+    ("cache_write_1h_mtok", "hourCacheInput"),
+    ("output_reasoning_mtok", "reasoning"),
+    ("input_audio_mtok", "audioInput"),
+    ("cache_audio_read_mtok", "cachedAudioInput"),
+    ("output_audio_mtok", "audioOutput"),
+    ("input_image_mtok", "imageInput"),
+    ("cache_image_read_mtok", "cachedImageInput"),
+    ("output_image_mtok", "imageOutput"),
+];
+const CALL_KEYS: [(&str, &str); 2] =
+    [("web_searches_kcount", "webSearch"), ("storage_searches_kcount", "fileSearch")];
+
+type Prices = Map<String, Value>;
+
+/// Converts a list of providers. Prices that ended before `today` are left out.
+pub(super) fn read(providers: &[Value], today: &str) -> Import {
+    let mut import = Import::default();
+    for provider in providers {
+        let id = provider["id"].as_str().unwrap_or_default().replace('-', "");
+        let vendor = Vendor::ALL.into_iter().find(|(_, name, _)| *name == id).map(|(vendor, ..)| vendor);
+        for model in list(&provider["models"]) {
+            import.add(vendor, |vendor| read_model(vendor, model, today));
+        }
+    }
+    import
+}
+
+fn read_model(vendor: Vendor, model: &Value, today: &str) -> Option<Model> {
+    let id = model["id"].as_str()?;
+    let variants = list(&model["price_variants"]);
+    let dated = list(&model["prices"]).iter().chain(variants);
+    let later: BTreeSet<&str> = dated.filter_map(start_date).filter(|day| *day > today).collect();
+    let entry = |day: &str| {
+        parse_unix_day(day)?;
+        let standard = prices_on(&model["prices"], day)?;
+        let tokens = token_prices(vendor, id, standard)?;
+        let tiers: BTreeSet<&str> = variants.iter().filter_map(tier_name).collect();
+        let tiers = tiers.into_iter().filter_map(|name| {
+            let own = token_prices(vendor, id, &variant_prices(standard, variants, (name, day)))?;
+            (own != tokens).then(|| ServiceTier { name: name.to_owned(), factor: None, tokens: own })
+        });
+        let calls = CALL_KEYS
+            .into_iter()
+            .filter_map(|(key, name)| Some((name.to_owned(), decimal(number(standard.get(key)?)?)?)));
+        let entry = Entry {
+            not_before: (day != today).then(|| day.to_owned()),
+            service_tiers: tiers.collect(),
+            per_thousand_calls: calls.collect(),
+            per_request: standard.get("requests_kcount").and_then(|price| decimal(number(price)? / 1_000.0)),
+            context_window: super::limit(&model["context_window"]),
+            tokens,
+            ..Entry::default()
+        };
+        Some(entry.for_vendor(vendor, id))
+    };
+    let entries = std::iter::once(today).chain(later).map(entry).collect::<Option<_>>()?;
+    Some(Model { vendor, patterns: patterns(&model["match"]), entries })
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn number(value: &Value) -> Option<f64> {
+    value.as_f64().or_else(|| value.as_str()?.parse().ok())
+}
+
+fn start_date(conditional: &Value) -> Option<&str> {
+    conditional["constraint"]["start_date"].as_str()
+}
+
+fn has_started(conditional: &Value, day: &str) -> bool {
+    start_date(conditional).is_none_or(|start| start <= day)
+}
+
+/// The last prices that have started on `day`. Where they depend on the time of day, the highest apply all day.
+fn prices_on<'a>(prices: &'a Value, day: &str) -> Option<&'a Prices> {
+    let Some(all) = prices.as_array() else { return prices.as_object() };
+    let is_daily = |one: &Value| !one["constraint"]["start_time"].is_null();
+    let last = all.iter().rposition(|one| !is_daily(one) && has_started(one, day)).unwrap_or(0);
+    let input = |one: &&Value| number(&one["prices"]["input_mtok"]).unwrap_or(0.0);
+    let candidates = all.get(last).into_iter().chain(all[last..].iter().filter(|one| is_daily(one)));
+    candidates.max_by(|one, other| input(one).total_cmp(&input(other)))?["prices"].as_object()
+}
+
+/// The service tier of a price variant, if responses report it.
+fn tier_name(variant: &Value) -> Option<&str> {
+    let when = variant["when"].as_object().filter(|when| when.len() == 1)?;
+    let name = ["service_tier", "speed", "processing"].into_iter().find_map(|key| when.get(key)?.as_str())?;
+    super::is_tier_name(name).then_some(name)
+}
+
+/// For each kind of token, the first variant that has started applies.
+fn variant_prices(standard: &Prices, variants: &[Value], (name, day): (&str, &str)) -> Prices {
+    let mut prices = standard.clone();
+    for variant in variants.iter().rev().filter(|one| tier_name(one) == Some(name) && has_started(one, day)) {
+        let own = variant["prices"].as_object().into_iter().flatten().filter(|(_, price)| !price.is_null());
+        prices.extend(own.map(|(key, price)| (key.clone(), price.clone())));
+    }
+    prices
+}
+
+/// Returns `None` for a model that token prices do not cover, because no price is better than a wrong one.
+fn token_prices(vendor: Vendor, id: &str, prices: &Prices) -> Option<TokenPrices> {
+    let has = |key: &str| prices.get(key).is_some_and(|price| !price.is_null());
+    let mut steps: BTreeMap<u32, PriceMap> = BTreeMap::new();
+    if prices.values().all(Value::is_null) {
+        // For resellers, missing prices usually mean that they are unknown.
+        let is_free = id.ends_with(":free") || !matches!(vendor, Vendor::OpenRouter | Vendor::Together);
+        steps.entry(0).or_default().insert("input".to_owned(), is_free.then(|| "0".to_owned())?);
+    } else if !has("input_mtok")
+        || has("output_video_mtok")
+        || (id.contains("-audio") && !has("input_audio_mtok"))
+    {
+        return None;
+    }
+    for (key, name) in TOKEN_KEYS.into_iter().filter(|(key, _)| has(key)) {
+        let price = &prices[key];
+        steps
+            .entry(0)
+            .or_default()
+            .insert(name.to_owned(), decimal(number(price.get("base").unwrap_or(price))?)?);
+        for tier in list(&price["tiers"]) {
+            steps
+                .entry(super::limit(&tier["start"])?)
+                .or_default()
+                .insert(name.to_owned(), decimal(number(&tier["price"])?)?);
+        }
+    }
+    Some(TokenPrices::from_steps(steps))
+}
+
+/// Converts a match clause to wildcard patterns. A clause that no pattern can express is left out.
+fn patterns(clause: &Value) -> Vec<String> {
+    let Some((kind, operand)) = clause.as_object().and_then(|clause| clause.iter().next()) else {
+        return Vec::new();
+    };
+    let text = operand.as_str().unwrap_or_default();
+    match (kind.as_str(), list(operand)) {
+        ("or", clauses) => clauses.iter().flat_map(patterns).collect(),
+        // The names that a negative look-ahead excludes have longer patterns of their own.
+        ("and", [first, second])
+            if second["regex"].as_str().is_some_and(|regex| regex.starts_with("^(?!")) =>
+        {
+            patterns(first)
+        }
+        ("contains", _) if text == "moderation" => vec!["*moderation*".to_owned()],
+        ("equals" | "ends_with", _) => vec![text.trim_start_matches('/').to_owned()],
+        ("starts_with" | "contains", _) if !text.is_empty() => vec![format!("{text}*")],
+        ("regex", _) => dated_patterns(text).unwrap_or_default(),
+        _ => Vec::new(),
+    }
+}
+
+/// Converts a regular expression for a name that ends with a date (`-20*`) or a version such as 001 (`-0*`).
+fn dated_patterns(regex: &str) -> Option<Vec<String>> {
+    static DATED: LazyLock<Regex> = LazyLock::new(|| {
+        let name = r"^\^(?:\([a-z]+/\)\?)?((?:[a-zA-Z0-9_/-]|\\\.)+?)";
+        let suffix = r"(\(?)(\[-@\]|-)(\\d|\\d\{8\}(?:\)\?)?\$|\\d\{4\}-\\d\{2\}-\\d\{2\}\$)$";
+        Regex::new(&[name, suffix].concat()).expect("the pattern is valid")
+    });
+    let (_, [name, optional, separators, digits]) = DATED.captures(regex)?.extract();
+    let name = name.replace('\\', "");
+    let starts: &[&str] = if digits == r"\d" { &["0", "20"] } else { &["20"] };
+    let suffixes = separators
+        .trim_matches(['[', ']'])
+        .chars()
+        .flat_map(|separator| starts.iter().map(move |start| format!("{separator}{start}*")));
+    Some(
+        suffixes
+            .chain((!optional.is_empty()).then(String::new))
+            .map(|suffix| format!("{name}{suffix}"))
+            .collect(),
+    )
+}

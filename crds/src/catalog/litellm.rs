@@ -1,0 +1,163 @@
+//! Reads LiteLLM's `model_prices_and_context_window.json`: <https://github.com/BerriAI/litellm>. Its prices are per token,
+//! under keys such as `input_cost_per_token_above_272k_tokens_priority`.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value};
+
+use super::entry::{Entry, PriceMap, ServiceTier, TokenPrices, decimal};
+use super::vendor::Vendor;
+use super::{Import, Model};
+
+const NON_REASONING: [&str; 7] = ["gpt-3", "gpt-4", "gpt-audio", "babbage", "davinci", "claude-3", "command"];
+
+/// LiteLLM's providers. If two of them list the same model for a vendor, the first one applies.
+const PROVIDERS: [(&str, Vendor); 18] = [
+    ("openai", Vendor::OpenAi),
+    ("text-completion-openai", Vendor::OpenAi),
+    ("azure", Vendor::Azure),
+    ("anthropic", Vendor::Anthropic),
+    ("gemini", Vendor::Google),
+    ("vertex_ai-language-models", Vendor::Google),
+    ("vertex_ai-embedding-models", Vendor::Google),
+    ("vertex_ai-anthropic_models", Vendor::Google),
+    ("bedrock_converse", Vendor::Aws),
+    ("bedrock", Vendor::Aws),
+    ("cohere_chat", Vendor::Cohere),
+    ("cohere", Vendor::Cohere),
+    ("xai", Vendor::Xai),
+    ("deepseek", Vendor::DeepSeek),
+    ("mistral", Vendor::Mistral),
+    ("groq", Vendor::Groq),
+    ("together_ai", Vendor::Together),
+    ("openrouter", Vendor::OpenRouter),
+];
+
+/// The start of a price key, and its name in a PriceList. Longer keys come before their prefixes.
+const TOKEN_KEYS: [(&str, &str); 13] = [
+    ("input_cost_per_token", "input"),
+    ("output_cost_per_token", "output"),
+    ("cache_read_input_token_cost", "cachedInput"),
+    ("cache_creation_input_token_cost_above_1hr", "hourCacheInput"),
+    ("cache_creation_input_token_cost_above_12hr", "hourCacheInput"),
+    ("cache_creation_input_token_cost", "cacheCreationInput"),
+    ("output_cost_per_reasoning_token", "reasoning"),
+    ("input_cost_per_audio_token", "audioInput"),
+    ("cache_read_input_audio_token_cost", "cachedAudioInput"),
+    ("output_cost_per_audio_token", "audioOutput"),
+    ("input_cost_per_image_token", "imageInput"),
+    ("cache_read_input_image_token_cost", "cachedImageInput"),
+    ("output_cost_per_image_token", "imageOutput"),
+];
+
+/// The end of a price key, and its service tier.
+const TIER_SUFFIXES: [(&str, &str); 5] = [
+    ("", ""),
+    ("_batches", "batch"),
+    ("_flex", "flex"),
+    ("_priority", "priority"),
+    ("_ultrafast", "ultrafast"),
+];
+
+/// Converts all models that name their provider.
+pub(super) fn read(models: &Map<String, Value>) -> Import {
+    let rank = |model: &Value| PROVIDERS.iter().position(|(name, _)| model["litellm_provider"] == *name);
+    let mut models: Vec<_> =
+        models.iter().filter(|(_, model)| model["litellm_provider"].is_string()).collect();
+    models.sort_by_key(|(_, model)| rank(model));
+    let mut import = Import::default();
+    for (key, model) in models {
+        import.add(rank(model).map(|index| PROVIDERS[index].1), |vendor| read_model(vendor, key, model));
+    }
+    import
+}
+
+fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
+    let prefix = key.split_once('/').filter(|(prefix, _)| {
+        model["litellm_provider"].as_str().is_some_and(|provider| provider.starts_with(prefix))
+    });
+    let name = prefix.map_or(key, |(_, name)| name);
+    // Except at resellers, a further slash marks a region, an image size or a commitment.
+    let is_plain =
+        !name.contains('/') || matches!(vendor, Vendor::Groq | Vendor::Together | Vendor::OpenRouter);
+    let mut tiers = token_prices(model.as_object()?)?;
+    let tokens = tiers.remove("")?;
+    let (mode, has) = (model["mode"].as_str()?, |kind: &str| tokens.per_million_tokens.contains_key(kind));
+    let is_chat = ["chat", "responses", "completion"].contains(&mode);
+    let is_covered = if is_chat {
+        has("output")
+    } else {
+        mode == "embedding" || (mode == "image_generation" && has("imageOutput"))
+    };
+    // LiteLLM also writes 0 where it has no price.
+    let is_free = tokens.per_million_tokens.values().all(|price| price == "0") && !name.ends_with(":free");
+    if !is_plain || !is_covered || is_free {
+        return None;
+    }
+    let tiers =
+        tiers.into_iter().map(|(name, tokens)| ServiceTier { name: name.to_owned(), factor: None, tokens });
+    let search = model["search_context_cost_per_query"]["search_context_size_medium"].as_f64();
+    let reasons =
+        model["supports_reasoning"] == true || model.get("output_cost_per_reasoning_token").is_some();
+    // A missing flag often means that nobody has set it, so it is trusted only for families that never reason.
+    let is_flag_reliable =
+        matches!(vendor, Vendor::OpenAi | Vendor::Azure | Vendor::Anthropic | Vendor::Cohere)
+            && NON_REASONING.iter().any(|family| name.trim_start_matches("ft:").starts_with(family));
+    let entry = Entry {
+        service_tiers: tiers.collect(),
+        per_thousand_calls: search
+            .and_then(|price| decimal(price * 1_000.0))
+            .map(|price| ("webSearch".to_owned(), price))
+            .into_iter()
+            .collect(),
+        context_window: super::limit(&model["max_input_tokens"]),
+        max_output_tokens: super::limit(&model["max_output_tokens"]).filter(|_| is_chat),
+        hidden_reasoning: (is_chat && (reasons || is_flag_reliable)).then_some(reasons),
+        tokens,
+        ..Entry::default()
+    };
+    Some(Model { vendor, patterns: vec![name.to_owned()], entries: vec![entry.for_vendor(vendor, name)] })
+}
+
+/// The prices of each service tier that has an input price. Returns `None` if a price is invalid.
+fn token_prices(model: &Map<String, Value>) -> Option<BTreeMap<&'static str, TokenPrices>> {
+    let mut tiers: BTreeMap<&str, BTreeMap<u32, PriceMap>> = BTreeMap::new();
+    for (key, price) in model.iter().filter(|(_, price)| !price.is_null()) {
+        let Some((kind, over, tier)) = parse_key(key) else { continue };
+        let prices = tiers.entry(tier).or_default().entry(over).or_default();
+        prices.insert(kind.to_owned(), decimal(price.as_f64()? * 1e6)?);
+    }
+    tiers.retain(|_, steps| steps.get(&0).is_some_and(|base| base.contains_key("input")));
+    let standard = tiers.get("")?.get(&0)?.clone();
+    let tiers = tiers.into_iter().map(|(tier, mut steps)| {
+        let base = steps.entry(0).or_default();
+        // A tier must not make free what it does not mention.
+        for kind in ["output", "audioOutput", "imageOutput"] {
+            base.extend(
+                standard
+                    .get(kind)
+                    .filter(|_| !base.contains_key(kind))
+                    .map(|price| (kind.to_owned(), price.clone())),
+            );
+        }
+        // Remove prices that repeat their default, so that they also follow it for long inputs.
+        for (kind, default) in [("reasoning", "output"), ("audioInput", "input")] {
+            if base.get(kind) == base.get(default) {
+                base.remove(kind);
+            }
+        }
+        (tier, TokenPrices::from_steps(steps))
+    });
+    Some(tiers.collect())
+}
+
+/// Splits a price key into the kind of token, the input length above which it applies, and the service tier.
+fn parse_key(key: &str) -> Option<(&'static str, u32, &'static str)> {
+    let (kind, rest) =
+        TOKEN_KEYS.into_iter().find_map(|(start, kind)| Some((kind, key.strip_prefix(start)?)))?;
+    let (over, rest) = match rest.strip_prefix("_above_").and_then(|rest| rest.split_once("k_tokens")) {
+        Some((thousands, rest)) => (thousands.parse::<u32>().ok()?.checked_mul(1_000)?, rest),
+        None => (0, rest),
+    };
+    TIER_SUFFIXES.into_iter().find(|(suffix, _)| *suffix == rest).map(|(_, tier)| (kind, over, tier))
+}

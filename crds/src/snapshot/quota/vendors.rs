@@ -1,0 +1,65 @@
+//! Decides whose catalog entries apply to a backend, and under which names a model is listed there.
+
+use tollgate_api::endpoint::Schema;
+
+use crate::catalog::Vendor;
+use crate::snapshot::{Backend, Endpoint};
+
+/// The vendors whose prices apply to `backend`. The first is its own, and the others make models that it resells.
+pub(super) fn of(backend: &Backend) -> &'static [Vendor] {
+    match (backend.schema, recognize(backend)) {
+        (Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi, _) => &[Vendor::Aws],
+        (Schema::GcpAnthropic, _) => &[Vendor::Google, Vendor::Anthropic],
+        (Schema::GcpVertexAi, _) if backend.is_vertex() => &[Vendor::Vertex, Vendor::Google],
+        (Schema::GcpVertexAi, _) => &[Vendor::Google],
+        (Schema::Cohere, _) => &[Vendor::Cohere],
+        (Schema::TypeSafe, _) => &[Vendor::TypeSafe],
+        (Schema::AzureOpenAi, _) | (_, Some(&Vendor::Azure)) => {
+            &[Vendor::Azure, Vendor::OpenAi, Vendor::Anthropic, Vendor::DeepSeek, Vendor::Xai]
+        }
+        (_, Some(vendor)) => std::slice::from_ref(vendor),
+        (Schema::Anthropic, None) => &[Vendor::Anthropic],
+        // An unknown host that serves a maker's model under the maker's name is taken for a proxy.
+        (Schema::OpenAi, None) => &[Vendor::OpenAi, Vendor::Xai, Vendor::DeepSeek, Vendor::Mistral],
+    }
+}
+
+/// Recognizes a vendor by the backend's host. Behind a proxy, those that have no schema of their own are recognized by
+/// the backend's name.
+fn recognize(backend: &Backend) -> Option<&'static Vendor> {
+    static VENDORS: [(Vendor, &str, &[&str]); Vendor::ALL.len()] = Vendor::ALL;
+    let hosts = backend.endpoints.iter().take(1).filter_map(|endpoint| match endpoint {
+        Endpoint::Host { host, .. } => Some(host),
+        Endpoint::Unix { .. } => None,
+    });
+    let hosts = hosts.chain(backend.tls.iter().filter_map(|tls| tls.server_name.as_ref()));
+    let is_at = |domain: &&str| {
+        hosts
+            .clone()
+            .any(|host| host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
+    };
+    let by_name = || VENDORS[Vendor::Xai as usize..].iter().find(|(_, name, _)| **name == *backend.name.name);
+    VENDORS
+        .iter()
+        .find(|(_, _, domains)| domains.iter().any(is_at))
+        .or_else(by_name)
+        .map(|(vendor, ..)| vendor)
+}
+
+/// The names to look up for a model, longest first. On AWS, an ARN ends with the inference profile, and the profile is
+/// the model ID with a region prefix.
+pub(super) fn names<'a>(vendors: &[Vendor], model: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let is_aws = vendors == [Vendor::Aws];
+    let shorter =
+        move |name: &&'a str| name.rsplit_once('/').or_else(|| name.split_once('.')).filter(|_| is_aws);
+    std::iter::successors(Some(model), move |name| shorter(name).map(|(_, rest)| rest))
+}
+
+/// A model's name at its maker, without the prefixes that resellers add: `us.anthropic.claude-…`, `openai/gpt-…`.
+pub(super) fn makers_name(model: &str) -> &str {
+    let name = model.rsplit('/').next().unwrap_or(model);
+    ["anthropic.", "openai."]
+        .into_iter()
+        .find_map(|maker| name.split_once(maker))
+        .map_or(name, |(_, name)| name)
+}
