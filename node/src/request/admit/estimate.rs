@@ -289,7 +289,6 @@ impl<'a> CostEstimate<'a> {
         let has_loose_input = self.prompt.is_uncertain()
             || !request.hosted.is_empty()
             || request.attachments.tokens > request.attachments.typical_tokens;
-        let is_large = !is_stoppable || self.prompt.is_uncertain() || !request.hosted.is_empty();
         // A consumer's first few responses may all be short.
         let longest = usage_stats.length(1_000).max(usage_stats.model.length_quantile(QUANTILES[0]));
         let similar = usage_stats.length_by_request_size(self.routed.accepted.body.len());
@@ -305,14 +304,22 @@ impl<'a> CostEstimate<'a> {
                 usage_stats.model.chunk_tokens() + 1,
             ),
             is_stoppable,
-            has_large_reservations: self
-                .routed
-                .gateway
-                .limits
-                .large_reservations
-                .update(self.enforced().filter(|budget| bill::counts_usage(budget)), is_large),
+            has_large_reservations: self.has_large_reservations(),
             is_alone: self.is_alone(),
         }
+    }
+
+    /// Whether this request or a recent one reserves far more of its budgets than it is likely to use.
+    fn has_large_reservations(&self) -> bool {
+        let large = &self.routed.gateway.limits.large_reservations;
+        let is_large =
+            !self.is_stoppable() || self.prompt.is_uncertain() || !self.prompt.request.hosted.is_empty();
+        // Recorded before the grant, because streams that decide meanwhile would start too small. A request whose input
+        // does not fit will reserve nothing.
+        if is_large && self.fits(&self.bound, 1) {
+            large.record(self.enforced().filter(|budget| bill::counts_usage(budget)));
+        }
+        is_large || large.has_recent(self.enforced())
     }
 
     /// Whether no other request on this node has reserved or is waiting for the same budgets.

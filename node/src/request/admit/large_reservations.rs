@@ -14,22 +14,19 @@ const LIFETIME: Duration = Duration::from_mins(10);
 pub(crate) struct LargeReservations(Mutex<HashMap<String, Instant>>);
 
 impl LargeReservations {
-    /// Records a request if it `is_large`. Returns whether any of its budgets has had a large reservation recently.
-    pub(super) fn update<'a>(
-        &self,
-        budgets: impl Iterator<Item = &'a CompiledBudget>,
-        is_large: bool,
-    ) -> bool {
+    /// Records a request for a large reservation.
+    pub(super) fn record<'a>(&self, budgets: impl Iterator<Item = &'a CompiledBudget>) {
         let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut names = budgets.map(|budget| &budget.budget.name);
-        if !is_large {
-            return names.any(|name| latest.get(name).is_some_and(|at| at.elapsed() < LIFETIME));
-        }
-        for name in names {
-            if latest.insert(name.clone(), Instant::now()).is_none() {
+        for budget in budgets {
+            if latest.insert(budget.budget.name.clone(), Instant::now()).is_none() {
                 latest.retain(|_, at| at.elapsed() < LIFETIME);
             }
         }
-        true
+    }
+
+    /// Whether any of these budgets has had a large reservation recently.
+    pub(super) fn has_recent<'a>(&self, mut budgets: impl Iterator<Item = &'a CompiledBudget>) -> bool {
+        let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        budgets.any(|budget| latest.get(&budget.budget.name).is_some_and(|at| at.elapsed() < LIFETIME))
     }
 }
