@@ -285,8 +285,10 @@ async fn a_response_that_exceeds_its_cap_is_truncated() {
 /// The provider reports no usage after a disconnect, so the input and the output until then are estimated.
 #[tokio::test]
 async fn a_client_that_disconnects_early_pays_for_estimated_usage() {
-    let (gateway, simulator) =
-        setup(&budget("all", "unit: outputTokens, limit: 10000, window: {lifetime: true}")).await;
+    let (gateway, simulator) = setup(
+        &(stoppable("gpt") + &budget("all", "unit: outputTokens, limit: 10000, window: {lifetime: true}")),
+    )
+    .await;
     let request = TestRequest::chat("gpt").with("max_tokens", 9_000).simulate("latency=60s");
     let client = gateway.client;
     let waiting = tokio::spawn(async move { client.send(&request).await });

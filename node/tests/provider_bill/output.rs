@@ -111,7 +111,7 @@ async fn an_abandoned_response_is_read_to_its_end_if_the_provider_bills_it() {
         ("bedrock",    TestRequest::chat(BEDROCK),                          AMPLE),
         ("gemini",     TestRequest::chat("gemini-3.5-flash"),               AMPLE),
         ("price-list", TestRequest::chat("continues"),                      AMPLE),
-        ("unlisted",   TestRequest::chat("gpt-unlisted"),                   AMPLE),
+        ("unlisted",   TestRequest::chat("unknown"),                        AMPLE),
         ("file",       TestRequest::chat("gpt-4.1").with("messages", file), AMPLE),
         ("full",       TestRequest::chat("gpt-4.1"),                        FULL),
     ];

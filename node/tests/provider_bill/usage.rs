@@ -118,10 +118,11 @@ async fn an_unknown_usage_field_is_counted_and_logged_once() {
 async fn usage_above_the_reservation_is_counted_and_carried_as_debt() {
     let (gateway, _mock) = setup(&account("app", "unit: outputTokens, limit: 500")).await;
     let usage = json!({"usage": {"prompt_tokens": 9, "completion_tokens": 700}});
-    let ignores_cap = request(Format::Chat, "gpt-main", &usage).with("max_tokens", 100);
+    // It reserves the whole budget, because any other lease would stay usable after the overrun.
+    let ignores_cap = request(Format::Chat, "gpt-main", &usage).with("max_tokens", 500);
     send(&gateway, "app", &ignores_cap).await.expect(200);
     wait_for_budget(&gateway, "app", "left", -200).await;
-    assert_eq!(counter(&gateway, OVERRUN, &[r#"budget="default/app""#]).await, 600);
+    assert_eq!(counter(&gateway, OVERRUN, &[r#"budget="default/app""#]).await, 200);
     send(&gateway, "app", &ignores_cap).await.expect(429);
 }
 
