@@ -129,15 +129,18 @@ impl PriceTable {
         day: Option<u32>,
     ) -> Option<&Arc<Price>> {
         let query = Query { backend, vendors: vendors::of(backend), model: "", day };
-        let in_catalog = |model: &&str| {
-            let mut rows = self.in_catalog(Query { model, ..query });
+        let in_catalog = |vendors, model| {
+            let mut rows = self.in_catalog(Query { vendors, model, ..query });
             rows.find_map(|(row, is_built_in)| {
                 row.price.as_ref().filter(|_| !(is_built_in && self.drops_built_in_prices))
             })
         };
         let own = query.own_vendor();
         (names.iter().find_map(|model| self.overrides.price(Query { model, ..own })))
-            .or_else(|| catalog_names.iter().find_map(in_catalog))
+            .or_else(|| catalog_names.iter().find_map(|model| in_catalog(query.vendors, model)))
+            .or_else(|| {
+                catalog_names.iter().find_map(|model| in_catalog(vendors::of_schema(backend.schema), model))
+            })
             .or_else(|| names.iter().find_map(|model| self.fallback.price(Query { model, ..own })))
     }
 

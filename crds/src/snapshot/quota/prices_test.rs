@@ -290,7 +290,7 @@ fn only_resellers_and_proxies_use_the_makers_prices() {
         (Schema::OpenAi,      "a",    "gpt",  Some("discount"), "the operator's price at OpenAI"),
         (Schema::AzureOpenAi, "a",    "gpt",  Some("openai"),   "Azure resells at list price, without that discount"),
         (Schema::OpenAi,      "a",    "grok", Some("xai"),      "an unknown host may be a proxy"),
-        (Schema::OpenAi,      "groq", "gpt",  None,             "a known vendor has only its own prices"),
+        (Schema::OpenAi,      "groq", "gpt",  Some("openai"), "the maker's price, if the vendor has none"),
         (Schema::AwsOpenAi,   "a",    "gpt",  None,             "so does AWS"),
     ];
     for (schema, name, model, want, why) in rows {
@@ -354,4 +354,24 @@ fn unknown_facts_have_safe_defaults() {
             "{why}"
         );
     }
+}
+
+/// A cost budget would refuse a model that lost its price. Each line has the schemas and a pattern that a release priced.
+#[test]
+fn every_model_that_a_release_priced_still_has_a_price() {
+    let table = crate::compile::<crate::Loaded>(&[]).0.quota.prices;
+    let mut missing = Vec::new();
+    for line in include_str!("../../catalog/released_models.txt").lines() {
+        let (schemas, pattern) = line.split_once(' ').unwrap();
+        let schemas = schemas
+            .split(',')
+            .map(|name| Schema::ALL.into_iter().find(|schema| schema.name() == name).unwrap());
+        // The releases priced by schema alone, at any vendor.
+        for (schema, name) in schemas.flat_map(|schema| [(schema, "a"), (schema, "openrouter")]) {
+            if !table.has_price(&backend(name, schema), &pattern.replace('*', "")) {
+                missing.push(format!("{schema:?} {name} {pattern}"));
+            }
+        }
+    }
+    assert!(missing.is_empty(), "{missing:#?}");
 }

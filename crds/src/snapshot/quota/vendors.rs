@@ -24,6 +24,13 @@ pub(super) fn of(backend: &Backend) -> &'static [Vendor] {
     }
 }
 
+/// The maker whose prices apply to its own model names if the backend's vendor does not list them.
+pub(super) fn of_schema(schema: Schema) -> &'static [Vendor] {
+    let makers: [(_, &[_]); 2] =
+        [(Schema::OpenAi, &[Vendor::OpenAi]), (Schema::Anthropic, &[Vendor::Anthropic])];
+    makers.into_iter().find(|(own, _)| *own == schema).map_or(&[], |(_, maker)| maker)
+}
+
 /// Recognizes a vendor by the backend's host. Behind a proxy, those that have no schema of their own are recognized by
 /// the backend's name.
 fn recognize(backend: &Backend) -> Option<&'static Vendor> {
