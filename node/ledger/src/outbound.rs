@@ -42,7 +42,8 @@ impl JsonEndpoint {
     }
 }
 
-pub(crate) fn runtime() -> Result<Runtime, String> {
+/// Builds a single-threaded runtime for requests from synchronous code.
+pub fn runtime() -> Result<Runtime, String> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -60,8 +60,7 @@ pub(super) fn send_request(
     path: &str,
     payload: Option<RequestBody>,
 ) -> Result<AdminResponse, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
+    let runtime = tollgate_ledger::outbound::runtime()?;
     let timeout = if path.starts_with("/v1/ledger") {
         TIMEOUT + tollgate_ledger::query::MAX_QUERY_DURATION
     } else {

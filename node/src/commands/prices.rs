@@ -101,8 +101,7 @@ fn read(source: &str) -> Result<Bytes, String> {
 }
 
 fn download(url: &str) -> Result<Bytes, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
+    let runtime = tollgate_ledger::outbound::runtime()?;
     let body = async {
         tokio::time::timeout(DOWNLOAD_TIMEOUT, tollgate_upstream::download(url, MAX_SOURCE_BYTES)).await
     };

@@ -11,6 +11,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use tollgate_crds::Egress;
+use url::Url;
 
 use super::connect::{Connector, TransportConfig};
 
@@ -57,17 +58,10 @@ pub async fn download(url: &str, max_bytes: usize) -> Result<Bytes, String> {
 
 /// Resolves a `Location` header. Returns `None` if it is invalid or leads from HTTPS to plain HTTP.
 fn redirect_target(from: &Uri, location: &str) -> Option<Uri> {
-    let (scheme, host) = (from.scheme_str()?, from.authority()?);
-    let target = if location.starts_with("http://") || location.starts_with("https://") {
-        location.to_owned()
-    } else if location.starts_with("//") {
-        format!("{scheme}:{location}")
-    } else if location.starts_with('/') {
-        format!("{scheme}://{host}{location}")
-    } else {
-        format!("{scheme}://{host}{}/{location}", from.path().rsplit_once('/')?.0)
-    };
-    target.parse::<Uri>().ok().filter(|target| scheme == "http" || target.scheme_str() == Some("https"))
+    let target = Url::parse(&from.to_string()).ok()?.join(location).ok()?;
+    let is_allowed =
+        target.scheme() == "https" || (target.scheme() == "http" && from.scheme_str() == Some("http"));
+    target.as_str().parse().ok().filter(|_| is_allowed)
 }
 
 /// Sends a request and returns the response body. Any status other than 2xx is an error.
