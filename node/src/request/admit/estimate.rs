@@ -8,7 +8,7 @@ use tollgate_api::bound;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::{self, Target};
 use tollgate_cluster::wallet::Reservation;
-use tollgate_crds::{CompiledBudget, Price};
+use tollgate_crds::CompiledBudget;
 use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::response::tokens_in_flight;
 use tollgate_ratelimit::unit::{Amount, Unit};
@@ -89,6 +89,7 @@ impl<'a> CostEstimate<'a> {
             is_refined: false,
         };
         estimate.check_tools()?;
+        estimate.bound.has_media = estimate.may_have_priced_media();
         estimate.update_bound();
         estimate.max_length = estimate.max_response_length();
         Ok(estimate)
@@ -142,13 +143,21 @@ impl<'a> CostEstimate<'a> {
             (request.input.saturating_add(request.attachments.tokens), ToolUses::Assumed(0))
         };
         let bound = UsageBound::new(request, [tokens, account.facts.context_window()], uses, &self.bill());
-        let has_media_prices = |price: &Arc<Price>| price.prices.rates.modalities.has_input();
-        let has_media = self.counts_usage()
-            && account.price.as_ref().is_some_and(has_media_prices)
+        self.bound = UsageBound {
+            searches: bound.searches.billed_by(model),
+            has_media: self.bound.has_media,
+            ..bound
+        };
+    }
+
+    /// Whether the input may contain audio or images that have their own price.
+    fn may_have_priced_media(&self) -> bool {
+        let request = &self.prompt.request;
+        self.counts_usage()
+            && self.account.price.as_ref().is_some_and(|price| price.prices.rates.modalities.has_input())
             && (request.has_references
                 || request.is_continuation
-                || bound::may_have_media(&self.routed.accepted.body));
-        self.bound = UsageBound { searches: bound.searches.billed_by(model), has_media, ..bound };
+                || bound::may_have_media(&self.routed.accepted.body))
     }
 
     fn target(&self) -> Target<'_> {
@@ -310,7 +319,7 @@ impl<'a> CostEstimate<'a> {
     }
 
     /// Whether this request or a recent one reserves far more of its budgets than it is likely to use.
-    fn has_large_reservations(&self) -> bool {
+    pub(super) fn has_large_reservations(&self) -> bool {
         let large = &self.routed.gateway.limits.large_reservations;
         let is_large =
             !self.is_stoppable() || self.prompt.is_uncertain() || !self.prompt.request.hosted.is_empty();

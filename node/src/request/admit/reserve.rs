@@ -155,14 +155,15 @@ struct PendingReservation<'a> {
 }
 
 impl PendingReservation<'_> {
-    /// Tries each reservation size in turn. The inner error means that none is available
-    /// now, and the outer error is final.
+    /// Tries each reservation size in turn. The inner error means that none is available now, and the outer error is
+    /// final.
     async fn try_all(
         &mut self,
         others: OtherCandidates,
         mut deadline: Instant,
     ) -> Result<Result<ActiveReservation, Denial>, Denial> {
         self.estimate.update_bound();
+        let mut may_start_small = !self.estimate.has_large_reservations();
         let mut sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
         let (mut last_denial, mut outdated_reads): (Option<Denial>, _) = (None, 0..MAX_OUTDATED_READS);
         while !sizes.is_empty() {
@@ -171,6 +172,16 @@ impl PendingReservation<'_> {
             let until =
                 if size.is_generous { now + deadline.saturating_duration_since(now) / 2 } else { deadline };
             let denial = match self.reserve(size, until).await? {
+                // Large reservations began while this one waited. They could take the quota that it needs to grow.
+                Ok(active)
+                    if may_start_small && active.is_growing() && self.estimate.has_large_reservations() =>
+                {
+                    drop(active);
+                    (may_start_small, sizes) =
+                        (false, self.estimate.decide(Stage::Counted { max_length: u64::MAX }));
+                    deadline = Instant::now() + self.routed.gateway.admission_wait();
+                    continue;
+                }
                 Ok(active) => return Ok(Ok(active)),
                 Err(denial) => denial,
             };
