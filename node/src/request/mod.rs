@@ -29,11 +29,11 @@ use http::Response;
 use crate::telemetry::context::RequestContext;
 use accept::classify::{self, Classified, Target, UpstreamTarget};
 use accept::{Incoming, Ingress};
+use forward::model_call::Admitted;
 use gateway::Gateway;
 use refusal::Refusal;
 use route::{Destination, Routed};
 use stream::ResponseBody;
-use stream::waiting::Admitted;
 
 /// Handles one request. It never fails: a refusal becomes an error response in the client's protocol.
 pub(crate) async fn handle(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Response<ResponseBody> {
@@ -81,7 +81,7 @@ async fn serve(
     let unmetered = match destination {
         Destination::Model(endpoint) => {
             let admitted = Admitted { plan, accepted, endpoint, admission };
-            return stream::waiting::forward(Arc::clone(gateway), admitted, context).await;
+            return forward::model_call::run(Arc::clone(gateway), admitted, context).await;
         }
         // Boxed, so that model calls do not pay for the size of these futures.
         Destination::Http(route) => {

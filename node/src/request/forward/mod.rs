@@ -7,6 +7,7 @@ mod error;
 mod failover;
 mod gather;
 mod health;
+pub(super) mod model_call;
 pub(super) mod proxy;
 mod response;
 pub(super) mod send;
@@ -95,7 +96,7 @@ struct SendOutcome {
 }
 
 /// Tries candidates in the plan's order until one responds. For a stream, waits for the first output.
-pub(crate) async fn first_output(
+async fn first_output(
     mut failover: Failover<'_>,
     admission: &mut Admission,
     context: &mut RequestContext,

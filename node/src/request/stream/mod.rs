@@ -287,7 +287,7 @@ impl Drop for ResponseBody {
 }
 
 /// Runs the rest of an abandoned request in the background. It keeps its concurrency slot and its timeouts.
-fn detach(rest: impl Future<Output = ()> + Send + 'static) {
+pub(super) fn detach(rest: impl Future<Output = ()> + Send + 'static) {
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         runtime.spawn(rest);
     }

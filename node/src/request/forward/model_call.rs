@@ -1,0 +1,93 @@
+//! Runs an admitted model call: forwards it, then hands its response to the meter and settle steps.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+
+use http::Response;
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::exchange::ClientStream;
+
+use super::{ClientLink, Failover, first_output};
+use crate::request::accept::Accepted;
+use crate::request::admit::Admission;
+use crate::request::gateway::Gateway;
+use crate::request::refusal::Refusal;
+use crate::request::route::{Plan, Routed};
+use crate::request::stream::{ResponseBody, detach, waiting};
+use crate::request::{meter, settle};
+use crate::telemetry::context::RequestContext;
+
+pub(in crate::request) type Outcome = (Result<Response<ResponseBody>, Refusal>, RequestContext);
+
+/// The forward step of a model call. If it is dropped while a provider works on a response that it will bill in full,
+/// it continues in the background.
+pub(in crate::request) struct Forwarding {
+    /// None once it has finished.
+    future: Option<Pin<Box<dyn Future<Output = Outcome> + Send>>>,
+    pub(in crate::request) client: Arc<ClientLink>,
+    was_sent: Arc<AtomicBool>,
+}
+
+impl Future for Forwarding {
+    type Output = Outcome;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
+        let outcome = ready!(self.future.as_mut().map_or(Poll::Pending, |future| future.as_mut().poll(cx)));
+        self.future = None;
+        Poll::Ready(outcome)
+    }
+}
+
+impl Drop for Forwarding {
+    fn drop(&mut self) {
+        let is_billed =
+            self.was_sent.load(Ordering::Relaxed) && self.client.needs_final_usage.load(Ordering::Relaxed);
+        if let Some(future) = self.future.take().filter(|_| is_billed && !std::thread::panicking()) {
+            self.client.is_gone.store(true, Ordering::Relaxed);
+            // Dropping the response reads the rest of its body.
+            detach(async move { drop(future.await) });
+        }
+    }
+}
+
+/// A model call that has its reservation.
+pub(in crate::request) struct Admitted {
+    pub(in crate::request) plan: Plan,
+    pub(in crate::request) accepted: Accepted,
+    pub(in crate::request) endpoint: Endpoint,
+    pub(in crate::request) admission: Admission,
+}
+
+/// Returns at the first output, or for a stream earlier if the backend is slow.
+pub(in crate::request) async fn run(
+    gateway: Arc<Gateway>,
+    Admitted { plan, accepted, endpoint, mut admission }: Admitted,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let stream =
+        (accepted.peek.stream && endpoint.has_output()).then(|| ClientStream::new(endpoint, &accepted.peek));
+    // An explicitly configured timeout must result in status 504, so the headers cannot be sent early.
+    let has_default_timeouts = plan.rule.retry_policy.headers_timeout.is_some();
+    let (client, was_sent) = (Arc::new(ClientLink::default()), Arc::clone(&admission.was_sent));
+    let future = Box::pin({
+        let (client, mut context) = (Arc::clone(&client), context.take());
+        async move {
+            let routed = Routed { gateway: &gateway, plan: &plan, accepted: &accepted };
+            let failover = Failover::new(routed, endpoint, admission.skipped.clone(), &client);
+            let output = first_output(failover, &mut admission, &mut context).await;
+            context.is_abandoned = client.is_gone.load(Ordering::Relaxed);
+            let respond =
+                |output| settle::when_done(&gateway, meter::observe(output, plan), admission, &mut context);
+            (output.map(respond), context)
+        }
+    });
+    let forwarding = Forwarding { future: Some(future), client, was_sent };
+    if let Some(stream) = stream {
+        return waiting::respond(forwarding, stream, has_default_timeouts, context).await;
+    }
+    let response;
+    (response, *context) = forwarding.await;
+    response
+}
