@@ -160,6 +160,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_output_of_an_image_response_is_an_image_unless_it_says_otherwise() {
+        let usage = Some(tollgate_api::canonical::Usage {
+            input: 50,
+            output: 4_160,
+            total: 4_210,
+            ..Default::default()
+        });
+        for (is_media, reported, expected) in [(true, 0, 4_160), (true, 4_000, 4_000), (false, 0, 0)] {
+            let mut stats = ResponseStats {
+                usage,
+                complete: true,
+                estimate: is_media.then(Default::default),
+                ..ResponseStats::default()
+            };
+            stats.modalities.images.output = reported;
+            assert_eq!(count(&stats, 0).extra.modalities.images.output, expected);
+        }
+    }
+
+    #[test]
     fn reported_usage_is_preferred_over_an_estimate() {
         let reported =
             tollgate_api::canonical::Usage { input: 10, output: 3, total: 13, ..Default::default() };
