@@ -29,9 +29,11 @@ pub(crate) struct Limits {
     pub(crate) admission_wait: Option<Duration>,
     /// How long a request may wait for quota that other requests have reserved.
     pub(crate) contention_wait: Duration,
-    /// Limits how many requests wait longer than `admission_wait`, so that slots remain for other requests.
+    /// Limits how many requests wait longer than `admission_wait`, so that waiting requests do not fill
+    /// `Gateway::slots`.
     pub(crate) long_waiters: Semaphore,
-    /// The budgets on which a reservation must not start small.
+    /// The budgets that recently had a large reservation, which could take the quota that a small reservation needs to
+    /// grow.
     pub(crate) large_reservations: LargeReservations,
 }
 
@@ -46,8 +48,10 @@ impl Limits {
 /// The shared state of one node's request pipeline.
 pub(crate) struct Gateway {
     pub(crate) config: Config,
+    /// This node's cluster membership and wallet.
     pub(crate) member: Arc<Member>,
     pub(crate) history: Arc<History>,
+    /// Limits the number of in-flight requests.
     pub(crate) slots: Arc<Slots>,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) retries: RetryBudget,

@@ -20,7 +20,7 @@ use crate::per_model::PerModel;
 /// Consecutive failures that open the breaker.
 const FAILURES_TO_OPEN: u32 = 5;
 const INITIAL_COOLDOWN_MS: u64 = 2_000;
-/// Applies both to failures and to `Retry-After`.
+/// The upper limit for a cooldown after failures, and for a `Retry-After` pause.
 const MAX_COOLDOWN_MS: u64 = 60_000;
 /// Max time for which an unfinished probe blocks the next one.
 const PROBE_WINDOW_MS: u64 = 10_000;
@@ -79,8 +79,8 @@ impl Breaker {
         self.check(now_ms).max(model_health)
     }
 
-    /// Claims the probes of the address and of the model, where their breakers have opened. Returns whether the request
-    /// may proceed.
+    /// Claims the probe of the address's breaker and of the model's breaker, for whichever has opened. Returns whether
+    /// the request may proceed.
     pub fn probe_model(&self, model: &str, now_ms: u64) -> bool {
         let may_pass = |breaker: &Self| breaker.open_until().is_none() || breaker.probe(now_ms);
         may_pass(self) && self.models.get(model).is_none_or(|breaker| may_pass(&breaker))

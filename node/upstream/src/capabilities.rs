@@ -19,7 +19,9 @@ pub enum StreamingSupport {
 /// The learned capabilities of one backend.
 #[derive(Debug, Default)]
 pub struct Capabilities {
+    /// The `StreamingSupport`: 0 is unknown, 1 is yes, 2 is no.
     streaming: AtomicU8,
+    /// The rejected fields, as a bit set of the constants below.
     rejected: AtomicU8,
 }
 
@@ -45,7 +47,7 @@ impl Capabilities {
         }
     }
 
-    /// The additions that the upstream has rejected, which are no longer sent.
+    /// The gateway-added fields that the upstream has rejected, which are no longer sent.
     pub fn rejected_additions(&self) -> Additions {
         let bits = self.rejected.load(Ordering::Relaxed);
         let has = |bit: u8| bits & bit != 0;

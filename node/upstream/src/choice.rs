@@ -1,9 +1,10 @@
 //! Selects the next backend for a request. A pure function: health and randomness are arguments.
 //!
 //! Selection uses the lowest priority number that has an untried, usable candidate, then the nearest distance, then
-//! weight. A candidate with weight 0 is never selected, as in Gateway API. A suspect candidate is usable, but ranks
-//! after the ready ones of its priority. If none is usable, a paused candidate is selected. On the first attempt, even
-//! an unhealthy one is selected, because trying is better than a certain refusal.
+//! weight. A candidate with weight 0 is never selected, as in Gateway API. A suspect candidate (one for which other
+//! nodes report failures) is usable, but ranks after the ready ones of its priority. If none is usable, a paused
+//! candidate is selected. On the first attempt, even an unhealthy candidate is selected, because the request would
+//! otherwise certainly fail.
 
 use tollgate_crds::Distance;
 

@@ -14,7 +14,8 @@ const CREDENTIAL_HEADERS: [HeaderName; 6] = [
     HeaderName::from_static("api-key"),
     HeaderName::from_static("x-goog-api-key"),
 ];
-/// Headers that select the account to bill. With a different key, they cause a rejection or bill the wrong account.
+/// Headers that select the account to bill. If forwarded with the gateway's key, they cause a rejection or bill the
+/// wrong account.
 const ACCOUNT_HEADERS: [HeaderName; 6] = [
     HeaderName::from_static("openai-organization"),
     HeaderName::from_static("openai-project"),

@@ -30,6 +30,7 @@ struct Key {
     in_flight: AtomicU32,
     requests: AtomicU64,
     rejected: AtomicU64,
+    /// The pool's `sequence` when this key was last selected.
     last_used: AtomicU64,
     paused_until_ms: AtomicU64,
     rate_limits: PerModel,
@@ -77,8 +78,8 @@ impl ApiKeyPool {
         self.keys.iter().all(|key| key.model_pause_ms(model, now_ms) > 0)
     }
 
-    /// Selects the least busy key that is not paused. If all are paused, selects the one whose pause ends first,
-    /// because trying is better than a certain refusal.
+    /// Selects the least busy key that is not paused. If all are paused, selects the key whose pause ends first,
+    /// because the request would otherwise certainly fail.
     pub fn choose(&self, model: &str, now_ms: u64) -> Option<KeyGuard> {
         let key = self.keys.iter().min_by_key(|key| {
             let in_flight = key.in_flight.load(Ordering::Relaxed);

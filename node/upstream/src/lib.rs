@@ -65,9 +65,10 @@ const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The HTTP/2 flow control window of one response, which bounds the memory that a slow client can occupy.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-/// Larger than all stream windows together, so that slow clients cannot stall the others. It must also be large because h2
-/// closes a connection when unread small DATA frames cost more than half of this window, at up to 256 bytes each
-/// (`DataFrameBudget`). Token streams consist of such frames.
+/// The HTTP/2 flow control window of a connection. It is larger than all stream windows together, so that slow clients
+/// cannot stall the others. It must also be large because the `h2` crate closes a connection when unread small DATA
+/// frames, counted at up to 256 bytes each, exceed half of this window (`DataFrameBudget`). Token streams consist of
+/// such frames.
 const CONNECTION_WINDOW_BYTES: u32 = 256 * 1024 * 1024;
 
 /// How long a backend is treated as chat-only. The full OpenAI API is then tried again, in case the server was
@@ -198,6 +199,7 @@ impl Upstreams {
     }
 }
 
+/// The connection pools and circuit breakers that the new configuration uses. All others are dropped.
 struct Retained {
     workers: usize,
     transports: HashMap<TransportConfig, PerWorker>,
@@ -278,12 +280,12 @@ fn authority(endpoint: &crds::Endpoint, default_port: Option<u16>) -> Result<Aut
 }
 
 impl Upstream {
-    /// Whether endpoint selection depends on the request.
+    /// Whether the backend is a pool of model servers, whose endpoint selection depends on the request body.
     pub fn is_pool(&self) -> bool {
         self.pool.is_some()
     }
 
-    /// Returns the next healthy endpoint, or else a suspect one. Returns `None` if all are open or paused.
+    /// Returns the next healthy endpoint, or else a suspect one. Returns `None` if every breaker is open or paused.
     fn healthy_endpoint(&self, model: &str, now_ms: u64) -> Option<&Endpoint> {
         let mut suspect = None;
         let healthy = self.round_robin().find(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
@@ -339,7 +341,7 @@ impl Upstream {
         if keys_paused { best.max(Readiness::Paused) } else { best }
     }
 
-    /// Returns the next endpoint regardless of health, because trying is better than a certain refusal.
+    /// Returns the next endpoint regardless of health, for a request that would otherwise certainly fail.
     fn any_endpoint(&self) -> Option<&Endpoint> {
         self.round_robin().next()
     }

@@ -1,6 +1,7 @@
-//! Health by model. Providers rate-limit each model separately, and one can be overloaded while the others serve.
+//! Circuit breakers per model. Providers rate-limit each model separately, and one model can be overloaded while the
+//! others work.
 //!
-//! Only models that failed have an entry, and while there is none a lookup takes no lock.
+//! Only models that failed have an entry. While the table is empty, a lookup takes no lock.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -9,7 +10,7 @@ use hashbrown::HashMap;
 
 use crate::breaker::{Breaker, Health};
 
-/// Clients choose model names, so their number is bounded.
+/// The max number of entries. A limit is needed because clients choose the model names.
 const MAX_MODELS: usize = 256;
 
 /// The circuit breakers of the models at one address, or of one API key.
@@ -28,7 +29,8 @@ impl PerModel {
         self.breakers.read().unwrap_or_else(PoisonError::into_inner).get(model).cloned()
     }
 
-    /// The breaker to record a failure in. It is not kept if the table is full of models that are still being avoided.
+    /// The breaker in which to record a failure of `model`. If the table is full of open or paused breakers, the new
+    /// breaker is not stored.
     pub fn entry(&self, model: &str, now_ms: u64) -> Arc<Breaker> {
         let mut breakers = self.breakers.write().unwrap_or_else(PoisonError::into_inner);
         if breakers.len() >= MAX_MODELS && !breakers.contains_key(model) {

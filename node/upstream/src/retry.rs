@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use http::HeaderMap;
 
-/// Tenths of a retry that each request earns: one retry for five requests.
+/// The credit that each request earns, in tenths of a retry: one retry for five requests.
 const EARNED_TENTHS: i64 = 2;
-/// Tenths that one retry costs.
+/// The cost of one retry, in tenths.
 const COST_TENTHS: i64 = 10;
 /// The initial balance, in tenths.
 const START_TENTHS: i64 = 500;

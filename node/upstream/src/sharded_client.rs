@@ -1,6 +1,6 @@
 //! Spreads one worker's requests over several HTTP clients (shards). Upstreams limit concurrent HTTP/2 streams per
-//! connection, and an extra request would wait for a response to end. It uses another shard instead, which has its own
-//! connection.
+//! connection, and a request over that limit would wait for a response to end. Such a request uses another shard
+//! instead, which has its own connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,7 +10,7 @@ use super::connect::TransportConfig;
 
 /// Concurrent streams that every upstream should allow on one connection (RFC 9113, section 6.5.2).
 const MAX_STREAMS: usize = 100;
-/// When all shards are full, the least busy one is used.
+/// The max number of shards. When all are full, the least busy one is used.
 const MAX_SHARDS: usize = 16;
 
 /// A set of HTTP clients. HTTP/1.1 needs only one, because it uses a connection per request.

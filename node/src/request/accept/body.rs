@@ -38,8 +38,8 @@ struct BodyReader {
 }
 
 impl BodyReader {
-    /// Collects the body. A single-chunk body, the common case, is not copied. For any other, `authenticate` runs after
-    /// the first chunk.
+    /// Collects the body. A single-chunk body, the common case, is not copied. For a longer body, `authenticate` runs
+    /// after the first chunk.
     async fn collect(
         &mut self,
         limit: usize,

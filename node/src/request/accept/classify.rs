@@ -1,7 +1,7 @@
 //! Classifies a request by its listener, host, method and path, before its body is read.
 //!
-//! Model API paths belong to AIGatewayRoutes if one of those matches the host at least as specifically as an HTTPRoute or
-//! MCPRoute does. All other paths belong to HTTPRoutes and MCPRoutes.
+//! If both an AIGatewayRoute and an HTTPRoute or MCPRoute match a model API path, the route with the more specific
+//! hostname wins, and the AIGatewayRoute wins a tie. All other paths belong to HTTPRoutes and MCPRoutes.
 
 use http::{HeaderMap, Method, Request, Response, header};
 use tollgate_api::endpoint::{Dialect, Endpoint};
@@ -26,12 +26,12 @@ pub(crate) struct Classified {
     pub(crate) mcp_errors: Option<ErrorFormat>,
 }
 
-/// The resource that a request addresses. All but `Upstream` are served from the configuration.
+/// The resource that a request addresses. The gateway itself responds to all targets except `Upstream`.
 pub(crate) enum Target {
     Upstream(UpstreamTarget),
     /// The model list, or a single model.
     Models {
-        /// None if the path does not determine the dialect. The headers then do.
+        /// None if the path does not determine the dialect. The headers then determine it.
         dialect: Option<Dialect>,
         model_id: Option<String>,
     },

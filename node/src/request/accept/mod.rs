@@ -1,7 +1,7 @@
 //! Accept: classifies a request and checks that it is complete and well-formed.
 //!
-//! The body of a model call is read here, once, and only the fields that routing and admission need are parsed. Other kinds
-//! leave their body unread until the client is authenticated.
+//! The body of a model call is read here, once, and only the fields that routing and admission need are parsed. The
+//! body of an HTTPRoute or MCPRoute request stays unread until the client is authenticated.
 
 mod body;
 pub(crate) mod body_memory;
@@ -75,6 +75,7 @@ pub(crate) struct Accepted {
     pub(crate) body: Bytes,
     /// The body of other kinds, until a later step takes it.
     pub(crate) unread_body: Option<Box<UnreadBody>>,
+    /// The fields of `body` that routing and admission need, such as the model.
     pub(crate) peek: Peek,
     /// Accounts for the memory of `body`.
     _permit: MemoryPermit,
@@ -133,7 +134,8 @@ pub(crate) async fn read(
 }
 
 impl Accepted {
-    /// Returns a request from the same client to another endpoint, or `None` if it is invalid or there is no memory for it.
+    /// Copies this request with another endpoint and body. Returns `None` if the body is invalid or exceeds the memory
+    /// limit.
     pub(crate) fn with_body(&self, endpoint: Endpoint, body: Bytes, gateway: &Gateway) -> Option<Self> {
         let mut permit = gateway.limits.body_memory.empty_permit();
         permit.grow(body.len()).ok()?;

@@ -1,4 +1,4 @@
-//! Finds the account that a request is charged to.
+//! Finds the account that a request is charged to: the budgets that cover it, its price and its ledger row.
 
 use std::sync::Arc;
 

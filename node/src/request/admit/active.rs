@@ -13,12 +13,12 @@ use super::usage_bound::UsageBound;
 use crate::quota::Account;
 use crate::request::meter::MeteredUsage;
 
-/// A request's reservation at one candidate.
+/// A request's reservation at one candidate (one of the backends in its route rule).
 pub(super) struct ActiveReservation {
     pub(super) reservation: Reservation,
     pub(super) account: Arc<Account>,
     pub(super) bound: UsageBound,
-    /// The number of choices that the request asks for.
+    /// The number of choices (alternative completions) that the request asks for.
     pub(super) choices: u64,
     /// The output tokens that were reserved initially.
     pub(super) length: u64,
@@ -26,7 +26,7 @@ pub(super) struct ActiveReservation {
     pub(super) max_hidden_output: Option<u64>,
     /// The output token cap to send to the upstream.
     pub(super) cap: Option<u64>,
-    /// Set if a budget limits the output.
+    /// Tracks the output against the reservation. Set if a budget limits the output.
     pub(super) growing: Option<ReservationGrowth>,
     /// The likely input tokens.
     pub(super) typical_input: u64,
@@ -43,8 +43,11 @@ pub(super) struct Features {
     pub(super) is_full: bool,
     /// A budget counts the input, and only the provider knows its size.
     pub(super) has_unknown_input: bool,
+    /// The request belongs to an Anthropic thread, a conversation that the provider stores.
     pub(super) is_thread: bool,
+    /// The request offers tools that the provider runs, such as web search.
     pub(super) has_hosted_tools: bool,
+    /// The request may also call models other than the main one.
     pub(super) has_other_models: bool,
 }
 
@@ -59,8 +62,8 @@ impl ActiveReservation {
         self.cap.is_some_and(|cap| output >= cap.saturating_mul(self.choices))
     }
 
-    /// Adds the output that the gateway did not see to an estimate: reasoning during the `silence` before the first
-    /// output, and what the provider generates before it notices a disconnect.
+    /// Adds the output that the gateway did not see to an estimate: reasoning during `silence`, the time before the
+    /// first output, and what the provider generates before it notices a disconnect.
     pub(super) fn refine_estimate(
         &self,
         counted: &mut MeteredUsage,

@@ -22,7 +22,7 @@ use crate::telemetry::billing;
 pub(super) struct Bill<'a> {
     rule: &'a Rule,
     pub(super) candidate: &'a Candidate,
-    /// Has the price in effect at admission.
+    /// Holds the price that was in effect at admission.
     account: &'a Account,
     prices: &'a PriceTable,
     /// The options that affect the price: those that the client requested, until the response reports different ones.
@@ -69,8 +69,8 @@ impl<'a> Bill<'a> {
         )
     }
 
-    /// A request for a cheaper tier may be served at the default tier. The provider's account settings can select any
-    /// tier, which only a full reservation covers.
+    /// The highest cost among the service tiers that may apply. A request for a cheaper tier may be served at the
+    /// default tier. The provider's account settings can select any tier, but only a full reservation covers that case.
     fn highest_cost(&self, price: &Price, bounds: &UsageBounds) -> Amount {
         let cost = |terms| price.for_terms(terms).max_cost(bounds);
         let expected =
@@ -135,7 +135,8 @@ impl<'a> Bill<'a> {
         }
     }
 
-    /// The cost of one model call in nano-dollars. A model without a price costs as much as the main one, or else 0.
+    /// The cost of one model call in nano-dollars. A model without a price is charged at the main model's price, or 0
+    /// if that is missing too.
     fn cost(&self, model: Option<&str>, counted: &MeteredUsage) -> Amount {
         let price = self.price(model);
         if price.is_none() && counted.usage.total > 0 {

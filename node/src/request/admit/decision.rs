@@ -7,8 +7,12 @@
 //! | scarce, with large reservations | can be stopped | a safe length, extended while it streams | all that is left, as a cap |
 //! | scarce | cannot be stopped | a share of what is left, as a cap | a safe length, or all that is left if that is less |
 //!
-//! If other requests have only reserved the quota, the caller waits instead of trying a length that may be too short,
-//! because a short reservation truncates the response.
+//! A budget is *ample* if it has far more left than the request's max cost, and *scarce* otherwise. Lengths are in
+//! output tokens. A *cap* is a max length that is sent to the upstream. A *safe length* is one that hardly any response
+//! exceeds. A *large reservation* is far above what its request is likely to use.
+//!
+//! If the missing quota is reserved by other requests but not yet spent, the caller waits instead of trying a length
+//! that may be too short, because a short reservation truncates the response.
 
 use std::ops::RangeInclusive;
 
@@ -30,7 +34,7 @@ const UNCHANGED_SHARE: u64 = 4;
 /// The safe length while response lengths are unknown. OpenAI advises to leave this much for reasoning and output.
 /// <https://developers.openai.com/api/docs/guides/reasoning>
 const DEFAULT_SAFE_LENGTH: u64 = 25_000;
-/// If lengths vary, the safe length is N times the longest response so far, and at least the min.
+/// If lengths vary, the safe length is N times the longest response so far, and at least `MIN_SAFE_LENGTH`.
 const SAFETY_FACTOR: u64 = 4;
 const MIN_SAFE_LENGTH: u64 = 8_192;
 
@@ -45,7 +49,7 @@ pub(super) struct ReservationSize {
     /// Output tokens of one response.
     pub(super) length: u64,
     pub(super) control: OutputControl,
-    /// The next size is enough too, so this one is not worth waiting for.
+    /// Whether the next, smaller size is also enough, so that this size is not worth a long wait.
     pub(super) is_generous: bool,
 }
 
@@ -96,13 +100,14 @@ pub(super) struct History {
     /// Whether recent requests have reserved far more of these budgets than they used. Such a request can take the quota
     /// that a small reservation needs to grow.
     pub(super) has_large_reservations: bool,
-    /// Whether the input is likely to be far below its bound.
+    /// Whether the actual input is likely to be far below its upper bound.
     pub(super) has_loose_input: bool,
     /// Whether no other request has reserved or is waiting for the same budgets.
     pub(super) is_alone: bool,
 }
 
-/// The budgets that cover a request, by index. These are functions because an ample budget needs few of the values.
+/// The budgets that cover a request, by index. The fields are functions so that values are computed only on demand: an
+/// ample budget needs few of them.
 pub(super) struct Budgets<'a> {
     /// What the request costs each budget with a response of this length.
     pub(super) cost: &'a dyn Fn(u64) -> Amounts,
@@ -170,7 +175,7 @@ fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reserva
 
 fn capped(max_length: u64, history: &History, budgets: &Budgets<'_>) -> ReservationSizes {
     let (min, safe) = min_and_safe_length(history, budgets);
-    // The min is tried even if it seems unaffordable, because only the leader's refusal is final.
+    // The min length is tried even if it seems unaffordable, because only the leader's refusal is final.
     let min = min.max(MIN_CAP).min(max_length);
     let longest = |fits: &dyn Fn(u64) -> bool| {
         longest_affordable(min..=max_length.min(history.ceiling).saturating_add(1), fits)
@@ -193,7 +198,7 @@ fn capped(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reservat
     sizes
 }
 
-/// The length below which a response is not started, and the length that hardly any response exceeds.
+/// Returns the min length, which a budget must afford for a response to start, and the safe length.
 fn min_and_safe_length(history: &History, budgets: &Budgets<'_>) -> (u64, u64) {
     let [p90, usual] = history.typical_lengths.map(|length| length.unwrap_or(0));
     let Some(longest) = history.longest else { return (usual, DEFAULT_SAFE_LENGTH) };
@@ -204,9 +209,10 @@ fn min_and_safe_length(history: &History, budgets: &Budgets<'_>) -> (u64, u64) {
     if longest <= usual.saturating_mul(3) / 2 {
         return (usual, safe);
     }
-    // A truncated response should have used up the budget. It has not if too much was reserved for its input.
+    // A response should be truncated only when the budget is used up. If too much is reserved for the input, part of
+    // the budget stays unused, so the min length is raised to the safe length.
     let mins = [if history.has_loose_input { safe } else { p90 }, p90];
-    // A small budget would hardly be used with such a min.
+    // Skip a min length that is large relative to the budget's limit, because much of the budget would stay unused.
     let is_small = |min: &u64| budgets.can_afford(min.saturating_mul(SHARE), Balance::Limit);
     (mins.into_iter().find(is_small).unwrap_or(usual), safe)
 }

@@ -34,10 +34,10 @@ use crate::request::translate::{self, RequestOptions};
 
 /// The p90 and the median, in thousandths: the quantiles of response length that size a reservation.
 pub(super) const QUANTILES: [u64; 2] = [900, 500];
-/// The assumed uses of a hosted tool without a limit while budgets are ample. Providers document no limit, but models
-/// rarely exceed this one.
+/// The assumed number of calls to a hosted tool that has no `max_uses`, while budgets are ample. Providers document no
+/// limit, but models rarely make more calls.
 const MAX_TOOL_USES: u64 = 10;
-/// The assumed uses under a scarce budget, until some of the consumer's responses have shown the usual number.
+/// The assumed number of calls under a scarce budget, until the consumer's responses have shown the usual number.
 const DEFAULT_TOOL_USES: u64 = 1;
 /// The default `max_tokens` of legacy completions, according to OpenAI's API description.
 const COMPLETION_DEFAULT: u64 = 16;
@@ -51,7 +51,8 @@ pub(super) enum Stage {
     UpperBound,
     /// Counted with a tokenizer, where that is possible.
     Counted {
-        /// A longer response was refused, because the balance is lower than this node believed.
+        /// The longest response to consider. It is lowered when the cluster refuses a longer one, because the balance
+        /// is lower than this node believed.
         max_length: u64,
     },
 }
@@ -69,6 +70,7 @@ pub(super) struct CostEstimate<'a> {
     max_length: u64,
     /// Whether a budget requires the worst case to be reserved.
     is_full: bool,
+    /// Whether `refine` has run.
     is_refined: bool,
 }
 
@@ -123,7 +125,7 @@ impl<'a> CostEstimate<'a> {
         let request = &prompt.request;
         // Agents always offer hosted tools, but rarely use them.
         let usual_uses = || account.usage_stats.tool_uses(QUANTILES[0]).unwrap_or(DEFAULT_TOOL_USES);
-        // The context window applies to each of the several inputs that these endpoints take.
+        // Completions, embeddings and rerank take several inputs, and the context window limits each input separately.
         let is_one_prompt = !matches!(
             self.routed.accepted.kind,
             Kind::Model(Endpoint::Completions | Endpoint::Embeddings | Endpoint::Rerank)
@@ -188,7 +190,7 @@ impl<'a> CostEstimate<'a> {
         }
     }
 
-    /// Whether only a cap makes `max_length` certain, as a full reservation requires.
+    /// Whether a cap must be sent to the upstream, because a full reservation needs a guaranteed `max_length`.
     fn needs_cap(&self) -> bool {
         let has_client_cap = |endpoint| {
             exchange::enforced_client_cap(endpoint, &self.routed.accepted.peek, &self.target()).is_some()
@@ -215,7 +217,7 @@ impl<'a> CostEstimate<'a> {
         self.generating_endpoint().is_some() && self.enforced().any(bill::counts_output)
     }
 
-    /// Whether a closer look could lower the estimate.
+    /// Whether counting the input tokens could lower the estimate.
     pub(super) fn can_refine(&self) -> bool {
         self.counts_usage() && !self.is_refined
     }
@@ -323,8 +325,8 @@ impl<'a> CostEstimate<'a> {
         let large = &self.routed.gateway.limits.large_reservations;
         let is_large =
             !self.is_stoppable() || self.prompt.is_uncertain() || !self.prompt.request.hosted.is_empty();
-        // Recorded before the grant, because streams that decide meanwhile would start too small. A request whose input
-        // does not fit will reserve nothing.
+        // Record this before the reservation is granted. Otherwise streams admitted meanwhile would reserve too little.
+        // A request whose input exceeds the balance will reserve nothing, so it is not recorded.
         if is_large && self.fits(&self.bound, 1) {
             large.record(self.enforced().filter(|budget| bill::counts_usage(budget)));
         }

@@ -43,7 +43,7 @@ pub(super) struct ReservationGrowth {
     output_times: Option<(NodeTime, NodeTime)>,
     is_capped: bool,
     pending: Option<PendingExtension>,
-    /// Set once the reservation cannot grow any more. The response is truncated when it expires.
+    /// Set once the reservation cannot grow any more. The response is truncated when this timer expires.
     grace: Option<Pin<Box<Sleep>>>,
     member: Arc<Member>,
     /// The index of the exhausted budget among those that cover the request.

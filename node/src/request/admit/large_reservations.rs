@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tollgate_crds::CompiledBudget;
 
-/// Longer than most responses take.
+/// How long a large reservation is remembered. Most responses take less time.
 const LIFETIME: Duration = Duration::from_mins(10);
 
 /// The time of the latest large reservation, by budget name.

@@ -1,5 +1,5 @@
 //! Admit: reserves the request's cost from every budget that covers it. No request goes upstream without an
-//! `Admission`.
+//! `Admission`. A candidate is one of the backends in the request's route rule.
 //!
 //! ```text
 //! candidate ─▶ matching budgets ─▶ reserve ─┬▶ forward

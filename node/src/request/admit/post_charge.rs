@@ -18,7 +18,7 @@ use crate::quota::{self, Account};
 /// The amount charged to each budget.
 pub(super) type Charges = SmallVec<[Amount; 8]>;
 
-/// The balance can change concurrently, so it is read again up to this many times.
+/// The max attempts to extend a reservation. The balance can change concurrently, so each attempt reads it again.
 const MAX_ATTEMPTS: u32 = 8;
 
 /// Settles a request. If the reservation must be extended first, this happens in a background task.

@@ -16,7 +16,7 @@ static TOKENIZER_LOADED: AtomicBool = AtomicBool::new(false);
 /// The assumed number of provider tokens per 1,000 tokens counted here, until the provider has reported a count. The
 /// newest Claude models produce up to 50% more tokens than OpenAI's for the same text.
 const DEFAULT_TOKENS_PER_1000: u64 = 1_500;
-/// Anthropic calls its count an estimate, so 1/N is added to a provider's count.
+/// Anthropic calls its count an estimate, so a provider's count is increased by 1/N.
 const PROVIDER_MARGIN: u64 = 50;
 
 /// What is known about the size of a prompt.
@@ -25,7 +25,7 @@ pub(super) struct Prompt {
     pub(super) request: Bound,
     body_bytes: usize,
     /// The tokens of the stored conversation that the request continues: 0 if there is none, and `None` if this node
-    /// did not serve it.
+    /// did not serve that conversation.
     stored: Option<u64>,
     /// The contents as measured by the local tokenizer.
     counted: Option<Box<Bound>>,
@@ -83,7 +83,8 @@ impl Prompt {
         }
     }
 
-    /// The max tokens of the text alone. Usage that the provider reports changes the ratio between its tokens and ours.
+    /// The max tokens of the text alone. The local count is scaled by a ratio learned from the provider's reported
+    /// usage.
     pub(super) fn text_tokens(&self, model: &str, account: &Account) -> u64 {
         let Some(counted) = &self.counted else { return self.request.input };
         let default_ratio = if bound::is_exact(model) { 1_000 } else { DEFAULT_TOKENS_PER_1000 };

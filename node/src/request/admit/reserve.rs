@@ -32,7 +32,8 @@ use crate::request::route::Routed;
 const BACKOFF_DIVISOR: u32 = 8;
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
-/// How often a request reads the balance again after the cluster refused what it seemed to cover.
+/// The max number of times that a request reads the balance again after the cluster refused an amount that the balance
+/// seemed to cover.
 const MAX_OUTDATED_READS: u32 = 6;
 /// A request waits at least this long for the cluster to register a new budget.
 const MIN_NEW_BUDGET_WAIT: Duration = Duration::from_secs(1);
@@ -83,6 +84,7 @@ impl Denial {
         matches!(self.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_) | BudgetRefusal::OverBudget(_)))
     }
 
+    /// Whether the cluster gave no decision, for example because of a timeout.
     fn is_inconclusive(&self) -> bool {
         matches!(self.refusal, Refusal::Budget(BudgetRefusal::NoQuorum { .. }))
     }
@@ -172,7 +174,8 @@ impl PendingReservation<'_> {
             let until =
                 if size.is_generous { now + deadline.saturating_duration_since(now) / 2 } else { deadline };
             let denial = match self.reserve(size, until).await? {
-                // Large reservations began while this one waited. They could take the quota that it needs to grow.
+                // Other requests made large reservations while this request waited. They could take the quota that it
+                // needs to grow, so choose the size again.
                 Ok(active)
                     if may_start_small && active.is_growing() && self.estimate.has_large_reservations() =>
                 {
@@ -211,8 +214,8 @@ impl PendingReservation<'_> {
         }))
     }
 
-    /// Decides again after the cluster refused `size`, which means that this node's balance was outdated. The balance is
-    /// read again a few times, and after that the length is halved.
+    /// Decides again after the cluster refused `size`, which means that this node's balance was outdated. The balance
+    /// is read again a few times. After that, each refusal halves the length.
     async fn shorter_sizes(&self, size: ReservationSize, outdated_reads: Option<u32>) -> ReservationSizes {
         let max_length =
             if outdated_reads.is_some() { size.length.saturating_sub(1) } else { size.length / 2 };
@@ -253,8 +256,8 @@ impl PendingReservation<'_> {
             if waited >= max_wait || should_fail_over || !last_denial.is_temporary() {
                 return Err(last_denial);
             }
-            // The ledger has just reported contention, so waiting requests do not each query it again. They find
-            // released quota on this node.
+            // The ledger has just reported contention, so waiting requests do not each query it again. They retry
+            // against this node's leases, which regain the quota that other requests release.
             let backoff = (waited / BACKOFF_DIVISOR).clamp(MIN_BACKOFF, MAX_BACKOFF);
             tokio::time::sleep(
                 backoff.mul_f64(0.5 + rand::random::<f64>() / 2.0).min(max_wait.saturating_sub(waited)),

@@ -28,7 +28,7 @@ pub(super) struct UsageBound {
     pub(super) other_calls: (Usage, Amount),
 }
 
-/// How many uses of a hosted tool to expect.
+/// How many calls to a hosted tool (a tool that the provider runs, such as web search) to expect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ToolUses {
     /// This many if the request sets no limit. All turns together are assumed to fit the context window.

@@ -115,9 +115,9 @@ impl Attempt<'_> {
         uri: &Uri,
         outgoing: &mut OutgoingRequest<'_>,
     ) -> Result<Credential, AttemptError> {
-        let OutgoingRequest { headers, body, client_aws_keys: own_keys, .. } = outgoing;
+        let OutgoingRequest { headers, body, client_aws_keys, .. } = outgoing;
         let unsigned = UnsignedRequest { method: &Method::POST, uri, body, at: clock::now() };
-        let keys = signer.sign(&unsigned, *own_keys, headers).await.map_err(|error| {
+        let keys = signer.sign(&unsigned, *client_aws_keys, headers).await.map_err(|error| {
             tracing::debug!(backend = %self.candidate().backend.name, %error, "cannot sign the request");
             let reason = "AWS request signing failed";
             let refusal = Refusal::Unreachable { backend: self.backend_name(), reason };

@@ -19,7 +19,7 @@ use crate::request::route::{Plan, Routed};
 const DEFAULT_RETRIES: u32 = 3;
 /// Per-candidate state is stored on the stack for up to this many candidates, which covers most rules.
 const INLINE_CANDIDATES: usize = 8;
-/// The max delay before the only backend is retried. The actual delay is between half of it and all of it.
+/// The max delay before a request is retried at the same backend. Jitter scales it to 50-100%.
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
 /// One flag per candidate of a rule: whether it was already tried or is excluded.
@@ -90,7 +90,7 @@ impl<'a> Failover<'a> {
             RetryDecision::WithLargerContext | RetryDecision::Never => None,
             RetryDecision::WithAnotherKey if self.attempts == 1 && self.has_retries() => Some(index),
             RetryDecision::WithAnotherKey | RetryDecision::OtherBackend => self.fallback(),
-            // Retrying the only backend adds to its load, so it is paid from the retry budget.
+            // Retrying the same backend adds to its load, so it is paid from the retry budget.
             RetryDecision::AnyBackend => self.fallback().or_else(|| {
                 (self.attempts == 1 && self.has_retries() && self.routed.gateway.retries.spend())
                     .then_some(index)

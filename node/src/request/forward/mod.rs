@@ -1,5 +1,6 @@
-//! The forward step: sends a request to a backend, and fails over to the next candidate until one responds or none is
-//! left. The client has received no output yet, so a failed attempt needs no rollback.
+//! The forward step: sends a request to a backend, and fails over to the next candidate (another backend of the route
+//! rule) until one responds or none is left. The client has received no output yet, so a failed attempt needs no
+//! rollback.
 
 mod auth;
 mod batch;
@@ -238,7 +239,7 @@ impl<'a> Attempt<'a> {
         result
     }
 
-    /// Retries without the added fields that the backend rejects, and remembers them for later requests.
+    /// Retries without the gateway-added fields that the backend rejects, and omits them from later requests too.
     /// OpenAI-compatible servers support only part of the API, and only a request reveals which part.
     async fn call_with_field_retry(
         &self,
@@ -400,8 +401,9 @@ impl<'a> Attempt<'a> {
         [remaining, rule.attempt_timeout, idle].into_iter().flatten().min()
     }
 
-    /// A shorter timeout for response headers that are not delayed by generation. It does not apply to the last
-    /// backend, because some backends send no headers until the model has finished reasoning.
+    /// A shorter timeout for response headers, for requests whose headers normally arrive before the output is
+    /// generated. It does not apply to the last candidate, because some backends send no headers until the model has
+    /// finished reasoning.
     fn headers_timeout(&self) -> Option<Duration> {
         let (endpoint, peek) = (self.endpoint, &self.accepted.peek);
         let has_fast_headers = peek.stream

@@ -21,8 +21,8 @@ use crate::telemetry::context::RequestContext;
 
 pub(in crate::request) type Outcome = (Result<Response<ResponseBody>, Refusal>, RequestContext);
 
-/// The forward step of a model call. If it is dropped while a provider works on a response that it will bill in full,
-/// it continues in the background.
+/// The forward step of a model call, as a future. If the client disconnects while the provider generates a response
+/// that will be billed in full, the future continues in the background.
 pub(in crate::request) struct Forwarding {
     /// None once it has finished.
     future: Option<Pin<Box<dyn Future<Output = Outcome> + Send>>>,
@@ -60,7 +60,7 @@ pub(in crate::request) struct Admitted {
     pub(in crate::request) admission: Admission,
 }
 
-/// Returns at the first output, or for a stream earlier if the backend is slow.
+/// Returns when the first output arrives. For a stream, may return earlier if the backend is slow.
 pub(in crate::request) async fn run(
     gateway: Arc<Gateway>,
     Admitted { plan, accepted, endpoint, mut admission }: Admitted,

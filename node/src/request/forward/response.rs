@@ -206,7 +206,7 @@ impl Attempt<'_> {
         let retry = if is_too_long { self.retry_on_overflow(retry) } else { retry };
         let (rejected_fields, is_cap_too_large) =
             (added.named_in(status, &body), exchange::is_cap_too_large(status, &body));
-        self.was_sent.store(false, Ordering::Relaxed); // A retry starts anew.
+        self.was_sent.store(false, Ordering::Relaxed); // A retry has not been sent yet.
         let body = response_context.error(status, call.credential.redact(body), self.request_id);
         let refusal =
             self.client_refusal(call, (status, effective_status), (hop::error_headers(&head.headers), body));

@@ -19,8 +19,9 @@ use crate::request::stream::timeouts::Timeouts;
 /// After this delay the client receives the response headers and, if there is no fallback, the opening events.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// The max size of the held-back events. In the Responses API they repeat the instructions and tools.
-const MAX_HELD_BYTES: usize = 4 * 1024 * 1024;
+const MAX_BUFFERED_BYTES: usize = 4 * 1024 * 1024;
 
+/// The event that ends one wait for the stream.
 enum Wake {
     Upstream(BodyEvent),
     GraceEnded,
@@ -35,15 +36,17 @@ impl Attempt<'_> {
         admission: &mut Admission,
     ) -> Result<ModelResponse, AttemptError> {
         let ModelResponse { content, processor, headers, guards, deadline, idle_timeout, .. } = &mut response;
-        let (Content::Streaming(held, body), Some(guards)) = (&mut *content, guards) else {
+        let (Content::Streaming(buffered, body), Some(guards)) = (&mut *content, guards) else {
             return Ok(response);
         };
         let (breaker, now) = (&guards.breaker, Instant::now());
         let mut timeout = Timeouts::new(*deadline, *idle_timeout, now);
         let mut grace = Timeouts::new(Some(now + GRACE_PERIOD), None, now);
-        let mut held_bytes: usize = held.iter().map(Bytes::len).sum();
+        let mut buffered_bytes: usize = buffered.iter().map(Bytes::len).sum();
         // A background response outlives its stream, so the client needs its ID immediately.
-        while is_opening(processor.stats()) && held_bytes <= MAX_HELD_BYTES && !self.accepted.peek.background
+        while is_opening(processor.stats())
+            && buffered_bytes <= MAX_BUFFERED_BYTES
+            && !self.accepted.peek.background
         {
             let stats = processor.stats();
             admission.record_early_usage(stats);
@@ -61,12 +64,12 @@ impl Attempt<'_> {
                 Wake::Upstream(BodyEvent::BudgetExhausted) => break,
                 Wake::Upstream(BodyEvent::Frame(frame)) => {
                     timeout.record_activity(Instant::now());
-                    let before = held.len();
-                    if !self.feed(breaker, frame, processor, held)? {
-                        *content = Content::Complete(std::mem::take(held));
+                    let before = buffered.len();
+                    if !self.feed(breaker, frame, processor, buffered)? {
+                        *content = Content::Complete(std::mem::take(buffered));
                         break;
                     }
-                    held_bytes += held[before..].iter().map(Bytes::len).sum::<usize>();
+                    buffered_bytes += buffered[before..].iter().map(Bytes::len).sum::<usize>();
                 }
                 Wake::GraceEnded => {
                     let has_fallback =

@@ -74,7 +74,7 @@ struct Authentication {
 }
 
 /// Authenticates the client. If no Consumer is defined and no SecurityPolicy protects the rule, all clients share one
-/// anonymous identity, because any key that they send is unverified.
+/// anonymous identity, because the gateway has nothing to verify their keys against.
 pub(crate) async fn caller(
     key_sets: &KeySetCache,
     config: &ActiveConfig,
@@ -166,8 +166,8 @@ fn set_headers(headers: &mut HeaderMap, updates: &[(HeaderName, Option<HeaderVal
     }
 }
 
-/// Applies the rule's SecurityPolicy. If that identifies no client, requires a Consumer's credentials, unless access is
-/// open.
+/// Applies the rule's SecurityPolicy. If the policy identifies no client, requires a Consumer's credentials, unless
+/// anonymous access is allowed.
 async fn authenticate(
     key_sets: &KeySetCache,
     config: &ActiveConfig,

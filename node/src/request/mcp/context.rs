@@ -22,6 +22,7 @@ pub(super) struct McpContext<'a> {
     pub(super) plan: &'a Plan,
     pub(super) accepted: &'a Accepted,
     pub(super) route: &'a McpRoute,
+    /// For each server, the mapping between its own names and the names that clients see.
     pub(super) namings: &'a [Naming],
     pub(super) client: &'a McpClient,
 }
@@ -48,7 +49,7 @@ fn is_allowed_by_default(method: &str) -> bool {
         )
 }
 
-/// The method that accesses the entries of a list.
+/// The method that uses an entry of a list, for example `tools/call` for `tools/list`.
 fn access_method(list: &str) -> &'static str {
     match list {
         "tools/list" => "tools/call",
@@ -94,7 +95,8 @@ impl McpContext<'_> {
         selector.verdict(&self.caller(), &operation) == Verdict::Allow
     }
 
-    /// Returns the index of the server that owns `subject`, and that server's name for it.
+    /// Returns the index of the server that owns `subject` (a tool, prompt, resource or task), and that server's name
+    /// for it.
     pub(super) fn find_owner(&self, subject: &Subject) -> Option<(usize, Subject)> {
         let servers = self.selected_servers().into_iter();
         let matches = servers.filter_map(|server_index| {
@@ -190,7 +192,7 @@ impl McpContext<'_> {
 }
 
 impl BackendSession {
-    /// Stands in for the session with a stateless server.
+    /// A placeholder session for a stateless server, which has no real sessions.
     pub(super) fn stateless(server: String) -> Self {
         Self { server, version: Some(STATELESS.to_owned()), ..Self::default() }
     }

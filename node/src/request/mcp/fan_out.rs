@@ -196,7 +196,8 @@ impl McpContext<'_> {
         Ok(merged)
     }
 
-    /// Fetches a server's list, one result per page. With several servers, one that lacks the method has no pages.
+    /// Fetches a server's list, one result per page. If the route has several servers, a server that does not support
+    /// the method returns no pages instead of an error.
     async fn fetch_pages(&self, server_index: usize, request: &Message) -> Result<Vec<Fields>, ListError> {
         let session = self.resolve_session(server_index).await.map_err(ListError::Refused)?;
         let is_only_server = self.namings.len() == 1;

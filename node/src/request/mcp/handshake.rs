@@ -1,7 +1,8 @@
 //! Protocol negotiation with MCP servers, which are either session-based or stateless (MCP 2026-07-28 and later).
 //!
-//! Either kind of client can use either kind of server. For a stateless client, the gateway keeps the session with the
-//! server. For a stateless server, it adds the session's information to every request.
+//! Either kind of client can use either kind of server. If only the client is stateless, the gateway keeps its own
+//! session with the server (a *gateway-owned* session). If only the server is stateless, the gateway adds the
+//! information from the client's session to every request.
 
 use serde_json::{Value, json};
 use tollgate_api::mcp::{Fields, Message, SESSION_VERSIONS, STATELESS};

@@ -7,7 +7,7 @@
 //!
 //! stateless client                gateway            session-based server
 //!       ◀── `input_required` ────────┼◀── JSON-RPC request ────   the gateway cancels the call
-//!       ─── the call + input ───────▶┼─── the call again ─────▶   the gateway replays the inputs on request
+//!       ─── the call + input ───────▶┼─── the call again ─────▶   the gateway replays the saved inputs
 //! ```
 
 use std::collections::{BTreeMap, VecDeque};
@@ -152,8 +152,8 @@ impl InteractiveCall {
         Some(inputs)
     }
 
-    /// Runs the call for a stateless client. Requests that the client has already responded to are served from
-    /// `inputs`.
+    /// Runs the call for a stateless client. If the server repeats a request that the client has already responded to,
+    /// the response is taken from `inputs`.
     pub(super) async fn run_stateless(mut self, first: Response<PermitBody>, inputs: PreviousInputs) {
         let mut reader = MessageReader::new(first);
         let mut next_input = 0;
@@ -212,8 +212,8 @@ impl InteractiveCall {
     }
 
     async fn fail(&mut self, reason: &str) {
-        let fault = JsonRpcError::new(http::StatusCode::OK, REFUSED, reason);
-        self.send_event(fault.to_json(self.message.id())).await;
+        let error = JsonRpcError::new(http::StatusCode::OK, REFUSED, reason);
+        self.send_event(error.to_json(self.message.id())).await;
     }
 
     async fn send_event(&self, data: Vec<u8>) {

@@ -1,5 +1,5 @@
-//! Caches the lists of MCP servers for the TTL that they allow. Also tracks which servers timed out, so that later list
-//! requests do not wait for them.
+//! Caches the tool, prompt and resource lists of MCP servers for the TTL that each server allows. Also tracks which
+//! servers timed out, so that later list requests do not wait for them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

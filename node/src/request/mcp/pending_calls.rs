@@ -16,7 +16,7 @@ use crate::peer::PeerRequest;
 
 /// Prefix of the IDs of requests that the gateway sends to clients.
 const ID_PREFIX: &str = "tollgate:";
-/// How long other nodes have to report whether they are waiting for a response.
+/// How long other nodes have to report whether one of their calls was waiting for a client's response.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A client's response: the index of the request within its call, and the message.

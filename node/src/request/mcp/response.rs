@@ -36,7 +36,8 @@ impl ErrorFormat {
         Self { metadata_url }
     }
 
-    /// A refused tool call becomes a tool result with `isError`, because protocol errors rarely reach the model.
+    /// Builds the error response. A refused tool call becomes a tool result with `isError`, because clients rarely show
+    /// JSON-RPC errors to the model.
     pub(crate) fn render(&self, refusal: Refusal, context: &mut RequestContext) -> Response<Bytes> {
         refusal.record(context);
         let id = context.mcp.as_ref().and_then(|message| message.id.as_deref());

@@ -34,7 +34,8 @@ pub(crate) struct McpStream {
     pub(super) cursor: EventCursor,
     /// The bytes to send next.
     pub(super) buffer: Vec<u8>,
-    /// The keep-alive timer. `None` if the body is not an SSE stream, to which nothing may be added.
+    /// The keep-alive timer. `None` if the body is not an SSE stream, because a keep-alive would corrupt any other
+    /// body.
     pub(super) keep_alive: Option<Pin<Box<Sleep>>>,
     /// Invalidated when a server reports that a list has changed.
     pub(super) list_cache: ListCache,
@@ -123,7 +124,7 @@ impl Source {
         })
     }
 
-    /// Reconnects after a server error. Any other response that is not a stream means that the server offers none.
+    /// Opens the stream, or reconnects after a 5xx. Any other response means that the server offers no event stream.
     fn on_response(&mut self, response: Response<PermitBody>) -> SourceEvent {
         let (head, body) = response.into_parts();
         if head.status.is_success() && is_event_stream(&head.headers) {

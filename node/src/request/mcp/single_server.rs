@@ -180,8 +180,8 @@ impl McpContext<'_> {
     }
 }
 
-/// Filters a server's response headers for the client. Its session ID and authentication challenges concern only the
-/// gateway.
+/// Filters a server's response headers for the client. The server's session ID and authentication challenges are meant
+/// for the gateway, so they are removed.
 fn headers_for_client(headers: &HeaderMap) -> HeaderMap {
     let forwarded = hop::client_visible(headers).filter(|(name, _)| {
         ![header::CONTENT_LENGTH, header::WWW_AUTHENTICATE, header::DATE].contains(name)

@@ -27,10 +27,10 @@ const PROTOCOL_CACHE_TTL: Duration = Duration::from_mins(5);
 const MAX_CACHE_ENTRIES: usize = 10_000;
 /// A token is treated as expired this long before its real expiry.
 const TOKEN_EXPIRY_MARGIN: Duration = Duration::from_secs(30);
-/// The gateway never issues a longer ID.
+/// The max length of a session ID. The gateway never issues a longer one.
 const MAX_ID_BYTES: usize = 64 * 1024;
 
-/// The server and the clients of a gateway-owned session.
+/// Identifies a session that the gateway opened itself: the server, then the consumer and its client capabilities.
 pub(super) type SessionKey = (String, String);
 
 /// Encrypts and authenticates the state that clients store for the gateway.
@@ -43,11 +43,13 @@ pub(super) struct StateCipher {
 /// The MCP state that all requests on a node share.
 pub(crate) struct McpState {
     pub(super) cipher: StateCipher,
+    /// The calls that are waiting for a client's response, for example to an elicitation.
     pub(crate) questions: PendingCalls,
     pub(super) list_cache: ListCache,
     streams: Arc<Semaphore>,
+    /// For each server: whether it is stateless, and when that was cached.
     stateless: Mutex<HashMap<String, (bool, Instant)>>,
-    /// Gateway-owned sessions.
+    /// The sessions that the gateway opened itself, for clients that have none with the server.
     sessions: Mutex<HashMap<SessionKey, BackendSession>>,
     /// Exchanged access tokens and their expiry, keyed by a hash of the exchange settings and the user's token.
     tokens: Mutex<HashMap<Vec<u8>, (String, Instant)>>,
@@ -58,7 +60,7 @@ pub(crate) struct McpState {
 pub(super) struct ClientSession {
     /// The consumer that opened the session. No other consumer may use it.
     pub(super) subject: String,
-    /// One session for each participating server.
+    /// The client's session with each server that initialized successfully.
     pub(super) legs: Vec<BackendSession>,
     /// The client's capabilities, as JSON.
     #[serde(default)]

@@ -93,7 +93,7 @@ fn modalities(stats: &ResponseStats, usage: &Usage) -> Modalities {
         // Without reported usage, all output of a media response counts as media.
         output: if stats.usage.is_none() && stats.estimate.is_some() { usage.output } else { output },
     };
-    // Some image responses do not break their output down.
+    // Some image responses do not report output tokens by modality.
     let is_all_image = stats.estimate.is_some() && images.output == 0;
     let images = tollgate_api::modalities::Tokens {
         output: if is_all_image { usage.output } else { images.output },

@@ -27,17 +27,18 @@ pub(crate) enum BudgetRefusal {
     },
     /// The request alone exceeds the budget's limit.
     OverBudget(Box<BudgetState>),
-    /// The balance cannot be checked right now.
+    /// The balance cannot be checked right now. `reason` gives the cause, which is not always a lost quorum.
     NoQuorum {
         budget: Option<String>,
         reason: &'static str,
     },
+    /// The budget limits cost, but the model has no price.
     NoPrice {
         budget: String,
         model: String,
         backend: String,
     },
-    /// The budget reserves in full, but the request has no worst case.
+    /// The budget reserves the worst case, but the request has a hosted tool with no limit on its uses.
     UnboundedTool {
         budget: String,
     },
@@ -45,6 +46,7 @@ pub(crate) enum BudgetRefusal {
     ExpressionFailed {
         budget: String,
     },
+    /// The request's values for the budget's `per` keys are too long to name a bucket.
     KeyTooLong {
         budget: String,
     },

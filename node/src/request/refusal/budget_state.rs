@@ -129,7 +129,7 @@ pub(crate) fn write_headers(
     let value = |range: Range<usize>| {
         HeaderValue::from_maybe_shared(text.slice(range)).expect("numbers and times are valid header values")
     };
-    // Several budgets may map to the same headers. All three must describe the budget that was written last.
+    // Several budgets may map to the same headers. All three headers must describe the budget that was written last.
     headers.insert(limit_name, value(0..limit_end));
     headers.insert(remaining_name, value(limit_end..remaining_end));
     if remaining_end < text.len() {

@@ -91,6 +91,7 @@ pub(crate) enum Refusal {
     /// An error response from the upstream, already translated to the client's dialect.
     #[error("the backend responded with status {status}")]
     Upstream { status: StatusCode, headers: Box<HeaderMap>, body: Bytes },
+    /// The query string of a model list request is invalid.
     #[error("{}", .0.message)]
     BadQuery(ApiError),
     /// The upstream's stream reported an error before any output.
@@ -285,6 +286,7 @@ fn forbidden_message(caller: &str, scope: Forbidden, model: &str) -> String {
 
 /// The retry advice for the client.
 enum Retry {
+    /// Send no retry header. The client decides by the status code.
     ByStatus,
     After(Duration),
     Never,

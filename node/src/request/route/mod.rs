@@ -138,7 +138,8 @@ fn not_found(accepted: &Accepted) -> Refusal {
     }
 }
 
-/// Gateway API, `HTTPRouteRule.backendRefs`: an invalid backend keeps its share of the requests, and they fail.
+/// Randomly decides whether this request falls to an invalid backend. Gateway API, `HTTPRouteRule.backendRefs`: an
+/// invalid backend keeps its share of the requests, and those requests fail.
 fn picks_invalid_backend(http: &HttpRule) -> bool {
     let weights: u32 = http.rule.candidates.iter().map(|candidate| candidate.weight).sum();
     http.invalid_weight > 0

@@ -88,7 +88,8 @@ pub(crate) fn unmetered(
         }
     })?;
     context.status = response.status();
-    // The cost is final now. Charging it at once lets an exhausted budget refuse others without waiting for this stream.
+    // The cost is final now. Charge it at once, so that other requests do not wait for this stream to release quota
+    // before an exhausted budget refuses them.
     if !admission.limits_concurrency() {
         context.cost_nano_usd = admission.settle_with(MeteredUsage::no_tokens());
     }
@@ -184,8 +185,8 @@ fn costs(costs: &[Cost], metered: &Metered, context: &RequestContext) -> Vec<(St
     costs.iter().map(|cost| (cost.metadata_key.clone(), cost.evaluate(&facts))).collect()
 }
 
-/// Adds the cost, and the budget that truncated the response, if any. Only a buffered response has these in time for
-/// its headers.
+/// Adds the cost, and the budget that truncated the response, if any. These are known before the headers are sent only
+/// if the response is buffered.
 fn write_cost_headers(context: &RequestContext, headers: &mut HeaderMap) {
     let cost =
         context.cost_nano_usd.map(|cost| HeaderValue::try_from(format_usd(cost).trim_end_matches(" USD")));

@@ -8,7 +8,7 @@ use tollgate_api::exchange::ClientStream;
 
 use super::timeouts::Timeouts;
 
-/// As the HTML standard advises for server-sent events (section 9.2.7, "Authoring notes").
+/// The keep-alive interval that the HTML standard advises for server-sent events (section 9.2.7, "Authoring notes").
 const INTERVAL: Duration = Duration::from_secs(15);
 
 /// The keep-alive timer of one client stream.

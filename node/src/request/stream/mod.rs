@@ -54,8 +54,9 @@ pub(crate) struct ModelStream {
     state: State,
     timeouts: Timeouts,
     keep_alive: Option<KeepAlive>,
+    /// A reused buffer for the response processor's output.
     scratch: Vec<Bytes>,
-    /// A background task reads the response.
+    /// The client has disconnected, and a background task reads the rest of the response.
     is_detached: bool,
 }
 
@@ -194,8 +195,9 @@ impl ModelStream {
         }
     }
 
-    /// hyper stops polling a body once its `Content-Length` is written, so the response has to be settled with its last
-    /// byte. An HTTP/2 upstream may signal the end only in a later frame.
+    /// Whether the whole upstream body has been read. hyper stops polling a body once its `Content-Length` is written,
+    /// so the response has to be settled with its last byte. An HTTP/2 upstream may signal the end only in a later
+    /// frame.
     fn has_last_byte(&self) -> bool {
         self.upstream.is_end_stream() || self.upstream.size_hint().exact() == Some(0)
     }

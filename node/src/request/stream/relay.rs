@@ -62,7 +62,7 @@ impl Relay {
     ) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         let frame = ready!(match &mut self.source {
             Source::Http(body) => body.poll(cx),
-            Source::Mcp(flow) => flow.poll(cx),
+            Source::Mcp(stream) => stream.poll(cx),
         });
         match &frame {
             Some(Ok(frame)) => {
@@ -80,18 +80,19 @@ impl Relay {
     pub(super) fn is_end_stream(&self) -> bool {
         match &self.source {
             Source::Http(body) => body.upstream.is_end_stream(),
-            Source::Mcp(flow) => flow.is_end_stream(),
+            Source::Mcp(stream) => stream.is_end_stream(),
         }
     }
 
     pub(super) fn size_hint(&self) -> SizeHint {
         match &self.source {
             Source::Http(body) => body.upstream.size_hint(),
-            Source::Mcp(flow) => flow.size_hint(),
+            Source::Mcp(stream) => stream.size_hint(),
         }
     }
 
-    /// hyper stops polling a body once its `Content-Length` is written.
+    /// Whether the whole body has been read. This is needed because hyper stops polling once `Content-Length` is
+    /// written.
     fn has_last_byte(&self) -> bool {
         self.is_end_stream() || self.size_hint().exact() == Some(0)
     }
@@ -99,8 +100,8 @@ impl Relay {
     fn finish(&mut self, end: EndReason) {
         let context = self.settlement.context();
         context.end = end;
-        if let (Source::Mcp(flow), Some(message)) = (&self.source, &mut context.mcp) {
-            message.progress = flow.progress_notifications();
+        if let (Source::Mcp(stream), Some(message)) = (&self.source, &mut context.mcp) {
+            message.progress = stream.progress_notifications();
         }
         self.settlement.finish_unmetered();
     }

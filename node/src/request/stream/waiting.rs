@@ -1,7 +1,8 @@
 //! A streamed response that starts before any backend has produced output.
 //!
-//! Keep-alives can only follow the response headers, but failover must continue after those are sent. So the forwarding
-//! of a slow request moves into the response body, and a final failure becomes an error event instead of a status.
+//! Keep-alives can be sent only after the response headers, but failover must remain possible after that. So for a slow
+//! request, the response body drives the forward step, and a final failure becomes an error event instead of an HTTP
+//! status.
 
 use std::pin::Pin;
 use std::sync::Arc;

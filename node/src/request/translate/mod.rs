@@ -1,5 +1,5 @@
-//! Translate: builds the upstream request for one candidate: the body in its dialect, the path, the headers and its
-//! credential. This runs for each attempt, because backends may use different dialects.
+//! Translate: builds the upstream request for one candidate backend: the body in the backend's dialect, the path, the
+//! headers and the credential. This runs for each attempt, because backends may use different dialects.
 
 pub(super) mod hop;
 
@@ -65,6 +65,7 @@ pub(crate) struct RequestOptions {
     /// Whether to request a stream from the upstream even if the client did not.
     pub(crate) force_stream: bool,
     pub(crate) api_support: ApiSupport,
+    /// The gateway-added fields that this upstream has rejected before. They are omitted.
     pub(crate) rejected_fields: Additions,
 }
 

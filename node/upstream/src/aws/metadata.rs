@@ -11,7 +11,7 @@ use super::credential_chain::{AwsCredentials, CredentialChain};
 use super::sts::parse_expiration;
 use crate::fetch::{build_request, fetch_text};
 
-/// These endpoints are local, so a slow response means that there is no endpoint.
+/// The timeout is short because these endpoints are local: a slow response means that there is no endpoint.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The container credential agents of ECS and EKS.

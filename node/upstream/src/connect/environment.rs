@@ -97,12 +97,12 @@ impl NoProxyRule {
                 subdomain.is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.'))
             }
             (Self::Network(IpAddr::V4(network), bits), Ok(IpAddr::V4(address))) => {
-                let differ = network.to_bits() ^ address.to_bits();
-                differ.leading_zeros() >= *bits.min(&32)
+                let differing_bits = network.to_bits() ^ address.to_bits();
+                differing_bits.leading_zeros() >= *bits.min(&32)
             }
             (Self::Network(IpAddr::V6(network), bits), Ok(IpAddr::V6(address))) => {
-                let differ = network.to_bits() ^ address.to_bits();
-                differ.leading_zeros() >= *bits.min(&128)
+                let differing_bits = network.to_bits() ^ address.to_bits();
+                differing_bits.leading_zeros() >= *bits.min(&128)
             }
             (Self::Domain(_) | Self::Network(..), _) => false,
         }

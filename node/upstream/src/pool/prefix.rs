@@ -13,7 +13,7 @@ use tollgate_api::edit::Segments;
 
 /// Roughly the size of a model server's own block of 16 to 64 tokens.
 const BLOCK_BYTES: usize = 256;
-/// Longer prompts are matched by this many blocks only.
+/// The max number of blocks that are matched, counted from the start of a prompt.
 const MAX_BLOCKS: usize = 256;
 /// Max entries per map. Each takes about 40 bytes.
 const MAX_ENTRIES: usize = 1 << 16;

@@ -8,11 +8,11 @@ use tollgate_crds::Distance;
 
 use super::server_metrics::ServerMetrics;
 
-/// A running request only takes a share of each decoding step, so it costs less than a queued one.
+/// The cost of a running request. It is below 1 because it takes only a share of each decoding step.
 const RUNNING_COST: f64 = 0.25;
-/// A server with a full KV cache evicts prompts and has to recompute them.
+/// The cost of a full KV cache, which makes the server evict prompts and recompute them.
 const FULL_CACHE_COST: f64 = 4.0;
-/// Recomputing a whole prompt takes about as long as this many queued requests.
+/// The discount for a fully cached prompt. Recomputing a prompt takes about as long as this many queued requests.
 const CACHED_PROMPT_DISCOUNT: f64 = 3.0;
 /// Another zone costs as much as a short queue, and another region as much as a long one.
 const OTHER_ZONE_COST: f64 = 2.0;

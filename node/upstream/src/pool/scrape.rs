@@ -18,14 +18,14 @@ use super::{EndpointLoad, Pool, server_metrics};
 use crate::NodeCounter;
 use crate::connect::{Connector, TransportConfig};
 
-/// Short, because a queue changes within a few decoding steps.
+/// The interval is short because a server's queue changes within a few decoding steps.
 const SCRAPE_INTERVAL: Duration = Duration::from_millis(250);
 /// Up to this many nodes scrape at every interval. In larger clusters they take turns, which bounds the load on each
 /// server.
 const MAX_SCRAPING_NODES: u64 = 8;
 /// Scraping stops this long after the last request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Metrics that take longer are too stale to use.
+/// Metrics that take longer than this to arrive are too stale to use.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_RESPONSE_BYTES: usize = 4 << 20;
 

@@ -52,7 +52,7 @@ pub(super) async fn serve(program: Program) {
 
 async fn run_once(program: &Program) -> Result<(), String> {
     let socket = program.socket();
-    // Another node on this machine may already serve the same command. Use its socket while it does.
+    // Another node on this machine may already serve the same command. Share its socket, and wait until it closes.
     while UnixStream::connect(&socket).await.is_ok() {
         tokio::time::sleep(RESTART_DELAYS[0]).await;
     }
@@ -84,7 +84,7 @@ async fn run_once(program: &Program) -> Result<(), String> {
         () = process.exited() => {}
         () = accept => {}
     }
-    let _ = fs::remove_file(&socket); // Another node may have taken it over by now.
+    let _ = fs::remove_file(&socket); // Another node may have removed or replaced the socket by now.
     Ok(())
 }
 
@@ -92,7 +92,7 @@ fn bind(socket: &Path) -> std::io::Result<UnixListener> {
     let folder = socket_dir();
     DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
     let metadata = fs::symlink_metadata(&folder)?;
-    // A directory that is closed to others and writable by this user belongs to this user.
+    // Ownership needs no check: if only the owner has access and this user can bind, this user is the owner.
     if !metadata.is_dir() || metadata.permissions().mode() & 0o077 != 0 {
         return Err(std::io::Error::other("expected a socket directory that other users cannot access"));
     }

@@ -16,15 +16,16 @@ use tollgate_api::mcp::{Fields, JsonRpcError, Kind, Message, SESSION_VERSIONS, U
 
 use crate::config::mcp_servers::Program;
 
-/// Generous, because the first start may have to download a package.
+/// The timeout for the server's `initialize` response. It is long because the first start may download a package.
 const INITIALIZE_TIMEOUT: Duration = Duration::from_mins(2);
 /// Max notifications that a slow subscriber can lag behind.
 const NOTIFICATION_CAPACITY: usize = 256;
 /// Capacity of the stdin queue and of each request's response channel.
 const CHANNEL_CAPACITY: usize = 64;
 
-/// The node's environment holds the admin token and provider keys. A server inherits only what the official SDK passes on
+/// The environment variables that a server inherits: those that the official SDK passes on
 /// (`DEFAULT_INHERITED_ENV_VARS` in the Python package `mcp`), the locale, the time zone and the temporary directory.
+/// The rest of the node's environment is withheld, because it holds the admin token and provider keys.
 const INHERITED_VARIABLES: [&str; 10] =
     ["HOME", "LOGNAME", "PATH", "SHELL", "TERM", "USER", "LANG", "LC_ALL", "TZ", "TMPDIR"];
 
@@ -40,6 +41,7 @@ pub(super) struct Process {
     exited: tokio::sync::watch::Sender<bool>,
 }
 
+/// A request that awaits the server's response, with the client's original ID and progress token.
 struct PendingRequest {
     id: Box<RawValue>,
     progress_token: Option<Box<RawValue>>,
@@ -59,12 +61,13 @@ impl Process {
         let mut child = command.spawn().map_err(|error| format!("{}: {error}", program.command))?;
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let (Some(mut stdin), Some(stdout), Some(stderr)) = (stdin, stdout, stderr) else {
-            return Err("cannot open the MCP server's standard streams".to_owned());
+            return Err("cannot open the MCP server's stdin, stdout or stderr".to_owned());
         };
         let (sender, mut receiver) = mpsc::channel::<Vec<u8>>(CHANNEL_CAPACITY);
         tokio::spawn(async move {
             while let Some(mut line) = receiver.recv().await {
-                // A line break would start a second message, which nobody authorized. In valid JSON it is only whitespace.
+                // Remove line breaks: the server would read the rest as a second, unauthorized message. In valid JSON a
+                // line break is only whitespace.
                 line.retain(|byte| !matches!(byte, b'\n' | b'\r'));
                 line.push(b'\n');
                 if stdin.write_all(&line).await.is_err() || stdin.flush().await.is_err() {
@@ -157,7 +160,7 @@ impl Process {
                 });
                 if let Some((token, reply)) = reply {
                     message.edit_params(|params| params.set("progressToken", &token));
-                    let _ = reply.try_send(message.to_json()); // A slow client misses some.
+                    let _ = reply.try_send(message.to_json()); // Dropped if the client is too slow.
                 }
             }
             Kind::Notification { .. } => {

@@ -71,7 +71,7 @@ impl Inner {
         }
         let opened = plaintext.clone().call(address.clone()).await;
         if opened.is_err() {
-            self.uses_plaintext.store(false, Ordering::Relaxed); // Its replacement may use TLS.
+            self.uses_plaintext.store(false, Ordering::Relaxed); // A restarted picker may use TLS.
         }
         opened
     }

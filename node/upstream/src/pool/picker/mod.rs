@@ -74,7 +74,9 @@ pub(crate) struct PickRequest<'a> {
 pub(crate) struct PickResult {
     /// `ip:port`, to be tried in order.
     pub addresses: Vec<String>,
+    /// The request headers to set.
     pub set: Vec<(HeaderName, HeaderValue)>,
+    /// The request headers to remove.
     pub remove: Vec<HeaderName>,
     /// `None` if the body is unchanged.
     pub body: Option<Bytes>,
@@ -198,14 +200,14 @@ fn metadata((namespace, name): (&str, &str), value: Value) -> Metadata {
 }
 
 fn headers(pseudo: &[(&str, &str)], headers: &HeaderMap) -> HttpHeaders {
-    let sent = |key: &str, value: &[u8]| ProtoHeader {
+    let to_proto = |key: &str, value: &[u8]| ProtoHeader {
         key: key.to_owned(),
         value: String::new(),
         raw_value: value.to_vec(),
     };
-    let pseudo = pseudo.iter().map(|(key, value)| sent(key, value.as_bytes()));
+    let pseudo = pseudo.iter().map(|(key, value)| to_proto(key, value.as_bytes()));
     // Do not disclose the model server's credentials to the picker.
     let headers = headers.iter().filter(|(_, value)| !value.is_sensitive());
-    let all = pseudo.chain(headers.map(|(key, value)| sent(key.as_str(), value.as_bytes())));
+    let all = pseudo.chain(headers.map(|(key, value)| to_proto(key.as_str(), value.as_bytes())));
     HttpHeaders { headers: Some(messages::HeaderMap { headers: all.collect() }), end_of_stream: false }
 }

@@ -33,7 +33,9 @@ pub(super) struct PickerResponse {
     pub(super) remove: Vec<HeaderName>,
     has_headers: bool,
     body: BytesMut,
+    /// Whether the picker returned a body, which replaces the request's.
     is_changed: bool,
+    /// Whether the picker's response to the body is complete.
     has_body: bool,
     max_bytes: usize,
 }
